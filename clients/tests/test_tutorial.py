@@ -18,7 +18,7 @@ def start_with_worker(terminal, command="fermata dev"):
 
 def test_tutorial_event(terminal):
     page = "docs/tutorial.md"
-    start, define, work, limit, submit, why, raise_limit, *_ = blocks(page, "sh")
+    start, define, work, limit, submit, why, raise_limit, schedule, *_ = blocks(page, "sh")
     echoed, explanation = blocks(page, "text")
 
     def wait_for_success(job):
@@ -36,6 +36,25 @@ def test_tutorial_event(terminal):
     wait_for_success("stock-4")
     worker.send_signal(signal.SIGINT)
     assert finish(worker) == echoed + "[stock-4] fetched the stock\n"
+    assert terminal.run(schedule).count("T02:00:00+0") >= 2, "one night a year has no 02:00"
+
+
+def test_schedules_page(terminal):
+    page = "docs/schedules.md"
+    schedule, _, check, notify, work, own = blocks(page, "sh")
+    (terminal.directory / "alert.py").write_text(blocks(page, "python")[0])
+    start_with_worker(terminal)
+    terminal.run("fermata server disable dev")
+    assert terminal.run(schedule).splitlines()[:5] == blocks(page, "text")[0].splitlines()[:5]
+    assert "0 2 * * * (Europe/Berlin)" in terminal.run(check)
+
+    terminal.run(notify)
+    worker = terminal.start(f"exec {work}")
+    terminal.run("fermata exec --event stock -- false || true")
+    wait_for(lambda: terminal.query("event show alert").get("last_success"), "the notification")
+    worker.terminate()
+    assert re.search(r"to ops@example\.com: job \S+ of stock failed", finish(worker))
+    assert "tenant: none -> acme" in terminal.run(own)
 
 
 def stable_words(text):

@@ -480,6 +480,39 @@ tests:
 
   - interval: 1m
     input_series:
+      # The cluster is down from minute 20 to 40.
+      - series: fermata_scheduled_run_last_missed_timestamp_seconds{job="fermata",instance="a"}
+        values: 0x19 _x20 2400x80
+    alert_rule_test:
+      - {alertname: FermataScheduledRunMissed, eval_time: 19m, exp_alerts: []}
+      - alertname: FermataScheduledRunMissed
+        eval_time: 41m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: A scheduled run was missed, skipped or rejected within the last hour.
+              runbook: docs/on-call.md#a-scheduled-job-did-not-run
+      - {alertname: FermataScheduledRunMissed, eval_time: 101m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
+      - series: fermata_raft_is_leader{job="fermata",instance="a"}
+        values: 1x60
+      - series: fermata_scheduled_job_overdue_seconds{job="fermata",instance="a"}
+        values: 0+60x30 0x29
+    alert_rule_test:
+      - {alertname: FermataScheduledJobOverdue, eval_time: 15m, exp_alerts: []}
+      - alertname: FermataScheduledJobOverdue
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "warning"}
+            exp_annotations:
+              summary: A scheduled job has not started 15 minutes after its due time.
+              runbook: docs/on-call.md#a-scheduled-job-did-not-run
+      - {alertname: FermataScheduledJobOverdue, eval_time: 35m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
       - series: fermata_pool_metrics_hidden{job="fermata",instance="a"}
         values: _x18 1x60
     alert_rule_test:

@@ -258,6 +258,24 @@ groups:
           summary: "Ten or more jobs{{ with $labels.pool }} of {{ . }}{{ end }} failed within a day and were not rerun."
           runbook: docs/on-call.md#jobs-are-failing
 
+      - alert: FermataScheduledRunMissed
+        # Not increase(): after an outage, there are no earlier samples to compare with.
+        expr: time() - max by (job) (fermata_scheduled_run_last_missed_timestamp_seconds > 0) < 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "A scheduled run was missed, skipped or rejected within the last hour."
+          runbook: docs/on-call.md#a-scheduled-job-did-not-run
+
+      - alert: FermataScheduledJobOverdue
+        expr: max by (job) (fermata_scheduled_job_overdue_seconds and fermata_raft_is_leader == 1) > 900
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A scheduled job has not started 15 minutes after its due time."
+          runbook: docs/on-call.md#a-scheduled-job-did-not-run
+
       - alert: FermataPoolMetricsHidden
         expr: max by (job) (fermata_pool_metrics_hidden) == 1
         for: 5m

@@ -35,6 +35,8 @@ pub const GROUPS_MAX: usize = 16;
 pub const SERVER_EVENTS_MAX: usize = 32;
 /// Upper bound of an event's `max` (S182).
 pub const EVENT_JOBS_MAX: u64 = 100_000;
+/// Maximum cron expressions of an event (S198).
+pub const SCHEDULES_MAX: usize = 8;
 /// Maximum nodes of a workflow.
 pub const NODES_MAX: usize = 256;
 /// Maximum entries in each list of a poll; also the upper bound of `max_jobs` (S3).

@@ -17,10 +17,13 @@ use crate::params::Params;
 use crate::pauses::PauseView;
 use crate::query::{Consistency, PageQuery};
 use crate::time::Timestamp;
+use crate::triggers::{self, ScheduleStatus};
 
 pub use crate::compat::events::*;
 
-/// A named job definition. A `PUT` replaces all of it; absent fields take their defaults.
+/// A named job definition. A `PUT` replaces it, and absent fields take their defaults. The exceptions are
+/// `schedule`, `time_zone`, `notify`, `owner` and `tenant`, which older clients do not know: an absent one
+/// keeps its stored value, and `null` removes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an event: an object")]
 #[serde(rename = "Event")]
@@ -94,7 +97,49 @@ pub struct EventDefinition {
         deserialize_with = "integer::optional::<_, _, 1, { bounds::EVENT_JOBS_MAX }>"
     )]
     pub max: Option<u64>,
-    /// Its jobs in `starting` and `active`. This and the next four fields are returned only with
+    /// Up to eight cron expressions, at whose times the cluster submits a job (S198). A request may give
+    /// one as a string.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "triggers::schedule"
+    )]
+    #[schema(value_type = Option<Vec<String>>)]
+    pub schedule: Option<Option<Vec<String>>>,
+    /// The IANA time zone of the schedule. The default is UTC.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "triggers::nullable"
+    )]
+    #[schema(value_type = Option<String>)]
+    pub time_zone: Option<Option<String>>,
+    /// The event of which the cluster submits a job when one of this event's fails, or a scheduled run does
+    /// not happen (S202).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "triggers::nullable"
+    )]
+    #[schema(value_type = Option<String>)]
+    pub notify: Option<Option<String>>,
+    /// The owner of this event's jobs that the cluster submits. Without one, only admins may cancel them (S201).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "triggers::nullable"
+    )]
+    #[schema(value_type = Option<String>)]
+    pub owner: Option<Option<String>>,
+    /// The tenant of those jobs.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "triggers::nullable"
+    )]
+    #[schema(value_type = Option<String>)]
+    pub tenant: Option<Option<String>>,
+    /// Its jobs in `starting` and `active`. This and the next six fields are returned only with
     /// `status=true`, and are ignored in a `PUT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<u64>,
@@ -110,7 +155,14 @@ pub struct EventDefinition {
     /// The last job that succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success: Option<EventResult>,
-    /// In the response to a `PUT`: its likely mistakes. Ignored in a request.
+    /// The next runs of its schedule, and those that did not happen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule_status: Option<ScheduleStatus>,
+    /// How many cases its `notify` target has yet to report, from any event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreported: Option<u64>,
+    /// Its likely mistakes, in the response to a `PUT` or to a `GET` of one event with `status=true`.
+    /// Ignored in a request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -125,6 +177,29 @@ impl EventDefinition {
             ..Self::default()
         }
     }
+
+    /// The cron expressions in `schedule`, if any.
+    #[must_use]
+    pub fn expressions(&self) -> &[String] {
+        self.schedule
+            .as_ref()
+            .and_then(Option::as_deref)
+            .unwrap_or_default()
+    }
+
+    /// Sets each absent field that a `PUT` would keep to `null`, so that the request replaces the whole event.
+    /// Nodes before 0.7.0 reject such a request.
+    pub fn remove_absent_fields(&mut self) {
+        self.schedule.get_or_insert(None);
+        for field in [
+            &mut self.time_zone,
+            &mut self.notify,
+            &mut self.owner,
+            &mut self.tenant,
+        ] {
+            field.get_or_insert(None);
+        }
+    }
 }
 
 /// The query of `GET` and `PUT /v1/events/{id}`.
@@ -132,7 +207,7 @@ impl EventDefinition {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EventQuery {
-    /// Adds `running`, `queued`, `pause`, `last_result` and `last_success`.
+    /// Adds the event's status, such as `running`, `last_result` and `schedule_status`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<bool>,
     /// The read consistency. Applies to reads only.
@@ -164,7 +239,7 @@ pub struct EventsQuery {
     /// Makes a follower redirect to the leader with 307 instead of forwarding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
-    /// Adds `running`, `queued`, `pause`, `last_result` and `last_success`.
+    /// Adds the event's status, such as `running`, `last_result` and `schedule_status`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<bool>,
 }

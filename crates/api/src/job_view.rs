@@ -242,6 +242,9 @@ pub struct Job {
     /// The tenant (S69).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// The due time, if a schedule submitted this job or the one that it reruns (S199).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduled_at: Option<Timestamp>,
     /// The owner of the API key that launched it (S59).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,

@@ -70,6 +70,7 @@ pub mod settings;
 pub mod stats;
 pub mod time;
 pub mod trace;
+pub mod triggers;
 pub mod usage;
 pub mod vendor;
 pub mod warnings;

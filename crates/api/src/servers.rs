@@ -313,6 +313,9 @@ pub struct JobOffer {
     /// The tenant (S69).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// The due time, if a schedule submitted this job or the one that it reruns (S199).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduled_at: Option<Timestamp>,
 }
 
 /// The request body of a [`crate::events::StartAction`].

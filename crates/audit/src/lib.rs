@@ -34,6 +34,8 @@ pub mod quota;
 mod rate_model;
 mod record;
 mod report;
+#[doc(hidden)]
+pub mod schedules;
 
 pub use history::{Contradiction, History, HistoryError};
 pub use invariants::check;

@@ -1,4 +1,5 @@
-//! Computes when the next local second, minute, hour, day, week and month begin (S24, S83).
+//! Computes when the next local second, minute, hour, day, week and month begin (S24, S83), and when
+//! a cron schedule is due (S198).
 //!
 //! Opening a zone, from system files ([`Zone::named`]) or the built-in database
 //! ([`Zone::built_in`]), converts it to a list of UTC offset transitions. A lookup is then a binary
@@ -20,8 +21,11 @@
 
 mod boundaries;
 mod built_in;
+mod cron;
 mod error;
+mod local_time;
 mod offsets;
+mod schedule;
 mod system;
 
 use std::fmt;
@@ -29,7 +33,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use boundaries::Boundaries;
+#[doc(hidden)]
+pub use cron::{Expression, InvalidExpression};
 pub use error::CalendarError;
+#[doc(hidden)]
+pub use schedule::Schedule;
 
 use offsets::Offsets;
 

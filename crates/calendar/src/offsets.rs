@@ -63,6 +63,11 @@ impl Offsets {
         (at_s - cycles_s, cycles_s)
     }
 
+    /// Local time minus UTC at any instant.
+    pub(crate) fn offset_at(&self, at_s: i64) -> i64 {
+        self.span_at(self.within_list(at_s).0).offset_s
+    }
+
     pub(crate) fn span_at(&self, at_s: i64) -> Span {
         self.span(self.changes.partition_point(|change| change.at_s <= at_s))
     }

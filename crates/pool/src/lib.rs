@@ -36,6 +36,7 @@
 //! - An API key with `tenants` or `groups` is *confined*: what it adds to shared rates is capped.
 //! - A *waiter class* is a set of plain heads that buckets and servers treat identically.
 //! - A *managed head* has a cost or a quota, or takes turns with tenants. Any other is *plain*.
+//! - A job is *triggered* if the cluster submitted it, for a schedule or as a notification.
 //! - A *job spec* ([`job_spec::JobSpec`]) is the resolved definition that a job was launched with.
 //!
 //! # Complexity
@@ -76,6 +77,8 @@ pub use collections::{steps, violations};
 pub use engine::Pool;
 pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
+#[doc(hidden)]
+pub use model::triggers;
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
     access, attribute, audit, format, id, job, job_spec, job_spec as terms, ledger, limits, memory,

@@ -2,7 +2,7 @@
 //!
 //! [`Replica`] is the entry point. Each layer imports only from those listed after it:
 //!
-//! - `node`: startup and the public handle.
+//! - `node`: startup, the public handle, and the task that submits scheduled jobs and notifications.
 //! - `rpc`: handlers for incoming peer requests.
 //! - `leader`: proposals, lease expiry and read index rounds.
 //! - `cluster`: membership, peer status, divergence detection and format upgrades.
@@ -59,6 +59,10 @@ pub use crate::model::status::{Health, Leadership, MemberStatus, Report, Role, R
 pub use crate::model::timers::{Timer, Timers, TimersError};
 pub use crate::node::renewals::Arrival;
 pub use crate::node::replica::{Replica, SnapshotTaken};
+#[doc(hidden)]
+pub use crate::node::schedules::parse_expressions;
+#[doc(hidden)]
+pub use crate::node::triggers::JobTemplates;
 pub use crate::peer::forward::ForwardedHandler;
 pub use crate::store::data_dir::automatic_id;
 pub use crate::store::state_machine::CopyEvent;

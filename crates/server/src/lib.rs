@@ -152,6 +152,12 @@ async fn run(
     let keys = tokio::spawn(middleware::auth::maintain(app.clone()));
     let metrics = tokio::spawn(telemetry::metrics::follow(app.clone()));
     let denials = tokio::spawn(state::denials::commit_periodically(app.clone()));
+    let triggers = tokio::spawn(replica.clone().submit_triggered_jobs(
+        fermata_replica::JobTemplates {
+            new_id: || idempotency::job_id::choose(None, None, 0).into(),
+            notification_params: convert::triggers::notification_params,
+        },
+    ));
     let actions = tokio::spawn(start_actions::run(app));
     let forwarded = router.clone();
     // The replica invokes this on its own threads, so move the work to the server's runtime.
@@ -174,6 +180,7 @@ async fn run(
     keys.abort();
     metrics.abort();
     denials.abort();
+    triggers.abort();
     actions.abort();
     drop(stop_audit);
     let _ = audit.await;

@@ -138,7 +138,9 @@ impl Faults {
         if now >= self.next && now < self.until {
             self.next = now + self.draw_duration(PAUSE_MS);
             let fault = match self.scenario {
-                Scenario::Quotas | Scenario::Commands => self.draw_failover(cluster),
+                Scenario::Quotas | Scenario::Commands | Scenario::Schedules => {
+                    self.draw_failover(cluster)
+                }
                 Scenario::Formation => self.draw_interruption(),
                 _ => self.draw(cluster.observer.leader()),
             };
@@ -157,7 +159,7 @@ impl Faults {
 
     fn draw_duration(&mut self, usual_ms: std::ops::Range<u64>) -> Duration {
         let range_ms = match self.scenario {
-            Scenario::Quotas | Scenario::Commands => BRIEF_MS,
+            Scenario::Quotas | Scenario::Commands | Scenario::Schedules => BRIEF_MS,
             Scenario::Formation => FORMATION_MS,
             _ => usual_ms,
         };

@@ -9,13 +9,18 @@ use crate::protocol;
 use crate::scenario::Scenario;
 use crate::trace::EventKind;
 use fermata_replica::environment::Environment;
-use fermata_replica::{Config, CopyEvent, FORMAT_LATEST, Options, Replica, Start, Timing, Zone};
+use fermata_replica::{
+    Config, CopyEvent, FORMAT_LATEST, JobTemplates, Options, Replica, Start, Timing, Zone,
+};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Numbers the jobs that leaders submit. A process simulates one run.
+static JOB_IDS: AtomicU32 = AtomicU32::new(0);
 
 /// Each node has another time zone. Leaders use their own, and the states must still agree (F17).
 const ZONES: [&str; 4] = [
@@ -53,6 +58,7 @@ impl Binary {
         let initial = match seed % 4 {
             // Older binaries do not report their disks.
             _ if scenario == Scenario::PartialFailures => FORMAT_LATEST,
+            _ if scenario == Scenario::Schedules => FORMAT_LATEST,
             // Some commands exist only on this format.
             _ if scenario == Scenario::Commands => 2,
             0 => 2,
@@ -135,6 +141,12 @@ impl Node {
             tokio::spawn(watch_elections(replica.clone(), self.observer.clone()));
         }
         tokio::spawn(protocol::serve(replica.clone(), self.network.clone()));
+        if self.scenario.has_schedules() {
+            tokio::spawn(replica.clone().submit_triggered_jobs(JobTemplates {
+                new_id: || format!("triggered-{}", JOB_IDS.fetch_add(1, Ordering::Relaxed)).into(),
+                notification_params: |_, _| None,
+            }));
+        }
         if self.scenario.checks_health() {
             tokio::spawn(check_health(replica.clone(), self.observer.clone()));
         }

@@ -40,6 +40,10 @@ const FAULTS_BEGIN: Duration = Duration::from_secs(4);
 const FAULTS_END: Duration = Duration::from_secs(40);
 /// The same in the `quotas` and `commands` scenarios, whose faults are more frequent.
 const QUOTAS_FAULTS_END: Duration = Duration::from_secs(30);
+/// The same in the `schedules` scenario. A minute begins after 20 s, and the next after 80 s.
+const SCHEDULES_FAULTS_END: Duration = Duration::from_secs(84);
+/// How long its workload continues, so that a run which no leader fires is noticed.
+const SCHEDULES_WORKLOAD: Duration = Duration::from_secs(100);
 /// The same in the `formation` scenario, whose faults begin at once.
 const FORMATION_FAULTS_END: Duration = Duration::from_secs(5);
 /// How long its workload continues, so that the last faults are repaired.
@@ -88,8 +92,8 @@ pub(crate) struct Run<'a> {
 impl<'a> Run<'a> {
     fn new(scenario: Scenario, seed: u64, prints: bool, steps: &'a AtomicU64) -> Self {
         let observer = Observer::default();
-        if scenario == Scenario::Commands {
-            observer.start_replay();
+        if scenario.has_schedules() {
+            observer.start_replay(scenario == Scenario::Commands);
         }
         for expectation in users::expectations() {
             observer.record(Record::Expect(expectation));
@@ -179,6 +183,10 @@ impl<'a> Run<'a> {
             let user = self.user("commands".to_owned(), faults_end);
             return self.sim.client("commands", commands::run(user));
         }
+        if self.scenario == Scenario::Schedules {
+            let user = self.user("schedules".to_owned(), faults_end);
+            return self.sim.client("schedules", commands::run_schedules(user));
+        }
         for number in 1..=WORKERS.min(hosts_max) {
             let network = self.network(format!("w{number}"));
             let observer = self.cluster.observer.clone();
@@ -233,6 +241,7 @@ impl<'a> Run<'a> {
             last_launch: match self.scenario {
                 Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => DEADLINE,
                 Scenario::Commands
+                | Scenario::Schedules
                 | Scenario::Formation
                 | Scenario::Standard
                 | Scenario::Wan
@@ -247,6 +256,7 @@ impl<'a> Run<'a> {
             Scenario::Quotas | Scenario::Commands => {
                 (2, QUOTAS_FAULTS_END, FAULTS_BEGIN..QUOTAS_FAULTS_END)
             }
+            Scenario::Schedules => (0, SCHEDULES_WORKLOAD, FAULTS_BEGIN..SCHEDULES_FAULTS_END),
             Scenario::Formation => (1, FORMATION_WORKLOAD, Duration::ZERO..FORMATION_FAULTS_END),
             _ => (u64::MAX, FAULTS_END, FAULTS_BEGIN..FAULTS_END),
         };
@@ -299,7 +309,7 @@ impl<'a> Run<'a> {
         if self.scenario.has_quotas() {
             println!("{}", observer.coverage());
         }
-        if self.scenario == Scenario::Commands {
+        if self.scenario.has_schedules() {
             println!("{}", observer.replay(Replay::summary));
         }
         if passed {

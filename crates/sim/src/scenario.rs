@@ -14,6 +14,8 @@ pub(crate) enum Scenario {
     Quotas,
     /// Every command and attribute, during upgrades from format 2 and frequent failovers.
     Commands,
+    /// Schedules and notifications under frequent failovers, across two due times.
+    Schedules,
     /// Safety and progress when empty nodes form a cluster under crashes and partitions.
     Formation,
     /// Availability of the standard profile at a 50 ms round trip.
@@ -33,6 +35,7 @@ impl Scenario {
             Scenario::StaleLeader => "stale-leader",
             Scenario::Quotas => "quotas",
             Scenario::Commands => "commands",
+            Scenario::Schedules => "schedules",
             Scenario::Formation => "formation",
             Scenario::Standard => "standard",
             Scenario::Wan => "wan",
@@ -47,6 +50,7 @@ impl Scenario {
             | Scenario::StaleLeader
             | Scenario::Quotas
             | Scenario::Commands
+            | Scenario::Schedules
             | Scenario::Formation
             | Scenario::Latency => Timers::FAST,
             Scenario::Standard | Scenario::PartialFailures => Timers::STANDARD,
@@ -61,6 +65,7 @@ impl Scenario {
             | Scenario::StaleLeader
             | Scenario::Quotas
             | Scenario::Commands
+            | Scenario::Schedules
             | Scenario::Formation
             | Scenario::Latency
             | Scenario::PartialFailures => None,
@@ -72,6 +77,11 @@ impl Scenario {
     /// Whether it runs the workload of costs, backoffs and tenants.
     pub(crate) fn has_quotas(self) -> bool {
         matches!(self, Scenario::Faults | Scenario::Quotas)
+    }
+
+    /// Whether it has scheduled events. The observer then replays the log.
+    pub(crate) fn has_schedules(self) -> bool {
+        matches!(self, Scenario::Commands | Scenario::Schedules)
     }
 
     /// Whether every node checks its health continuously.

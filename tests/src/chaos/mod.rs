@@ -20,6 +20,7 @@ mod power;
 mod processes;
 mod proxy;
 mod resets;
+mod schedules;
 mod testbed;
 mod workers;
 
@@ -79,11 +80,13 @@ pub enum FaultScenario {
     AllDisksFull,
     /// Kill all nodes, and leave a torn write in each log.
     PowerCut,
+    /// Kill the leader (SIGKILL) at the due time of many schedules.
+    KillAtDueTime,
 }
 
 impl FaultScenario {
     /// Every scenario, in run order.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::KillLeader,
         Self::KillFollower,
         Self::KillAll,
@@ -105,6 +108,7 @@ impl FaultScenario {
         Self::MoveLeadership,
         Self::CutWorker,
         Self::PauseWorker,
+        Self::KillAtDueTime,
     ];
 
     /// The name of its script in `scripts/chaos`.
@@ -132,6 +136,7 @@ impl FaultScenario {
             Self::SlowLeaderDisk => "slow-leader-disk",
             Self::AllDisksFull => "all-disks-full",
             Self::PowerCut => "power-cut",
+            Self::KillAtDueTime => "kill-at-due-time",
         }
     }
 
@@ -161,6 +166,7 @@ impl FaultScenario {
             | Self::KillFollower
             | Self::KillAll
             | Self::PowerCut
+            | Self::KillAtDueTime
             | Self::PauseLeader
             | Self::ReplaceDisks
             | Self::RollingRestart
@@ -192,6 +198,7 @@ impl FaultScenario {
             Self::SlowLeaderDisk => disks::slow_leader(testbed).await,
             Self::AllDisksFull => disks::all_full(testbed).await,
             Self::PowerCut => power::cut(testbed).await,
+            Self::KillAtDueTime => schedules::kill_at_due_time(testbed).await,
         }
     }
 }

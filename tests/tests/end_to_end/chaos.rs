@@ -75,6 +75,7 @@ scenarios! {
     #[ignore = "needs root and ip"]
     cut_worker: CutWorker,
     pause_worker: PauseWorker,
+    kill_at_due_time: KillAtDueTime,
 }
 
 #[tokio::test(flavor = "multi_thread")]

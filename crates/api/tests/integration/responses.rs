@@ -46,6 +46,7 @@ fn responses_round_trip() {
     round_trip::<Pool>(&documents["pool"]);
     round_trip::<Window>(&documents["window"]);
     round_trip::<Explanation>(&documents["why"]);
+    round_trip::<fermata_api::events::EventDefinition>(&documents["scheduled_event"]);
     round_trip::<DryRunResponse>(&documents["dry_run"]);
     round_trip::<ClusterView>(&documents["cluster"]);
     round_trip::<Page<AuditRecord>>(&documents["audit"]);

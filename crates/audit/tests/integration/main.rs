@@ -8,3 +8,4 @@
 
 mod histories;
 mod quotas;
+mod schedules;

@@ -8,6 +8,7 @@
 mod brute_force;
 mod periods;
 mod reference_values;
+mod schedules;
 mod sources;
 
 use std::fs;

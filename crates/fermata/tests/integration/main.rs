@@ -45,6 +45,7 @@ mod quotas;
 mod reached_limits;
 mod recovery;
 mod refunds;
+mod schedules;
 mod secure_setup;
 mod shared_cluster;
 mod shell;

@@ -59,6 +59,7 @@ impl Pool {
             ..Stats::default()
         };
         self.usage.reset_refunds();
+        self.triggers.reset_totals();
         Outcome::Done
     }
 

@@ -35,6 +35,8 @@ macro_rules! dispatched_earlier {
             | Command::TakeBatch(_)
             | Command::PermitBatch(_)
             | Command::Promote { .. }
+            | Command::Fire(_)
+            | Command::Notify(_)
             | Command::Pause { .. }
             | Command::Resume { .. }
             | Command::Dismiss(_)
@@ -207,6 +209,8 @@ impl Pool {
         let upgraded = matches!(command, legacy_command!()).then(|| upgrade(command.clone()));
         let (command, attributes) = upgraded.as_ref().unwrap_or(command).split_attributes();
         check_attributes(command, attributes).map_err(Refusal::Invalid)?;
+        let of_event = self.definitions.attributes_to_store(command, attributes);
+        let attributes = of_event.as_deref().unwrap_or(attributes);
         self.quota_editor().end_preparation(command);
         if let Command::AuditBulk(step) = command {
             self.access
@@ -299,6 +303,8 @@ impl Pool {
             Command::Resume { scope } => self
                 .resume(scope, actor, context.index)
                 .map(PendingOutcome::Plain),
+            Command::Fire(firing) => self.fire(firing, context),
+            Command::Notify(notification) => self.submit_notification(notification, context),
             Command::Dismiss(job) => self.dismiss(*job),
             Command::AssignPlan(assignment) => self
                 .quota_editor()
@@ -334,10 +340,12 @@ impl Pool {
     ) -> Result<Outcome, Refusal> {
         let (definitions, header) = (&mut self.definitions, &mut self.header);
         match command {
-            Command::PutEvent { event, if_revision } => {
-                self.put_event(event, *if_revision, attributes)
+            Command::PutEvent { event, if_revision } => self.edit_event(&event.id, |pool| {
+                pool.put_event(event, *if_revision, attributes)
+            }),
+            Command::DeleteEvent { event, if_revision } => {
+                self.edit_event(event, |pool| pool.delete_event(event, *if_revision))
             }
-            Command::DeleteEvent { event, if_revision } => self.delete_event(event, *if_revision),
             Command::PutCategory {
                 category,
                 if_revision,

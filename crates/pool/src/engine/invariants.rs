@@ -22,6 +22,7 @@ impl Pool {
         self.fleet.check_invariants()?;
         self.usage.check_invariants()?;
         self.ledger.check_invariants()?;
+        (self.triggers).check_invariants(|job| self.jobs.is_unfinished(job))?;
         self.waiters_view().check_invariants()?;
         if !self.totals_agree() {
             return Err("the counts of jobs by state do not add up".into());

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `apply`, `timers`, `takeover` | One log entry: the advance of time, a new leader, then the commands |
 //! | `jobs`, `fleet`, `takes` | The commands that start and end work |
+//! | `triggers` | The jobs that the cluster submits by itself |
 //! | `admin`, `controls`, `pauses` | An admin's edits, resets, overrides and pauses |
 //! | `snapshot`, `restore` | The state as rows |
 //! | `borrows` | Lends the parts to the types of the modules below, which do not know `Pool` |
@@ -35,6 +36,7 @@ mod takeover;
 mod takes;
 mod time_change;
 mod timers;
+mod triggers;
 mod usage;
 
 use crate::collections::digest::hash_of;
@@ -48,6 +50,7 @@ use crate::parts::fleet::Fleet;
 use crate::parts::jobs::Jobs;
 use crate::parts::ledger::Ledger;
 use crate::parts::receipts::Receipts;
+use crate::parts::triggers::Triggers;
 use crate::parts::usage::Usage;
 use crate::parts::waiters::Waiters;
 use crate::parts::windows::Windows;
@@ -70,6 +73,7 @@ pub struct Pool {
     pub(crate) windows: Box<Windows>,
     pub(crate) receipts: Box<Receipts>,
     pub(crate) ledger: Box<Ledger>,
+    pub(crate) triggers: Box<Triggers>,
     walk: Option<WalkState>,
     records_rate_checks: bool,
     /// Set on the partial copy of a dry run, whose counts include jobs that it lacks.
@@ -110,7 +114,7 @@ impl Pool {
         self.header.now()
     }
 
-    fn parts(&self) -> [&dyn Tables; 9] {
+    fn parts(&self) -> [&dyn Tables; 10] {
         [
             &self.jobs,
             &*self.receipts,
@@ -121,10 +125,11 @@ impl Pool {
             &self.fleet,
             &self.definitions,
             &self.access,
+            &*self.triggers,
         ]
     }
 
-    fn parts_mut(&mut self) -> [&mut dyn Tables; 9] {
+    fn parts_mut(&mut self) -> [&mut dyn Tables; 10] {
         [
             &mut self.jobs,
             &mut *self.receipts,
@@ -135,6 +140,7 @@ impl Pool {
             &mut self.fleet,
             &mut self.definitions,
             &mut self.access,
+            &mut *self.triggers,
         ]
     }
 

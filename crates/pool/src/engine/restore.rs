@@ -106,6 +106,7 @@ impl Pool {
         self.ledger.rebuild_indexes();
         self.windows.rebuild_indexes();
         self.receipts.rebuild_indexes();
+        self.triggers.rebuild_indexes();
         self.share_budget();
         self.scheduler().rebuild_indexes();
     }

@@ -193,6 +193,9 @@ impl Pool {
                 rewind.shift(pause.until.iter_mut().chain([&mut pause.since]));
             }
             Row::EventResults(_, results) => results.to_mut().rewind(rewind),
+            Row::Schedule(_, state) => state.to_mut().rewind(rewind),
+            Row::Notifications(_, state) => rewind.shift([&mut state.to_mut().not_before]),
+            Row::ScheduledRuns(totals) => rewind.shift(&mut totals.not_run_at),
             Row::ServerExpiry(_, at) => rewind.shift(at),
             Row::Receipt(_, receipt) => rewind.shift([&mut receipt.at]),
             Row::Slowdown(_, slowdown) => slowdown.to_mut().rewind(rewind),

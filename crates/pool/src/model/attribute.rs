@@ -16,7 +16,7 @@ use crate::model::command::Command;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, EVENT_CONTROLS, FAILED_JOBS, INHERITED_PLACES,
     KEPT_BUDGETS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
-    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, VENDOR_CALLS, WORKER_CHURN,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -129,6 +129,21 @@ pub enum Attribute {
     UnlessSuperseded,
     /// The running attempt of the job in `Borrows` (S196).
     BorrowsAttempt(u32),
+    /// The cron expressions of an event. An edit that omits this or one of the next four keeps the stored
+    /// value, and an empty one removes it (S198).
+    Schedule(Vec<Box<str>>),
+    /// The time zone of an event's schedule.
+    TimeZone(Option<Box<str>>),
+    /// The event whose jobs report an event's failures.
+    Notify(Option<Box<str>>),
+    /// The owner of the jobs of an event that the cluster submits.
+    Owner(Option<Box<str>>),
+    /// The tenant of those jobs.
+    EventTenant(Option<Box<str>>),
+    /// The due time of a scheduled job, or of the one that a launch reruns (S199).
+    ScheduledAt(Instant),
+    /// A job reports the failures of other events, or reruns one that does (S203).
+    Notification,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -231,6 +246,13 @@ impl Attribute {
             Self::WaitingSince(_) => ("waiting since", INHERITED_PLACES, &[]),
             Self::UnlessSuperseded => ("unless superseded", INHERITED_PLACES, &[Launch]),
             Self::BorrowsAttempt(_) => ("borrows_attempt", NESTED_WORK, &[Launch]),
+            Self::Schedule(_) => ("schedule", TRIGGERS, &[Event]),
+            Self::TimeZone(_) => ("time_zone", TRIGGERS, &[Event]),
+            Self::Notify(_) => ("notify", TRIGGERS, &[Event]),
+            Self::Owner(_) => ("owner", TRIGGERS, &[Event]),
+            Self::EventTenant(_) => ("tenant", TRIGGERS, &[Event]),
+            Self::ScheduledAt(_) => ("scheduled_at", TRIGGERS, &[Launch]),
+            Self::Notification => ("notification", TRIGGERS, &[Launch]),
         }
     }
 

@@ -177,6 +177,10 @@ pub enum Field {
     StartsOn,
     Credits,
     ReplacedBy,
+    Schedule,
+    TimeZone,
+    Notify,
+    Tenant,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

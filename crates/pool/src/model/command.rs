@@ -27,6 +27,7 @@ use crate::model::rerun::BulkStep;
 use crate::model::time::{Instant, Stamp};
 use crate::model::time_change::TimeChange;
 use crate::model::trace::TraceContext;
+use crate::model::triggers::{Firing, Notification};
 
 /// The term of the leader that proposed an entry (S39).
 #[derive(
@@ -392,6 +393,10 @@ pub enum Command {
         /// Its new priority. The default is that of the first of those jobs.
         priority: Option<i8>,
     },
+    /// Advances a schedule, and launches the job of its latest due time (S199). Since format 7.
+    Fire(Box<Firing>),
+    /// Launches a job that reports failures (S203). Since format 7.
+    Notify(Box<Notification>),
 }
 
 /// A change of membership or leadership.

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::job::{End, Job, State};
+use super::outcome::Reason;
 use super::quota::CODE_THROTTLED;
 use super::retention::JobResult;
 use super::validation::truncate;
@@ -41,12 +42,7 @@ impl JobError {
         let (State::Ended(end), Some(JobResult::Failed)) = (&job.state, JobResult::of(job)) else {
             return None;
         };
-        let line = match end.result {
-            // The output of a job that was stopped ends at an arbitrary line.
-            Err(reason) => reason.code().into(),
-            Ok(code) => last_line(&end.description)
-                .map_or_else(|| format!("exit code {code}"), String::from),
-        };
+        let line = error_line(end.result, &end.description);
         Some(Self {
             group: hash_of(&(end.result.ok(), group_of(&line))) as u32,
             line,
@@ -61,6 +57,14 @@ impl End {
         self.last.is_none()
             || &*self.description == "withdrawn"
             || self.result == Ok(CODE_THROTTLED)
+    }
+}
+
+pub(super) fn error_line(result: Result<i32, Reason>, output: &str) -> String {
+    match result {
+        // The output of a job that was stopped ends at an arbitrary line.
+        Err(reason) => reason.code().into(),
+        Ok(code) => last_line(output).map_or_else(|| format!("exit code {code}"), String::from),
     }
 }
 

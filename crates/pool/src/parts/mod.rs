@@ -13,6 +13,7 @@ pub(super) mod gates;
 pub(super) mod jobs;
 pub(super) mod ledger;
 pub(super) mod receipts;
+pub(super) mod triggers;
 pub(super) mod usage;
 pub(super) mod waiters;
 pub(super) mod windows;

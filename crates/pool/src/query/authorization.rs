@@ -54,7 +54,7 @@ impl Pool {
     }
 
     /// Whether a key may act as the launcher of a job. A job without an owner belongs to every key
-    /// whose bindings cover it.
+    /// whose bindings cover it, unless the cluster submitted it.
     #[must_use]
     pub fn owns_job(&self, key: &ApiKey, job: JobNumber) -> bool {
         self.authorizer().owns_job(key, job)

@@ -3,8 +3,10 @@
 use alloc::boxed::Box;
 
 use crate::engine::Pool;
+use crate::model::definitions::Event;
 use crate::model::event_results::EventResults;
 use crate::model::job::JobNumber;
+use crate::model::server::is_targeted;
 
 /// How many lanes a job's position counts besides its own.
 const LANES_COUNTED_MAX: usize = 16;
@@ -55,6 +57,18 @@ impl Pool {
     #[must_use]
     pub fn event_results(&self, event: &str) -> Option<&EventResults> {
         self.usage.event_results(event)
+    }
+
+    /// An enabled server without an event filter that the event's targets allow.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unfiltered_server_for(&self, event: &Event) -> Option<&str> {
+        let (_, server) = self.fleet.iter().find(|(number, server)| {
+            server.definition.enabled
+                && is_targeted(server, &event.targets)
+                && self.fleet.events_of(*number).is_empty()
+        })?;
+        Some(&server.definition.id)
     }
 
     /// The only events whose jobs a server runs. Empty if it runs any.

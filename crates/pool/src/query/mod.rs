@@ -21,6 +21,7 @@ mod selection;
 mod series;
 mod spending;
 mod tenants;
+mod triggers;
 mod usage;
 mod usage_scan;
 mod view;

@@ -16,7 +16,7 @@ use crate::model::format::{
     FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, LANES, LEDGER, LEDGER_ISOLATION,
     LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS,
     QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS,
-    SHARED_PARAMS, TIME_CHANGES, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
+    SHARED_PARAMS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ScopeNumber,
@@ -47,6 +47,7 @@ use crate::model::share::ShareClock;
 use crate::model::slowdown::Slowdown;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
+use crate::model::triggers::{NotificationState, RunTotals, ScheduleState};
 use crate::schema::header::{Header, StoredCategory, StoredEvent, StoredQuota};
 
 macro_rules! rows {
@@ -275,4 +276,10 @@ rows! {
     Ticket(JobNumber, JobNumber) since INHERITED_PLACES;
     /// The last replacement with a key, while jobs with that key that did not succeed are retained (S192).
     LastReplacement(ReplacedKey, JobLink) since INHERITED_PLACES;
+    /// The progress of an event's schedule (S199).
+    Schedule(Arc<str>, Cow<'a, ScheduleState>) since TRIGGERS;
+    /// The cases that an event's jobs have yet to report (S202).
+    Notifications(Arc<str>, Cow<'a, NotificationState>) since TRIGGERS;
+    /// What became of all due times since the counters were reset (S199).
+    ScheduledRuns(RunTotals) since TRIGGERS;
 }

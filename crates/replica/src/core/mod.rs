@@ -56,7 +56,7 @@ pub(crate) struct Core {
     /// For messages.
     pub(crate) data_dir: String,
     pub(crate) zone: Zone,
-    /// The zones of quotas.
+    /// The zones of quotas and schedules.
     pub(crate) zones: calendars::Zones,
     pub(crate) timers: Timers,
     /// The newest state format that this node supports.

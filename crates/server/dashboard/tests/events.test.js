@@ -173,3 +173,42 @@ pageTest("enabling a server keeps its event filter", {}, async (page, open) => {
   await confirm(page, "Enable");
   assert.deepEqual((await cluster.api("GET", "servers/narrow")).events, events);
 });
+
+pageTest("the form edits a schedule, and the pages show its runs", {}, async (page, open) => {
+  await cluster.api("PUT", "events/nightly", { notify: "alert" });
+  await open("events/nightly");
+  await field(page, "Schedule").fill("0 2 * * *; 0,30 3 * * sun");
+  await field(page, "Time zone").fill("Asia/Tokyo");
+  await field(page, "Notify").fill("");
+  await save(page);
+  const stored = await cluster.api("GET", "events/nightly");
+  assert.deepEqual(stored.schedule, ["0 2 * * *", "0,30 3 * * sun"]);
+  assert.equal(stored.notify, undefined);
+  await see(page, /0[23]:00 Asia\/Tokyo/);
+
+  // A skipped run takes two real minutes, so the response gets one.
+  const skipped = {
+    kind: "skipped",
+    job: "j",
+    scheduled_at: "2027-01-04T17:00:00.000Z",
+    message: "job j was unfinished",
+  };
+  await page.route(/\/v1\/events.*status=true/, async (route) => {
+    const json = await (await route.fetch()).json();
+    for (const { schedule_status: status } of json.items ?? [json]) {
+      if (status) Object.assign(status, { skipped: 2, not_run: [skipped] });
+    }
+    await route.fulfill({ json });
+  });
+  await see(card(page, "Runs that did not happen"), "job j was unfinished");
+  await capture(page, "event-schedule");
+  await open("events");
+  await see(row(page, "nightly"), "2 skipped");
+  await capture(page, "events-schedule");
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+
+  await open("events/nightly");
+  await field(page, "Schedule").fill("");
+  await save(page);
+  assert.equal((await cluster.api("GET", "events/nightly")).schedule, undefined);
+});

@@ -11,7 +11,7 @@ use fermata_pool::{Pool, job};
 
 use super::to_api::time;
 use super::visibility::Visibility;
-use super::{pauses, rejections};
+use super::{pauses, rejections, triggers};
 
 /// The code of a reason that is an event's `max`.
 pub(super) const MAX_CODE: &str = "event_max";
@@ -30,6 +30,7 @@ pub(crate) fn add_status(
         shown.last_result = stored.recent.last().map(result);
         shown.last_success = stored.last_success.as_ref().map(result);
     }
+    triggers::add_status(pool, id, visibility, shown);
 }
 
 pub(crate) fn results(pool: &Pool, id: &str, visibility: &Visibility) -> EventResults {

@@ -14,7 +14,7 @@ use fermata_pool::command::{
     Algo, Category, Command, Event, EventKind, Executor, Header, Holder, Launch, Node, OnFailure,
     Override, PARAMS_BYTES_MAX, Parent, ResolveLimits, ServerDefinition, Settings, StartAction,
 };
-use fermata_pool::format::Features;
+use fermata_pool::format::{Features, TRIGGERS};
 use fermata_pool::id::{check_id, check_key, check_scope_name};
 use fermata_pool::limits::{
     Align, InvalidField, JobLimit, Limit, LimitKind, Mode, QueueLimit, RATE_MAX, RateLimit,
@@ -22,6 +22,8 @@ use fermata_pool::limits::{
 };
 use fermata_pool::query::StateKind;
 use fermata_pool::time::Instant;
+use fermata_pool::triggers::EventTriggers;
+use fermata_replica::parse_expressions;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING};
 use http::uri::Scheme;
 use http::{HeaderName, HeaderValue, Uri};
@@ -88,8 +90,10 @@ pub(crate) fn launch(
     Ok(launch)
 }
 
+/// A cluster before format [`TRIGGERS`] has no schedule to remove, so a null field needs no attribute there.
 pub(crate) fn event_attributes(
     body: &events::EventDefinition,
+    format: u32,
 ) -> Result<Vec<Attribute>, ProblemDetails> {
     let rates = (body.inherit_rates == Some(false)).then_some(Attribute::NoInheritedRates);
     let timeout = body.queue_timeout_s.map(Attribute::QueueTimeout);
@@ -97,7 +101,20 @@ pub(crate) fn event_attributes(
     Ok([rates, timeout, max.map(Attribute::Max)]
         .into_iter()
         .flatten()
+        .chain(super::triggers::attributes(body, format >= TRIGGERS))
         .collect())
+}
+
+/// Validates an event's triggers, except its time zone, which only the leader can look up.
+pub(crate) fn check_triggers(
+    event: &Event,
+    attributes: &[Attribute],
+) -> Result<(), ProblemDetails> {
+    let triggers = EventTriggers::of(attributes);
+    triggers.check(event).map_err(invalid)?;
+    parse_expressions(triggers.schedule)
+        .map(drop)
+        .map_err(invalid)
 }
 
 pub(crate) fn event(body: events::EventDefinition, id: &str) -> Result<Event, ProblemDetails> {

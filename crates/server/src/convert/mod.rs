@@ -28,6 +28,7 @@ pub(crate) mod submission;
 pub(crate) mod summary;
 pub(crate) mod takes;
 pub(crate) mod to_api;
+pub(crate) mod triggers;
 pub(crate) mod usage;
 pub(crate) mod visibility;
 pub(crate) mod why;

@@ -5,15 +5,17 @@ use fermata_api::limits::Limit;
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::settings::Settings;
+use fermata_pool::format::TRIGGERS;
 pub use fermata_pool::format::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
 pub use fermata_pool::named_quota::PLANS_MAX;
 pub use fermata_pool::query::FAILED_RETENTION_S_DEFAULT;
 use fermata_pool::query::Stored;
+use fermata_pool::triggers::EventTriggers;
 
-use crate::convert::{from_api, named_quotas, to_api};
+use crate::convert::{from_api, named_quotas, to_api, triggers};
 
-/// Normalizes an event, which must have an id.
+/// Normalizes an event, which must have an id. Only the leader can tell whether a time zone exists.
 ///
 /// # Errors
 /// The problem with which a node would reject it.
@@ -21,7 +23,11 @@ pub fn event_definition(event: EventDefinition) -> Result<EventDefinition, Probl
     let (id, revision) = (event.id.clone().unwrap_or_default(), event.revision);
     let inherit_rates = event.inherit_rates.filter(|inherits| !inherits);
     let (queue_timeout_s, max) = (event.queue_timeout_s, event.max);
-    let mut event = to_api::event_fields(&stored(&from_api::event(event, &id)?));
+    let attributes = from_api::event_attributes(&event, TRIGGERS)?;
+    let event = from_api::event(event, &id)?;
+    from_api::check_triggers(&event, &attributes)?;
+    let mut event = to_api::event_fields(&stored(&event));
+    triggers::show(EventTriggers::of(&attributes), &mut event);
     event.inherit_rates = inherit_rates;
     event.queue_timeout_s = queue_timeout_s;
     event.max = max;

@@ -4,6 +4,7 @@
 
 use std::collections::HashSet;
 
+use fermata_api::events::EventDefinition;
 use fermata_api::pauses::PauseView;
 use fermata_api::pools::Gate;
 use fermata_api::quotas::{BackoffView, TenantView};
@@ -58,6 +59,18 @@ impl Visibility {
             }
         }
         view
+    }
+
+    pub(crate) fn redact_event(&self, pool: &Pool, event: &mut EventDefinition) {
+        if let Some(Some(target)) = &mut event.notify {
+            redact_unless(self.sees_event(pool, target), target);
+        }
+        if let Some(Some(owner)) = &mut event.owner {
+            redact_unless(self.owner().is_none_or(|own| **own == **owner), owner);
+        }
+        if let Some(Some(tenant)) = &mut event.tenant {
+            redact_unless(self.sees_tenant(tenant), tenant);
+        }
     }
 
     pub(crate) fn redact_backoff(&self, pool: &Pool, mut view: BackoffView) -> BackoffView {

@@ -132,6 +132,7 @@ fn show_links(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
         match attribute {
             Attribute::DedupKey(key) => shown.dedup_key = Some(String::from(&**key)),
             Attribute::CostsMax(costs) => shown.cost_max = costs_by_window(costs),
+            Attribute::ScheduledAt(due) => shown.scheduled_at = Some(time(*due)),
             Attribute::Dismissed => shown.dismissed = true,
             Attribute::Borrows(lender) => shown.borrows = Some(String::from(&**lender)),
             Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
@@ -172,6 +173,8 @@ pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> JobOf
     let options = pool.launch_options(view.number);
     offer.cost = costs_by_window(&options.costs);
     offer.tenant = options.tenant.as_deref().map(Into::into);
+    let due = fermata_pool::find_attribute!(pool.job_attributes(view.number), ScheduledAt);
+    offer.scheduled_at = due.copied().map(time);
     offer
 }
 
@@ -221,6 +224,7 @@ pub(crate) fn event(pool: &Pool, stored: &Stored<'_, Event>) -> EventDefinition 
     shown.inherit_rates = (!pool.inherits_rates(&stored.definition.id)).then_some(false);
     shown.queue_timeout_s = queue_timeout_s(pool.event_attributes(&stored.definition.id));
     shown.max = pool.event_max(&stored.definition.id).map(u64::from);
+    super::triggers::show(pool.event_triggers(&stored.definition.id), &mut shown);
     shown
 }
 

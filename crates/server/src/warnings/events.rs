@@ -5,9 +5,18 @@ use fermata_pool::command::Event;
 use fermata_pool::limits::{Limit, LimitKind};
 
 use super::limits::NAMED_MAX;
+use super::triggers;
+
+pub(crate) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
+    [
+        replaced_limits(pool, event),
+        triggers::warnings(pool, event),
+    ]
+    .concat()
+}
 
 /// Names each `job` limit whose amount or rate a quota replaces (S80).
-pub(crate) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
+fn replaced_limits(pool: &Pool, event: &Event) -> Vec<String> {
     let own_pool = pool.scopes_of_event(event).into_iter().next();
     let quota = own_pool.and_then(|(id, _)| pool.quota_of_pool(&id));
     let mut warnings = Vec::new();

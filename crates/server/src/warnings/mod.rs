@@ -11,3 +11,4 @@ pub(crate) mod quotas;
 pub(crate) mod replaced;
 pub(crate) mod superseded;
 pub(crate) mod tenants;
+mod triggers;

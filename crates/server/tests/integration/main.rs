@@ -35,6 +35,7 @@ mod quotas;
 mod repeated_rejections;
 mod retries;
 mod reverse_proxy;
+mod schedules;
 mod start_actions;
 mod stream;
 mod threads;

@@ -43,7 +43,7 @@ pub(super) async fn run(client: Client) {
         client.commit(promote).await;
         let scope = PAUSED.into();
         client.commit_audited(Command::Resume { scope }).await;
-        work(&client, &worker).await;
+        work(&client, &worker, &[1]).await;
         client.pause(1_000..4_000).await;
     }
 }
@@ -134,12 +134,12 @@ async fn debounce(client: &Client, replaced: &str) {
     }
 }
 
-/// Runs the jobs that the worker is given, until it gets no more.
-async fn work(client: &Client, worker: &Holder) {
+/// Runs the jobs that the worker is given, until it gets no more. Each exits with one of `codes`.
+pub(super) async fn work(client: &Client, worker: &Holder, codes: &[i32]) {
     while client.continues() {
         client.user.send(Request::Poll(worker.clone())).await;
         let next = client.read(|pool| {
-            let id = pool.held_by(SERVER).next()?.job.id.clone();
+            let id = pool.held_by(&worker.server).next()?.job.id.clone();
             match pool.standing(&id)? {
                 JobStatus::Starting { attempt, .. } | JobStatus::Active { attempt, .. } => {
                     Some((id, attempt))
@@ -152,7 +152,9 @@ async fn work(client: &Client, worker: &Holder) {
         };
         client.commit(started(&job, attempt, Some(worker))).await;
         client.pause(30..200).await;
-        let failure = completed(&job, attempt, 1, Some(worker));
-        client.commit(failure.with(vec![Attribute::NoRetry])).await;
+        let completion = completed(&job, attempt, client.pick(codes), Some(worker));
+        client
+            .commit(completion.with(vec![Attribute::NoRetry]))
+            .await;
     }
 }

@@ -14,6 +14,7 @@ mod inline;
 pub(crate) mod lanes;
 mod operator;
 mod permits;
+pub(crate) mod schedules;
 mod takes;
 mod workers;
 
@@ -27,6 +28,12 @@ use tokio::time::sleep;
 
 use self::client::Client;
 use crate::users::User;
+
+/// The workload of the `schedules` scenario.
+pub(crate) async fn run_schedules(user: User) -> turmoil::Result {
+    schedules::run(Client::new(&user, "schedules", user.seed)).await;
+    Ok(())
+}
 
 /// Runs all clients on one host.
 pub(crate) async fn run(user: User) -> turmoil::Result {
@@ -43,6 +50,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(lanes::run(client("lanes")));
     clients.spawn(workers::run(client("workers")));
     clients.spawn(events::run(client("events")));
+    clients.spawn(schedules::run(client("schedules")));
 
     let operator = client("operator");
     operator.wait_for_format(QUOTA_OPTIONS).await?;

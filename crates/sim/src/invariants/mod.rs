@@ -79,7 +79,7 @@ pub(crate) struct Observations {
     usage_samples: Vec<usage_history::Sample>,
     /// The last entry that was seen without the ledger, and the first with it.
     ledger_rise: (u64, Option<u64>),
-    /// Only the `commands` scenario has one.
+    /// Only the `commands` and `schedules` scenarios have one.
     replay: Option<Replay>,
     coverage: Coverage,
     stopped: Vec<u64>,
@@ -153,8 +153,8 @@ impl Observer {
         }
     }
 
-    pub(crate) fn start_replay(&self) {
-        self.lock().replay = Some(Replay::new());
+    pub(crate) fn start_replay(&self, needs_every_command: bool) {
+        self.lock().replay = Some(Replay::new(needs_every_command));
     }
 
     /// Replays a node's log up to the entry that it has applied.
@@ -283,8 +283,13 @@ impl Observer {
             no_starvation::check(&mut observed, timeline);
             no_waste::check(&mut observed, timeline);
         }
-        let missing = observed.replay.iter().flat_map(Replay::missing);
-        observed.violations.iter().cloned().chain(missing).collect()
+        let of_replay = observed.replay.iter().flat_map(Replay::check);
+        observed
+            .violations
+            .iter()
+            .cloned()
+            .chain(of_replay)
+            .collect()
     }
 
     /// Commands with an outcome, over all entries.

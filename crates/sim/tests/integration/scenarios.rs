@@ -51,6 +51,12 @@ fn every_command_and_attribute_is_generated() {
 }
 
 #[test]
+fn each_due_time_becomes_one_job_or_record() {
+    let output = assert_all_pass("schedules", "1..2");
+    assert!(output.contains(" runs 6 notifications 2"), "{output}");
+}
+
+#[test]
 fn half_dead_nodes_neither_stop_writes_nor_pass_as_healthy() {
     assert_passes("partial-failures", 1);
 }

@@ -29,6 +29,7 @@ const TABLE: &[Row] = &[
             "getrandom",
             "chrono",
             "chrono-tz",
+            "croner",
             "jiff",
             "time",
         ],

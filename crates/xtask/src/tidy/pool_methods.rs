@@ -15,6 +15,7 @@ const DIRECTORIES: &[&str] = &[
     "engine/fleet",
     "engine/jobs",
     "engine/takes",
+    "engine/triggers",
     // The released read methods.
     "",
     "explain/api",

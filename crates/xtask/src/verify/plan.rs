@@ -50,10 +50,11 @@ const SEEDS: &[&str] = &[
     "--",
     "--twice=1",
 ];
-const SEED_RANGES: [(&str, &str); 7] = [
+const SEED_RANGES: [(&str, &str); 8] = [
     ("faults", "8..208"),
     ("quotas", "1..51"),
     ("commands", "1..51"),
+    ("schedules", "1..51"),
     ("formation", "1..51"),
     ("standard", "1..51"),
     ("wan", "1..51"),

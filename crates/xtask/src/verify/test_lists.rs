@@ -75,6 +75,7 @@ const SLOW: &[&str] = &[
     "crates/fermata/integration process_groups::",
     "crates/fermata/integration quotas::",
     "crates/fermata/integration recovery::",
+    "crates/fermata/integration schedules::scheduled_job_knows",
     "crates/fermata/integration shutdown::",
     "crates/fermata/integration workers::worker_",
     "crates/pool/integration audit_log::values_are_dropped",

@@ -1,6 +1,7 @@
 //! `fermata apply`: creates and updates quotas, events, categories and settings from files.
 
 mod assignments;
+mod events;
 mod parents;
 mod plan;
 mod stored;
@@ -18,6 +19,7 @@ use serde::Serialize;
 use self::plan::Change;
 use self::warnings::{Warnings, warn_about_reassignments};
 
+pub(super) use self::events::EventWriter;
 pub(super) use self::plan::{Outcome, found};
 pub(super) use self::stored::warn_about;
 pub(super) use self::write::{WRITES_MAX, progress};

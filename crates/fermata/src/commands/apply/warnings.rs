@@ -82,12 +82,6 @@ impl Warnings {
         }
     }
 
-    pub(super) fn print_for_event(&self, id: &str, warnings: &[String]) {
-        for warning in warnings {
-            warn(self.format, &format!("event {id}: {warning}"));
-        }
-    }
-
     pub(super) fn print_for_assignment(&self, quota: &str, mut warnings: Vec<EditWarning>) {
         if let Some(printed) = self.by_quota.get(quota) {
             warnings.retain(|warning| !printed.contains(warning));

@@ -6,6 +6,7 @@ use std::future::ready;
 use fermata_client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
 
+use super::events::EventWriter;
 use super::plan::{Change, Outcome, stage};
 use super::warnings::Warnings;
 use crate::commands::quota::assign;
@@ -38,6 +39,7 @@ pub(super) async fn write_all(
     printer: Printer,
     mut on_done: impl FnMut(&Change),
 ) -> Result<(), CommandError> {
+    let events = &EventWriter::new(client, printer.format).await?;
     let has_failed = &Cell::new(false);
     let (mut done, mut errors) = (0, Vec::new());
     for group in
@@ -46,7 +48,7 @@ pub(super) async fn write_all(
         let mut writes = stream::iter(group)
             .take_while(|_| ready(!has_failed.get()))
             .map(|change| async move {
-                let written = write(client, change, warnings).await;
+                let written = write(client, change, warnings, events).await;
                 (change, written.inspect_err(|_| has_failed.set(true)))
             })
             .buffered(WRITES_MAX);
@@ -71,6 +73,7 @@ pub(super) async fn write_all(
         error.print(printer.format);
     }
     last.map_or(Ok(()), Err)?;
+    events.finish().await?;
     for change in changes
         .iter()
         .filter(|change| !change.outgoing_plans.is_empty())
@@ -98,7 +101,12 @@ async fn remove_outgoing_plans(
     client.put_quota(name, &quota).await.map(drop)
 }
 
-async fn write(client: &Client, change: &Change, warnings: &Warnings) -> Result<(), ClientError> {
+async fn write(
+    client: &Client,
+    change: &Change,
+    warnings: &Warnings,
+    events: &EventWriter<'_>,
+) -> Result<(), ClientError> {
     if change.outcome == Outcome::Unchanged {
         return Ok(());
     }
@@ -122,9 +130,6 @@ async fn write(client: &Client, change: &Change, warnings: &Warnings) -> Result<
                 .map(|usage| warnings.print_for_assignment(&id, usage.warnings))
         }
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
-        Definition::Event(event) => {
-            let stored = client.save_event(&id, event).await;
-            stored.map(|it| warnings.print_for_event(&id, &it.warnings))
-        }
+        Definition::Event(event) => events.replace(&id, *event.clone()).await.map(drop),
     }
 }

@@ -1,5 +1,6 @@
 //! `fermata event`: manages event definitions.
 
+mod schedule;
 mod scopes;
 mod set;
 mod view;
@@ -13,7 +14,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 use futures_util::{StreamExt, stream};
 
-use super::apply::{WRITES_MAX, found, progress, warn_about};
+use super::apply::{EventWriter, WRITES_MAX, found, progress, warn_about};
 use super::batch::for_each;
 use super::import::{self, ImportArgs};
 use super::pagination::ListArgs;
@@ -21,7 +22,6 @@ use crate::config::arguments::id;
 use crate::config::definitions::{self, Definition, ERRORS_MAX, Entry};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
-use crate::output::logging::warn;
 use crate::output::printer::{Printer, Tone};
 use crate::process::runtime::block_on;
 
@@ -76,7 +76,7 @@ Examples:
     },
     /// Convert events from another system into a file for `fermata apply`
     Import(ImportArgs),
-    /// List events with their pauses and last results
+    /// List events with their pauses, last results and next runs
     List(ListArgs),
     /// Show an event and its last 20 results
     #[command(visible_alias = "get")]
@@ -141,6 +141,7 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
         events.push((name.id.unwrap_or_default(), event.as_ref()));
     }
     warn_about(client, &entries, printer.format).await?;
+    let writer = &EventWriter::new(client, printer.format).await?;
     // Of several events with one id, the last must win.
     let ids: BTreeSet<_> = events.iter().map(|(id, _)| id).collect();
     let writes_max = if ids.len() == events.len() {
@@ -149,16 +150,13 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
         1
     };
     let mut writes = stream::iter(&events)
-        .map(|(id, event)| async move { (id, put(client, id, (*event).clone()).await) })
+        .map(|(id, event)| async move { (id, put(client, writer, id, (*event).clone()).await) })
         .buffered(writes_max)
         .enumerate();
     let mut exit_codes = Vec::new();
     while let Some((index, (id, stored))) = writes.next().await {
         let stored = stored.map_err(|error| CommandError::for_item("event", id, error));
         let shown = stored.and_then(|event| {
-            for warning in &event.warnings {
-                warn(printer.format, &format!("event {id}: {warning}"));
-            }
             printer.show_next(&event, |printer| {
                 let revision = event.revision.unwrap_or_default();
                 let applied = printer.paint(Tone::Good, "applied");
@@ -179,19 +177,21 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
         }
         progress(index + 1, events.len(), printer);
     }
+    writer.finish().await?;
     CommandError::some_failed(&exit_codes, events.len())
 }
 
 /// Creates a missing event even if it has a revision, which then comes from another cluster.
 async fn put(
     client: &Client,
+    writer: &EventWriter<'_>,
     id: &str,
     mut event: EventDefinition,
 ) -> Result<EventDefinition, ClientError> {
     if event.revision.is_some() && found(client.get_event(id).await)?.is_none() {
         event.revision = Some(0);
     }
-    client.save_event(id, &event).await
+    writer.replace(id, event).await
 }
 
 async fn set_enabled(

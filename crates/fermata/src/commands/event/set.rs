@@ -9,6 +9,7 @@ use fermata_api::problem::ErrorCode;
 use fermata_client::Client;
 use serde::Serialize;
 
+use super::schedule;
 use crate::commands::apply::{Outcome, found};
 use crate::config::arguments::{Clearable, id, key, number, or_none, priority};
 use crate::config::definitions::read_params;
@@ -33,6 +34,7 @@ rates, categories, workflows and start actions, use `fermata apply`.
 Examples:
   fermata event set stock --quota vendor --max 1 --retries 2 --time-limit 10m
   fermata event set report --targets eu --params '{\"format\": \"pdf\"}'
+  fermata event set stock --schedule '0 2 * * *' --time-zone Europe/Berlin --notify alert
   fermata event set stock --max none")]
 pub(super) struct SetArgs {
     /// Event id
@@ -71,6 +73,21 @@ pub(super) struct SetArgs {
     /// Display name
     #[arg(long, value_name = "TEXT|none")]
     title: Option<String>,
+    /// Submit a job at the times of this cron expression, replacing the earlier ones; may be repeated
+    #[arg(long, value_name = "CRON|none")]
+    schedule: Vec<String>,
+    /// IANA time zone of the schedule; UTC by default
+    #[arg(long, value_name = "ZONE|none", value_parser = or_none(key))]
+    time_zone: Option<Clearable<String>>,
+    /// Submit a job of this event when a job fails for good, or a scheduled run does not happen
+    #[arg(long, value_name = "EVENT|none", value_parser = or_none(id))]
+    notify: Option<Clearable<String>>,
+    /// Owner of its jobs that the cluster submits, so that this owner's keys can see and cancel them
+    #[arg(long, value_name = "OWNER|none", value_parser = or_none(id))]
+    owner: Option<Clearable<String>>,
+    /// Tenant of its jobs that the cluster submits
+    #[arg(long, value_name = "NAME|none", value_parser = or_none(key))]
+    tenant: Option<Clearable<String>>,
 }
 
 #[derive(Serialize)]
@@ -87,9 +104,14 @@ pub(super) async fn run(
     args: &SetArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    if args.targets.len() > 1 && args.targets.iter().any(|it| it == "none") {
-        let message = "--targets none cannot be combined with other targets";
-        return Err(CommandError::Usage(message.to_owned()));
+    for (flag, values, others) in [
+        ("--targets", &args.targets, "targets"),
+        ("--schedule", &args.schedule, "expressions"),
+    ] {
+        if values.len() > 1 && values.iter().any(|it| it == "none") {
+            let message = format!("{flag} none cannot be combined with other {others}");
+            return Err(CommandError::Usage(message));
+        }
     }
     // Stdin can be read only once.
     let params = args.params.as_deref().filter(|given| *given != "none");
@@ -116,7 +138,7 @@ pub(super) async fn run(
     for warning in &warnings {
         warn(printer.format, warning);
     }
-    let report = Report {
+    let mut report = Report {
         result: match &old {
             None => Outcome::Created,
             Some(old) if *old == event => Outcome::Unchanged,
@@ -126,10 +148,15 @@ pub(super) async fn run(
         event,
         warnings,
     };
+    if report.event.schedule.is_some() {
+        let status = client.get_event_with_status(&args.id).await?;
+        report.event.schedule_status = status.schedule_status;
+    }
     printer.show(&report, |_| {
         let heading = format!("event {} {}\n", args.id, json_name(&report.result));
         let lines = report.changes.iter();
-        lines.fold(heading, |text, line| text + "  " + &printable(line) + "\n")
+        let text = lines.fold(heading, |text, line| text + "  " + &printable(line) + "\n");
+        text + &schedule::next_runs(&report.event)
     })
 }
 
@@ -175,7 +202,37 @@ fn merge(
         replace(&mut event.limits, |it| matches!(it, Limit::Time(_)), new);
     }
     merge_retries(&mut event, args)?;
+    merge_triggers(&mut event, args);
     Ok(event)
+}
+
+fn merge_triggers(event: &mut EventDefinition, args: &SetArgs) {
+    match &args.schedule[..] {
+        [] => {}
+        [only] if only == "none" => set_or_remove(&mut event.schedule, None),
+        given => {
+            // The cluster stores single spaces, and repeating a flag must change nothing.
+            let single_spaced = |text: &String| Vec::from_iter(text.split_whitespace()).join(" ");
+            event.schedule = Some(Some(given.iter().map(single_spaced).collect()));
+        }
+    }
+    for (field, flag) in [
+        (&mut event.time_zone, &args.time_zone),
+        (&mut event.notify, &args.notify),
+        (&mut event.owner, &args.owner),
+        (&mut event.tenant, &args.tenant),
+    ] {
+        if let Some(Clearable(value)) = flag {
+            set_or_remove(field, value.clone());
+        }
+    }
+}
+
+/// Only a stored value needs a null, which an older node would reject.
+fn set_or_remove<T>(field: &mut Option<Option<T>>, value: Option<T>) {
+    if value.is_some() || field.is_some() {
+        *field = Some(value);
+    }
 }
 
 fn merge_retries(event: &mut EventDefinition, args: &SetArgs) -> Result<(), CommandError> {
@@ -246,7 +303,7 @@ fn changes(old: Option<&EventDefinition>, new: &EventDefinition) -> Vec<String> 
     lines.collect()
 }
 
-fn values(event: &EventDefinition) -> [(&'static str, Option<String>); 11] {
+fn values(event: &EventDefinition) -> [(&'static str, Option<String>); 16] {
     let in_seconds = |seconds: u64| format!("{seconds} s");
     let priority = Some(event.priority.get()).filter(|it| *it != 0);
     let targets = Some(event.targets.join(",")).filter(|it| !it.is_empty());
@@ -264,5 +321,10 @@ fn values(event: &EventDefinition) -> [(&'static str, Option<String>); 11] {
         ("targets", targets),
         ("priority", priority.map(|it| it.to_string())),
         ("params", params),
+        ("schedule", schedule::expressions(event)),
+        ("time zone", event.time_zone.clone().flatten()),
+        ("notify", event.notify.clone().flatten()),
+        ("owner", event.owner.clone().flatten()),
+        ("tenant", event.tenant.clone().flatten()),
     ]
 }

@@ -5,6 +5,7 @@ use fermata_api::jobs::JobState;
 use fermata_api::limits::{JobLimit, Limit};
 use fermata_client::{Client, ClientError};
 
+use super::schedule;
 use super::scopes::Scopes;
 use crate::commands::impact::unless_refused;
 use crate::commands::pagination::{ListArgs, show_page};
@@ -34,6 +35,8 @@ pub(super) async fn list(
             "QUEUED",
             "LAST RESULT",
             "LAST SUCCESS",
+            "NEXT RUN",
+            "NOT RUN",
             "LIMITS",
             "TARGETS",
             "CATEGORY",
@@ -53,6 +56,7 @@ pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<
     }
     printer.show(&event, |printer| {
         let mut text = details(&event, &scopes, printer);
+        text += &schedule::not_run_table(&event, printer);
         if let Some(results) = results {
             let rows = Vec::from_iter(results.items.iter().map(result_row));
             let heading = ["JOB", "RESULT", "STARTED", "ENDED", "RETRIES"];
@@ -69,7 +73,7 @@ async fn scopes_for_text(client: &Client, printer: Printer) -> Result<Scopes, Cl
     }
 }
 
-fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 11] {
+fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 13] {
     let quota = scopes.quota(event.quota.as_deref(), &event.limits);
     let max = event.max.map(|max| format!("max {max}"));
     let limits = Vec::from_iter(max.into_iter().chain(summary(quota, &event.limits)));
@@ -93,6 +97,8 @@ fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 11] {
         maybe(event.queued),
         last_result.unwrap_or_default(),
         maybe(event.last_success.as_ref().map(|it| it.ended_at)),
+        maybe(schedule::next_run(event)),
+        schedule::not_run(event).unwrap_or_default(),
         cell(limits.join("; ")),
         cell(event.targets.join(",")),
         maybe(event.category.as_ref()),
@@ -162,6 +168,7 @@ fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String
         ("enabled", Some(enabled(event.enabled))),
     ];
     lines.extend(status_lines(event, scopes));
+    lines.extend(schedule::lines(event));
     lines.extend([
         ("revision", event.revision.map(cell)),
         ("category", event.category.as_ref().map(cell)),
@@ -217,6 +224,8 @@ fn status_lines(event: &EventDefinition, scopes: &Scopes) -> Vec<Line> {
         Some(it) => Some(cell(format!("{}, job {}", it.ended_at, it.job))),
         None => last_result.as_ref().map(|_| cell("none")),
     };
+    let warnings = event.warnings.iter();
+    lines.extend(warnings.map(|it| ("warning", Some(Cell::new(Tone::Busy, it)))));
     lines.extend([
         ("running", running(event)),
         ("queued", event.queued.map(cell)),

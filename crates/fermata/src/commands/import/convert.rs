@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::input::{Input, Object, problem};
+use super::triggers;
 
 const DAY_S: u32 = 86_400;
 
@@ -47,6 +48,7 @@ impl Converter {
         &mut self,
         mut source: Object,
         input: &Input,
+        has_schedules: bool,
     ) -> Result<Object, ProblemDetails> {
         let mut event = take(
             &mut source,
@@ -78,6 +80,14 @@ impl Converter {
             event.extend(take(&mut source, &["type"]));
             let graph = object(source.remove("workflow"), "workflow")?;
             event.insert("nodes".into(), self.nodes(&id, graph, input)?);
+        }
+        if has_schedules {
+            let is_workflow = event.contains_key("nodes");
+            let sources = objects(&mut source, "triggers")?;
+            event.extend(triggers::convert(&sources, is_workflow, &mut self.warnings));
+        } else if triggers::has_schedule(source.get("triggers")) {
+            self.warnings
+                .push("it is not scheduled; add --schedules to convert its triggers".into());
         }
         self.drop_rest("", &source);
         Ok(event)
@@ -287,7 +297,7 @@ fn take(source: &mut Object, names: &[&str]) -> Object {
 }
 
 /// JavaScript's truthiness, by which xyOps reads its fields.
-fn is_set(value: &Value) -> bool {
+pub(super) fn is_set(value: &Value) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(flag) => *flag,
@@ -297,7 +307,7 @@ fn is_set(value: &Value) -> bool {
     }
 }
 
-fn text<'a>(object: &'a Object, field: &str) -> &'a str {
+pub(super) fn text<'a>(object: &'a Object, field: &str) -> &'a str {
     object
         .get(field)
         .and_then(Value::as_str)

@@ -2,6 +2,7 @@
 
 mod convert;
 mod input;
+mod triggers;
 
 use std::path::PathBuf;
 
@@ -37,6 +38,9 @@ pub(crate) struct ImportArgs {
     /// Input file, or `-` for stdin; may be repeated
     #[arg(short, long, value_name = "FILE", required = true)]
     file: Vec<PathBuf>,
+    /// Also convert the triggers that cron can express; stop them in the old system before you apply the result
+    #[arg(long)]
+    schedules: bool,
     /// Format of the result
     #[arg(long, value_enum, value_name = "FORMAT", default_value = "json")]
     format: Syntax,
@@ -71,7 +75,7 @@ pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandErro
     });
     let events = input.events.values().map(|item| {
         let mut converter = Converter::default();
-        let event = converter.event(item.fields.clone(), &input);
+        let event = converter.event(item.fields.clone(), &input, args.schedules);
         finish(item, converter, event, normalize::event_definition, format)
     });
     let definitions = Definitions {

@@ -111,6 +111,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ),
         ("server", job.server.as_ref().map(cell)),
         ("stop requested", job.cancel.then(|| cell("yes"))),
+        ("scheduled for", job.scheduled_at.map(cell)),
         ("submitted", Some(cell(job.launched_at))),
         ("due", job.due_at.map(cell)),
         ("started", job.started_at.map(cell)),

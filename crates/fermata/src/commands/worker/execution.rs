@@ -249,6 +249,7 @@ fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
     let start_at_us = offer.start_at_us.to_string();
     let start_index = format!("{}.{}", place.index, place.ordinal);
     let enclosing = Enclosing::of_job(offer);
+    let scheduled_at = offer.scheduled_at.map(|at| at.to_string());
     for (name, value) in [
         ("FERMATA_JOB", Some(&*offer.job)),
         ("FERMATA_ATTEMPT", Some(&*attempt)),
@@ -262,6 +263,7 @@ fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
         (ENCLOSING_VARIABLE, enclosing.as_deref()),
         // `None` removes values that the worker inherited from an outer job.
         ("FERMATA_TENANT", offer.tenant.as_deref()),
+        ("FERMATA_SCHEDULED_AT", scheduled_at.as_deref()),
         (TRACEPARENT, run.traceparent()),
         ("TRACESTATE", None),
         ("FERMATA_EVENT", offer.event.as_deref()),

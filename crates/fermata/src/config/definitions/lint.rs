@@ -56,6 +56,7 @@ pub(super) fn nulls_that_change_limits(definition: &Tree) -> Vec<(String, &'stat
         "starts_on" => Some("removes the tenant's billing day"),
         "per_tenant" => Some(NO_TENANT_LIMITS),
         "category" | "event" | "inherit_rates" | "queue_timeout_s" | "quota" => Some(UNSET),
+        "schedule" | "time_zone" | "notify" => Some(UNSET),
         _ => None,
     };
     let mut parts = vec![(String::new(), definition)];

@@ -67,7 +67,9 @@ impl Syntax {
                 })?;
                 Ok(vec![source.toml(&DeValue::Table(table.into_inner()), 0)?])
             }
-            Self::Yaml => yaml(text).map_err(|error| format!("invalid YAML: {error}")),
+            Self::Yaml => {
+                yaml(text).map_err(|error| format!("invalid YAML: {error}{}", quoting_hint(text)))
+            }
         }
     }
 }
@@ -185,6 +187,19 @@ impl<'de> Visitor<'de> for RawFields {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         std::iter::from_fn(|| map.next_entry().transpose()).collect()
+    }
+}
+
+/// YAML reserves the characters with which many cron expressions begin.
+fn quoting_hint(text: &str) -> &'static str {
+    let is_unquoted = |rest: &str| {
+        rest.trim_start_matches([' ', '\n', '[', '-'])
+            .starts_with(['*', '@'])
+    };
+    if text.split("schedule:").skip(1).any(is_unquoted) {
+        "; put a schedule that begins with * or @ in quotes"
+    } else {
+        ""
     }
 }
 

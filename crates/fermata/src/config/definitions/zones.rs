@@ -1,7 +1,8 @@
-//! Checks the time zones of quotas, so that a misspelled one stops `apply` before any change.
+//! Checks the time zones of quotas and events, so that a misspelled one stops `apply` before any change.
 
 use std::collections::BTreeSet;
 
+use fermata_api::named_quotas::Quota;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_server::member::Zone;
 
@@ -13,9 +14,17 @@ pub(super) struct Zones(BTreeSet<String>);
 
 impl Zones {
     pub(super) fn check(&mut self, definition: &Definition) -> Result<(), ProblemDetails> {
-        let Definition::Quota(quota) = definition else {
-            return Ok(());
-        };
+        match definition {
+            Definition::Quota(quota) => self.check_quota(quota),
+            Definition::Event(event) => match &event.time_zone {
+                Some(Some(name)) => self.check_name("time_zone", name),
+                _ => Ok(()),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    fn check_quota(&mut self, quota: &Quota) -> Result<(), ProblemDetails> {
         let of_tenants = quota.per_tenant.as_ref().map(|it| it.rates.as_slice());
         let of_plans = quota
             .plans
@@ -30,21 +39,22 @@ impl Zones {
         ];
         for (list, rates) in own.into_iter().chain(of_plans) {
             for (position, rate) in rates.iter().enumerate() {
-                let Some(name) = rate.time_zone.as_ref().filter(|it| !self.0.contains(*it)) else {
-                    continue;
-                };
-                if Zone::named(name).is_err() {
-                    let field = format!("{list}[{position}].time_zone");
-                    let detail = format!(
-                        "invalid {field}: got {name:?}, expected an IANA time zone such as \
-                         Europe/Berlin or UTC"
-                    );
-                    let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
-                    return Err(problem.with_field(field.as_str()));
+                if let Some(name) = &rate.time_zone {
+                    self.check_name(&format!("{list}[{position}].time_zone"), name)?;
                 }
-                self.0.insert(name.clone());
             }
         }
+        Ok(())
+    }
+
+    fn check_name(&mut self, field: &str, name: &str) -> Result<(), ProblemDetails> {
+        if !self.0.contains(name) && Zone::named(name).is_err() {
+            let detail = format!(
+                "invalid {field}: got {name:?}, expected an IANA time zone such as Europe/Berlin or UTC"
+            );
+            return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
+        }
+        self.0.insert(name.to_owned());
         Ok(())
     }
 }

@@ -6,18 +6,22 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::JobNumber;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
+use crate::model::triggers::is_triggered;
 use crate::model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 use alloc::format;
 
 impl Authorizer<'_> {
     /// Whether a key may act as the launcher of a job. A job without an owner belongs to every key
-    /// whose bindings cover it.
+    /// whose bindings cover it, unless the cluster submitted it (S201).
     pub(crate) fn owns_job(self, key: &ApiKey, job: JobNumber) -> bool {
         if key.role != Role::Submitter {
             return key.role == Role::Admin;
         }
         if let Some(owner) = self.gates.jobs.owner(job) {
             return *owner == key.owner;
+        }
+        if is_triggered(self.gates.jobs.attributes(job)) {
+            return false;
         }
         let spec = self
             .gates

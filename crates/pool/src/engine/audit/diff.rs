@@ -16,6 +16,7 @@ use crate::model::ledger::QuotaCredit;
 use crate::model::limits::{Limit, LimitKind};
 use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate};
 use crate::model::pause::Pause;
+use crate::model::triggers::EventTriggers;
 
 /// Nominal size of a limit or workflow node without its strings. `size_of` would differ between
 /// platforms, and replicas must omit the same fields.
@@ -130,6 +131,8 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
     let quota = event.limits.iter().find_map(Limit::quota_name);
     let limits = event.limits.iter().filter(|it| it.quota_name().is_none());
     let timeout_s = find_attribute!(attributes, QueueTimeout).copied();
+    let triggers = EventTriggers::of(attributes);
+    let schedule = (!triggers.schedule.is_empty()).then(|| triggers.schedule.to_vec());
     vec![
         (Field::Title, text(&event.title)),
         (Field::Kind, Value::Kind(event.kind)),
@@ -153,6 +156,11 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
             Field::Max,
             optional(find_attribute!(attributes, Max).copied(), number),
         ),
+        (Field::Schedule, optional(schedule, Value::Texts)),
+        (Field::TimeZone, optional(triggers.time_zone, text)),
+        (Field::Notify, optional(triggers.notify, text)),
+        (Field::Owner, optional(triggers.owner, text)),
+        (Field::Tenant, optional(triggers.tenant, text)),
     ]
 }
 

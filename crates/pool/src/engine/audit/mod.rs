@@ -329,6 +329,8 @@ impl<'a> Auditor<'a> {
             | Command::RaiseFormat { .. }
             | Command::By { .. }
             | Command::With { .. }
+            | Command::Fire(_)
+            | Command::Notify(_)
             | legacy_command!() => return None,
         })
     }

@@ -98,6 +98,7 @@ impl Pool {
         }
         if let Some(event) = &interned.event {
             self.recorder().record_event_result(number, event);
+            self.end_triggered(number, event);
         }
         let stats = &mut self.header.stats;
         match result {

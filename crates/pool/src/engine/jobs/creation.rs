@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 
 impl Pool {
     /// Creates and admits the job of an authorized launch whose id is free.
-    pub(super) fn create_job(
+    pub(crate) fn create_job(
         &mut self,
         submission: &Submission<'_>,
         fingerprint: u64,
@@ -138,7 +138,7 @@ impl Pool {
             let order = order(priority, number);
             let gates = self.gates();
             let arrival = gates.new_applicant(pool, interned, options, own_pool_spec, order);
-            let mut arrival = gates.with_costs_max(arrival, submission.attributes);
+            let mut arrival = gates.with_attributes(arrival, submission.attributes);
             arrival.may_wait = timeout_s != Some(0);
             arrival.is_step = launch.parent.is_some();
             let replaced = self

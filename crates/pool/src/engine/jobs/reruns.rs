@@ -114,6 +114,8 @@ impl Pool {
                     | Attribute::BackoffMax(_)
                     | Attribute::DedupKey(_)
                     | Attribute::CostsMax(_)
+                    | Attribute::ScheduledAt(_)
+                    | Attribute::Notification
             )
         };
         let mut attributes =

@@ -302,7 +302,7 @@ impl<'a> Resolver<'a> {
                 .gates
                 .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
         };
-        let mut job = self.gates.with_costs_max(job, submission.attributes);
+        let mut job = self.gates.with_attributes(job, submission.attributes);
         if let Some(old) = self.claim_replaced_place(&mut job, submission) {
             job = job.in_place_of(&old);
         }

@@ -177,6 +177,10 @@ pub(crate) const NESTED_WORK: u32 = 7;
 /// From this format on, each job is held to its own count at a key, and other mismatches warn (S197).
 const COUNTS_PER_JOB: u32 = 7;
 
+/// From this format on, events have schedules and notifications (S198–S203).
+#[doc(hidden)]
+pub const TRIGGERS: u32 = 7;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -250,6 +254,7 @@ impl Command {
             Command::CreditQuota(_) | Command::CountDenials(_) => LEDGER,
             Command::Pause { .. } | Command::Resume { .. } => PAUSES,
             Command::Promote { .. } => EVENT_CONTROLS,
+            Command::Fire(_) | Command::Notify(_) => TRIGGERS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

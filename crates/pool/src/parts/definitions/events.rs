@@ -1,6 +1,7 @@
 //! Stores events, categories and settings, with optimistic concurrency control.
 
 use crate::model::attribute::{Attribute, DefinitionId, find_attribute};
+use crate::model::command::Command;
 use crate::model::definitions::{Algo, CATEGORIES_MAX, Category, EVENTS_MAX, Event, Settings};
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
@@ -8,10 +9,12 @@ use crate::model::job_spec::JobSpec;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::{check_count, check_revision};
+use crate::model::triggers::{EventTriggers, with_kept_attributes};
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{Header, StoredCategory, StoredEvent};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::ops::Bound;
 
 impl Definitions {
@@ -64,6 +67,25 @@ impl Definitions {
             .definition_attributes
             .get(&id)
             .map_or(&[], |list| list)
+    }
+
+    pub(crate) fn event_triggers(&self, event: &str) -> EventTriggers<'_> {
+        EventTriggers::of(self.event_attributes(event))
+    }
+
+    /// If a command stores an event, the attributes that the event will have (S198).
+    pub(crate) fn attributes_to_store(
+        &self,
+        command: &Command,
+        given: &[Attribute],
+    ) -> Option<Vec<Attribute>> {
+        let Command::PutEvent { event, .. } = command else {
+            return None;
+        };
+        Some(with_kept_attributes(
+            self.event_attributes(&event.id),
+            given,
+        ))
     }
 
     /// Whether an event inherits the `rate` limits of its node, category and settings (S7, S73).
@@ -125,6 +147,7 @@ impl Definitions {
     ) -> Result<Outcome, Refusal> {
         event
             .check(header.settings.params_bytes_max)
+            .and_then(|()| EventTriggers::of(attributes).check(event))
             .map_err(Refusal::Invalid)?;
         if let Some(category) = &event.category
             && self.category(category).is_none()

@@ -11,6 +11,7 @@ use crate::model::nesting::Slot;
 use crate::model::queue::{FlowKey, QueueKey, QueueOwner, Rank, Tagged, Turn};
 use crate::model::queue_order::{Age, order, priority_of, ticket_of};
 use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::triggers::is_triggered;
 use crate::parts::gates::Gates;
 use crate::schema::header::StoredQuota;
 
@@ -43,6 +44,8 @@ pub(crate) struct Applicant {
     pub(crate) ancestors: Vec<Ancestor>,
     /// Whether it was launched from a workflow's node.
     pub(crate) is_step: bool,
+    /// Whether the cluster submitted it. Nobody would submit it again, so it waits even without a queue (S201).
+    pub(crate) is_triggered: bool,
     /// The slots that a nested permit has borrowed.
     pub(crate) borrowed: Option<Arc<[Slot]>>,
     /// Whether it is a charge by a key that may add only so much to shared rates (S118).
@@ -217,6 +220,7 @@ impl Gates<'_> {
             may_wait: true,
             count: 1,
             is_step: false,
+            is_triggered: false,
             borrowed: None,
             is_confined: false,
             skips_short_rates: false,
@@ -227,8 +231,9 @@ impl Gates<'_> {
         job
     }
 
-    /// Adds the maximum costs among a launch's attributes.
-    pub(crate) fn with_costs_max(self, mut job: Applicant, attributes: &[Attribute]) -> Applicant {
+    /// Adds the trigger and the maximum costs among a launch's attributes.
+    pub(crate) fn with_attributes(self, mut job: Applicant, attributes: &[Attribute]) -> Applicant {
+        job.is_triggered = is_triggered(attributes);
         if let Some(costs) = find_attribute!(attributes, CostsMax) {
             job.costs_max = Some(Arc::clone(costs));
             self.choose_queue(&mut job);
@@ -290,7 +295,7 @@ impl Gates<'_> {
                 self.jobs.queue_order(number, job),
             )
         };
-        let job = self.with_costs_max(job, attributes);
+        let job = self.with_attributes(job, attributes);
         match find_attribute!(attributes, Borrows) {
             Some(_) => self.with_nesting(job, self.jobs.nesting(number)),
             None => job,

@@ -127,6 +127,11 @@ impl Jobs {
         (!has_run).then_some(deadline)
     }
 
+    pub(crate) fn is_unfinished(&self, number: JobNumber) -> bool {
+        self.get(number)
+            .is_some_and(|job| !matches!(job.state, State::Ended(_)))
+    }
+
     pub(crate) fn is_queued(&self, number: JobNumber) -> bool {
         self.get(number)
             .is_some_and(|job| job.state == State::Queued)

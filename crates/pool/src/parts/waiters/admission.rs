@@ -74,6 +74,7 @@ impl WaitersView<'_> {
         // mode at the head's gate counts too (S64).
         let chooses_to_wait = own_queue.is_some()
             || job.interned.names_quota
+            || job.is_triggered
             || self.gates.pause_for(job).is_some()
             || blocked.or_else(&mut head_blocker).is_some_and(is_at_wait);
         let has_queue = self

@@ -1,15 +1,18 @@
-//! The gate, workers and results of events, pauses, and changes to single jobs (S182–S192).
+//! The gate, workers and results of events, pauses, changes to single jobs, schedules and
+//! notifications (S182–S203).
 
 mod counts;
 mod gates;
 mod holds;
 mod laws;
 mod nesting;
+mod notifications;
 mod pauses;
 mod progress;
 mod promotion;
 mod replacement;
 mod results;
+mod schedules;
 mod workers;
 
 use crate::families::callers::put;

@@ -96,6 +96,8 @@ impl Model {
                 other => panic!("the model knows no attributes of {other:?}"),
             },
             Command::UseQuota(request) => return self.use_command(request, &[]),
+            Command::Fire(firing) => return self.fire(firing),
+            Command::Notify(notification) => return self.notify(notification),
             Command::Cancel { job } => self.cancel(job),
             Command::Promote { job, priority } => self.promote(job, *priority),
             Command::AttemptMissing { job, attempt, from } => {
@@ -121,7 +123,7 @@ impl Model {
     }
 
     /// Runs the scheduler, and describes the job as it is then.
-    fn respond(&mut self, result: JobResult) -> Response {
+    pub(crate) fn respond(&mut self, result: JobResult) -> Response {
         self.schedule();
         match result {
             Err(code) => Response::Refused(code),
@@ -140,7 +142,7 @@ impl Model {
         job.filter(|job| !job.evicted).ok_or("unknown_job")
     }
 
-    fn launch(
+    pub(crate) fn launch(
         &mut self,
         launch: &Launch,
         options: &LaunchOptions,
@@ -438,10 +440,18 @@ impl Model {
 
 /// Whether a launch's plan keeps the attribute. The others become its options.
 fn is_planned(attribute: &Attribute) -> bool {
-    use Attribute::{Confirm, DedupKey, DelayMax, QueueTimeout, Replace};
+    use Attribute::{
+        Confirm, DedupKey, DelayMax, Notification, QueueTimeout, Replace, ScheduledAt,
+    };
     matches!(
         attribute,
-        Confirm | QueueTimeout(_) | DedupKey(_) | Replace | DelayMax(_)
+        Confirm
+            | QueueTimeout(_)
+            | DedupKey(_)
+            | Replace
+            | DelayMax(_)
+            | ScheduledAt(_)
+            | Notification
     )
 }
 

@@ -23,7 +23,7 @@ use super::named_quotas::{pool_id, rates_of, settings_of, tenant_of};
 pub(crate) type Check = Result<(), String>;
 
 #[expect(clippy::needless_pass_by_value, reason = "callers pass temporaries")]
-fn same<T: PartialEq + Debug>(what: impl Into<String>, model: T, pool: T) -> Check {
+pub(super) fn same<T: PartialEq + Debug>(what: impl Into<String>, model: T, pool: T) -> Check {
     if model == pool {
         return Ok(());
     }
@@ -82,6 +82,7 @@ pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
     quotas(model, pool)?;
     servers(model, pool)?;
     events(model, pool)?;
+    super::triggers::compare(model, pool)?;
     leases(model, pool)?;
     stats(model, pool)?;
     next_deadline(model, pool)?;

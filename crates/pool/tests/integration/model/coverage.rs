@@ -58,7 +58,22 @@ pub(crate) enum Case {
     RetryPrevented,
     /// Jobs of several events are queued at the rise to format 6.
     EventsMigrated,
+    /// What became of a due time (S199, S200).
+    Run(&'static str),
+    StaleFiring,
+    /// Whether a notification was due (S203).
+    Notified(bool),
 }
+
+pub(crate) const TRIGGER_CASES: [Case; 7] = [
+    Case::Run("submitted"),
+    Case::Run("missed"),
+    Case::Run("skipped"),
+    Case::Run("rejected"),
+    Case::StaleFiring,
+    Case::Notified(true),
+    Case::Notified(false),
+];
 
 pub(crate) const FAIR_CASES: [Case; 18] = [
     Case::LaterRateAwaited,

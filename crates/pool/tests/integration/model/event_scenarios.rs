@@ -18,7 +18,7 @@ use super::scenarios::{JOBS_MAX, Operation, Scenario};
 use super::strategies::id;
 use super::{fair_scenarios, family_scenarios, named_quota_scenarios, quota_scenarios};
 
-const EVENTS: u8 = 3;
+pub(super) const EVENTS: u8 = 3;
 const ENTRIES_MAX: usize = 30;
 /// The additions to launches and completions repeat after this many.
 const PATTERN_LENGTH: usize = 37;

@@ -155,6 +155,7 @@ impl Model {
 
     /// Replaces the `max` or the filter of the event or server that a command has stored or deleted.
     pub(crate) fn store_controls(&mut self, command: &Command, attributes: &[Attribute]) {
+        self.store_triggers(command, attributes);
         let (event, server) = match command {
             Command::PutEvent { event, .. } => (Some(&*event.id), None),
             Command::DeleteEvent { event, .. } => (Some(&**event), None),

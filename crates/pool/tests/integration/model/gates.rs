@@ -420,6 +420,7 @@ impl Model {
         let waits = own_max.is_some()
             || job_spec::quota_name(limits).is_some()
             || self.is_paused(job)
+            || job.is_triggered()
             || blocked().mode == Some(Mode::Wait)
             || self.has_format(6) && blocked().gate == Gate::Server && waits_for_server(job);
         let levels = self.queue_levels(job);

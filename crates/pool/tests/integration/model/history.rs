@@ -22,6 +22,7 @@ use super::families::Level;
 use super::job_spec;
 use super::lanes::{Flow, FlowState, Migration};
 use super::reservations::Reservation;
+use super::triggers::TriggerFact;
 use super::turns::{Place, Queue};
 use super::waiting_jobs::Promotion;
 use super::windows::Window;
@@ -270,6 +271,7 @@ pub(crate) enum Fact {
     /// A join or a promotion gave a job this priority and place (S101, S187).
     Reordered(Number, i8, Option<Promotion>),
     RetryDeclined(Number),
+    Trigger(TriggerFact),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

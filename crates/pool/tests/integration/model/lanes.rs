@@ -264,6 +264,7 @@ impl Model {
         let limits = job.limits.expect("resolved");
         self.has_format(6)
             && !job.was_requeued
+            && !job.is_triggered()
             && !waits_for_server(job)
             && job_spec::quota_name(limits).is_none()
             && job_spec::non_zero_queue(limits).is_none()

@@ -6,8 +6,8 @@
 //!
 //! The model's state is in [`history`], [`windows`] and [`job_spec`], and its logic in [`gates`],
 //! [`turns`], [`lanes`], [`holds`], [`hard_blockers`], [`counts`], [`reservations`], [`accounts`], [`quotas`], [`named_quotas`], [`workers`],
-//! [`families`], [`sharing`], [`overrides`], [`events`], [`waiting_jobs`], [`apply`], [`retention`], [`commands`]
-//! and [`definitions`]. [`event_scenarios`], [`scenarios`], [`contention`], [`quota_scenarios`],
+//! [`families`], [`sharing`], [`overrides`], [`events`], [`triggers`], [`waiting_jobs`], [`apply`], [`retention`], [`commands`]
+//! and [`definitions`]. [`event_scenarios`], [`trigger_scenarios`], [`scenarios`], [`contention`], [`quota_scenarios`],
 //! [`named_quota_scenarios`], [`family_scenarios`], [`override_scenarios`] and [`fair_scenarios`] generate scenarios from [`strategies`],
 //! [`proposer`] turns them into entries, and [`run`] applies those. [`compare`], [`invariants`] and
 //! [`predictions`] check the results, and [`coverage`] checks that rare cases occurred.
@@ -58,12 +58,14 @@ mod run;
 mod scenarios;
 mod sharing;
 mod strategies;
+mod trigger_scenarios;
+mod triggers;
 mod turns;
 mod waiting_jobs;
 mod windows;
 mod workers;
 
-use coverage::{Coverage, EVENT_CASES, FAIR_CASES};
+use coverage::{Coverage, EVENT_CASES, FAIR_CASES, TRIGGER_CASES};
 use fermata_pool::command::Command;
 use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
 use fermata_pool::limits::Style;
@@ -92,6 +94,8 @@ const FAIR_SCENARIOS: u64 = 40;
 const FAMILY_SCENARIOS: u64 = 40;
 /// Default number of scenarios with event controls, promotions and replacements.
 const EVENT_SCENARIOS: u64 = 32;
+/// Default number of scenarios with schedules and notifications.
+const TRIGGER_SCENARIOS: u64 = 16;
 /// Default number of scenarios with jobs that keep failing.
 const RETRY_SCENARIOS: u64 = 60;
 /// How often the predictions for all waiting jobs are checked.
@@ -209,9 +213,11 @@ fn run_scenarios(
 ) -> Coverage {
     let check_interval = match test {
         "random_mixed_gates" => MIXED_GATE_ENTRIES_PER_PREDICTION,
-        "random_named_quotas" | "random_fair_scheduling" | "random_families" | "random_events" => {
-            NAMED_QUOTA_ENTRIES_PER_PREDICTION
-        }
+        "random_named_quotas"
+        | "random_fair_scheduling"
+        | "random_families"
+        | "random_events"
+        | "random_triggers" => NAMED_QUOTA_ENTRIES_PER_PREDICTION,
         _ => ENTRIES_PER_PREDICTION,
     };
     let config = Config {
@@ -235,7 +241,7 @@ fn run_scenarios(
             "fixed_seed_upgrades" => Upgrade::Midway(3),
             "random_events" if passed.get() % 4 == 3 => Upgrade::InTwoSteps(5),
             "random_events" if passed.get() % 4 == 1 => Upgrade::InTwoSteps(6),
-            "random_events" => Upgrade::AtOnce,
+            "random_events" | "random_triggers" => Upgrade::AtOnce,
             "random_families" => FAMILY_UPGRADES[passed.get() % FAMILY_UPGRADES.len()],
             _ => UPGRADES[passed.get() % UPGRADES.len()],
         };
@@ -425,6 +431,24 @@ fn random_events_match_the_model() {
     let (seed, count) = seed_and_count(EVENT_SCENARIOS);
     let coverage = run_scenarios("random_events", &event_scenarios::scenario(), seed, count);
     println!("{:?}", coverage.counts(&EVENT_CASES));
+}
+
+#[test]
+fn fixed_seed_triggers_match_the_model() {
+    let scenarios = trigger_scenarios::scenario();
+    let coverage = run_scenarios("random_triggers", &scenarios, 1, TRIGGER_SCENARIOS);
+    coverage.assert_complete(&TRIGGER_CASES, 2);
+}
+
+#[test]
+fn random_triggers_match_the_model() {
+    let (seed, count) = seed_and_count(TRIGGER_SCENARIOS);
+    run_scenarios(
+        "random_triggers",
+        &trigger_scenarios::scenario(),
+        seed,
+        count,
+    );
 }
 
 #[test]

@@ -190,6 +190,7 @@ fn command(operation: &Operation, model: &Model, next: usize, at: Instant) -> Op
         Operation::Events(operation) => {
             operation.command(model, next, |plain| command(plain, model, next, at))?
         }
+        Operation::Triggers(operation) => operation.command(model, next, at)?,
         Operation::Launch(_, _) if next >= JOBS_MAX => return None,
         Operation::Launch(launch, parent) => {
             let mut launch = launch.clone();

@@ -21,7 +21,7 @@ impl Model {
         let Phase::Ended(result) = job.phase else {
             return None;
         };
-        let queued = |fact: &Fact| matches!(fact, Fact::Queued(it) if *it == job.number);
+        let queued = |fact: &Fact| matches!(fact, Fact::Queued(it) | Fact::Inherited { new: it, .. } if *it == job.number);
         let is_new = || job.attempt == 0 && job.retries == 0 && !self.facts.iter().any(queued);
         Some(match result {
             Ok(0) => JobResult::Succeeded,

@@ -1,6 +1,7 @@
 //! A state whose time is set back behaves as before, only earlier (S139).
 
 use fermata_pool::Pool;
+use fermata_pool::attribute::find_attribute;
 use fermata_pool::command::{Command, Entry, TimeChange};
 use fermata_pool::named_quota::ZoneCalendar;
 use fermata_pool::outcome::{Applied, Outcome};
@@ -105,6 +106,9 @@ pub(super) fn check(pool: &mut Pool) {
                 }
                 // Edits that every tenant has seen, and merged days, only await their removal.
                 Row::TenantSet(..) | Row::UsageDay(..) => true,
+                // Due times and cases are dates.
+                Row::Schedule(..) | Row::Notifications(..) => true,
+                Row::JobAttributes(_, list) => find_attribute!(list, ScheduledAt).is_some(),
                 _ => false,
             };
             let fields = serde_json::to_value(row).expect("rows can be written");

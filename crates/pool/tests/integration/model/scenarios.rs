@@ -62,6 +62,7 @@ pub(crate) enum Leader {
 #[derive(Clone, Debug)]
 pub(crate) enum Operation {
     Plain(Command),
+    Triggers(super::trigger_scenarios::TriggerOperation),
     Launch(Box<Launch>, Option<(u8, u8)>),
     /// Repeats an earlier launch, with or without a change.
     Relaunch {

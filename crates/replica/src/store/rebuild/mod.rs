@@ -118,9 +118,9 @@ pub async fn recover(directory: &Path, after_index: Option<u64>) -> Result<Rebui
         let source = source::read_directory(directory, (&copy, &damaged), identity).await?;
         remove(&copy)?;
         let rebuilt = plan(&source, identity.node, after_index)?;
-        seed::write(&new, source, rebuilt.owner, rebuilt.index).await?;
+        let digest = seed::write(&new, source, rebuilt.owner, rebuilt.index).await?;
         // The old store is about to be deleted, and may be the last copy.
-        seed::verify(&new, rebuilt.owner, rebuilt.state.digest)?;
+        seed::verify(&new, rebuilt.owner, digest)?;
         if rebuilt.dropped_log_bytes.is_some() {
             let kept = rebuilt.damaged_files(directory);
             remove(&kept)?;

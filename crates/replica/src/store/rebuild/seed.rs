@@ -11,13 +11,15 @@ use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use std::io;
 use std::path::Path;
 
-/// Returns once the store is durable and closed. Its log continues after `index`.
+/// Returns the digest of the new state, once the store is durable and closed. Its log continues after `index`.
 pub(super) async fn write(
     directory: &Path,
-    source: Source,
+    mut source: Source,
     owner: Owner,
     index: u64,
-) -> Result<(), ReplicaError> {
+) -> Result<u64, ReplicaError> {
+    source.pool.mark_restored();
+    let digest = source.pool.digest();
     // The term continues, because the state accepts only a leader with a higher one (S39).
     let last = LogId {
         term: source.last.term,
@@ -38,7 +40,8 @@ pub(super) async fn write(
     persist(store, last)
         .await
         .map_err(ReplicaError::io("writing", directory))?;
-    database::await_closed(&directory.join(database::FOLDER))
+    database::await_closed(&directory.join(database::FOLDER))?;
+    Ok(digest)
 }
 
 /// Checks that the store opens with the expected state.

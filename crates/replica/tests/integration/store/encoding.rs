@@ -199,6 +199,8 @@ fn ordinal(command: &Command) -> usize {
         Command::Pause { .. } => 62,
         Command::Resume { .. } => 63,
         Command::Promote { .. } => 64,
+        Command::Fire(_) => 65,
+        Command::Notify(_) => 66,
     }
 }
 

@@ -25,6 +25,7 @@ mod format_5_vendors;
 mod format_6;
 mod format_7_nesting;
 mod format_7_replacements;
+mod format_7_triggers;
 mod frozen_fixtures;
 mod fsync;
 mod full_disk;

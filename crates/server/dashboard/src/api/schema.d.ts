@@ -1901,6 +1901,22 @@ export interface components {
             tenant?: string | null;
             until?: components["schemas"]["Timestamp"] | null;
         };
+        /** @description A job that failed, or a scheduled run that did not happen. */
+        Case: {
+            /** @description When it was recorded. */
+            at: components["schemas"]["Timestamp"];
+            /** @description The error of a failure, or the error code of a rejection. */
+            error?: string | null;
+            /** @description The event. */
+            event: string;
+            /** @description The job that failed or was aborted, or the unfinished one for which the run was skipped. */
+            job?: string | null;
+            /** @description `failed`, `missed`, `skipped` or `rejected`. */
+            kind: string;
+            /** @description What happened, as a sentence. */
+            message: string;
+            scheduled_at?: components["schemas"]["Timestamp"] | null;
+        };
         /** @description A category, which supplies the limit types that its events do not set (S7). */
         Category: {
             /** @description The id. Optional in a `PUT`, where it must match the path. */
@@ -2204,7 +2220,11 @@ export interface components {
          * @enum {string}
          */
         ErrorCode: "invalid_json" | "invalid_request" | "unknown_field" | "event_missing" | "event_disabled" | "unknown_parent" | "unknown_node" | "unknown_job" | "unknown_server" | "unknown_category" | "unknown_member" | "unknown_pool" | "unknown_window" | "unknown_override" | "too_many" | "stale_attempt" | "not_active" | "start_action_pending" | "final" | "superseded" | "id_conflict" | "revision_conflict" | "in_use" | "membership_conflict" | "rate_limited" | "concurrency_limited" | "queue_full" | "no_server" | "cluster_full" | "not_leader" | "no_leader" | "unknown_outcome" | "wrong_cluster" | "overloaded" | "body_too_large" | "unsupported_media_type" | "not_found" | "method_not_allowed" | "internal";
-        /** @description A named job definition. A `PUT` replaces all of it; absent fields take their defaults. */
+        /**
+         * @description A named job definition. A `PUT` replaces it, and absent fields take their defaults. The exceptions are
+         *     `schedule`, `time_zone`, `notify`, `owner` and `tenant`, which older clients do not know: an absent one
+         *     keeps its stored value, and `null` removes it.
+         */
         Event: {
             /** @description How a server is picked among the eligible ones (S18). */
             algo?: components["schemas"]["Algorithm"];
@@ -2230,7 +2250,14 @@ export interface components {
             max?: number | null;
             /** @description The nodes of a workflow, at most 256. */
             nodes?: components["schemas"]["Node"][];
+            /**
+             * @description The event of which the cluster submits a job when one of this event's fails, or a scheduled run does
+             *     not happen (S202).
+             */
+            notify?: string | null;
             on_start?: components["schemas"]["StartAction"] | null;
+            /** @description The owner of this event's jobs that the cluster submits. Without one, only admins may cancel them (S201). */
+            owner?: string | null;
             params?: components["schemas"]["Params"] | null;
             pause?: components["schemas"]["PauseView"] | null;
             /** @description The default priority of its jobs (S19). */
@@ -2256,17 +2283,35 @@ export interface components {
             revision?: number | null;
             /**
              * Format: int64
-             * @description Its jobs in `starting` and `active`. This and the next four fields are returned only with
+             * @description Its jobs in `starting` and `active`. This and the next six fields are returned only with
              *     `status=true`, and are ignored in a `PUT`.
              */
             running?: number | null;
+            /**
+             * @description Up to eight cron expressions, at whose times the cluster submits a job (S198). A request may give
+             *     one as a string.
+             */
+            schedule?: string[] | null;
+            schedule_status?: components["schemas"]["ScheduleStatus"] | null;
             /** @description Servers and groups that may run its jobs, at most 32. Empty means any (S18). */
             targets?: string[];
+            /** @description The tenant of those jobs. */
+            tenant?: string | null;
+            /** @description The IANA time zone of the schedule. The default is UTC. */
+            time_zone?: string | null;
             /** @description A display name. */
             title?: string | null;
             /** @description An event or a workflow. */
             type?: components["schemas"]["EventType"];
-            /** @description In the response to a `PUT`: its likely mistakes. Ignored in a request. */
+            /**
+             * Format: int64
+             * @description How many cases its `notify` target has yet to report, from any event.
+             */
+            unreported?: number | null;
+            /**
+             * @description Its likely mistakes, in the response to a `PUT` or to a `GET` of one event with `status=true`.
+             *     Ignored in a request.
+             */
             warnings?: string[];
         };
         EventPage: {
@@ -2896,6 +2941,7 @@ export interface components {
             retried_as?: string | null;
             /** @description The job that it reruns (S100). */
             retry_of?: string | null;
+            scheduled_at?: components["schemas"]["Timestamp"] | null;
             /** @description The server of the current or last attempt. */
             server?: string | null;
             start_index?: components["schemas"]["LogPlace"] | null;
@@ -3464,6 +3510,7 @@ export interface components {
             pool: string;
             /** @description The priority. */
             priority: components["schemas"]["Priority"];
+            scheduled_at?: components["schemas"]["Timestamp"] | null;
             /** @description The committed start time. */
             start_at: components["schemas"]["Timestamp"];
             /**
@@ -4437,6 +4484,36 @@ export interface components {
          * @enum {string}
          */
         Role: "leader" | "follower" | "candidate" | "learner" | "unreachable";
+        /** @description When a schedule is due, and what has become of its due times since it was added. */
+        ScheduleStatus: {
+            /**
+             * Format: int64
+             * @description Runs that were due while the cluster was down, or between a backup and its restore.
+             */
+            missed: number;
+            /**
+             * @description The next three due times, in RFC 3339 with the offset of the schedule's zone. Empty while the
+             *     event is disabled.
+             */
+            next_runs: string[];
+            /** @description The last ten runs that were missed, skipped or rejected, newest first. */
+            not_run: components["schemas"]["Case"][];
+            /**
+             * Format: int64
+             * @description Runs that a limit or a full cluster turned away.
+             */
+            rejected: number;
+            /**
+             * Format: int64
+             * @description Runs that were due while the previous scheduled job was unfinished.
+             */
+            skipped: number;
+            /**
+             * Format: int64
+             * @description Runs whose job was admitted.
+             */
+            submitted: number;
+        };
         /** @description The secret of an API key. `Debug` hides it. */
         Secret: string;
         /** @description A node whose settings weaken the cluster's access control. */
@@ -6535,7 +6612,7 @@ export interface operations {
                 limit?: number;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Adds `running`, `queued`, `pause`, `last_result` and `last_success`. */
+                /** @description Adds the event's status, such as `running`, `last_result` and `schedule_status`. */
                 status?: boolean;
             };
             header?: never;
@@ -6571,7 +6648,7 @@ export interface operations {
                 consistency?: components["schemas"]["Consistency"];
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Adds `running`, `queued`, `pause`, `last_result` and `last_success`. */
+                /** @description Adds the event's status, such as `running`, `last_result` and `schedule_status`. */
                 status?: boolean;
             };
             header?: never;
@@ -6609,7 +6686,7 @@ export interface operations {
             query?: {
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Adds `running`, `queued`, `pause`, `last_result` and `last_success`. */
+                /** @description Adds the event's status, such as `running`, `last_result` and `schedule_status`. */
                 status?: boolean;
             };
             header?: {

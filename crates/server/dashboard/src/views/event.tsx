@@ -7,10 +7,18 @@ import { Fields, integer, ListField, QUEUE_TIMEOUT } from "../components/form";
 import { Card, PageHeader, Tile } from "../components/layout";
 import { INHERIT_RATES, LimitEditor } from "../components/limit-editor";
 import { PauseText } from "../components/pause";
+import {
+  describeNextRun,
+  describeNotRun,
+  NextRun,
+  NotRun,
+  ScheduleEditor,
+} from "../components/schedule";
 import { Ago, JobLink, JobState, Ratio } from "../components/values";
 import { LaunchButton } from "../dialogs/launch";
 import { PauseButtons } from "../dialogs/pause";
 import { useMayHavePauses } from "../dialogs/upgrade";
+import { number } from "../format";
 import { eventPool } from "../ids";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
@@ -56,6 +64,7 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
           />
         </div>
       </Card>
+      <ScheduleEditor event={event} onChange={onChange} />
       <LimitEditor
         title="Limits"
         path="limits"
@@ -90,7 +99,7 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
 }
 
 function Summary({ event }: { event: EventDefinition }) {
-  const { running, max, last_result: last, last_success: success } = event;
+  const { running, max, last_result: last, last_success: success, schedule_status: runs } = event;
   return (
     <div class="tiles">
       <Tile label="Running" value={<Ratio value={running ?? 0} max={max} />} />
@@ -100,6 +109,16 @@ function Summary({ event }: { event: EventDefinition }) {
       <Tile label="Last success" value={success && <Ago at={success.ended_at} />}>
         {success && <JobLink id={success.job} />}
       </Tile>
+      {runs && (
+        <>
+          <Tile label="Next run" value={<NextRun status={runs} />}>
+            {event.enabled ? describeNextRun(event) : "The event is disabled"}
+          </Tile>
+          <Tile label="Not run" value={number(runs.missed + runs.skipped + runs.rejected)}>
+            {describeNotRun(runs)}
+          </Tile>
+        </>
+      )}
     </div>
   );
 }
@@ -132,6 +151,7 @@ export function EventView({ id }: { id: string }) {
         </p>
       )}
       {stored && hasStatus && <Summary event={stored} />}
+      {stored?.schedule_status && <NotRun status={stored.schedule_status} />}
       <DocumentForm path={path}>{editor}</DocumentForm>
       {stored && hasStatus && <EventResults path={path} />}
     </>

@@ -6,6 +6,7 @@ import { LastResult } from "../components/event-results";
 import { Fields } from "../components/form";
 import { Empty, PageHeader } from "../components/layout";
 import { PauseText } from "../components/pause";
+import { describeNextRun, describeNotRun, NextRun } from "../components/schedule";
 import { byId, type Column, PagedTable } from "../components/table";
 import { Ago, Badge, Link, Ratio } from "../components/values";
 import { LaunchButton } from "../dialogs/launch";
@@ -65,6 +66,22 @@ const COLUMNS: Column<EventDefinition>[] = [
     optional: true,
     cell: ({ last_result, last_success }) =>
       last_success ? <Ago at={last_success.ended_at} /> : last_result && "None",
+  },
+  {
+    title: "Next run",
+    optional: true,
+    cell(event) {
+      const status = event.schedule_status;
+      if (!status) return null;
+      const notRun = describeNotRun(status);
+      return (
+        <>
+          <NextRun status={status} />
+          {event.enabled && <small>{describeNextRun(event)}</small>}
+          {notRun && <Badge tone="warn">{notRun}</Badge>}
+        </>
+      );
+    },
   },
   {
     title: "Limits",

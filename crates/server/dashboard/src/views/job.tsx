@@ -36,6 +36,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
               Tenant: job.tenant && <TenantLink quota={job.quota} tenant={job.tenant} />,
               "Deduplication key": job.dedup_key,
               Cost: job.cost && <Costs cost={job.cost} quota={job.quota} />,
+              "Scheduled for": job.scheduled_at && <Time at={job.scheduled_at} />,
               Submitted: <Time at={job.launched_at} />,
               Due: <Time at={job.due_at} />,
               "Queue timeout":

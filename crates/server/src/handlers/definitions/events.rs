@@ -11,10 +11,11 @@ use fermata_pool::command::{Command, Event};
 use fermata_pool::outcome::Refusal;
 use fermata_pool::query::Stored;
 use fermata_pool::time::Instant;
+use fermata_pool::triggers::EventTriggers;
 use http::{HeaderMap, StatusCode};
 
 use crate::convert::visibility::{Visibility, select};
-use crate::convert::{event_status, from_api, rejections, to_api};
+use crate::convert::{event_status, from_api, rejections, to_api, triggers};
 use crate::handlers::revisions::{Resource, with_etag};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -38,9 +39,14 @@ pub(crate) async fn put(
     let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
     app.check_params(body.params.as_ref())?;
-    let attributes = from_api::event_attributes(&body)?;
+    let attributes = from_api::event_attributes(&body, app.replica.applied_format())?;
     let quotas = named_quotas(&body);
     let event = Box::new(from_api::event(body, &id)?);
+    from_api::check_triggers(&event, &attributes)?;
+    if let Some(zone) = EventTriggers::of(&attributes).time_zone {
+        let opened = app.replica.schedule(&[], Some(zone));
+        opened.map_err(from_api::invalid)?;
+    }
     if let Some(action) = &event.on_start {
         app.options.start_action_hosts.check(&action.url)?;
     }
@@ -48,11 +54,15 @@ pub(crate) async fn put(
     let edited = app.edit(actor, deadline, expected, command).await;
     edited.map_err(|error| locate_unknown_quota(&app, quotas, error))?;
     let mut event = read(&app, &principal, &id, query)?;
-    event.warnings = app.replica.read(|pool| {
-        let stored = pool.event(&id);
-        stored.map_or_else(Vec::new, |it| warnings(pool, it.definition))
-    });
+    event.warnings = warnings_of(&app, &id);
     Ok(with_etag(&event, event.revision))
+}
+
+fn warnings_of(app: &AppState, id: &str) -> Vec<String> {
+    app.replica.read(|pool| {
+        let stored = pool.event(id);
+        stored.map_or_else(Vec::new, |it| warnings(pool, it.definition))
+    })
 }
 
 /// The path and value of each `quota` field of an event.
@@ -92,7 +102,11 @@ pub(crate) async fn get(
     Id(id): Id,
     Query(query): Query<EventQuery>,
 ) -> Result<Response, ApiError> {
-    let event = read(&app, &principal, &id, query)?;
+    let mut event = read(&app, &principal, &id, query)?;
+    // Warnings name workers, keys and other events.
+    if query.status == Some(true) && principal.visibility().is_all() {
+        event.warnings = warnings_of(&app, &id);
+    }
     Ok(with_etag(&event, event.revision))
 }
 
@@ -142,7 +156,10 @@ pub(crate) async fn list(
         after: query.after,
         ..PageQuery::default()
     };
-    let page = app.page(&query, events, |event| event.id.clone().unwrap_or_default());
+    let mut page = app.page(&query, events, |event| event.id.clone().unwrap_or_default());
+    for event in &mut page.items {
+        triggers::add_next_runs(&app.replica, event);
+    }
     json(StatusCode::OK, &page)
 }
 
@@ -158,7 +175,9 @@ fn read(
             .filter(|_| principal.visibility().sees_event(pool, id))
             .map(|stored| view(pool, &stored, principal, status_at))
     });
-    event.ok_or_else(|| missing(id))
+    let mut event = event.ok_or_else(|| missing(id))?;
+    triggers::add_next_runs(&app.replica, &mut event);
+    Ok(event)
 }
 
 /// Released clients reject unknown fields of an event, so its status is added only on request.
@@ -169,6 +188,7 @@ fn view(
     status_at: Option<Instant>,
 ) -> EventDefinition {
     let mut event = principal.redact(to_api::event(pool, stored));
+    principal.visibility().redact_event(pool, &mut event);
     if let Some(at) = status_at {
         let id = &stored.definition.id;
         event_status::add_status(pool, id, &principal.visibility(), at, &mut event);

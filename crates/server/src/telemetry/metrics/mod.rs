@@ -6,6 +6,7 @@ mod node;
 mod pools;
 mod recorder;
 mod scrape;
+mod triggers;
 mod usage;
 
 use axum::response::{IntoResponse, Response};
@@ -24,6 +25,7 @@ pub(crate) async fn metrics(app: &AppState, shows_pools: bool) -> Result<Respons
     let scrape = Scrape::default();
     node::collect(app, health, &scrape);
     jobs::collect(&app.replica, &scrape);
+    triggers::collect(&app.replica, &scrape);
     if shows_pools {
         pools::collect(&app.replica, app.options.metrics_pools, &scrape);
         events::collect(&app.replica, app.options.metrics_pools, &scrape);

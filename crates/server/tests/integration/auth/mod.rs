@@ -16,6 +16,7 @@ mod reruns;
 mod restrictions;
 mod roles;
 mod rollout;
+mod schedules;
 mod sessions;
 
 use fermata_server::member::Start;

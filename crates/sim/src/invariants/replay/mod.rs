@@ -6,6 +6,7 @@
 
 mod events;
 mod readings;
+mod schedules;
 mod situations;
 mod slots;
 mod spending;
@@ -21,6 +22,7 @@ use fermata_replica::format::decode_entry;
 use openraft::EntryPayload;
 
 use self::readings::Step;
+use self::schedules::Schedules;
 use self::situations::Situations;
 use crate::disk::Contents;
 use crate::variants::Variants;
@@ -36,17 +38,21 @@ pub(crate) struct Replay {
     next_index: u64,
     variants: Variants,
     situations: Situations,
+    needs_every_command: bool,
+    schedules: Schedules,
     /// The entries that set the time, and so may have moved it back.
     pub(super) time_changes: BTreeSet<u64>,
 }
 
 impl Replay {
-    pub(super) fn new() -> Replay {
+    pub(super) fn new(needs_every_command: bool) -> Replay {
         Replay {
             pool: Pool::new(),
             next_index: 0,
             variants: Variants::default(),
             situations: Situations::default(),
+            needs_every_command,
+            schedules: Schedules::default(),
             time_changes: BTreeSet::new(),
         }
     }
@@ -58,12 +64,22 @@ impl Replay {
 
     /// Describes what the run has not exercised yet.
     pub(crate) fn missing(&self) -> impl Iterator<Item = String> {
-        self.variants.missing().chain(self.situations.missing())
+        let missing = self.variants.missing().chain(self.situations.missing());
+        missing.filter(|_| self.needs_every_command)
+    }
+
+    /// The violations at the end of a run.
+    pub(super) fn check(&self) -> impl Iterator<Item = String> {
+        self.missing().chain(self.schedules.check(&self.pool))
     }
 
     pub(crate) fn summary(&self) -> String {
         let accepted = self.variants.accepted();
-        format!("  commands: variants {accepted}{}", self.situations)
+        let (runs, notifications) = self.schedules.counts();
+        format!(
+            "  commands: variants {accepted}{} runs {runs} notifications {notifications}",
+            self.situations
+        )
     }
 
     /// Catches up with a node that has applied its log up to `index`, and compares their digests.
@@ -98,6 +114,7 @@ impl Replay {
         }
         self.add_commands(&entry, &step.applied);
         self.situations.add(&step, &self.pool);
+        self.schedules.add(&step, &self.pool);
         slots::check(&step, &self.pool)?;
         events::check(&step, &self.pool)?;
         spending::check(&step)?;

@@ -64,6 +64,7 @@ impl<'a> WaitersView<'a> {
         let features = self.gates.header.features();
         let would_abort = features.has_lanes()
             && !job.is_requeued
+            && !job.is_triggered
             && !job.interned.names_quota
             && !job.interned.waits_for_server(features)
             && job.interned.queue_limit(features).is_none();

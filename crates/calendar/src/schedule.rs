@@ -1,0 +1,58 @@
+//! The due times of cron expressions in a time zone (S198).
+
+use croner::Cron;
+
+use crate::Zone;
+use crate::cron::Expression;
+use crate::local_time::LocalTime;
+
+const SECOND_US: i64 = 1_000_000;
+
+/// Cron expressions in a time zone. A time that several of them match is due once.
+#[derive(Clone, Debug)]
+pub struct Schedule {
+    expressions: Vec<Expression>,
+    zone: Zone,
+}
+
+impl Schedule {
+    /// Combines expressions and a zone.
+    pub fn new(expressions: Vec<Expression>, zone: Zone) -> Schedule {
+        Schedule { expressions, zone }
+    }
+
+    /// The due times after an instant, in Unix microseconds. They end in the year 5000.
+    pub fn after(&self, at_us: i64) -> impl Iterator<Item = i64> {
+        let next = |at_us: &i64| {
+            let times = self.search(*at_us, |cron, from| {
+                cron.find_next_occurrence(from, false).ok()
+            });
+            times.filter(|due_us| due_us > at_us).min()
+        };
+        std::iter::successors(Some(at_us), next).skip(1)
+    }
+
+    /// The last due time up to an instant.
+    pub fn last_until(&self, at_us: i64) -> Option<i64> {
+        let times = self.search(at_us, |cron, from| {
+            cron.find_previous_occurrence(from, true).ok()
+        });
+        times.max()
+    }
+
+    /// Local time minus UTC at an instant, in seconds.
+    pub fn offset_s(&self, at_us: i64) -> i64 {
+        (self.zone.rules.offsets).offset_at(at_us.div_euclid(SECOND_US))
+    }
+
+    /// What `find` returns for each expression.
+    fn search<'a>(
+        &'a self,
+        at_us: i64,
+        find: impl Fn(&Cron, &LocalTime<'a>) -> Option<LocalTime<'a>>,
+    ) -> impl Iterator<Item = i64> {
+        let from = LocalTime::new(&self.zone.rules.offsets, at_us.div_euclid(SECOND_US));
+        let expressions = self.expressions.iter();
+        expressions.filter_map(move |it| Some(find(&it.0, from.as_ref()?)?.at_s * SECOND_US))
+    }
+}

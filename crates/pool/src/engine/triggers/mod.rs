@@ -1,0 +1,83 @@
+//! The jobs that the cluster submits by itself, and the records that make it do so (S198–S203).
+
+mod notifications;
+mod schedules;
+
+use alloc::sync::Arc;
+
+use crate::engine::Pool;
+use crate::engine::context::ApplyContext;
+use crate::model::attribute::Attribute;
+use crate::model::command::{Executor, Launch};
+use crate::model::id::check_id;
+use crate::model::job::JobNumber;
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::submission::Submission;
+use crate::model::triggers::EventTriggers;
+use crate::parts::jobs::fingerprint;
+
+impl Pool {
+    /// Runs a command that stores or deletes an event, and then makes the event's records follow it.
+    pub(super) fn edit_event(
+        &mut self,
+        id: &str,
+        edit: impl FnOnce(&mut Pool) -> Result<Outcome, Refusal>,
+    ) -> Result<Outcome, Refusal> {
+        let is_enabled =
+            |pool: &Pool| (pool.definitions.event(id)).is_some_and(|it| it.event.enabled);
+        let (was_enabled, old) = (
+            is_enabled(self),
+            self.definitions.event_attributes(id).to_vec(),
+        );
+        let outcome = edit(self)?;
+        let is_enabled = is_enabled(self);
+        let (old, new) = (EventTriggers::of(&old), self.definitions.event_triggers(id));
+        if old.notify != new.notify {
+            if let Some(target) = old.notify {
+                (self.triggers).change_notifications(target, |state| state.sources -= 1);
+            }
+            if let Some(target) = new.notify {
+                (self.triggers).change_notifications(target, |state| state.sources += 1);
+            }
+        }
+        let is_same = (old.schedule, old.time_zone) == (new.schedule, new.time_zone);
+        if new.schedule.is_empty() {
+            self.triggers.remove_schedule(&Arc::from(id));
+        } else if !is_same || was_enabled != is_enabled {
+            let now = self.header.now();
+            (self.triggers).change_schedule(id, |state| state.restart(now, is_enabled));
+        }
+        Ok(outcome)
+    }
+
+    /// Updates the records that wait for a job of this event, and reports its failure.
+    pub(super) fn end_triggered(&mut self, number: JobNumber, event: &Arc<str>) {
+        self.end_scheduled_job(number, event);
+        self.end_notification(number, event);
+        self.report_failure(number, event);
+    }
+
+    /// The leader draws the ID at random, so it draws another after this error.
+    fn check_unused_id(&self, id: &str) -> Result<(), Refusal> {
+        check_id("id", id).map_err(Refusal::Invalid)?;
+        match self.jobs.holder_of_id(id, &self.header) {
+            Some(_) => Err(Refusal::IdConflict),
+            None => Ok(()),
+        }
+    }
+
+    /// Launches a job for a worker, with the owner and tenant that its event names (S201).
+    fn launch_triggered(
+        &mut self,
+        mut launch: Launch,
+        trigger: Attribute,
+        context: &mut ApplyContext,
+    ) -> Result<JobNumber, Refusal> {
+        // Nobody would hold a workflow's job, so this makes its launch invalid.
+        launch.executor = Some(Executor::Server);
+        let event = launch.event.as_deref().unwrap_or_default();
+        let (owner, attributes) = self.definitions.event_triggers(event).for_launch(trigger);
+        let submission = Submission::new(&launch, &attributes);
+        self.create_job(&submission, fingerprint(&submission), owner, context)
+    }
+}

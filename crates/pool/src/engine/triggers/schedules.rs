@@ -1,0 +1,143 @@
+//! Turns each due time of a schedule into one job, or one record of why not (S199, S200).
+//!
+//! The watermark moves in the same command as the launch. A firing that is repeated, or that a deposed
+//! leader computed, therefore no longer matches it.
+
+use alloc::sync::Arc;
+
+use crate::engine::Pool;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::Launch;
+use crate::model::job::{JobNumber, State};
+use crate::model::outcome::{Outcome, Refusal};
+use crate::model::time::Instant;
+use crate::model::triggers::{Case, Cause, Firing, ScheduleState};
+use crate::schema::tables::Tables;
+
+/// A run this late is submitted even if its queue timeout is shorter, so that a failover loses none.
+const LATENESS_S_MIN: u64 = 60;
+
+impl Pool {
+    /// Prepares a state for a new cluster. The old one may have run what was due since, so the next firings
+    /// only record it (S200).
+    #[doc(hidden)]
+    pub fn mark_restored(&mut self) {
+        self.triggers.mark_restored(self.now());
+        self.triggers.seal();
+    }
+
+    pub(crate) fn fire(
+        &mut self,
+        firing: &Firing,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let event = &*firing.event;
+        let is_restored = self.schedule_for(firing)?.is_restored;
+        firing.check(self.now()).map_err(Refusal::Invalid)?;
+        (firing.job.iter()).try_for_each(|id| self.check_unused_id(id))?;
+        self.triggers.change_schedule(event, |state| {
+            state.watermark = firing.due.last().copied().unwrap_or(state.watermark);
+            (state.check_at, state.is_restored) = (firing.next, false);
+        });
+
+        let runnable = firing.due.split_last();
+        let runnable = runnable.filter(|(due, _)| !is_restored && !self.is_too_late(event, **due));
+        let missed = runnable.map_or(&firing.due[..], |(_, earlier)| earlier);
+        let cause = if is_restored {
+            Cause::Restored
+        } else {
+            Cause::Missed
+        };
+        let mut unlisted = firing.earlier;
+        for due in missed {
+            let runs = core::mem::take(&mut unlisted).saturating_add(1);
+            self.record_not_run(self.case(event, *due, None, cause.clone()), runs);
+        }
+        let job = runnable.and_then(|(due, _)| self.run(firing, *due, context));
+        Ok(job.map_or(PendingOutcome::Plain(Outcome::Done), PendingOutcome::first))
+    }
+
+    /// The schedule, unless it has changed since the firing was computed.
+    fn schedule_for(&self, firing: &Firing) -> Result<&ScheduleState, Refusal> {
+        let stored = self.definitions.event(&firing.event);
+        let revision = stored.map_or(0, |stored| stored.revision);
+        let is_current = |state: &&ScheduleState| {
+            stored.is_some_and(|stored| stored.event.enabled)
+                && revision == firing.revision
+                && state.watermark == firing.watermark
+        };
+        let state = self.triggers.schedule(&firing.event).filter(is_current);
+        state.ok_or(Refusal::RevisionConflict { revision })
+    }
+
+    /// Whether the job would have timed out in its queue by now.
+    fn is_too_late(&self, event: &str, due: Instant) -> bool {
+        let timeout_s = find_attribute!(self.definitions.event_attributes(event), QueueTimeout);
+        timeout_s.is_some_and(|timeout_s| due.plus_s(LATENESS_S_MIN.max(*timeout_s)) < self.now())
+    }
+
+    /// Launches the job of a due time, or records why not.
+    fn run(
+        &mut self,
+        firing: &Firing,
+        due: Instant,
+        context: &mut ApplyContext,
+    ) -> Option<JobNumber> {
+        let event = &*firing.event;
+        if let Some((_, previous)) = self.triggers.schedule(event)?.job {
+            self.record_not_run(self.case(event, due, Some(previous), Cause::Skipped), 1);
+            return None;
+        }
+        let launched = (firing.job.clone().ok_or(Refusal::ClusterFull)).and_then(|id| {
+            let launch = Launch {
+                id,
+                event: Some(event.into()),
+                ..Launch::default()
+            };
+            self.launch_triggered(launch, Attribute::ScheduledAt(due), context)
+        });
+        let rejection = match &launched {
+            Err(refusal) => Some(refusal.code()),
+            Ok(number) => match &self.jobs.get(*number)?.state {
+                State::Ended(end) => end.result.err().map(|reason| reason.code()),
+                _ => None,
+            },
+        };
+        let job = launched.ok();
+        if let Some(code) = rejection {
+            self.record_not_run(self.case(event, due, job, Cause::Rejected(code.into())), 1);
+        } else {
+            self.triggers.add_to_totals(None, 1);
+            self.triggers.change_schedule(event, |state| {
+                state.counts.add(None, 1);
+                state.job = job.map(|number| (due, number));
+            });
+        }
+        job
+    }
+
+    fn case(&self, event: &str, due: Instant, job: Option<JobNumber>, cause: Cause) -> Case {
+        Case {
+            event: event.into(),
+            at: self.now(),
+            scheduled_at: Some(due),
+            job: job.and_then(|number| Some(Arc::clone(&self.jobs.get(number)?.id))),
+            cause,
+        }
+    }
+
+    /// Counts and reports `runs` due times that did not run, of which `case` is the last.
+    fn record_not_run(&mut self, case: Case, runs: u64) {
+        self.triggers.add_to_totals(Some(&case), runs);
+        (self.triggers).change_schedule(&case.event, |state| state.record(case.clone(), runs));
+        self.report(case, runs);
+    }
+
+    pub(super) fn end_scheduled_job(&mut self, number: JobNumber, event: &str) {
+        let run = self.triggers.schedule(event).and_then(|state| state.job);
+        if run.is_some_and(|(_, job)| job == number) {
+            (self.triggers).change_schedule(event, |state| state.job = None);
+        }
+    }
+}

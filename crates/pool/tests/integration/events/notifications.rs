@@ -1,0 +1,133 @@
+//! Failures reach a job of the `notify` target, a few jobs for any number of them (S202, S203).
+
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
+use fermata_pool::outcome::{JobStatus, Outcome};
+use fermata_pool::triggers::{Notification, NotificationState};
+
+use super::schedules::{hourly, put};
+use super::{invalid_field, launch, put_event, vendor, with_retries, worker};
+use crate::quotas::harness::{Cluster, LATEST};
+
+fn notifies(target: &str) -> Attribute {
+    Attribute::Notify(Some(target.into()))
+}
+
+/// The events `a` and `b` notify `n`, which notifies `a`. Only `a` and `b` have a worker.
+fn cluster() -> Cluster {
+    let mut cluster = Cluster::new(LATEST);
+    let events = [("a", "n"), ("b", "n"), ("n", "a")];
+    cluster.apply_all(
+        events
+            .map(|(id, to)| put(id, Vec::new(), vec![notifies(to)]))
+            .into(),
+    );
+    cluster.apply_all(worker("w", &["a", "b"]));
+    cluster
+}
+
+impl Cluster {
+    fn fail(&mut self, id: &str) {
+        self.apply(launch(id));
+        self.exit_with(id, 1, Vec::new());
+    }
+
+    fn cases(&self) -> &NotificationState {
+        self.pool.notification_state("n").expect("a target")
+    }
+
+    fn send_notification(&mut self, job: &str) -> Outcome {
+        let mut notification = Notification::default();
+        (notification.event, notification.job) = ("n".into(), job.into());
+        notification.last = self.cases().last;
+        self.apply(Command::Notify(Box::new(notification)))
+    }
+
+    fn needs_notification(&self) -> bool {
+        (self.pool.notifications_by_time()).any(|(at, _)| at <= self.now)
+    }
+}
+
+#[test]
+fn thousand_failures_make_two_jobs() {
+    let mut cluster = cluster();
+    cluster.fail("a0");
+    assert!(cluster.needs_notification());
+    cluster.send_notification("n1");
+    assert_eq!(cluster.status("n1"), JobStatus::Queued);
+    cluster.fail("b0");
+    (1..999).for_each(|number| cluster.fail(&format!("a{number}")));
+    cluster.restart();
+    assert_eq!(invalid_field(cluster.send_notification("n2")), "last");
+    cluster.apply_all(worker("mailer", &["n"]));
+    cluster.finish_ok("n1");
+
+    let cases = cluster.cases();
+    assert_eq!((cases.unreported(), cases.cases.len()), (999, 10));
+    assert_eq!(cases.cases[9].job.as_deref(), Some("a998"));
+    assert!(cases.events.keys().map(|it| &**it).eq(["a", "b"]));
+    cluster.wait(59);
+    assert_eq!(invalid_field(cluster.send_notification("n2")), "last");
+    cluster.wait(1);
+    cluster.send_notification("n2");
+    cluster.finish_ok("n2");
+    cluster.wait(60);
+    assert!(!cluster.needs_notification() && cluster.cases().events.is_empty());
+}
+
+#[test]
+fn failed_or_rejected_notification_notifies_nobody_and_keeps_its_cases() {
+    let mut cluster = cluster();
+    cluster.apply_all(worker("mailer", &["n"]));
+    cluster.fail("a1");
+    cluster.send_notification("n1");
+    cluster.fail("a2");
+    cluster.exit_with("n1", 7, Vec::new());
+    assert_eq!(cluster.pool.notification_state("a").unwrap().last, 0);
+
+    let (event, if_revision) = ("n".into(), None);
+    cluster.apply(Command::DeleteEvent { event, if_revision });
+    cluster.wait(60);
+    assert_eq!(cluster.send_notification("n2"), Outcome::Done);
+    assert!(!cluster.needs_notification());
+    cluster.apply(put_event("n", Vec::new(), None));
+    cluster.wait(60);
+    assert_eq!(cluster.cases().unreported(), 2);
+    cluster.send_notification("n3");
+    cluster.apply(Command::Cancel { job: "n3".into() });
+    assert_eq!(cluster.cases().unreported(), 0);
+}
+
+#[test]
+fn retried_cancelled_and_replaced_jobs_are_no_cases() {
+    let mut cluster = vendor(9);
+    cluster.apply_all(worker("w", &[]));
+    cluster.apply(put("a", with_retries(), vec![notifies("n")]));
+    cluster.fail("a-retried");
+    cluster.apply(Command::Cancel {
+        job: "a-retried".into(),
+    });
+    let replacing = vec![Attribute::DedupKey("k".into()), Attribute::Replace];
+    cluster.apply(launch("a-old").with(replacing.clone()));
+    cluster.apply(launch("a-new").with(replacing));
+    cluster.exit_with("a-old", 1, Vec::new());
+    assert_eq!(cluster.cases().last, 0);
+    cluster.exit_with("a-new", 2, vec![Attribute::NoRetry]);
+    assert_eq!(
+        cluster.cases().cases[0].cause.error().unwrap(),
+        "exit code 2"
+    );
+}
+
+#[test]
+fn runs_that_did_not_happen_are_cases_until_no_event_names_the_target() {
+    let mut cluster = Cluster::new(LATEST);
+    cluster.apply(put("a", Vec::new(), vec![hourly(), notifies("n")]));
+    cluster.fire_after(30 * 3_600, "j1");
+    cluster.fire_after(3_600, "j2");
+    let kinds = cluster.cases().cases[8..].iter().map(|it| it.cause.kind());
+    assert!(kinds.eq(["missed", "skipped"]));
+    assert_eq!(cluster.cases().unreported(), 30);
+    cluster.apply(put("a", Vec::new(), vec![Attribute::Notify(None)]));
+    assert!(cluster.pool.notification_state("n").is_none() && !cluster.needs_notification());
+}

@@ -1,0 +1,295 @@
+//! The model's schedules and notifications (S198–S203). Their records are derived from the history.
+
+use std::collections::BTreeMap;
+
+use fermata_pool::Pool;
+use fermata_pool::attribute::{Attribute, find_attribute};
+use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::query::JobResult;
+use fermata_pool::quota::LaunchOptions;
+use fermata_pool::time::Instant;
+use fermata_pool::triggers::{Firing, Notification};
+
+use super::commands::{JobResult as Launched, Response};
+use super::compare::{Check, same};
+use super::coverage::Case;
+use super::history::{Fact, Job, Model, Number, Phase};
+
+/// A case: its event, its kind and its due time.
+type Record = (Box<str>, &'static str, Option<Instant>);
+
+#[derive(Clone, Debug)]
+pub(crate) enum TriggerFact {
+    /// An event was stored, enabled or not, with these attributes. `None` if it was deleted.
+    Edited(Box<str>, Option<(bool, Vec<Attribute>)>),
+    /// A due time was `submitted` as this job, or else `missed`, `skipped` or `rejected`.
+    Run(Box<str>, Instant, &'static str, Option<Number>),
+    /// A notification was attempted for the cases up to this number.
+    Notified(Box<str>, usize, Option<Number>),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Source {
+    is_enabled: bool,
+    expressions: Vec<Box<str>>,
+    notify: Option<Box<str>>,
+    tenant: Option<Box<str>>,
+    pub(crate) watermark: Instant,
+    runs: Vec<(Instant, &'static str, Option<Number>)>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Target {
+    pub(crate) cases: Vec<Record>,
+    reported: usize,
+    job: Option<(Number, usize)>,
+    sent_at: Option<Instant>,
+}
+
+#[derive(Default)]
+pub(crate) struct Records {
+    pub(crate) sources: BTreeMap<Box<str>, Source>,
+    pub(crate) targets: BTreeMap<Box<str>, Target>,
+}
+
+impl Records {
+    fn edit(&mut self, id: &str, edit: Option<&(bool, Vec<Attribute>)>, now: Instant) {
+        let old = self.sources.remove(id).unwrap_or_default();
+        if let Some((is_enabled, attributes)) = edit {
+            let mut new = old.clone();
+            new.is_enabled = *is_enabled;
+            for attribute in attributes {
+                match attribute.clone() {
+                    Attribute::Schedule(list) => new.expressions = list,
+                    Attribute::Notify(target) => new.notify = target,
+                    Attribute::EventTenant(tenant) => new.tenant = tenant,
+                    _ => {}
+                }
+            }
+            if (new.is_enabled, &new.expressions) != (old.is_enabled, &old.expressions) {
+                new.watermark = now;
+            }
+            new.runs.retain(|_| !new.expressions.is_empty());
+            self.sources.insert(id.into(), new);
+        }
+        let named = Vec::from_iter(self.sources.values().filter_map(|it| it.notify.clone()));
+        self.targets.retain(|target, _| named.contains(target));
+        for target in named {
+            self.targets.entry(target).or_default();
+        }
+    }
+
+    fn report(&mut self, case: Record) {
+        let target = self.sources.get(&case.0).and_then(|it| it.notify.as_ref());
+        if let Some(target) = target.and_then(|id| self.targets.get_mut(id)) {
+            target.cases.push(case);
+        }
+    }
+
+    fn end(&mut self, job: &Job<'_>, result: Option<JobResult>, has_run: bool) {
+        let Some(event) = &job.plan.event else { return };
+        if let Some(target) = self.targets.get_mut(event)
+            && let Some((_, last)) = target.job.take_if(|it| it.0 == job.number)
+            && matches!(result, Some(JobResult::Succeeded | JobResult::Cancelled))
+        {
+            target.reported = last;
+        }
+        let attributes = &job.plan.attributes;
+        let is_unused_permit = job.plan.executor == Executor::Caller
+            && (!has_run || job.phase == Phase::Ended(Ok(75)));
+        let is_exempt =
+            job.is_replaced || is_unused_permit || attributes.contains(&Attribute::Notification);
+        if result == Some(JobResult::Failed) && !is_exempt {
+            let due = find_attribute!(attributes, ScheduledAt).copied();
+            self.report((event.clone(), "failed", due));
+        }
+    }
+}
+
+impl Job<'_> {
+    pub(crate) fn is_triggered(&self) -> bool {
+        let mut attributes = self.plan.attributes.iter();
+        attributes.any(|it| matches!(it, Attribute::ScheduledAt(_) | Attribute::Notification))
+    }
+}
+
+impl Model {
+    pub(crate) fn trigger_records(&self) -> Records {
+        let (mut records, mut now) = (Records::default(), Instant::EPOCH);
+        let (jobs, mut running) = (self.jobs(), Vec::new());
+        for fact in &self.facts {
+            match fact {
+                Fact::Entry { at, .. } => now = *at,
+                Fact::Started(start) => running.push(start.job),
+                Fact::Requeued { job, .. }
+                | Fact::Retried { job, .. }
+                | Fact::RequeuedByThrottle(job)
+                | Fact::Interrupted(job) => running.retain(|it| it != job),
+                Fact::Ended { job, .. } if !records.targets.is_empty() => {
+                    records.end(
+                        &jobs[*job],
+                        self.result_of(&jobs[*job]),
+                        running.contains(job),
+                    );
+                }
+                Fact::Trigger(TriggerFact::Edited(id, edit)) => {
+                    records.edit(id, edit.as_ref(), now)
+                }
+                Fact::Trigger(TriggerFact::Run(id, due, kind, job)) => {
+                    let source = records.sources.get_mut(id).expect("a schedule");
+                    source.watermark = *due;
+                    source.runs.push((*due, kind, *job));
+                    if *kind != "submitted" {
+                        records.report((id.clone(), kind, Some(*due)));
+                    }
+                }
+                Fact::Trigger(TriggerFact::Notified(id, last, job)) => {
+                    let target = records.targets.get_mut(id).expect("a target");
+                    (target.job, target.sent_at) = (job.map(|job| (job, *last)), Some(now));
+                }
+                _ => {}
+            }
+        }
+        records
+    }
+
+    pub(crate) fn store_triggers(&mut self, command: &Command, attributes: &[Attribute]) {
+        let (id, edit) = match command {
+            Command::PutEvent { event, .. } => {
+                (&event.id, Some((event.enabled, attributes.to_vec())))
+            }
+            Command::DeleteEvent { event, .. } => (event, None),
+            _ => return,
+        };
+        (self.facts).push(Fact::Trigger(TriggerFact::Edited(id.clone(), edit)));
+    }
+
+    pub(crate) fn fire(&mut self, firing: &Firing) -> Response {
+        let id = &firing.event;
+        let source = self.trigger_records().sources.remove(id).filter(|it| {
+            it.is_enabled
+                && !it.expressions.is_empty()
+                && it.watermark == firing.watermark
+                && self
+                    .event(id)
+                    .is_some_and(|(_, revision)| revision == firing.revision)
+        });
+        self.reach_if(source.is_none(), Case::StaleFiring);
+        let Some(source) = source else {
+            return self.respond(Err("revision_conflict"));
+        };
+        let (mut response, timeout_s) = (None, self.queue_timeout_of(id));
+        let is_busy =
+            (source.runs.iter()).any(|run| run.2.is_some_and(|job| !self.job(job).is_final()));
+        for due in &firing.due {
+            let late_us = self.now().since_us(*due);
+            let is_late = timeout_s.is_some_and(|it| late_us > it.max(60) as i64 * 1_000_000);
+            let (kind, job) = if Some(due) != firing.due.last() || is_late {
+                ("missed", None)
+            } else if is_busy {
+                ("skipped", None)
+            } else {
+                let job = firing.job.as_deref().expect("an ID");
+                response = self
+                    .launch_triggered((job, id), Attribute::ScheduledAt(*due))
+                    .ok();
+                let admitted = response
+                    .map(|it| it.0)
+                    .filter(|it| !self.job(*it).is_final());
+                (admitted.map_or("rejected", |_| "submitted"), admitted)
+            };
+            self.reach_if(true, Case::Run(kind));
+            (self.facts).push(Fact::Trigger(TriggerFact::Run(id.clone(), *due, kind, job)));
+        }
+        self.respond_if_launched(response)
+    }
+
+    pub(crate) fn notify(&mut self, notification: &Notification) -> Response {
+        let (id, last) = (&notification.event, notification.last as usize);
+        let is_due = self.trigger_records().targets.get(id).is_some_and(|it| {
+            it.job.is_none()
+                && it.sent_at.is_none_or(|at| at.plus_s(60) <= self.now())
+                && (it.reported + 1..=it.cases.len()).contains(&last)
+        });
+        self.reach_if(true, Case::Notified(is_due));
+        if !is_due {
+            return self.respond(Err("invalid_request"));
+        }
+        let launched = self
+            .launch_triggered((&notification.job, id), Attribute::Notification)
+            .ok();
+        let job = launched
+            .map(|it| it.0)
+            .filter(|it| !self.job(*it).is_final());
+        (self.facts).push(Fact::Trigger(TriggerFact::Notified(id.clone(), last, job)));
+        self.respond_if_launched(launched)
+    }
+
+    fn launch_triggered(&mut self, (id, event): (&str, &str), trigger: Attribute) -> Launched {
+        let launch = Launch {
+            id: id.into(),
+            event: Some(event.into()),
+            executor: Some(Executor::Server),
+            ..Launch::default()
+        };
+        let source = self.trigger_records().sources.remove(event);
+        let options = LaunchOptions {
+            tenant: source.and_then(|it| it.tenant).map(Into::into),
+            ..LaunchOptions::NONE
+        };
+        self.launch(&launch, &options, &[trigger])
+    }
+
+    fn respond_if_launched(&mut self, launched: Option<(Number, bool)>) -> Response {
+        match launched {
+            Some(job) => self.respond(Ok(job)),
+            None => {
+                self.schedule();
+                Response::Done
+            }
+        }
+    }
+}
+
+pub(super) fn compare(model: &Model, pool: &Pool) -> Check {
+    let records = model.trigger_records();
+    for id in model.event_ids() {
+        let source = records
+            .sources
+            .get(id)
+            .filter(|it| !it.expressions.is_empty());
+        let expected = source.map(|it| {
+            let count = |kind| it.runs.iter().filter(|run| run.1 == kind).count() as u64;
+            (
+                it.watermark,
+                ["submitted", "missed", "skipped", "rejected"].map(count),
+            )
+        });
+        let found = pool.schedule_state(id).map(|it| {
+            let runs = it.counts;
+            (
+                it.watermark,
+                [runs.submitted, runs.missed, runs.skipped, runs.rejected],
+            )
+        });
+        same(format!("schedule of {id}"), expected, found)?;
+        let expected = records.targets.get(id).map(|it| {
+            let unreported = &it.cases[it.reported..];
+            let last = &unreported[unreported.len().saturating_sub(10)..];
+            (unreported.len() as u64, last.to_vec(), it.job.is_some())
+        });
+        let found = pool.notification_state(id).map(|it| {
+            let cases = it.cases.iter();
+            let cases = cases.map(|case| {
+                (
+                    Box::from(&*case.event),
+                    case.cause.kind(),
+                    case.scheduled_at,
+                )
+            });
+            (it.unreported(), cases.collect(), it.job.is_some())
+        });
+        same(format!("notifications of {id}"), expected, found)?;
+    }
+    Ok(())
+}

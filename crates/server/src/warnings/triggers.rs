@@ -1,0 +1,57 @@
+//! Warnings about an event's schedule and notifications (S198, S202).
+
+use fermata_pool::Pool;
+use fermata_pool::command::{Event, EventKind};
+
+pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
+    let triggers = pool.event_triggers(&event.id);
+    let has_schedule = !triggers.schedule.is_empty();
+    let is_target = pool.notification_state(&event.id).is_some();
+    let mut warnings = Vec::from_iter(triggers.notify.and_then(|it| of_target(pool, it)));
+    if is_target {
+        warnings.extend(of_target(pool, &event.id));
+    }
+    if triggers.time_zone.is_some() && !has_schedule {
+        warnings.push("time_zone has no effect, because the event has no schedule".to_owned());
+    }
+    for (field, value) in [("owner", triggers.owner), ("tenant", triggers.tenant)] {
+        if value.is_some() && !has_schedule && !is_target {
+            warnings.push(format!(
+                "{field} has no effect yet: it applies only to the jobs that the cluster submits, and \
+                 the event has no schedule and is not notified by another"
+            ));
+        }
+    }
+    if let Some(owner) = triggers.owner
+        && pool.keys("").all(|stored| *stored.key.owner != *owner)
+    {
+        warnings.push(format!(
+            "no API key has the owner \"{owner}\", so only admins can cancel the event's scheduled jobs \
+             and notifications"
+        ));
+    }
+    warnings
+}
+
+/// Why the notifications to an event may not arrive.
+fn of_target(pool: &Pool, id: &str) -> Option<String> {
+    let problem = match pool.event(id).map(|stored| stored.definition) {
+        None => format!("does not exist; create it with `fermata event set {id}`"),
+        Some(target) if !target.enabled => "is disabled".to_owned(),
+        Some(target) if target.kind == EventKind::Workflow => {
+            "is a workflow, which only a caller can execute".to_owned()
+        }
+        Some(target) => {
+            return pool.unfiltered_server_for(target).map(|worker| {
+                format!(
+                    "worker \"{worker}\" has no --event, so it can take the notifications to event \
+                     \"{id}\" and run its own command instead; start it with --event, or give \
+                     \"{id}\" targets that exclude it"
+                )
+            });
+        }
+    };
+    Some(format!(
+        "no notification can be sent, because event \"{id}\" {problem}"
+    ))
+}

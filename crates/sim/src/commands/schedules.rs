@@ -1,0 +1,100 @@
+//! Scheduled events, their worker and their notifications (S198–S203).
+//!
+//! A run has few whole minutes, so this client also plays the leader's task for one event, every second.
+
+use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Event, Holder, ServerDefinition};
+use fermata_pool::format::TRIGGERS;
+use fermata_pool::time::Instant;
+use fermata_pool::triggers::Firing;
+
+use super::client::Client;
+use super::events::work;
+use crate::protocol::Request;
+
+/// The events that the leader's task fires, every minute.
+pub(crate) const MINUTELY: [&str; 3] = ["minutely-1", "minutely-2", "minutely-3"];
+/// The event that this client fires.
+pub(crate) const RAPID: &str = "rapid";
+/// The event that the others notify.
+pub(crate) const ALERT: &str = "alert";
+const SERVER: &str = "scheduled";
+const SECOND_US: i64 = 1_000_000;
+
+pub(super) async fn run(client: Client) {
+    if client.wait_for_format(TRIGGERS).await.is_err() {
+        return;
+    }
+    define(&client).await;
+    let worker = Holder {
+        server: SERVER.into(),
+        incarnation: "1".into(),
+    };
+    while client.continues() {
+        client.user.send(Request::Poll(worker.clone())).await;
+        // A deposed leader's firing may arrive after its successor's, with another job ID.
+        if let Some(firing) = client.read(rapid_firing) {
+            for _ in 0..2 {
+                let mut firing = firing.clone();
+                firing.job = Some(client.new_id().into());
+                client.try_commit(Command::Fire(Box::new(firing))).await;
+                if client.one_in(2) {
+                    work(&client, &worker, &[0, 1]).await;
+                }
+            }
+        }
+        client.pause(100..1_500).await;
+    }
+}
+
+async fn define(client: &Client) {
+    let server = ServerDefinition {
+        id: SERVER.into(),
+        enabled: true,
+        ..ServerDefinition::default()
+    };
+    let events = Vec::from_iter(MINUTELY.into_iter().chain([RAPID, ALERT]).map(Box::from));
+    let put = Command::PutServer {
+        server,
+        if_revision: None,
+    };
+    client
+        .commit(put.with(vec![Attribute::Events(events)]))
+        .await;
+    client.commit(put_event(ALERT)).await;
+    let schedules = MINUTELY.map(|id| (id, "* * * * *"));
+    for (id, expression) in schedules.into_iter().chain([(RAPID, "0 0 29 2 *")]) {
+        let attributes = vec![
+            Attribute::Schedule(vec![expression.into()]),
+            Attribute::TimeZone(Some("Asia/Kolkata".into())),
+            Attribute::Notify(Some(ALERT.into())),
+            Attribute::Owner(Some("team".into())),
+            Attribute::EventTenant(Some(id.into())),
+        ];
+        client.commit(put_event(id).with(attributes)).await;
+    }
+}
+
+fn put_event(id: &str) -> Command {
+    let event = Box::new(Event {
+        id: id.into(),
+        enabled: true,
+        targets: vec![SERVER.into()],
+        ..Event::default()
+    });
+    let if_revision = None;
+    Command::PutEvent { event, if_revision }
+}
+
+/// The next whole seconds after the watermark, as far as they have passed.
+fn rapid_firing(pool: &Pool) -> Option<Firing> {
+    let mut firing = Firing::default();
+    firing.event = RAPID.into();
+    firing.revision = pool.event(RAPID)?.revision;
+    firing.watermark = pool.schedule_state(RAPID)?.watermark;
+    let seconds = firing.watermark.us() / SECOND_US + 1..=pool.stamp().at.us() / SECOND_US;
+    let due = seconds.map(|second| Instant::from_us(second * SECOND_US));
+    firing.due = due.take(3).collect();
+    Some(firing)
+}
