@@ -83,6 +83,8 @@ pub mod normalize {
         PLANS_MAX, QUOTAS, category_definition, cluster_settings, event_definition, large_count,
         quota_definition,
     };
+    #[doc(hidden)]
+    pub use crate::convert::normalize::{TRIGGERS, cron_expression};
 }
 
 /// The types needed to open the replica that [`serve`] takes.

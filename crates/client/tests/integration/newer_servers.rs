@@ -49,7 +49,7 @@ async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
             .map(json),
         "session" => client.session().await.map(json),
         "stats" => client.stats().await.map(json),
-        "event" => client.get_event("e").await.map(json),
+        "event" | "scheduled_event" => client.get_event("e").await.map(json),
         "category" => client.category("c").await.map(json),
         "settings" => client.settings().await.map(json),
         "quota" => client.get_quota("q").await.map(json),

@@ -5,8 +5,7 @@ use fermata_api::limits::Limit;
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::settings::Settings;
-use fermata_pool::format::TRIGGERS;
-pub use fermata_pool::format::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS};
+pub use fermata_pool::format::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
 pub use fermata_pool::named_quota::PLANS_MAX;
 pub use fermata_pool::query::FAILED_RETENTION_S_DEFAULT;
@@ -14,6 +13,12 @@ use fermata_pool::query::Stored;
 use fermata_pool::triggers::EventTriggers;
 
 use crate::convert::{from_api, named_quotas, to_api, triggers};
+
+/// Gives a cron expression single spaces, so that an edit of the spacing alone does not restart its schedule.
+#[must_use]
+pub fn cron_expression(text: &str) -> String {
+    Vec::from_iter(text.split_whitespace()).join(" ")
+}
 
 /// Normalizes an event, which must have an id. Only the leader can tell whether a time zone exists.
 ///

@@ -11,6 +11,7 @@ use fermata_pool::triggers::{self, Cause, EventTriggers, NotificationState};
 use fermata_replica::Replica;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::normalize::cron_expression;
 use super::to_api::time;
 use super::visibility::Visibility;
 
@@ -25,9 +26,8 @@ pub(super) fn attributes(body: &EventDefinition, removes: bool) -> Vec<Attribute
         let value = field.as_ref().filter(|value| removes || value.is_some())?;
         Some(value.as_deref().map(Box::from))
     };
-    // With single spaces, an edit of the spacing alone does not restart the schedule.
-    let single_spaced = |text: &String| Vec::from_iter(text.split_whitespace()).join(" ").into();
-    let schedule = Vec::from_iter(body.expressions().iter().map(single_spaced));
+    let expressions = body.expressions().iter();
+    let schedule = Vec::from_iter(expressions.map(|text| cron_expression(text).into()));
     let has_schedule = body.schedule.is_some() && (removes || !schedule.is_empty());
     let attributes = [
         has_schedule.then_some(Attribute::Schedule(schedule)),

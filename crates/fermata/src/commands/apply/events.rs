@@ -4,15 +4,13 @@ use std::cell::RefCell;
 
 use fermata_api::events::EventDefinition;
 use fermata_client::{Client, ClientError};
+use fermata_server::normalize::TRIGGERS;
 
 use super::plan::found;
 use crate::output::logging::warn;
 use crate::output::printer::Format;
 
-/// The first format with schedules and notifications.
-pub(super) const TRIGGERS_FORMAT: u32 = 7;
-
-/// The first field of an event that needs [`TRIGGERS_FORMAT`].
+/// The first field of an event that needs [`TRIGGERS`].
 pub(super) fn trigger_field(event: &EventDefinition) -> Option<&'static str> {
     let fields = [
         ("schedule", event.schedule.is_some()),
@@ -40,7 +38,7 @@ impl<'a> EventWriter<'a> {
         Ok(Self {
             client,
             format,
-            needs_nulls: cluster.is_some_and(|view| view.format >= TRIGGERS_FORMAT),
+            needs_nulls: cluster.is_some_and(|view| view.format >= TRIGGERS),
             deferred: RefCell::default(),
         })
     }

@@ -6,10 +6,10 @@ use fermata_api::events::{EventDefinition, EventType};
 use fermata_api::named_quotas::Plan;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
-use fermata_server::normalize::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, large_count};
+use fermata_server::normalize::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS, large_count};
 use serde::Serialize;
 
-use super::events::{TRIGGERS_FORMAT, trigger_field};
+use super::events::trigger_field;
 use super::stored::Stored;
 use crate::commands::export::LEDGER_FORMAT;
 use crate::config::definitions::{Definition, Entry, Kind, all_valid};
@@ -276,9 +276,8 @@ fn check_event(
         let detail = format!("max needs format {EVENT_MAX_FORMAT}; see `fermata cluster status`");
         return Err(invalid("max", detail));
     }
-    if let Some(field) = trigger_field(event).filter(|_| state_format < TRIGGERS_FORMAT) {
-        let detail =
-            format!("{field} needs format {TRIGGERS_FORMAT}; see `fermata cluster status`");
+    if let Some(field) = trigger_field(event).filter(|_| state_format < TRIGGERS) {
+        let detail = format!("{field} needs format {TRIGGERS}; see `fermata cluster status`");
         return Err(invalid(field, detail));
     }
     let bytes = event.params.as_ref().map_or(0, |it| it.as_json().len());

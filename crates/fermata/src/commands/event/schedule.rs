@@ -56,10 +56,7 @@ pub(super) fn lines(event: &EventDefinition) -> Vec<Line> {
         .flatten()
         .map(|target| match event.unreported {
             Some(count @ 1..) => {
-                let text = format!(
-                    "{target}, which has {} of all its events to report",
-                    plural(count, "case")
-                );
+                let text = format!("{target}, which has {} to report", plural(count, "case"));
                 Cell::new(Tone::Busy, text)
             }
             _ => cell(target),

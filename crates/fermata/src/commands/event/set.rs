@@ -7,6 +7,7 @@ use fermata_api::limits::{Limit, QueueLimit, RetryLimit, TimeLimit};
 use fermata_api::params::Params;
 use fermata_api::problem::ErrorCode;
 use fermata_client::Client;
+use fermata_server::normalize::cron_expression;
 use serde::Serialize;
 
 use super::schedule;
@@ -211,9 +212,9 @@ fn merge_triggers(event: &mut EventDefinition, args: &SetArgs) {
         [] => {}
         [only] if only == "none" => set_or_remove(&mut event.schedule, None),
         given => {
-            // The cluster stores single spaces, and repeating a flag must change nothing.
-            let single_spaced = |text: &String| Vec::from_iter(text.split_whitespace()).join(" ");
-            event.schedule = Some(Some(given.iter().map(single_spaced).collect()));
+            // In the stored form, so that repeating the flag changes nothing.
+            let expressions = given.iter().map(|text| cron_expression(text));
+            event.schedule = Some(Some(expressions.collect()));
         }
     }
     for (field, flag) in [

@@ -23,10 +23,13 @@ impl Model {
         };
         let queued = |fact: &Fact| matches!(fact, Fact::Queued(it) | Fact::Inherited { new: it, .. } if *it == job.number);
         let is_new = || job.attempt == 0 && job.retries == 0 && !self.facts.iter().any(queued);
+        let is_undelayed = |fact: &Fact| matches!(fact, Fact::Continues { job: it, delay_s: 0, .. } if *it == job.number);
+        let was_delayed =
+            || job.request.delay_s.unwrap_or(0) > 0 && !self.facts.iter().any(is_undelayed);
         Some(match result {
             Ok(0) => JobResult::Succeeded,
             Err(Reason::Cancelled) => JobResult::Cancelled,
-            Err(Reason::NoServer) if job.request.delay_s.unwrap_or(0) > 0 => JobResult::Failed,
+            Err(Reason::NoServer) if was_delayed() => JobResult::Failed,
             Err(
                 Reason::RateLimited
                 | Reason::ConcurrencyLimited

@@ -18,7 +18,7 @@ use super::strategies::id;
 pub(crate) enum TriggerOperation {
     /// Stores an event with these attributes. It is disabled if the flag is set.
     Edit(u8, Vec<Attribute>, bool),
-    /// Fires up to this many due times. The last number makes the job's ID unique.
+    /// Fires this many due times, of which the fourth is the present. The last number makes the job's ID unique.
     Fire(u8, u8, u64),
     /// Reports all cases but this many.
     Notify(u8, u8, u64),
@@ -89,7 +89,7 @@ fn operation() -> impl Strategy<Value = TriggerOperation> {
     let numbers = |most: u8| (0..EVENTS, 0..=most, any::<u64>());
     prop_oneof![
         1 => edit(),
-        5 => numbers(3).prop_map(|(event, count, unique)| TriggerOperation::Fire(event, count, unique)),
+        5 => numbers(4).prop_map(|(event, count, unique)| TriggerOperation::Fire(event, count, unique)),
         3 => numbers(1).prop_map(|(event, left, unique)| TriggerOperation::Notify(event, left, unique)),
     ]
 }
@@ -104,7 +104,10 @@ pub(crate) fn scenario() -> impl Strategy<Value = Scenario> {
         let first = (0..EVENTS).map(|event| {
             let schedule = Attribute::Schedule(vec!["@daily".into()]);
             let notify = Attribute::Notify(Some(id("e", (event + 1) % EVENTS)));
-            Operation::Triggers(TriggerOperation::Edit(event, vec![schedule, notify], false))
+            // Its runs are rejected unless they can start at once.
+            let timeout = (event == 0).then_some(Attribute::QueueTimeout(0));
+            let attributes = [schedule, notify].into_iter().chain(timeout).collect();
+            Operation::Triggers(TriggerOperation::Edit(event, attributes, false))
         });
         scenario.steps.insert(0, step_after(0, first.collect()));
         scenario
