@@ -202,12 +202,12 @@ pageTest("the form edits a schedule, and the pages show its runs", {}, async (pa
   });
   await see(card(page, "Runs that did not happen"), "job j was unfinished");
   await capture(page, "event-schedule");
-  await open("events");
+  await open("events", { key: null });
   await see(row(page, "nightly"), "2 skipped");
   await capture(page, "events-schedule");
   await page.unrouteAll({ behavior: "ignoreErrors" });
 
-  await open("events/nightly");
+  await open("events/nightly", { key: null });
   await field(page, "Schedule").fill("");
   await save(page);
   assert.equal((await cluster.api("GET", "events/nightly")).schedule, undefined);

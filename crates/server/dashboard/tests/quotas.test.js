@@ -132,7 +132,7 @@ pageTest(
     await cluster.api("PUT", "events/chat", { limits: [bucket("chat", 1000)] });
     await open("events/chat");
     await button(page, "Submit job").click();
-    await field(page, "Tenant").fill("acme");
+    await field(page.getByRole("dialog"), "Tenant").fill("acme");
     const cost = field(page, "Cost in rate:chat");
     await cost.fill("1001");
     await page.locator("[name='cost.rate:chat'][aria-invalid=true]").waitFor();

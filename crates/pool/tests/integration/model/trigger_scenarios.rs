@@ -46,7 +46,9 @@ impl TriggerOperation {
                 firing.due = steps
                     .map(|it| firing.watermark.plus_us(it * step_us))
                     .collect();
-                (firing.event, firing.job) = (id, Some(format!("t{unique}").into()));
+                let are_disks_full = unique % 8 == 0;
+                firing.job = (!are_disks_full).then(|| format!("t{unique}").into());
+                firing.event = id;
                 Command::Fire(Box::new(firing))
             }
             Self::Notify(_, left_out, unique) => {

@@ -133,7 +133,7 @@ impl Model {
                     );
                 }
                 Fact::Trigger(TriggerFact::Edited(id, edit)) => {
-                    records.edit(id, edit.as_ref(), now)
+                    records.edit(id, edit.as_ref(), now);
                 }
                 Fact::Trigger(TriggerFact::Run(id, due, kind, job)) => {
                     let source = records.sources.get_mut(id).expect("a schedule");
@@ -189,10 +189,10 @@ impl Model {
             } else if is_busy {
                 ("skipped", None)
             } else {
-                let job = firing.job.as_deref().expect("an ID");
-                response = self
-                    .launch_triggered((job, id), Attribute::ScheduledAt(*due))
-                    .ok();
+                response = firing.job.as_deref().and_then(|job| {
+                    let due = Attribute::ScheduledAt(*due);
+                    self.launch_triggered((job, id), due).ok()
+                });
                 let admitted = response
                     .map(|it| it.0)
                     .filter(|it| !self.job(*it).is_final());
