@@ -6,7 +6,8 @@
 //! - A worker that defines its own server sends `Prefer: ephemeral` with the `PUT`, so that the
 //!   server expires after the worker is gone (S77).
 //! - Each worker process picks a new `incarnation`, such as its start time in Unix microseconds.
-//!   The previous incarnation then gets `superseded`.
+//!   The previous incarnation then gets `superseded`. While that one drains, the new one gets `standby`
+//!   instead, and keeps polling.
 //! - `launches` repeats every `starting` attempt that the worker does not hold, until it is
 //!   confirmed. The worker reports an offer under `started`, and may execute it only once the
 //!   result is `active` (S13).
@@ -64,8 +65,9 @@ pub struct ServerDefinition {
     /// The expected revision; 0 requires that the server does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// It gets only the jobs of these events, at most 32 (S184). An empty list removes the filter. Without
-    /// this field the stored filter stays, unless a worker registers a server that no operator has edited.
+    /// It gets only the jobs of these events, at most 32 (S184). An admin and the worker each have a list,
+    /// and only the events in both apply (S205). An empty list removes the sender's. Without this field,
+    /// a worker's registration removes its list, and any other edit changes neither.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -122,9 +124,16 @@ pub struct Server {
     /// server's jobs count as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_at: Option<Timestamp>,
-    /// It gets only the jobs of these events; absent if it has no filter (S184).
+    /// It gets only the jobs of these events; absent if it has no filter (S184). It is `["(none)"]` if
+    /// the worker takes none of `admin_events`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<String>,
+    /// The events to which an admin has limited it, if any (S205).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub admin_events: Vec<String>,
+    /// How many attempts in a row its worker has failed under the current leader. Absent below 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing: Option<u64>,
 }
 
 /// A worker's heartbeat and long poll: the body of `POST /v1/servers/{id}/poll`.
@@ -276,6 +285,9 @@ pub struct PollResponse {
     /// Asks the worker to stop accepting jobs, finish the running ones and leave.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drain: bool,
+    /// The previous worker of this server is still draining. This one gets jobs once that has left.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
     /// Attempts in `starting` that the worker does not hold.
     #[serde(default)]
     pub launches: Vec<JobOffer>,

@@ -38,6 +38,7 @@ pub use parent::tree::ProcessTree;
 pub use parent::watchdog::Watchdog;
 pub use reaper::args::{ProcessGroup, ReaperArgs, command};
 pub use reaper::child::{LEFTOVER_WARNING, SPAWN_FAILED};
+pub use reaper::ending::{TERMINATED_NOTICE, killed_notice};
 pub use reaper::request::ExecRequest;
 pub use reaper::run_reaper;
 pub use sys::lookup::check_executable;

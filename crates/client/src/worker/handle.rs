@@ -81,6 +81,11 @@ pub enum WorkerError {
     /// The polls cannot be sent.
     #[error("cannot send the poll: {0}")]
     Invalid(ClientError),
+    /// The worker has drained, because it was offered this job of an event that it did not register for.
+    #[error(
+        "job {0} is not of this worker's events, so the server's event filter has other ones; see `fermata server show`"
+    )]
+    ForeignJob(String),
 }
 
 impl WorkerError {
@@ -91,7 +96,7 @@ impl WorkerError {
             Self::Superseded(problem) | Self::Refused(problem) => {
                 Some(Problem::clone(problem).into())
             }
-            Self::Denied(_) | Self::Invalid(_) => None,
+            Self::Denied(_) | Self::Invalid(_) | Self::ForeignJob(_) => None,
         }
     }
 }

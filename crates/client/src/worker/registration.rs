@@ -35,7 +35,7 @@ impl Client {
     }
 
     /// Like [`Client::register_server`], with a filter of the events whose jobs the worker takes
-    /// (S184). A filter that an admin stored may stay, so the result has the one in effect.
+    /// (S184). An admin's filter applies too, so the result has the one in effect.
     ///
     /// # Errors
     /// As [`Client::register_server`]. A filter needs format 6.
@@ -97,6 +97,6 @@ fn warn_of_kept(sent: &ServerDefinition, stored: &Server) {
         warn!(server, groups = ?stored.groups, "keeping the groups that an admin set");
     }
     if BTreeSet::from_iter(&stored.events) != BTreeSet::from_iter(sent.events.iter().flatten()) {
-        warn!(server, events = ?stored.events, "keeping the server's stored event filter");
+        warn!(server, events = ?stored.events, "an admin has limited the server's events; taking only these");
     }
 }

@@ -145,6 +145,18 @@ impl Run {
         self.report.lock().merge(report);
     }
 
+    /// Says that the system, and not this worker, told the work to stop. The attempt then ends like one
+    /// that a drain's timeout has stopped.
+    #[doc(hidden)]
+    pub fn mark_interrupted(&self) {
+        let mut received = self
+            .stop
+            .received
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        received.get_or_insert(Stop::DrainEnded);
+    }
+
     /// Returns the W3C `traceparent` of the job's launch, if it had one (S61).
     #[must_use]
     pub fn traceparent(&self) -> Option<&str> {

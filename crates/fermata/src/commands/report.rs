@@ -1,6 +1,7 @@
 //! `fermata report`: writes a command's actual cost, a throttle or a final failure to its report file.
 
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use clap::ArgGroup;
 use fermata_api::quotas::Throttled;
@@ -41,8 +42,8 @@ pub(crate) struct ReportArgs {
     /// repeated
     #[arg(long, value_name = "UNIT=N", value_parser = actual_cost)]
     cost: Vec<(String, u64)>,
-    /// The attempt was throttled and may be retried after this time, such as 0.35 or 1m30s. It is
-    /// rounded up, and adjusted to between 1s and 32d
+    /// The attempt was throttled and may be retried after this time, such as 0.35, 1m30s or the
+    /// date of a Retry-After header. It is rounded up, and adjusted to between 1s and 32d
     #[arg(long, value_name = "DURATION", value_parser = retry_after)]
     throttled: Option<u64>,
     /// The quota or window that was throttled [default: all of the job's]
@@ -58,6 +59,16 @@ pub(crate) struct ReportArgs {
 
 /// Parses the times that vendors send, and rounds them up to seconds.
 fn retry_after(text: &str) -> Result<u64, &'static str> {
+    // A header that was cut from curl's output ends in a carriage return.
+    let text = text.trim();
+    if let Ok(date) = httpdate::parse_http_date(text) {
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the vendor names a time of day, and the cluster takes a length"
+        )]
+        let left = date.duration_since(SystemTime::now()).unwrap_or_default();
+        return Ok(left.as_secs_f64().ceil() as u64);
+    }
     match text.strip_suffix('s').unwrap_or(text).parse::<f64>() {
         Ok(seconds) if seconds >= 0.0 => Ok(seconds.ceil() as u64),
         _ => milliseconds(text).map(|time_ms| time_ms.div_ceil(1_000)),
@@ -96,9 +107,14 @@ mod tests {
             ("20ms", 1),
             ("6m0s", 360),
             ("1e30", u64::MAX),
+            (" 30\r", 30),
+            ("Sun, 06 Nov 1994 08:49:37 GMT\r", 0),
         ] {
             assert_eq!(retry_after(text), Ok(seconds), "{text}");
         }
+        assert!(
+            retry_after("Fri, 31 Dec 9999 23:59:59 GMT").is_ok_and(|seconds| seconds > 1 << 37)
+        );
         for invalid in ["", "soon", "-1", "NaN"] {
             assert!(retry_after(invalid).is_err(), "{invalid}");
         }

@@ -231,13 +231,11 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
 }
 
 fn row(server: &Server) -> [Cell; 9] {
-    let online = if server.online {
-        match server.draining {
-            true => Cell::new(Tone::Busy, "draining"),
-            false => Cell::new(Tone::Good, "yes"),
-        }
-    } else {
-        Cell::new(Tone::Bad, "no")
+    let online = match server.failing {
+        _ if !server.online => Cell::new(Tone::Bad, "no"),
+        _ if server.draining => Cell::new(Tone::Busy, "draining"),
+        Some(count) => Cell::new(Tone::Bad, format!("failing ({count} in a row)")),
+        None => Cell::new(Tone::Good, "yes"),
     };
     let capacity = match server.max_jobs {
         Some(most) => format!("{}/{most}", server.weight),

@@ -57,6 +57,7 @@ mod usage;
 mod waiting_jobs;
 mod warnings;
 mod why;
+mod worker_deploys;
 mod worker_echo;
 mod workers;
 mod workflows;

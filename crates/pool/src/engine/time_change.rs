@@ -94,6 +94,7 @@ macro_rules! unshifted_row {
             | Row::Refunds(..)
             | Row::LeaderChange(..)
             | Row::ServerEvents(..)
+            | Row::EventFilters(..)
             | Row::Promotion(..)
             | Row::Ticket(..)
             | Row::LastReplacement(..)
@@ -182,6 +183,7 @@ impl Pool {
             | Row::LargeRun(_, at, _)
             | Row::Backoff(_, at)
             | Row::DormantUntil(_, at)
+            | Row::ServerWait(_, at)
             | Row::ScarceRates(_, at) => rewind.shift([at]),
             Row::SplitOverride(_, split) => {
                 let split = split.to_mut();

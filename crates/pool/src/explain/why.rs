@@ -25,6 +25,8 @@ impl<'a> Predictor<'a> {
             is_fixed.then(|| name.clone().into_owned()),
         );
         let due = match &job.state {
+            // A server may have room at any time.
+            State::Delayed { .. } if self.gates.jobs.awaits_other_server(number) => Some(at),
             State::Delayed { due } => Some(*due),
             State::Queued => None,
             State::Starting(_) | State::Active(_) | State::Ended(_) => return Some(why),
@@ -45,6 +47,7 @@ impl<'a> Predictor<'a> {
             deadline: self.gates.jobs.queue_deadline(number),
         };
         self.fill_prediction(&mut why, &subject);
+        why.is_exact &= !self.gates.may_await_other_server(number);
         Some(why)
     }
 

@@ -17,6 +17,7 @@ use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, EVENT_CONTROLS, FAILED_JOBS, INHERITED_PLACES,
     KEPT_BUDGETS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
     REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN,
+    WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -25,7 +26,7 @@ use crate::model::named_quota::{Quota, QuotaOptions};
 use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
-use crate::model::server::check_event_filter;
+use crate::model::server::{EventFilters, check_event_filter};
 use crate::model::slowdown::VendorRefusal;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
@@ -144,6 +145,8 @@ pub enum Attribute {
     ScheduledAt(Instant),
     /// A job reports the failures of other events, or reruns one that does (S203).
     Notification,
+    /// Takes the place of `Events`, with the lists of a server's admin and its worker (S205).
+    EventFilters(Box<EventFilters>),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -253,6 +256,7 @@ impl Attribute {
             Self::EventTenant(_) => ("tenant", TRIGGERS, &[Event]),
             Self::ScheduledAt(_) => ("scheduled_at", TRIGGERS, &[Launch]),
             Self::Notification => ("notification", TRIGGERS, &[Launch]),
+            Self::EventFilters(_) => ("event filters", WORKER_SAFEGUARDS, &[Server]),
         }
     }
 
@@ -346,6 +350,7 @@ pub(crate) fn check_attributes(
             Attribute::BillingDay(day) => within(name, u64::from(*day), 1, 31)?,
             Attribute::Max(max) => within(name, u64::from(*max), 1, AMOUNT_MAX)?,
             Attribute::Events(events) => check_event_filter(events)?,
+            Attribute::EventFilters(filters) => filters.check()?,
             _ => {}
         }
     }

@@ -439,6 +439,8 @@ pub enum Note {
     Replaced(Arc<str>),
     /// The executor asked for no further attempt (S188). Since format 6.
     RetryDeclined,
+    /// Its last attempt waits for a server on which it has not failed (S204). Since format 7.
+    AwaitsOtherServer,
 }
 
 /// Maximum bytes of a failure description in the meta log. The tail is kept, because commands
@@ -480,6 +482,9 @@ pub const CODE_INTERRUPTED: i32 = 75;
 
 /// How many servers a retry avoids (S76).
 pub const FAILED_SERVERS_MAX: usize = 8;
+
+/// How long a last attempt waits for a server on which its job has not failed (S204).
+pub(crate) const SERVER_WAIT_S: u64 = 600;
 
 /// What a job's earlier attempts mean for its next ones. Stored since format 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,6 @@
 //! A server's definition, liveness and load.
 
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::definitions::ServerDefinition;
 use crate::model::id::check_id;
 use crate::model::limits::InvalidField;
@@ -114,4 +115,50 @@ pub(crate) fn check_event_filter(events: &[Box<str>]) -> Result<(), InvalidField
     }
     let mut events = events.iter().enumerate();
     events.try_for_each(|(position, event)| check_id(&format!("events[{position}]"), event))
+}
+
+/// The filter of a server whose two lists have nothing in common. No event can have this ID.
+#[doc(hidden)]
+pub const NO_EVENT: &str = "(none)";
+
+/// The events that an admin allows a server, and those that its worker takes (S205). An empty list
+/// allows all. Stored since format 7.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventFilters {
+    pub admin: Vec<Box<str>>,
+    pub worker: Vec<Box<str>>,
+}
+
+impl EventFilters {
+    /// The events that both lists allow, or an empty list for all.
+    #[must_use]
+    pub fn effective(&self) -> Vec<Box<str>> {
+        if self.admin.is_empty() || self.worker.is_empty() {
+            return [&self.admin[..], &self.worker].concat();
+        }
+        let mut both = self.worker.clone();
+        both.retain(|event| self.admin.contains(event));
+        if both.is_empty() {
+            both.push(NO_EVENT.into());
+        }
+        both
+    }
+
+    pub(crate) fn check(&self) -> Result<(), InvalidField> {
+        let lists = [&self.admin, &self.worker].into_iter();
+        lists
+            .filter(|events| !events.is_empty())
+            .try_for_each(|events| check_event_filter(events))
+    }
+}
+
+/// The filter that the attributes of a server's definition give it.
+pub(crate) fn event_filter_of(attributes: &[Attribute]) -> Vec<Box<str>> {
+    match find_attribute!(attributes, EventFilters) {
+        Some(filters) => filters.effective(),
+        None => find_attribute!(attributes, Events)
+            .cloned()
+            .unwrap_or_default(),
+    }
 }

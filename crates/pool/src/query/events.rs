@@ -6,7 +6,8 @@ use crate::engine::Pool;
 use crate::model::definitions::Event;
 use crate::model::event_results::EventResults;
 use crate::model::job::JobNumber;
-use crate::model::server::is_targeted;
+use crate::model::server::{EventFilters, is_targeted};
+use crate::model::time::Instant;
 
 /// How many lanes a job's position counts besides its own.
 const LANES_COUNTED_MAX: usize = 16;
@@ -77,5 +78,21 @@ impl Pool {
     pub fn server_events(&self, id: &str) -> &[Box<str>] {
         let number = self.fleet.capacity().number(id);
         number.map_or(&[], |number| self.fleet.events_of(number))
+    }
+
+    /// The lists from which [`Self::server_events`] follows, unless it is empty or from an earlier format.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn server_event_filters(&self, id: &str) -> Option<&EventFilters> {
+        self.fleet.filters_of(self.fleet.capacity().number(id)?)
+    }
+
+    /// Until when a job waits for a server on which it has not failed, if it does so now (S204).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_other_server_until(&self, job: &str) -> Option<Instant> {
+        let number = self.jobs.number_of_job(job)?;
+        let until = self.jobs.server_wait(number);
+        until.filter(|_| self.jobs.awaits_other_server(number))
     }
 }

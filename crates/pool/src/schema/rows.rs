@@ -17,6 +17,7 @@ use crate::model::format::{
     LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS,
     QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS,
     SHARED_PARAMS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
+    WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ScopeNumber,
@@ -41,6 +42,7 @@ use crate::model::scope::{Gate, Pause, Scope, SplitOverride};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
 };
+use crate::model::server::EventFilters;
 use crate::model::server::Server;
 use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
@@ -282,4 +284,8 @@ rows! {
     Notifications(Arc<str>, Cow<'a, NotificationState>) since TRIGGERS;
     /// What became of all due times since the counters were reset (S199).
     ScheduledRuns(RunTotals) since TRIGGERS;
+    /// Until when the last attempt of an unfinished job may wait for another server (S204).
+    ServerWait(JobNumber, Instant) since WORKER_SAFEGUARDS;
+    /// The two lists from which a server's event filter follows (S205).
+    EventFilters(ServerNumber, Cow<'a, EventFilters>) since WORKER_SAFEGUARDS;
 }

@@ -13,6 +13,9 @@ use super::to_api::time;
 use super::visibility::Visibility;
 use super::{event_status, names, pauses};
 
+pub(super) const AWAITS_OTHER_SERVER: &str =
+    "its last attempt waits for a worker on which it has not failed";
+
 /// The line names only the jobs and windows that the reader may see.
 pub(super) fn line(pool: &Pool, line: &MetaLine, visibility: &Visibility) -> jobs::MetaLine {
     jobs::MetaLine {
@@ -90,6 +93,7 @@ fn note(pool: &Pool, note: &Note, visibility: &Visibility) -> String {
             format!("replaced by job {job}")
         }
         Note::Replaced(_) => "replaced by another job".to_owned(),
+        Note::AwaitsOtherServer => AWAITS_OTHER_SERVER.to_owned(),
         Note::RetryDeclined => {
             "not retried: the attempt reported that a retry would not help".to_owned()
         }

@@ -349,6 +349,7 @@ pub(crate) fn server(pool: &Pool, server: &Server) -> servers::Server {
     shown.id = id.to_string();
     shown.groups = names(&server.definition.groups);
     shown.events = names(pool.server_events(id));
+    shown.admin_events = names(pool.server_event_filters(id).map_or(&[], |it| &it.admin));
     shown.max_jobs = server.definition.max_jobs.map(Into::into);
     shown.enabled = server.definition.enabled;
     shown.revision = server.revision;

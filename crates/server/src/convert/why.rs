@@ -1,6 +1,6 @@
 //! Converts the explanation of why a job waits to an API response.
 
-use fermata_api::condition::Reason;
+use fermata_api::condition::{ConditionState, Reason, Severity};
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom, Turn};
 use fermata_pool::Pool;
@@ -14,6 +14,7 @@ use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
+use super::meta_log::AWAITS_OTHER_SERVER;
 use super::pools::{nested_window, overridden};
 use super::rejections::reason;
 use super::status::whole_second;
@@ -182,6 +183,17 @@ fn explain(
     {
         shown.cause = Some(cause);
     }
+    if let Some(until) = pool.awaits_other_server_until(subject.id) {
+        (shown.cause, shown.estimated_at) = (Some(other_server_reason(until)), None);
+    }
+    shown
+}
+
+fn other_server_reason(until: Instant) -> Reason {
+    let mut shown = Reason::default();
+    (shown.code, shown.at) = ("servers".to_owned(), Some(time(until)));
+    (shown.state, shown.severity) = (ConditionState::Waiting, Severity::Info);
+    shown.message = AWAITS_OTHER_SERVER.to_owned();
     shown
 }
 

@@ -34,6 +34,8 @@ impl Writable for ServerDefinition {
         "active",
         "weight",
         "seen_at",
+        "admin_events",
+        "failing",
     ];
 }
 

@@ -42,6 +42,8 @@ struct History {
     missing: BTreeMap<AttemptRef, Instant>,
     /// When each update was last sent.
     sent_at: HashMap<Subject, Instant>,
+    /// The attempts that have failed since the last one succeeded.
+    failures: u64,
 }
 
 /// The target of an update.
@@ -182,6 +184,7 @@ impl Polls {
             last_checked: None,
             missing: BTreeMap::new(),
             sent_at: HashMap::new(),
+            failures: 0,
         };
         if polls.len() == polls.capacity() && !polls.contains_key(&poll.server) {
             // Evict deleted servers and earlier terms only when the map would grow, because all
@@ -248,6 +251,28 @@ impl Polls {
         self.with_history(poll, |history| {
             history.sent_at = updates.subjects().map(|subject| (subject, now)).collect();
         });
+    }
+
+    /// Counts the results of a poll's completions, of which `true` is a success.
+    pub(crate) fn record_results(&self, poll: &Poll, results: &[bool]) {
+        self.with_history(poll, |history| {
+            for succeeded in results {
+                history.failures = if *succeeded { 0 } else { history.failures + 1 };
+            }
+        });
+    }
+
+    /// How many attempts in a row the server's current worker has failed in this term.
+    pub(crate) fn failures(&self, pool: &Pool, server: &str) -> u64 {
+        let incarnation = pool
+            .server(server)
+            .and_then(|it| it.incarnation.as_deref()?.parse().ok());
+        let is_current =
+            |it: &&History| it.claim == pool.claim() && Some(it.incarnation) == incarnation;
+        self.lock()
+            .get(server)
+            .filter(is_current)
+            .map_or(0, |history| history.failures)
     }
 
     /// Accesses the server's history. Returns the default if the term or incarnation has changed.

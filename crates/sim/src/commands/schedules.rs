@@ -6,6 +6,7 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, ServerDefinition};
 use fermata_pool::format::TRIGGERS;
+use fermata_pool::server::EventFilters;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::Firing;
 
@@ -59,8 +60,12 @@ async fn define(client: &Client) {
         server,
         if_revision: None,
     };
+    let filters = EventFilters {
+        admin: events.clone(),
+        worker: events,
+    };
     client
-        .commit(put.with(vec![Attribute::Events(events)]))
+        .commit(put.with(vec![Attribute::EventFilters(Box::new(filters))]))
         .await;
     client.commit(put_event(ALERT)).await;
     let schedules = MINUTELY.map(|id| (id, "* * * * *"));

@@ -10,6 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process_group, wait};
 use tokio::signal::unix::{self, SignalKind};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::args::{ProcessGroup, ReaperArgs, StartMode};
@@ -23,7 +24,7 @@ use crate::sys::procfs::{self, KILL_TIMEOUT, POLL_INTERVAL};
 use crate::sys::signals::{
     self, ForwardedSignals, IgnoredSignals, allow_terminal_output, is_termination,
 };
-use crate::sys::status::is_resource_exhaustion;
+use crate::sys::status::{is_resource_exhaustion, shell_code};
 
 /// Terminates a reaper that could not serve its [`ExecRequest`] because of a transient error. An
 /// exit code would be indistinguishable from the command's own.
@@ -32,6 +33,9 @@ pub const SPAWN_FAILED: Signal = Signal::VTALARM;
 /// Delay before signalling descendants outside the command's process group. Usually there are none,
 /// and scanning `/proc` for each of a thousand terminating commands would take a minute.
 const DESCENDANT_SIGNAL_DELAY: Duration = Duration::from_millis(100);
+
+/// How long after the command's SIGTERM the reaper's may come, if a service manager sends both.
+const OWN_SIGNAL_WAIT: Duration = Duration::from_millis(200);
 
 /// How long leftover processes get to finish after a command that exited by itself. A shell does
 /// not wait for `>(gzip >file)`, for example. It is short because a daemon holds the slot this long.
@@ -81,12 +85,33 @@ pub(super) struct Termination {
     /// The command received Ctrl-C from the terminal.
     is_interrupted: bool,
     /// The tree was asked to terminate.
-    is_terminating: bool,
-    must_kill: bool,
+    pub(super) is_terminating: bool,
+    pub(super) must_kill: bool,
     pending: Option<PendingSignal>,
 }
 
 impl Termination {
+    /// Notices a termination signal that was sent to every process, and has reached the command first.
+    pub(super) async fn await_own_signal(&mut self, status: WaitStatus, signals: &mut Listeners) {
+        if self.is_terminating || self.must_kill {
+            return;
+        }
+        let code = shell_code(status.exit_status(), status.terminating_signal());
+        let pause = async {
+            if code == shell_code(None, Some(Signal::TERM.as_raw())) {
+                sleep(OWN_SIGNAL_WAIT).await;
+            } else {
+                // Any wait would delay every job. This lets the runtime read a signal that has arrived.
+                yield_now().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            signal = signals.passed.next() => self.is_terminating = is_termination(signal),
+            () = pause => {}
+        }
+    }
+
     /// Resolves when the pending signal is due.
     async fn pending_due(self) -> PendingSignal {
         match self.pending {
@@ -409,15 +434,18 @@ impl Supervised {
 
 /// Writes a line to stderr unless it stays full, because a blocked reaper would hold the slot.
 fn report(line: &str) {
+    try_report(line);
+}
+
+/// Like [`report`], and returns whether it wrote the line.
+pub(super) fn try_report(line: &str) -> bool {
     let mut output = stderr();
     let timeout = Timespec {
         tv_sec: 1,
         tv_nsec: 0,
     };
     let ready = retry_on_intr(|| poll(&mut [PollFd::new(&output, PollFlags::OUT)], Some(&timeout)));
-    if ready == Ok(1) {
-        let _ = output.write_all(format!("{line}\n").as_bytes());
-    }
+    ready == Ok(1) && output.write_all(format!("{line}\n").as_bytes()).is_ok()
 }
 
 fn is_transient(error: &io::Error) -> bool {

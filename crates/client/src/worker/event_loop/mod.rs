@@ -56,6 +56,10 @@ pub(super) struct EventLoop<F> {
     failing_since: Option<Instant>,
     /// Whether the current failure has been logged.
     has_warned: bool,
+    /// Whether the last response said that the server's previous worker still drains.
+    is_on_standby: bool,
+    /// A job outside the worker's events that it was offered, and for which it drains.
+    foreign_job: Option<String>,
     denials: Denials,
     shutdown: Shutdown,
 }
@@ -127,6 +131,8 @@ where
             polls: 0,
             failing_since: None,
             has_warned: false,
+            is_on_standby: false,
+            foreign_job: None,
             denials: Denials::default(),
             shutdown: Shutdown::default(),
         }
@@ -139,7 +145,9 @@ where
         loop {
             let is_late = self.shutdown.is_over(Instant::now());
             if self.shutdown.is_draining() && (self.ledger.is_empty() || is_late) {
-                return Ok(self.leave().await);
+                let departure = self.leave().await;
+                let error = self.foreign_job.take().map(WorkerError::ForeignJob);
+                return error.map_or(Ok(departure), Err);
             }
             self.send_polls();
             let lapse = self.lease.as_ref().and_then(Lease::next);
@@ -199,6 +207,8 @@ where
         let leaving = self.client.leave_server(server, self.options.incarnation);
         match timeout(LEAVE_TIME_MAX, leaving).await {
             Ok(Ok(_)) => info!(server, "left the cluster"),
+            // The server is still the other worker's.
+            _ if self.is_on_standby => {}
             Ok(Err(error)) => warn!(%error, server, "leave request failed"),
             Err(_) => warn!(server, "leave request timed out"),
         }
@@ -246,6 +256,12 @@ where
     fn ended(&mut self, attempt: &AttemptRef, mut ending: Ending) {
         let executor = self.executors.remove(attempt);
         let stop = executor.as_ref().and_then(|it| it.stopped_by(&ending));
+        // A stop that the worker requested was counted then.
+        let was_requested = executor
+            .as_ref()
+            .is_some_and(|it| it.stop.borrow().is_some());
+        self.shutdown.stopped +=
+            usize::from(stop.is_some() && !was_requested && self.shutdown.is_draining());
         ending.code = stop.map_or(ending.code, |stop| stop.exit_code(ending.code));
         let requeue = self.recovery.requeues_interrupted
             && matches!(stop, Some(Stop::DrainEnded | Stop::Shutdown));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fermata_api::bounds::{DURATION_S_MAX, POLL_WAIT_MS_MAX};
 use fermata_api::jobs::JobState;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_api::servers::{AttemptRef, AttemptResult, PollResponse, WorkerPoll};
+use fermata_api::servers::{AttemptRef, AttemptResult, JobOffer, PollResponse, WorkerPoll};
 use fermata_api::trace::PollTraces;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -300,10 +300,37 @@ where
             self.enter(Phase::Draining);
             made_progress = true;
         }
+        if answer.standby && !self.is_on_standby {
+            warn!("waiting until the previous worker with this id has drained");
+        }
+        self.is_on_standby = answer.standby;
+        if let Some(offer) = answer.launches.iter().find(|it| !self.takes(it))
+            && !self.shutdown.is_draining()
+        {
+            // Only a drain returns an offer without a failure or a timeout.
+            warn!(
+                job = offer.job,
+                "offered a job outside this worker's events; draining"
+            );
+            self.foreign_job = Some(offer.job.clone());
+            self.enter(Phase::Draining);
+        }
         if !self.shutdown.is_draining() {
             made_progress |= self.ledger.offered(answer.launches);
         }
         made_progress
+    }
+
+    fn takes(&self, offer: &JobOffer) -> bool {
+        let registration = self.recovery.registration.as_ref();
+        let events = registration
+            .and_then(|it| it.events.as_deref())
+            .unwrap_or_default();
+        events.is_empty()
+            || offer
+                .event
+                .as_ref()
+                .is_some_and(|event| events.contains(event))
     }
 
     /// Returns whether the result is definite. That counts as progress even if a stop order has

@@ -1,8 +1,13 @@
 //! Converts the flags of `fermata exec` to launch limits (S2, S4).
 
+use std::time::Duration;
+
 use clap::ValueEnum;
 use fermata_api::bounds::{AMOUNT_MAX, COUNT_MAX};
 use fermata_api::limits::{Align, JobLimit, Limit, Mode, QueueLimit, Style};
+use fermata_client::Client;
+use tokio::time::timeout;
+use tracing::warn;
 
 use crate::config::arguments::{key, number};
 use crate::config::rate::{Rate, StyleArg, rate};
@@ -10,6 +15,23 @@ use crate::error::CommandError;
 
 /// Window lengths that can be aligned to local time (S3).
 const LOCAL_WINDOWS_S: [u64; 4] = [1, 60, 3_600, 86_400];
+
+/// A warning is not worth a longer delay of the exit.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Warns if the event has retries, since `exec` runs its command once.
+pub(super) async fn warn_of_retries(client: &Client, event: Option<&str>) {
+    let Some(event) = event else { return };
+    let retries = |limit: &Limit| matches!(limit, Limit::Retry(it) if it.enabled && it.amount > 0);
+    if let Ok(Ok(stored)) = timeout(LOOKUP_TIME_MAX, client.get_event(event)).await
+        && stored.limits.iter().any(retries)
+    {
+        warn!(
+            event,
+            "exec does not retry a failed command; only workers apply the event's retries"
+        );
+    }
+}
 
 #[derive(Debug, clap::Args)]
 pub(super) struct LimitArgs {

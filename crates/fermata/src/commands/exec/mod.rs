@@ -270,7 +270,16 @@ impl ExecArgs {
             if self.event.is_some() {
                 variables.push((WORKFLOW_VARIABLE, workflow.as_deref()));
             }
-            match self.execute(permit, &variables, &mut signals).await? {
+            // Beside the command, so that the request does not delay it.
+            let event = self
+                .event
+                .as_deref()
+                .filter(|_| is_first && permit.is_some());
+            let (next, ()) = tokio::join!(
+                self.execute(permit, &variables, &mut signals),
+                limits::warn_of_retries(&client, event)
+            );
+            match next? {
                 Next::Exit(code) => return Ok(code),
                 Next::Wait(next) => requeued = Some(next),
             }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use fermata_api::servers::JobOffer;
 use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, StopSignal};
 use fermata_supervisor::{
-    CODE_NOT_RUN, ExecRequest, LEFTOVER_WARNING, Process, ProcessTree, SPAWN_FAILED, Spawner,
-    exit_code, is_resource_exhaustion,
+    CODE_NOT_RUN, ExecRequest, Process, ProcessTree, SPAWN_FAILED, Spawner, exit_code,
+    is_resource_exhaustion,
 };
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe::Sender;
@@ -18,6 +18,7 @@ use tracing::{error, info, warn};
 
 use super::echo::Echo;
 use super::journal::Journal;
+use super::stopping::Stopping;
 use super::tail::Tail;
 use crate::config::trace::TRACEPARENT;
 use crate::error::CommandError;
@@ -30,8 +31,6 @@ const PROCESS_WAIT_MAX: Duration = Duration::from_secs(5);
 const PROCESS_PAUSE: Duration = Duration::from_millis(200);
 /// The command may be missing or not executable, but scripts also return these codes.
 const CODES_NOT_EXECUTED: [i32; 2] = [126, 127];
-/// Exit codes from here up mean termination by a signal.
-const CODE_SIGNALLED: u8 = 128;
 const CODE_SIGKILL: u8 = 137;
 
 #[derive(Debug)]
@@ -159,32 +158,12 @@ impl Execution {
                 self.give_up(run, CommandError::cannot("start commands")(why))
             }
             Ok(status) => {
-                let mut killed = stopping.killed;
-                let is_killed = exit_code(status) == CODE_SIGKILL;
                 // A resumed worker may renew its lease before it sees what the watchdog has killed.
                 let has_expired = self.spawner.watchdog().has_expired_since(started_at);
-                if killed.is_none() && is_killed && has_expired {
-                    killed = Some(Stop::LeaseExpired);
+                if exit_code(status) == CODE_SIGKILL && has_expired {
+                    stopping.killed.get_or_insert(Stop::LeaseExpired);
                 }
-                let killed = killed
-                    .filter(|_| exit_code(status) >= CODE_SIGNALLED)
-                    .map(kill_reason);
-                // Cancellations and time limits already show in the job's abort reason.
-                let drained = (stopping.requested == Some(Stop::DrainEnded))
-                    .then_some("stopped by the worker: drain timeout expired");
-                let last_line = output.as_deref().and_then(|text| text.lines().next_back());
-                if last_line.is_some_and(|line| line.contains(LEFTOVER_WARNING)) {
-                    let (job, attempt) = (&run.assignment.job, run.assignment.attempt);
-                    warn!(job, attempt, "killed processes that outlived the command");
-                }
-                let lines = [output, killed.or(drained).map(str::to_owned)];
-                let lines: Vec<_> = lines.into_iter().flatten().collect();
-                let code = exit_code(status).into();
-                Ending {
-                    // The journal must have the code that the cluster gets.
-                    code: stopping.requested.map_or(code, |stop| stop.exit_code(code)),
-                    description: (!lines.is_empty()).then(|| lines.join("\n")),
-                }
+                stopping.into_ending(run, status, output)
             }
             Err(error) => not_started(run, &error_chain(&error)),
         }
@@ -210,31 +189,6 @@ impl Execution {
                 stopping.killed = stopping.requested;
             }
         }
-    }
-}
-
-#[derive(Debug, Default)]
-struct Stopping {
-    /// The latest stop request.
-    requested: Option<Stop>,
-    /// The end of the grace period.
-    kill_at: Option<Instant>,
-    killed: Option<Stop>,
-}
-
-/// The line appended to the description of a killed job.
-fn kill_reason(stop: Stop) -> &'static str {
-    match stop {
-        Stop::Cancelled => "killed by the worker: job cancelled and grace period expired",
-        Stop::TimeLimit => "killed by the worker: time limit exceeded and grace period expired",
-        Stop::Stale => "killed by the worker: the attempt is no longer current",
-        Stop::LeaseExpired => {
-            "killed by the worker: its lease expired because it could not reach a quorum or \
-             was suspended"
-        }
-        Stop::Dismissed => "killed by the worker: it was superseded or rejected by the cluster",
-        Stop::DrainEnded => "killed by the worker: drain timeout and grace period expired",
-        Stop::Shutdown => "killed by the worker: forced shutdown, such as by a second signal",
     }
 }
 

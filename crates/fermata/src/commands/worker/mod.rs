@@ -8,6 +8,7 @@ mod echo;
 pub(super) mod execution;
 mod journal;
 mod server_id;
+mod stopping;
 mod tail;
 
 use std::collections::BTreeSet;
@@ -41,6 +42,8 @@ use echo::Echo;
 use execution::Execution;
 use journal::Journal;
 use server_id::default_id;
+
+const DRAIN_TIMEOUT_S_DEFAULT: u64 = 3_600;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -82,7 +85,8 @@ Shutdown:
   third exits immediately.
 
   A job that is stopped this way fails, with code 75 if its command exits with 0, and is retried if
-  it has a retry limit. See also --requeue-interrupted.
+  it has a retry limit. So does a job whose keep-command process gets the signal too, as it does
+  on Heroku and with systemd's default KillMode. See also --requeue-interrupted.
 
   The worker also drains if it cannot write its journal, spawn processes or find its command, since
   every job would fail. It then exits with 1, 126 or 127.
@@ -108,8 +112,8 @@ Examples:
 pub(crate) struct WorkerArgs {
     #[command(flatten)]
     remote: RemoteArgs,
-    /// Server id to register as. A newer worker with the same id supersedes this one, which then
-    /// kills its jobs [default with --event: the API key's server, or an id unique to this process]
+    /// Server id to register as. A newer worker with the same id waits if this one is draining, and
+    /// otherwise supersedes it, which kills its jobs [default with --event: the API key's server, or an id unique to this process]
     #[arg(
         long,
         env = "FERMATA_SERVER",
@@ -152,12 +156,12 @@ pub(crate) struct WorkerArgs {
         env = "FERMATA_DRAIN_TIMEOUT_S",
         visible_alias = "drain-timeout",
         value_name = "DURATION",
-        default_value_t = 3_600,
+        default_value_t = DRAIN_TIMEOUT_S_DEFAULT,
         value_parser = seconds(0..=DURATION_S_MAX)
     )]
     drain_timeout_s: u64,
-    /// Requeue the jobs that the drain timeout or a second signal stops, without using their
-    /// retries; up to 10 times per job
+    /// Requeue the jobs that the drain timeout, a second signal or a signal to all processes stops,
+    /// without using their retries; up to 10 times per job
     #[arg(long, env = "FERMATA_REQUEUE_INTERRUPTED", value_parser = BoolishValueParser::new())]
     requeue_interrupted: bool,
     /// Print the output of all jobs to stdout, with the job's id before each line
@@ -176,6 +180,12 @@ pub(crate) struct WorkerArgs {
 pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
     let _log = args.log.start()?;
     check_executable(&args.command)?;
+    if args.requeue_interrupted && !(1..DRAIN_TIMEOUT_S_DEFAULT).contains(&args.drain_timeout_s) {
+        warn!(
+            "--requeue-interrupted cannot save the jobs of a machine that is shut down before the drain \
+             times out; set --drain-timeout so that it and --grace fit into the machine's notice"
+        );
+    }
     raise_open_file_limit();
     open_files::check_available()?;
     let client = args.remote.client()?;
@@ -249,7 +259,7 @@ fn definition(args: &WorkerArgs) -> ServerDefinition {
     let mut body = ServerDefinition::default();
     (body.groups, body.max_jobs) = (args.groups.clone(), args.max_jobs);
     let events = BTreeSet::from_iter(args.events.iter().cloned());
-    // An empty list would remove a filter that an admin stored.
+    // Nodes before 0.6.0 reject the field.
     body.events = (!events.is_empty()).then(|| Vec::from_iter(events));
     body
 }
@@ -322,7 +332,7 @@ async fn register(
     if !view.enabled {
         warn!(server, "the server is disabled and will receive no jobs");
     }
-    for event in &view.events {
+    for event in body.events.iter().flatten() {
         if event_is_missing(client, event).await {
             warn!(event, "the event does not exist yet; check its spelling");
         }

@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::engine::audit::discards::Discards;
 use crate::model::access::{ApiKey, Restrictions};
@@ -25,7 +26,7 @@ pub(super) type Assigned = (Option<Box<str>>, Option<u8>);
 pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 
 /// A server and its event filter.
-pub(super) type ServerVersion<'a> = (&'a ServerDefinition, &'a [Box<str>]);
+pub(super) type ServerVersion<'a> = (&'a ServerDefinition, Vec<Box<str>>);
 
 /// The affected object before and after the command. `None` means that it does not exist.
 pub(super) enum Change<'a> {

@@ -88,7 +88,7 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
             one(Field::ReplacedBy, Value::Unset),
             one(Field::ReplacedBy, text(job)),
         ),
-        Change::Server(old, new) => (old.map(server), new.map(server)),
+        Change::Server(ref old, ref new) => (old.as_ref().map(server), new.as_ref().map(server)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
         Change::Override(old, new, defined) => [old, new]
             .map(|side| Some(override_fields(side?, defined)))
@@ -241,7 +241,7 @@ fn pause(pause: &Pause) -> Fields {
     ]
 }
 
-fn server((server, events): ServerVersion<'_>) -> Fields {
+fn server((server, events): &ServerVersion<'_>) -> Fields {
     let events = (!events.is_empty()).then(|| events.to_vec());
     vec![
         (Field::Groups, Value::Texts(server.groups.clone())),

@@ -13,7 +13,9 @@ pub(super) fn describe(change: &Change<'_>) -> String {
     match *change {
         Change::Event(old, Some((new, _))) => event_change(old.map(|(old, _)| old), new),
         Change::Category(old, Some(new)) => category_change(old, new),
-        Change::Server(old, Some((new, _))) => server_change(old.map(|(old, _)| old), new),
+        Change::Server(ref old, Some((new, _))) => {
+            server_change(old.as_ref().map(|(old, _)| *old), new)
+        }
         Change::Settings(old, new) => settings_change(old, new),
         Change::Override(_, Some((new, _)), _) => override_text(new),
         Change::Override(Some((old, _)), None, _) => format!("was: {}", override_text(old)),

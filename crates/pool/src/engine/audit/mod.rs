@@ -23,6 +23,7 @@ use crate::model::ledger::QuotaCredit;
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::{Assignment, Quota, pool_of};
 use crate::model::pause::Pause;
+use crate::model::server::event_filter_of;
 use crate::model::time_change::TimeChange;
 use crate::parts::access::{Access, AuditDraft};
 use crate::parts::gates::Gates;
@@ -342,11 +343,14 @@ impl<'a> Auditor<'a> {
     ) -> Option<Audited<'a>> {
         let server_of = |id: &str| {
             let (number, server) = self.gates.fleet.server_named(id).ok()?;
-            Some((&server.definition, self.gates.fleet.events_of(number)))
+            Some((
+                &server.definition,
+                self.gates.fleet.events_of(number).to_vec(),
+            ))
         };
         Some(match command {
             Command::PutServer { server, .. } => {
-                let events = find_attribute!(attributes, Events).map_or(&[][..], |it| it);
+                let events = event_filter_of(attributes);
                 let (old, new) = (server_of(&server.id), Some((server, events)));
                 if old == new {
                     return None;

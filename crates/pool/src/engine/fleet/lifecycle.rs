@@ -9,6 +9,7 @@ use crate::model::id::check_id;
 use crate::model::job::{JobNumber, RequeueCause, ServerNumber, State};
 use crate::model::outcome::{Outcome, Reason, Refusal};
 use crate::model::preconditions::check_revision;
+use crate::model::server::event_filter_of;
 use crate::parts::fleet::ServerChange;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -165,8 +166,9 @@ impl Pool {
             Some(number) => number,
             None => self.fleet.add_server(may_expire, &mut self.header)?,
         };
-        let events = find_attribute!(attributes, Events);
-        self.fleet.set_events(number, events.map_or(&[], |it| it));
+        let filters = find_attribute!(attributes, EventFilters).map(|it| &**it);
+        self.fleet
+            .set_events(number, &event_filter_of(attributes), filters);
         self.fleet.apply(
             number,
             ServerChange::Define {

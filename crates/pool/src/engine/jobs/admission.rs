@@ -25,6 +25,9 @@ impl Pool {
         let view = self.waiters_view();
         let found = view.check_gates(job, context.place(), self.now());
         let decision = view.decide(job, found, |head| view.closed_gate(head));
+        if matches!(decision, Decision::Start(it) if self.gates().awaits_other_server(job, it)) {
+            return self.await_other_server(job.number(), context);
+        }
         self.waiters.count_arrival(job, decision, self.now());
         match decision {
             Decision::Start(server) => {
@@ -46,6 +49,12 @@ impl Pool {
                 self.queue_arrival(job, blocked, context);
             }
         }
+    }
+
+    /// Delays a last attempt that is in no queue, so that it holds nothing and later jobs pass (S204).
+    pub(super) fn await_other_server(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        self.jobs.await_other_server(number, self.now());
+        self.notify(number, context);
     }
 
     /// Counts and logs the limit that aborts an arriving job. `own` is its first closed gate.

@@ -9,6 +9,15 @@ use crate::parts::waiters::{Pass, Verdict};
 impl Pool {
     /// Evaluates due heads until none remain or the entry's budget is spent.
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
+        // Before the pass, or a backlog would take each free place on the servers that these jobs wait for.
+        while context.budget > 0
+            && let Some(waiter) = self.gates().next_server_waiter()
+        {
+            context.budget -= 1;
+            self.consume_changes();
+            self.fall_due(waiter, context);
+            self.run_pass(context);
+        }
         self.run_pass(context);
         while let Some(permit) = self
             .job_quotas()
@@ -47,13 +56,18 @@ impl Pool {
         let number = job.number();
         if self.definitions.event_is_missing(&job.interned) {
             self.end(number, Err(Reason::EventMissing), "".into(), context);
-            return Verdict::Aborted;
+            return Verdict::Removed;
         }
         self.scopes().claim_take_windows(job);
         match self
             .waiters_view()
             .check_gates(job, context.place(), self.now())
         {
+            Ok(server) if self.gates().awaits_other_server(job, server) => {
+                self.scopes().dequeue(number, job.pool);
+                self.await_other_server(number, context);
+                Verdict::Removed
+            }
             Ok(server) => {
                 self.scheduler().account_for_start(job);
                 self.scopes().dequeue(number, job.pool);
@@ -65,7 +79,7 @@ impl Pool {
                 self.record_blocked(blocked, job, RateOutcome::Skipped, context);
                 self.log_closed_gate(number, job, blocked.gate);
                 self.end(number, Err(blocked.reason()), "".into(), context);
-                Verdict::Aborted
+                Verdict::Removed
             }
             Err(blocked) => {
                 self.record_blocked(blocked, job, RateOutcome::Throttled, context);

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::model::format::{
     CLOSED_LEAKS, COUNTS_PER_JOB, EVENT_CONTROLS, INHERITED_PLACES, LEDGER_ISOLATION, NESTED_WORK,
-    ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
+    ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, WORKER_SAFEGUARDS,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -451,5 +451,17 @@ impl Features {
     #[must_use]
     pub fn scopes_ledger_ids(self) -> bool {
         self.format >= LEDGER_ISOLATION
+    }
+
+    /// A job's last attempt waits for a server on which it has not failed (S204).
+    pub(crate) fn last_attempt_awaits_other_server(self) -> bool {
+        self.format >= WORKER_SAFEGUARDS
+    }
+
+    /// A server keeps the event filters of its admin and its worker apart (S205).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn separates_event_filters(self) -> bool {
+        self.format >= WORKER_SAFEGUARDS
     }
 }

@@ -10,13 +10,18 @@ use alloc::vec::Vec;
 use crate::model::change::Change;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ServerNumber;
-use crate::model::server::job_targets;
+use crate::model::server::{EventFilters, job_targets};
 use crate::parts::fleet::Fleet;
 
 impl Fleet {
     /// Empty if the server runs any job.
     pub(crate) fn events_of(&self, number: ServerNumber) -> &[Box<str>] {
         self.tables.server_events.get(&number).map_or(&[], |it| it)
+    }
+
+    /// Who chose the server's events. `None` if it has no filter, or one from an earlier format.
+    pub(crate) fn filters_of(&self, number: ServerNumber) -> Option<&EventFilters> {
+        self.tables.event_filters.get(&number)
     }
 
     /// Any server that is dedicated to an event, whether or not it is online.
@@ -66,7 +71,16 @@ impl Fleet {
     }
 
     /// Replaces a server's filter. The caller must then define or remove the server, which indexes it.
-    pub(crate) fn set_events(&mut self, number: ServerNumber, events: &[Box<str>]) {
+    pub(crate) fn set_events(
+        &mut self,
+        number: ServerNumber,
+        events: &[Box<str>],
+        filters: Option<&EventFilters>,
+    ) {
+        self.tables.event_filters.remove(&number);
+        if let Some(filters) = filters {
+            self.tables.event_filters.insert(number, filters.clone());
+        }
         let old = self
             .tables
             .server_events

@@ -152,9 +152,15 @@ impl Fleet {
 
     /// Whether an available server could run these jobs once it has room. Assumes so if they target many.
     pub(crate) fn could_run(&self, interned: &InternedSpec) -> bool {
+        self.could_run_except(interned, &[])
+    }
+
+    pub(crate) fn could_run_except(&self, interned: &InternedSpec, excluded: &[Arc<str>]) -> bool {
         let is_suitable = |server: &Server| {
             let max_jobs = server.definition.max_jobs;
-            server.is_available() && max_jobs.is_none_or(|max| interned.rules.weight <= max)
+            server.is_available()
+                && max_jobs.is_none_or(|max| interned.rules.weight <= max)
+                && !excluded.contains(&server.definition.id)
         };
         let mut targeted = self.targeted_by(interned).enumerate();
         targeted.any(|(seen, it)| seen >= SCANNED_MAX || self.get(it).is_some_and(is_suitable))

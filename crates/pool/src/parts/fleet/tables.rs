@@ -3,7 +3,7 @@
 use crate::collections::table::Table;
 use crate::model::access::GroupSource;
 use crate::model::job::ServerNumber;
-use crate::model::server::Server;
+use crate::model::server::{EventFilters, Server};
 use crate::model::time::Instant;
 use crate::parts::fleet::Fleet;
 use crate::schema::tables::tables;
@@ -33,4 +33,8 @@ tables! {
     server_events: Table<ServerNumber, Arc<[Box<str>]>> as ServerEvents(server, events),
         write |server, events| (*server, Arc::clone(events)),
         read (server, events);
+
+    event_filters: Table<ServerNumber, EventFilters> as EventFilters(server, filters),
+        write |server, filters| (*server, Cow::Borrowed(filters)),
+        read (server, filters.into_owned());
 }

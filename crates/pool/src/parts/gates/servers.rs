@@ -1,10 +1,11 @@
 //! Picks the server for a job (S18).
 //!
-//! A retry's preference for another server changes which one it gets, never whether it gets one.
+//! A retry prefers a server on which its job has not failed, and only the last attempt waits for one. A broken
+//! worker fails its jobs at once, so it is often the only server with room.
 
 use crate::model::definitions::Algo;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::ServerNumber;
+use crate::model::job::{JobNumber, ServerNumber};
 use crate::parts::fleet::Request;
 use crate::parts::gates::Gates;
 use crate::parts::gates::applicant::Applicant;
@@ -24,6 +25,60 @@ impl<'a> Gates<'a> {
         // Readmit the servers one at a time, starting with the oldest failure.
         let mut avoided = (0..failed_on.len()).map(|from| &failed_on[from..]);
         avoided.find_map(|avoided| self.fleet.capacity().pick_except(&request, avoided))
+    }
+
+    /// Whether a job that could start on `usual` or its preferred server waits for another instead (S204).
+    pub(crate) fn awaits_other_server(self, job: &Applicant, usual: Option<ServerNumber>) -> bool {
+        let (number, Some(usual)) = (job.number(), usual) else {
+            return false;
+        };
+        let has_failed_on = |server| {
+            let past = self.jobs.past_attempts_of(number);
+            let found = past.zip(self.fleet.get(server));
+            found.is_some_and(|(past, server)| past.failed_on.contains(&server.definition.id))
+        };
+        self.may_await_other_server(number)
+            && has_failed_on(self.server_for_retry(job, 0).unwrap_or(usual))
+            && self.jobs.has_room_for_server_waiter(number)
+    }
+
+    /// Whether the next attempt is the job's last, has time left to wait, and has a server to wait for.
+    pub(crate) fn may_await_other_server(self, number: JobNumber) -> bool {
+        let past = self.jobs.past_attempts_of(number);
+        let Some((past, job)) = past.and_then(|past| Some((past, self.jobs.get(number)?))) else {
+            return false;
+        };
+        let interned = self.jobs.interned(job);
+        let is_last = interned
+            .rules
+            .retry
+            .is_some_and(|it| job.retries >= it.amount);
+        let has_time = self
+            .jobs
+            .server_wait(number)
+            .is_none_or(|until| self.now() < until);
+        self.header.features().last_attempt_awaits_other_server()
+            && is_last
+            && has_time
+            && !past.failed_on.is_empty()
+            && self.fleet.could_run_except(&interned, &past.failed_on)
+    }
+
+    /// The oldest waiting job for which another server has room, or is no longer available.
+    pub(crate) fn next_server_waiter(self) -> Option<JobNumber> {
+        let is_over = |number: &JobNumber| {
+            let found = self
+                .jobs
+                .get(*number)
+                .zip(self.jobs.past_attempts_of(*number));
+            found.is_some_and(|(job, past)| {
+                let interned = self.jobs.interned(job);
+                let request = Gates::server_request(self, &interned, 0);
+                let other = self.fleet.capacity().pick_except(&request, &past.failed_on);
+                other.is_some() || !self.fleet.could_run_except(&interned, &past.failed_on)
+            })
+        };
+        self.jobs.first_server_waiters().filter(is_over).min()
     }
 
     fn server_request(self, interned: &'a InternedSpec, place: u64) -> Request<'a> {

@@ -28,6 +28,7 @@ mod params;
 mod past_attempts;
 mod places;
 mod retention;
+mod server_waits;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -92,6 +93,7 @@ pub(crate) struct Jobs {
     ticket_holders: SortedMap<JobNumber, JobNumber>,
     /// The number of starting and active jobs of each event that has any.
     running_by_event: SortedMap<Arc<str>, u32>,
+    server_waiters: server_waits::ServerWaiters,
     sizes: Sizes,
     /// What tenants and receipts took of the budget at the end of the last entry.
     other_bytes: u64,
@@ -109,6 +111,7 @@ impl Jobs {
             self.index_job(number);
         }
         self.nestings = self.derive_nestings();
+        self.server_waiters = self.derive_server_waiters();
         let tickets = self.tables.tickets.iter();
         self.ticket_holders
             .extend(tickets.map(|(job, ticket)| (*ticket, *job)));
@@ -136,6 +139,8 @@ impl Jobs {
                 .map(|options| Row::JobOptions(number, Arc::clone(options))),
             attributes.map(|list| Row::JobAttributes(number, Arc::clone(list))),
             past.map(|past| Row::PastAttempts(number, Cow::Borrowed(past))),
+            self.server_wait(number)
+                .map(|it| Row::ServerWait(number, it)),
             self.promotion(number).map(|it| Row::Promotion(number, it)),
             self.inherited_ticket(number)
                 .map(|it| Row::Ticket(number, it)),
@@ -180,6 +185,7 @@ impl Jobs {
         if holders.count() != self.tables.tickets.len() {
             return Err("the holders do not match the inherited tickets".into());
         }
+        self.check_server_waiters()?;
         self.check_running_by_event()?;
         self.check_nestings()?;
         self.check_sizes()?;

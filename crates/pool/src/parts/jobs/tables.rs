@@ -10,6 +10,7 @@ use crate::model::queue::LaneMigration;
 use crate::model::queue_order::Promotion;
 use crate::model::quota::LaunchOptions;
 use crate::model::rerun::{JobLink, ReplacedKey};
+use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
 use crate::schema::tables::tables;
 use alloc::borrow::Cow;
@@ -81,6 +82,10 @@ tables! {
     tickets: Table<JobNumber, JobNumber> as Ticket(job, ticket),
         write |job, ticket| (*job, *ticket),
         read (job, ticket);
+
+    server_waits: Table<JobNumber, Instant> as ServerWait(job, until),
+        write |job, until| (*job, *until),
+        read (job, until);
 
     last_replacements: Table<ReplacedKey, JobLink> as LastReplacement(key, job),
         write |key, job| (key.clone(), job.clone()),

@@ -4,7 +4,8 @@ use crate::collections::violations::{self, Required};
 use crate::model::change::Change;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{
-    Attempt, End, Failure, Job, JobNumber, Note, RequeueCause, ScopeNumber, SpecNumber, State,
+    Attempt, End, Failure, Job, JobNumber, Note, RequeueCause, SERVER_WAIT_S, ScopeNumber,
+    SpecNumber, State,
 };
 use crate::model::outcome::{JobStatus, Move, Reason};
 use crate::model::queue::LaneMigration;
@@ -72,6 +73,7 @@ impl Jobs {
 
     /// Gives a delayed job an earlier time.
     pub(crate) fn bring_forward(&mut self, number: JobNumber, due: Instant) {
+        self.shorten_server_wait(number, due);
         self.transition(number, |job| {
             job.state = State::Delayed { due };
             // Exempt the job from queue limits and `skip`, because an abort at the earlier time
@@ -83,7 +85,6 @@ impl Jobs {
     pub(crate) fn delay_retry(
         &mut self,
         number: JobNumber,
-
         (retry, delay_s): (u32, u64),
         failure: Failure,
         now: Instant,
@@ -99,7 +100,21 @@ impl Jobs {
         });
     }
 
+    /// Delays a job that has left its queue, until another server has room or its wait is over (S204).
+    pub(crate) fn await_other_server(&mut self, number: JobNumber, now: Instant) {
+        let earlier = self.server_wait(number);
+        let due = earlier.unwrap_or(now.plus_s(SERVER_WAIT_S));
+        self.transition(number, |job| {
+            job.state = State::Delayed { due };
+            if earlier.is_none() {
+                job.log(now, Note::AwaitsOtherServer);
+            }
+        });
+        self.add_server_waiter(number, due);
+    }
+
     pub(crate) fn end_delay(&mut self, number: JobNumber) {
+        self.remove_server_waiter(number);
         self.transition(number, |job| job.state = State::Queued);
     }
 
@@ -251,6 +266,7 @@ impl Jobs {
             (job.pool.take(), job.terms, Tier::of(job, &interned.spec))
         })?;
         self.count_and_list(number);
+        self.forget_server_wait(number);
         self.forget_past_attempts(number);
         self.forget_place(number);
         self.finished.insert(tier, (now, number));

@@ -27,7 +27,8 @@ enum Origin {
 #[derive(Clone, Copy)]
 pub(crate) enum Verdict {
     Started,
-    Aborted,
+    /// It left its queue without a start.
+    Removed,
     Blocked(Gate),
 }
 
@@ -109,13 +110,13 @@ impl Scheduler<'_> {
                     self.count_throttled(gate, 1);
                     self.block_managed(&head.job, gate);
                 }
-                Verdict::Aborted => {}
+                Verdict::Removed => {}
             },
             Origin::Plain(source) => {
                 match verdict {
                     Verdict::Started => self.recheck_parked(pass, head.job.order, budget),
                     Verdict::Blocked(gate) => self.block_plain(&head.job, gate, pass),
-                    Verdict::Aborted => {}
+                    Verdict::Removed => {}
                 }
                 self.wake_next(source, pass);
             }

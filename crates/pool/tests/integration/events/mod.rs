@@ -1,9 +1,10 @@
 //! The gate, workers and results of events, pauses, changes to single jobs, schedules and
-//! notifications (S182–S203).
+//! notifications (S182–S205).
 
 mod counts;
 mod gates;
 mod holds;
+mod last_attempts;
 mod laws;
 mod nesting;
 mod notifications;

@@ -63,6 +63,7 @@ pub(crate) enum Case {
     StaleFiring,
     /// Whether a notification was due (S203).
     Notified(bool),
+    AwaitedOtherServer,
 }
 
 pub(crate) const TRIGGER_CASES: [Case; 7] = [

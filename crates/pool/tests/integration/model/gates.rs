@@ -192,7 +192,7 @@ impl Model {
         })
     }
 
-    fn pick(&self, job: &Job<'_>) -> Option<Box<str>> {
+    pub(crate) fn pick(&self, job: &Job<'_>) -> Option<Box<str>> {
         if job.plan.executor == Executor::Caller {
             return None;
         }
@@ -293,6 +293,14 @@ impl Model {
 
     /// Evaluates heads until no candidate remains (S20).
     pub(crate) fn schedule(&mut self) {
+        while let Some(waiter) = self.next_server_waiter() {
+            self.consider_new(waiter);
+            self.run_pass();
+        }
+        self.run_pass();
+    }
+
+    fn run_pass(&mut self) {
         loop {
             self.wake_holders();
             let (jobs, holds) = (self.jobs(), self.holds());
@@ -324,6 +332,7 @@ impl Model {
         }
         self.claim_windows(number);
         match self.first_blocked(number) {
+            None if self.await_other_server(number) => {}
             None => {
                 self.start(number);
                 if head.is_managed {
@@ -370,7 +379,10 @@ impl Model {
         let job = self.job(number);
         let blocked = self.blocked(&job);
         if blocked.is_none() && self.ahead_of(&job).is_empty() {
-            return self.start(number);
+            if !self.await_other_server(number) {
+                self.start(number);
+            }
+            return;
         }
         if job.was_requeued {
             return self.enqueue(number, blocked);

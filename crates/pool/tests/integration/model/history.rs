@@ -186,6 +186,13 @@ pub(crate) enum Fact {
     Interrupted(Number),
     /// A job's active attempt failed on this server, and is retried (S76).
     FailedOn(Number, Box<str>),
+    /// A job's last attempt waits for another server, at most until `due` (S204).
+    AwaitsServer {
+        job: Number,
+        due: Instant,
+    },
+    /// A promotion ended that wait for good.
+    ServerWaitEnded(Number),
     /// Whether a server may expire from here on (S77).
     SelfRegistered(Box<str>, bool),
     /// The latest version of an event drops inherited rates (S73).
@@ -306,6 +313,8 @@ pub(crate) struct Job<'a> {
     pub(crate) is_replaced: bool,
     /// Whether it was replaced, or has declined its retry (S186, S188).
     pub(crate) is_last_attempt: bool,
+    /// Until when its last attempt may wait for another server, once it has begun to (S204).
+    pub(crate) server_wait: Option<Instant>,
     /// The quota that governs the job at present (S80).
     pub(crate) quota: Option<&'a Quota>,
     /// That quota, and then its ancestors (S131).
@@ -382,6 +391,7 @@ impl<'a> Job<'a> {
             joined: None,
             is_replaced: false,
             is_last_attempt: false,
+            server_wait: None,
             quota: None,
             levels: Vec::new(),
             has_relatives: false,
@@ -838,6 +848,12 @@ fn note_change<'a>(jobs: &mut [Job<'a>], fact: &'a Fact, now: Instant) {
             (row.joined, row.phase, row.ended_at) = (Some(*joined), Phase::Ended(Ok(0)), now);
         }
         Fact::Replaced(job) => (jobs[*job].is_replaced, jobs[*job].is_last_attempt) = (true, true),
+        Fact::AwaitsServer { job, due } => {
+            let job = &mut jobs[*job];
+            (job.phase, job.in_queue) = (Phase::Delayed(*due), false);
+            job.server_wait = Some(*due);
+        }
+        Fact::ServerWaitEnded(job) => jobs[*job].server_wait = jobs[*job].server_wait.map(|_| now),
         Fact::RetryDeclined(job) => jobs[*job].is_last_attempt = true,
         Fact::Continues {
             job,

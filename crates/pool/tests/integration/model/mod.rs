@@ -458,7 +458,8 @@ fn fixed_seed_retries_match_the_model() {
         &workers::failing_jobs(),
         1,
         RETRY_SCENARIOS,
-    );
+    )
+    .assert_complete(&[coverage::Case::AwaitedOtherServer], 3);
 }
 
 #[test]

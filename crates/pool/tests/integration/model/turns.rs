@@ -124,6 +124,7 @@ impl Model {
                 | Fact::Requeued { .. }
                 | Fact::Started(_)
                 | Fact::Retried { .. }
+                | Fact::AwaitsServer { .. }
                 | Fact::Ended { .. }
                 | Fact::Turn(..)
                 | Fact::TurnJoined(..)

@@ -249,6 +249,7 @@ impl Model {
         if is_delayed {
             self.reorder(number, priority.unwrap_or(before), job.promotion);
             self.facts.push(Fact::Exempted(number));
+            self.facts.push(Fact::ServerWaitEnded(number));
             self.reach_if(true, Case::PromotedWhileDelayed);
             self.consider_new(number);
         }

@@ -1,7 +1,9 @@
 //! The model's interruptions, retry placement and server expiry (S75–S77), and scenarios for them.
 
 use super::commands::Response;
+use super::coverage::Case;
 use super::history::{Fact, Job, Model, Number, Phase};
+use super::job_spec;
 use super::scenarios::{Advance, Leader, Operation, Scenario, Sender, Step, with_worker};
 use super::strategies::id;
 use fermata_pool::attribute::Attribute;
@@ -43,8 +45,8 @@ impl Model {
         }
     }
 
-    /// The eligible servers that `algo` chooses from (S76).
-    pub(crate) fn preferred(&self, job: &Job<'_>, mut eligible: Vec<Box<str>>) -> Vec<Box<str>> {
+    /// The servers that a job remembers, the newest first (S76).
+    fn failed_on(&self, job: &Job<'_>) -> Vec<&str> {
         let mut newest_first: Vec<&str> = Vec::new();
         for fact in self.facts.iter().rev() {
             if let Fact::FailedOn(number, server) = fact
@@ -55,6 +57,52 @@ impl Model {
             }
         }
         newest_first.truncate(8);
+        newest_first
+    }
+
+    /// Whether a server on which the job has not failed could run it, once it has room.
+    fn has_other_server(&self, job: &Job<'_>) -> bool {
+        self.targeted(job).iter().any(|(server, _)| {
+            let fits = server
+                .max_jobs
+                .is_none_or(|max| job.weight() <= u64::from(max));
+            fits && !self.failed_on(job).contains(&&*server.id)
+        })
+    }
+
+    /// Delays a last attempt that could start, but only where its job has failed (S204).
+    pub(crate) fn await_other_server(&mut self, number: Number) -> bool {
+        let job = self.job(number);
+        let retry = job.limits.and_then(job_spec::retry);
+        let due = job.server_wait.unwrap_or(self.now().plus_s(600));
+        let waits = self.has_format(7)
+            && retry.is_some_and(|retry| u64::from(job.retries) >= retry.amount)
+            && self.now() < due
+            && self
+                .pick(&job)
+                .is_some_and(|it| self.failed_on(&job).contains(&&*it))
+            && self.has_other_server(&job);
+        if waits {
+            self.reach_if(true, Case::AwaitedOtherServer);
+            self.push(Fact::AwaitsServer { job: number, due });
+        }
+        waits
+    }
+
+    /// The oldest such job for which another server has room, or none is left.
+    pub(crate) fn next_server_waiter(&self) -> Option<Number> {
+        let is_over = |job: &&Job<'_>| {
+            let is_other = |it: &&ServerDefinition| !self.failed_on(job).contains(&&*it.id);
+            job.server_wait.is_some()
+                && matches!(job.phase, Phase::Delayed(_))
+                && (self.unreserved(job).iter().any(is_other) || !self.has_other_server(job))
+        };
+        self.jobs().iter().find(is_over).map(|job| job.number)
+    }
+
+    /// The eligible servers that `algo` chooses from (S76).
+    pub(crate) fn preferred(&self, job: &Job<'_>, mut eligible: Vec<Box<str>>) -> Vec<Box<str>> {
+        let newest_first = self.failed_on(job);
         let age = |id: &str| {
             newest_first
                 .iter()
@@ -207,7 +255,8 @@ fn failing_event() -> impl Strategy<Value = Event> {
         Algo::PreferLast,
     ]);
     let targets = select(vec![vec![], vec!["g0"], vec!["s1", "g0"]]);
-    (algo, targets, select(vec![1_u64, 1, 2, 3])).prop_map(|(algo, targets, weight)| {
+    let (weight, retries) = (select(vec![1_u64, 1, 2, 3]), select(vec![1, 2, 20]));
+    (algo, targets, weight, retries).prop_map(|(algo, targets, weight, retries)| {
         let kinds = [
             LimitKind::Job(JobLimit {
                 amount: 9,
@@ -216,7 +265,7 @@ fn failing_event() -> impl Strategy<Value = Event> {
             }),
             LimitKind::Queue(QueueLimit { amount: 9 }),
             LimitKind::Retry(RetryLimit {
-                amount: 20,
+                amount: retries,
                 duration: 1,
                 backoff: None,
             }),
@@ -239,32 +288,45 @@ fn failing_event() -> impl Strategy<Value = Event> {
 
 /// A few jobs that fail again and again, on up to more servers than a job remembers.
 pub(crate) fn failing_jobs() -> impl Strategy<Value = Scenario> {
-    let step = (any::<u8>(), any::<u8>()).prop_map(|(started, failed)| Step {
-        advance: Advance::Us(1_000_000),
-        leader: Leader::Same,
-        operations: vec![
-            Operation::Started {
-                job: started,
-                attempt: 0,
-                from: Sender::Unnamed,
-            },
-            Operation::Completed {
-                job: failed,
-                attempt: 0,
-                code: 1,
-                from: Sender::Unnamed,
-            },
-        ],
-    });
-    let servers = prop::collection::vec((any::<bool>(), 1_u32..9), 1..12);
+    let advance_s = prop_oneof![9 => Just(1), 1 => Just(400)];
+    let step =
+        (advance_s, any::<u8>(), any::<u8>()).prop_map(|(advance_s, started, failed)| Step {
+            advance: Advance::Us(advance_s * 1_000_000),
+            leader: Leader::Same,
+            operations: vec![
+                Operation::Started {
+                    job: started,
+                    attempt: 0,
+                    from: Sender::Unnamed,
+                },
+                Operation::Completed {
+                    job: failed,
+                    attempt: 0,
+                    code: 1,
+                    from: Sender::Unnamed,
+                },
+            ],
+        });
+    let servers = prop_oneof![
+        prop::collection::vec((any::<bool>(), 1_u32..9), 1..12),
+        // So few that a last attempt finds the others full.
+        prop::collection::vec((any::<bool>(), 1_u32..4), 2..4),
+    ];
     let steps = prop::collection::vec(step, 1..50);
-    (failing_event(), servers, 1_u8..5, steps).prop_map(|(event, servers, jobs, steps)| {
+    let inputs = (
+        select(vec![3, 7, 7]),
+        failing_event(),
+        servers,
+        1_u8..9,
+        steps,
+    );
+    inputs.prop_map(|(format, event, servers, jobs, steps)| {
         let settings = Settings {
             start_timeout_s: 86_400,
             ..Settings::default()
         };
         let mut setup = vec![
-            Command::RaiseFormat { to: 3 },
+            Command::RaiseFormat { to: format },
             Command::PutSettings {
                 settings: Box::new(settings),
                 if_revision: None,

@@ -3687,6 +3687,8 @@ export interface components {
              * @description Milliseconds without a poll after which the server is offline.
              */
             server_timeout_ms: number;
+            /** @description The previous worker of this server is still draining. This one gets jobs once that has left. */
+            standby?: boolean;
             /** @description A result for each confirmation, in the order of the request. */
             started?: components["schemas"]["AttemptResult"][];
             /** @description Attempts that the worker must stop. */
@@ -4538,8 +4540,9 @@ export interface components {
             /** @description Whether it takes new jobs. */
             enabled?: boolean;
             /**
-             * @description It gets only the jobs of these events, at most 32 (S184). An empty list removes the filter. Without
-             *     this field the stored filter stays, unless a worker registers a server that no operator has edited.
+             * @description It gets only the jobs of these events, at most 32 (S184). An admin and the worker each have a list,
+             *     and only the events in both apply (S205). An empty list removes the sender's. Without this field,
+             *     a worker's registration removes its list, and any other edit changes neither.
              */
             events?: string[] | null;
             /** @description The groups that targets can refer to, at most 16. */
@@ -4581,12 +4584,22 @@ export interface components {
              * @description Its jobs in `active`.
              */
             active: number;
+            /** @description The events to which an admin has limited it, if any (S205). */
+            admin_events?: string[];
             /** @description Whether its worker is finishing its jobs before leaving. */
             draining?: boolean;
             /** @description Whether it takes new jobs. */
             enabled: boolean;
-            /** @description It gets only the jobs of these events; absent if it has no filter (S184). */
+            /**
+             * @description It gets only the jobs of these events; absent if it has no filter (S184). It is `["(none)"]` if
+             *     the worker takes none of `admin_events`.
+             */
             events?: string[];
+            /**
+             * Format: int64
+             * @description How many attempts in a row its worker has failed under the current leader. Absent below 5.
+             */
+            failing?: number | null;
             /** @description The groups. */
             groups: string[];
             /** @description The id. */

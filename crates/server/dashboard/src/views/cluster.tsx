@@ -83,9 +83,10 @@ function LeaderChanges({ changes = [] }: { changes?: LeaderChange[] }) {
   );
 }
 
-function serverStatus({ draining, enabled, online }: Server) {
+function serverStatus({ draining, enabled, failing, online }: Server) {
   if (draining && online) return <Badge tone="warn">Draining</Badge>;
   if (!enabled) return <Badge>Disabled</Badge>;
+  if (online && failing) return <Badge tone="bad">Failing: {number(failing)} in a row</Badge>;
   return online ? <Badge tone="good">Online</Badge> : <Badge tone="bad">Offline</Badge>;
 }
 
@@ -117,7 +118,7 @@ const SERVER_COLUMNS: Column<Server>[] = [
 const SERVER_ACTIONS: Column<Server> = {
   title: "Actions",
   kind: "buttons",
-  cell({ id, enabled, groups, events, max_jobs, revision }) {
+  cell({ id, enabled, groups, max_jobs, revision }) {
     const path = resource("servers", id);
     return enabled ? (
       <Confirm
@@ -133,7 +134,7 @@ const SERVER_ACTIONS: Column<Server> = {
         label="Enable"
         title={`Enable ${id}?`}
         done="Server enabled"
-        onSubmit={() => request("PUT", path, { groups, events, max_jobs, revision, enabled: true })}
+        onSubmit={() => request("PUT", path, { groups, max_jobs, revision, enabled: true })}
       >
         The server gets jobs again once its worker is running.
       </Confirm>

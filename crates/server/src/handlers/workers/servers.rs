@@ -8,10 +8,11 @@ use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::servers::{LeaveRequest, Server, ServerDefinition};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::Command;
+use fermata_pool::command::{Command, Holder};
 use fermata_pool::outcome::Refusal;
 use http::{HeaderMap, StatusCode};
 
+use super::event_filters::FilterEdit;
 use crate::convert::visibility::Visibility;
 use crate::convert::{from_api, rejections, to_api};
 use crate::handlers::access::ownership::ServerAction;
@@ -23,6 +24,9 @@ use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::protocol::round_trip::PutBody;
 use crate::state::AppState;
+
+/// Fewer failures in a row may be the attempts of one bad job.
+const FAILING_FROM: u64 = 5;
 
 #[expect(clippy::too_many_arguments, reason = "each is an extractor")]
 pub(crate) async fn put(
@@ -37,7 +41,14 @@ pub(crate) async fn put(
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Server(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
-    let given = body.events.take().map(event_names).transpose()?;
+    let is_registration = prefers_ephemeral(&headers);
+    let edit = FilterEdit {
+        given: body.events.take(),
+        is_admin: principal.is_admin(),
+        is_registration,
+        is_conditional: if_revision.is_some(),
+    };
+    let filter = app.replica.read(|pool| edit.into_attribute(pool, &id))?;
     let mut server = from_api::server(body, &id)?;
     // Workers send their groups at every start, and would exit after a rejection (S108).
     if !principal.is_admin()
@@ -53,44 +64,32 @@ pub(crate) async fn put(
         server,
         if_revision,
     };
-    let is_worker = !principal.is_admin() || prefers_ephemeral(&headers);
+    let is_worker = !principal.is_admin() || is_registration;
     let may_expire = is_worker && app.replica.read(Pool::features).expires_servers();
-    let is_registration = prefers_ephemeral(&headers);
-    let events = app
-        .replica
-        .read(|pool| event_filter(pool, &id, given, &principal, is_registration));
     let attributes = [
-        (!events.is_empty()).then_some(Attribute::Events(events)),
+        filter,
         may_expire.then_some(Attribute::SelfRegistered),
         app.sender_attribute(&principal),
     ];
     let command = command.with(attributes.into_iter().flatten().collect());
+    let draining = app.replica.read(|pool| draining_worker(pool, &id));
     app.edit(actor, deadline, expected, command).await?;
+    // A definition cancels a drain, and the registering worker would then supersede the draining one.
+    if let Some(holder) = draining.filter(|_| is_registration) {
+        // A rejection means that the drain is over.
+        app.propose_all(deadline, vec![Command::ServerDraining(holder)])
+            .await?;
+    }
     respond(&app, &id)
 }
 
-fn event_names(given: Vec<String>) -> Result<Vec<Box<str>>, ProblemDetails> {
-    let names = given.into_iter().enumerate();
-    names
-        .map(|(place, name)| from_api::id(&format!("events[{place}]"), &name))
-        .collect()
-}
-
-/// The filter that a `PUT` leaves (S184). Released clients omit it from every edit, which must keep it.
-fn event_filter(
-    pool: &Pool,
-    id: &str,
-    given: Option<Vec<Box<str>>>,
-    principal: &Principal,
-    is_registration: bool,
-) -> Vec<Box<str>> {
-    let stored = pool.server_events(id);
-    let is_admins = !stored.is_empty() && pool.admin_groups(id).is_some();
-    match given {
-        Some(given) if principal.is_admin() || !is_admins => given,
-        None if is_registration && pool.is_self_registered(id) => Vec::new(),
-        _ => stored.to_vec(),
-    }
+/// The server's worker, if it is finishing its jobs and still polls.
+pub(super) fn draining_worker(pool: &Pool, id: &str) -> Option<Holder> {
+    let server = pool.server(id).filter(|it| it.draining && it.online)?;
+    Some(Holder {
+        server: id.into(),
+        incarnation: server.incarnation.clone()?,
+    })
 }
 
 pub(crate) async fn get(
@@ -175,14 +174,18 @@ pub(crate) async fn list(
     };
     let mut page = app.page(&query, servers, |server: &Server| server.id.clone());
     for server in &mut page.items {
-        set_last_seen(&app, server);
+        add_poll_history(&app, server);
     }
     json(StatusCode::OK, &page)
 }
 
-fn set_last_seen(app: &AppState, server: &mut Server) {
+fn add_poll_history(app: &AppState, server: &mut Server) {
     let heard = app.replica.server_last_heard(&server.id);
     server.seen_at = heard.map(to_api::time);
+    let failures = app
+        .replica
+        .read(|pool| app.polls.failures(pool, &server.id));
+    server.failing = Some(failures).filter(|failures| *failures >= FAILING_FROM);
 }
 
 fn respond(app: &AppState, id: &str) -> Result<Response, ApiError> {
@@ -192,7 +195,7 @@ fn respond(app: &AppState, id: &str) -> Result<Response, ApiError> {
     let Some(mut view) = view else {
         return Err(unknown(id).into());
     };
-    set_last_seen(app, &mut view);
+    add_poll_history(app, &mut view);
     Ok(with_etag(&view, Some(view.revision)))
 }
 

@@ -85,12 +85,17 @@ async fn worker_key_keeps_the_filter_of_an_admin() {
     let worker = node.create_key("w", json!({"role": "worker"})).await;
     let server = json!({"groups": ["main"], "events": ["stock"]});
     node.expect(200, ROOT, "PUT /v1/servers/s1", server).await;
-    for body in [
-        json!({}),
-        json!({"events": []}),
-        json!({"events": ["mail"]}),
+    for (body, events) in [
+        (json!({}), "stock"),
+        (json!({"events": ["mail"]}), "(none)"),
+        (json!({"events": ["mail", "stock"]}), "stock"),
+        (json!({"events": []}), "stock"),
     ] {
         let stored = node.expect(200, &worker, "PUT /v1/servers/s1", body).await;
-        assert_eq!(stored["events"], json!(["stock"]));
+        assert_eq!(stored["events"], json!([events]));
+        assert_eq!(stored["admin_events"], json!(["stock"]));
+        // An admin's edit of what it has read changes neither list.
+        let edited = node.expect(200, ROOT, "PUT /v1/servers/s1", stored).await;
+        assert_eq!(edited["events"], json!([events]));
     }
 }

@@ -25,6 +25,7 @@
 //! - Each notification scans all of the server's attempts, up to 100,000, under the replica's lock.
 
 mod reports;
+mod standby;
 mod updates;
 
 use std::sync::Arc;
@@ -76,6 +77,13 @@ pub(crate) async fn poll(
     let ended = body.completed.iter().map(attempt_of).collect();
     let holder = from_api::holder(&server, body.incarnation);
     app.claim_server(&principal, deadline, &holder).await?;
+    if let Some(lease) = app.replica.read(|pool| standby::lease(pool, &holder)) {
+        return Ok(Deferred::new(standby::respond(
+            app,
+            lease,
+            PollWait::new(body.wait_ms, deadline),
+        )));
+    }
     let poll = Poll {
         arrival: app.replica.server_came(&holder),
         hold: PollWait::new(body.wait_ms, deadline),

@@ -13,7 +13,7 @@ use fermata_pool::command::Command;
 use fermata_pool::format::Features;
 use fermata_pool::id::{QuotaWindow, check_scope_name, is_unit};
 use fermata_pool::job::CODE_INTERRUPTED;
-use fermata_pool::outcome::Outcome;
+use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::quota::{CODE_THROTTLED, Report};
 use fermata_replica::ServerLease;
 use tokio::time::timeout_at;
@@ -30,6 +30,8 @@ use crate::state::{AppState, unexpected};
 pub(super) struct Reports {
     started: Vec<(AttemptRef, Command)>,
     completed: Vec<(AttemptRef, Command)>,
+    /// Whether each completion is a success, or `None` if it says nothing about the worker's health.
+    successes: Vec<Option<bool>>,
     /// The size of the descriptions.
     bytes: usize,
 }
@@ -68,6 +70,7 @@ impl Reports {
         let mut reports = Self {
             started: Vec::with_capacity(started.len()),
             completed: Vec::with_capacity(completed.len()),
+            successes: Vec::with_capacity(completed.len()),
             bytes: 0,
         };
         for (position, confirmed) in started.into_iter().enumerate() {
@@ -82,6 +85,8 @@ impl Reports {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
             reports.bytes += ended.description.as_ref().map_or(0, String::len);
+            let is_result = ended.throttled.is_none() && !ended.requeue;
+            reports.successes.push(is_result.then_some(ended.code == 0));
             let tenant_only = reports::tenant_only(ended.throttled.as_ref())
                 .filter(|_| features.backs_off_tenants());
             let report = reports::report(ended.cost, ended.throttled, features);
@@ -173,6 +178,11 @@ impl AppState {
         let (lease, outcomes) = timeout_at(poll.hold.deadline.at, reporting)
             .await
             .map_err(|_| late())??;
+        let ends = &outcomes[outcomes.len().saturating_sub(completed.len())..];
+        let results = ends.iter().zip(reports.successes);
+        let results =
+            results.filter_map(|(outcome, success)| success.filter(|_| is_own_result(outcome)));
+        self.polls.record_results(poll, &Vec::from_iter(results));
         let mut outcomes = outcomes.into_iter();
         if says_drain && let Some(Outcome::Refused(refusal)) = outcomes.next() {
             return Err(rejections::refusal(refusal).into());
@@ -223,6 +233,11 @@ impl AppState {
             error,
         })
     }
+}
+
+/// Whether a completion is new, and not that of a job that was told to stop.
+fn is_own_result(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Job(it) if !it.repeated && !matches!(it.standing, JobStatus::Aborted { .. }))
 }
 
 /// Reduces a report to what the cluster can store, and returns it with the exit code. Rejecting it

@@ -1,0 +1,89 @@
+//! Turns a command's exit and whatever stopped it into the result of its attempt.
+
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+
+use fermata_client::worker::{Ending, Run, Stop};
+use fermata_supervisor::{
+    LEFTOVER_WARNING, TERMINATED_NOTICE, exit_code, is_termination, killed_notice,
+};
+use rustix::process::Signal;
+use tokio::time::Instant;
+use tracing::warn;
+
+/// Exit codes from here up mean termination by a signal.
+const CODE_SIGNALLED: u8 = 128;
+
+#[derive(Debug, Default)]
+pub(super) struct Stopping {
+    /// The latest stop request.
+    pub(super) requested: Option<Stop>,
+    /// The end of the grace period.
+    pub(super) kill_at: Option<Instant>,
+    pub(super) killed: Option<Stop>,
+}
+
+impl Stopping {
+    /// `status` is that of the reaper, which has a signal only if the reaper itself was killed.
+    pub(super) fn into_ending(
+        self,
+        run: &Run,
+        status: ExitStatus,
+        output: Option<String>,
+    ) -> Ending {
+        let output = output.unwrap_or_default();
+        let before_notice = output.strip_suffix(TERMINATED_NOTICE).map(str::trim_end);
+        let own_signal = status.signal().and_then(Signal::from_named_raw);
+        let was_terminated = before_notice.is_some() || own_signal.is_some_and(is_termination);
+        // A service manager has signalled every process, so even exit code 0 is no success.
+        let is_interrupted = was_terminated && self.requested.is_none();
+        let output = before_notice.unwrap_or(&output);
+        if output
+            .lines()
+            .next_back()
+            .is_some_and(|line| line.contains(LEFTOVER_WARNING))
+        {
+            let (job, attempt) = (&run.assignment.job, run.assignment.attempt);
+            warn!(job, attempt, "killed processes that outlived the command");
+        }
+        let code = exit_code(status);
+        let cause = match self.killed {
+            Some(stop) if code >= CODE_SIGNALLED => Some(kill_reason(stop).to_owned()),
+            _ if is_interrupted => Some(TERMINATED_NOTICE.to_owned()),
+            // Cancellations and time limits already show in the job's abort reason.
+            _ if self.requested == Some(Stop::DrainEnded) => {
+                Some("stopped by the worker: drain timeout expired".to_owned())
+            }
+            _ => status.signal().map(killed_notice),
+        };
+        let lines = [output, cause.as_deref().unwrap_or_default()];
+        let lines = Vec::from_iter(lines.into_iter().filter(|line| !line.is_empty()));
+        if is_interrupted {
+            run.mark_interrupted();
+        }
+        let stop = self
+            .requested
+            .or(is_interrupted.then_some(Stop::DrainEnded));
+        Ending {
+            // The journal must have the code that the cluster gets.
+            code: stop.map_or(code.into(), |stop| stop.exit_code(code.into())),
+            description: (!lines.is_empty()).then(|| lines.join("\n")),
+        }
+    }
+}
+
+/// The line appended to the description of a killed job.
+fn kill_reason(stop: Stop) -> &'static str {
+    match stop {
+        Stop::Cancelled => "killed by the worker: job cancelled and grace period expired",
+        Stop::TimeLimit => "killed by the worker: time limit exceeded and grace period expired",
+        Stop::Stale => "killed by the worker: the attempt is no longer current",
+        Stop::LeaseExpired => {
+            "killed by the worker: its lease expired because it could not reach a quorum or \
+             was suspended"
+        }
+        Stop::Dismissed => "killed by the worker: it was superseded or rejected by the cluster",
+        Stop::DrainEnded => "killed by the worker: drain timeout and grace period expired",
+        Stop::Shutdown => "killed by the worker: forced shutdown, such as by a second signal",
+    }
+}

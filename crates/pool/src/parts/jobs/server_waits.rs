@@ -1,0 +1,117 @@
+//! The delayed jobs whose last attempt waits for a server on which they have not failed (S204).
+//!
+//! Jobs that need the same servers form a group, so that only the first of each group has to be checked
+//! after a command, however many wait.
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::model::job::{JobNumber, State};
+use crate::model::time::Instant;
+use crate::parts::jobs::Jobs;
+
+/// Bounds the work after each command. Part of the format.
+const GROUPS_MAX: usize = 256;
+
+/// Everything that decides which servers a job waits for.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Group {
+    event: Option<Arc<str>>,
+    targets: Arc<[Box<str>]>,
+    weight: u32,
+    failed_on: Vec<Arc<str>>,
+}
+
+pub(super) type ServerWaiters = SortedMap<Group, SortedSet<JobNumber>>;
+
+impl Jobs {
+    /// When the job's wait ends, if it has ever begun. A job that was woken in vain keeps that time.
+    pub(crate) fn server_wait(&self, number: JobNumber) -> Option<Instant> {
+        let is_used = self.tables.server_waits.len() > 0;
+        is_used.then(|| self.tables.server_waits.get(&number).copied())?
+    }
+
+    pub(crate) fn awaits_other_server(&self, number: JobNumber) -> bool {
+        let state = self.server_wait(number).and_then(|_| self.get(number));
+        state.is_some_and(|job| matches!(job.state, State::Delayed { .. }))
+    }
+
+    /// The oldest job of each group.
+    pub(crate) fn first_server_waiters(&self) -> impl Iterator<Item = JobNumber> {
+        let groups = self.server_waiters.values();
+        groups.filter_map(|jobs| jobs.first().copied())
+    }
+
+    pub(crate) fn has_room_for_server_waiter(&self, number: JobNumber) -> bool {
+        let has_group = |group| self.server_waiters.get(&group).is_some();
+        self.server_waiters.len() < GROUPS_MAX || self.group_of(number).is_some_and(has_group)
+    }
+
+    pub(super) fn add_server_waiter(&mut self, number: JobNumber, until: Instant) {
+        self.tables.server_waits.insert(number, until);
+        if let Some(group) = self.group_of(number) {
+            self.server_waiters.entry(group).or_default().insert(number);
+        }
+    }
+
+    pub(super) fn remove_server_waiter(&mut self, number: JobNumber) {
+        if let Some(group) = self.server_wait(number).and_then(|_| self.group_of(number))
+            && let Some(jobs) = self.server_waiters.get_mut(&group)
+            && jobs.remove(&number)
+            && jobs.is_empty()
+        {
+            self.server_waiters.remove(&group);
+        }
+    }
+
+    pub(super) fn shorten_server_wait(&mut self, number: JobNumber, until: Instant) {
+        if self.server_wait(number).is_some() {
+            self.tables.server_waits.insert(number, until);
+        }
+    }
+
+    /// Drops the row of a job that has ended.
+    pub(super) fn forget_server_wait(&mut self, number: JobNumber) {
+        if self.server_wait(number).is_some() {
+            self.remove_server_waiter(number);
+            self.tables.server_waits.remove(&number);
+        }
+    }
+
+    fn group_of(&self, number: JobNumber) -> Option<Group> {
+        let interned = self.interned(self.get(number)?);
+        let mut failed_on = self.past_attempts_of(number)?.failed_on.clone();
+        failed_on.sort_unstable();
+        Some(Group {
+            event: interned.event.clone(),
+            targets: Arc::clone(&interned.targets),
+            weight: interned.rules.weight,
+            failed_on,
+        })
+    }
+
+    pub(super) fn derive_server_waiters(&self) -> ServerWaiters {
+        let mut waiters = ServerWaiters::default();
+        for (number, _) in self.tables.server_waits.iter() {
+            if self.awaits_other_server(*number)
+                && let Some(group) = self.group_of(*number)
+            {
+                waiters.entry(group).or_default().insert(*number);
+            }
+        }
+        waiters
+    }
+
+    pub(super) fn check_server_waiters(&self) -> Result<(), String> {
+        let derived = self.derive_server_waiters();
+        let kept = self.server_waiters.values().flat_map(SortedSet::iter);
+        if kept.eq(derived.values().flat_map(SortedSet::iter)) {
+            Ok(())
+        } else {
+            Err("the jobs that wait for another server do not match their index".into())
+        }
+    }
+}
