@@ -84,6 +84,7 @@ class Relay:
         self.unused_faults: set[str] = set()
         self._seen: set[object] | None = None
         self._withheld: str | None = None
+        self._is_lost: Callable[[Request], bool] | None = None
         self._edit: Callable[[Any], Any] | None = None
         self._around_write: Callable[[Request], AbstractContextManager[None]] | None = None
         self._is_partitioned = False
@@ -118,6 +119,11 @@ class Relay:
         """Makes the client send every call twice, and loses a watch's first report of each job."""
         self.unused_faults.add("lose")
         self._seen = set()
+
+    def lose_responses(self, is_lost: Callable[[Request], bool]) -> None:
+        """The cluster executes these requests, but their connections close without a response."""
+        self.unused_faults.add("lose")
+        self._is_lost = is_lost
 
     def withhold_response(self, route: str) -> None:
         """The cluster executes the next request with such a call, but no response follows."""
@@ -224,7 +230,7 @@ class Relay:
 
     def _loses(self, request: Request) -> bool:
         if self._seen is None:
-            return False
+            return self._is_lost is not None and self._is_lost(request)
         names: dict[object, str] = {call: call.route for call in request.calls}
         if request.path.startswith(WATCHES):
             # A watch is never repeated: its replacement has another ID.

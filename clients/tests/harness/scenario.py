@@ -33,11 +33,11 @@ class Case:
         self.barrier = threading.Barrier(1)
         self.drivers: list[Driver] = []
         self.relays: list[Relay] = []
-        self._command = command
+        self.command = command
 
     def driver(self, env: dict[str, str] | None = None, **options: Any) -> Driver:
         """Starts a driver whose key has only the role `submitter`."""
-        return self._start(self._command, env or {}, options)
+        return self._start(self.command, env or {}, options)
 
     def driver_under_exec(self, *flags: str) -> Driver:
         command = [self.cluster.binary, "exec", *flags, "--", *self.child_command()]
@@ -45,7 +45,7 @@ class Case:
 
     def child_command(self, role: str = "submitter") -> list[str]:
         """A driver's command line for `exec` or a worker, which remove the key's variable."""
-        return ["env", f"FERMATA_API_KEY={self.cluster.keys[role]}", *self._command]
+        return ["env", f"FERMATA_API_KEY={self.cluster.keys[role]}", *self.command]
 
     def _start(self, command: list[str], env: dict[str, str], options: dict[str, Any]) -> Driver:
         variables = {**self.cluster.env("submitter"), **env}

@@ -8,6 +8,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { follow } from "./abort";
 import type { Level } from "./enclosing";
 import { ApiError } from "./errors";
+import type { Offer } from "./handlers/messages";
 import type { Grant } from "./protocol";
 import type { Session } from "./session";
 
@@ -136,6 +137,28 @@ class ProcessLender extends Lender {
   override noteRefusal(): string {
     this.close();
     return `job ${this.job}, which this process runs under`;
+  }
+}
+
+/**
+ * The job of a handler, which lends until the handler returns.
+ * @internal
+ */
+export class JobLender extends Lender {
+  override readonly attempt: number | undefined;
+
+  constructor(session: Session, { job, attempt, tenant }: Offer) {
+    super(session, "", tenant, job, () => true, true, undefined, COUNTED_FORMAT);
+    this.attempt = attempt;
+  }
+
+  /** A handler works for its job's tenant in every quota. */
+  override covers(): boolean {
+    return true;
+  }
+
+  override noteRefusal(): string {
+    return "the handler's job";
   }
 }
 

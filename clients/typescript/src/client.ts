@@ -3,6 +3,8 @@ import { CLIENT_OPTIONS, type FermataOptions } from "./config";
 import { type Context, inContext, runInContext } from "./context";
 import { encodeDefinition, type QuotaDefinition } from "./definition";
 import type { FetchOptions } from "./fetch";
+import type { Handler, WorkerOptions } from "./handlers/options";
+import { Worker } from "./handlers/worker";
 import { checkSubmitOptions, encodeLaunch, Job, type SubmitOptions } from "./job";
 import type { QuotaChoice } from "./limiter";
 import { checkNames, checkNoOptions, checkOptions, isLiteral } from "./options";
@@ -73,6 +75,11 @@ export class Fermata {
       for (const text of outcome.warnings ?? []) this.#session.warn(`event "${event}": ${text}`);
       return new Job(this.#session, outcome);
     });
+  }
+
+  /** Creates a worker with a function for each event. It sends no request until it is run. */
+  worker(handlers: Record<string, Handler>, options: WorkerOptions = {}): Worker {
+    return new Worker(this.#session, handlers, options);
   }
 
   /** Reads a job. */

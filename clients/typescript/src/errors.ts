@@ -56,6 +56,11 @@ export class LeaseLost extends FermataError {
   override name = "LeaseLost";
 }
 
+/** The handler's job was cancelled, or must stop for another reason. */
+export class JobStopped extends FermataError {
+  override name = "JobStopped";
+}
+
 /**
  * Shows an invalid value, so that "5" differs from 5.
  * @internal

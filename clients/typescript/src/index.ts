@@ -4,8 +4,21 @@ export { Fermata } from "./client";
 export type { FermataOptions } from "./config";
 export type { Context } from "./context";
 export type { QuotaDefinition, QuotaLimits, QuotaPlan } from "./definition";
-export { ApiError, FermataError, LeaseLost, QueueFull, QuotaTimeout, Unavailable } from "./errors";
+export {
+  ApiError,
+  FermataError,
+  JobStopped,
+  LeaseLost,
+  QueueFull,
+  QuotaTimeout,
+  Unavailable,
+} from "./errors";
 export type { FetchOptions } from "./fetch";
+export type { Reported } from "./handlers/messages";
+export type { Handler, WorkerOptions } from "./handlers/options";
+export { RunningJob } from "./handlers/running-job";
+export type { JobReport, RunningJobFields } from "./handlers/running-job";
+export type { Worker } from "./handlers/worker";
 export type {
   InlineLimit,
   JobLimit,

@@ -5,6 +5,7 @@ import { checkCost } from "./cost";
 import { deduplicator } from "./deduplicate";
 import { FermataError, LeaseLost, messageOf, shown } from "./errors";
 import { describe } from "./failure";
+import { currentAttempt } from "./handlers/attempt";
 import { checkBoolean, checkNames, checkNoOptions } from "./options";
 import {
   BILLING_FORMAT,
@@ -81,6 +82,8 @@ export class Permit {
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
     demand.tenant ??= Lender.enclosingTenant(session, demand.quota);
+    const traceparent = currentAttempt.getStore()?.traceparent;
+    if (traceparent) demand.traceparent = traceparent;
     const borrower = mayBorrow ? Borrower.find(session, demand.quota) : undefined;
     const origin = { session, lease: nextId(), demand, signal, borrower };
     const launch = request(origin);

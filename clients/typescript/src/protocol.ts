@@ -11,6 +11,7 @@ import {
   QuotaTimeout,
   Unavailable,
 } from "./errors";
+import type { FromHandlers, ToHandlers, WorkerSettings } from "./handlers/messages";
 
 /** Amounts by unit, such as `{ tokens: 1200 }`. */
 export type Cost = Record<string, number>;
@@ -97,6 +98,7 @@ export interface ApiRequest {
   body?: string;
   idempotencyKey?: string;
   prefer?: string;
+  traceparent?: string;
 }
 
 /** What a permit or a take asks for. */
@@ -129,6 +131,8 @@ export interface PermitDemand extends Demand {
   borrows?: string;
   /** The running attempt, if that is a worker's job. */
   borrowsAttempt?: number;
+  /** That of the job whose handler wants the permit. */
+  traceparent?: string;
 }
 
 /** A slot of shared memory with a time, which a blocked thread can read. */
@@ -215,6 +219,8 @@ export interface Operations {
   acquire: [[lease: number, PermitDemand, Report?], Grant];
   /** Returns a warning if the cluster did not accept the whole report. */
   release: [[lease: number, Report], string | undefined];
+  /** Polls for a worker until it has drained. The memory is that of its `StopBoard`. */
+  work: [[WorkerSettings, SharedArrayBuffer], void];
 }
 
 /** The operations that carry many calls, and what each of those calls gets. */
@@ -244,6 +250,7 @@ export type Call = {
 
 export type ToWorker =
   | Call
+  | FromHandlers
   | [type: "connect", client: number, Connection]
   | [type: "abort", id: number]
   // A string says why there is none.
@@ -251,6 +258,7 @@ export type ToWorker =
   | [type: "exit", reports: Map<number, Report>, done: Int32Array];
 
 export type FromWorker =
+  | ToHandlers
   | [type: "result", id: number, value: unknown]
   | [type: "error", id: number, ErrorData]
   // The outcome of a range of an operation's calls, before its result.

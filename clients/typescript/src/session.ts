@@ -4,14 +4,18 @@ import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
 import { type Level, parseLevels } from "./enclosing";
 import { FermataError, Unavailable } from "./errors";
+import { currentAttempt } from "./handlers/attempt";
+import type { WorkerSettings } from "./handlers/messages";
 import { warnOfTypes } from "./option-types";
 import type { ApiRequest, Connection, Demand, Operations, Report } from "./protocol";
 import { type Route, routing } from "./routing";
-import { call } from "./thread";
+import { begin, call, type Reply } from "./thread";
 import { now } from "./time";
 
 const FAIL_OPEN_WARNING_INTERVAL_MS = 10_000;
 const WARNING_KEYS_MAX = 1000;
+/** The operations that may wait long, and that end when a handler's job must stop. */
+const WAITS: ReadonlySet<keyof Operations> = new Set(["acquire", "take", "wait"]);
 
 /** What a client shares with its quotas, permits and jobs. */
 export class Session {
@@ -49,6 +53,11 @@ export class Session {
    */
   get levels(): readonly Level[] {
     return this.#levels.length > 0 && this.#route ? [] : this.#levels;
+  }
+
+  /** @internal */
+  get usesTestNode(): boolean {
+    return Boolean(this.#route ?? routing()?.routes.some(({ url }) => url === this.#options.url));
   }
 
   /** The test node that this client uses instead of its own cluster. */
@@ -93,7 +102,17 @@ export class Session {
   }
 
   call<K extends keyof Operations>(type: K, args: Operations[K][0], signal?: AbortSignal) {
-    return call(this.#settings, type, args, signal, this);
+    const send = (signal?: AbortSignal) => call(this.#settings, type, args, signal, this);
+    const attempt = WAITS.has(type) ? currentAttempt.getStore() : undefined;
+    return attempt ? attempt.interruptible(signal, send) : send(signal);
+  }
+
+  /**
+   * Starts a worker's polls, and returns the ID of that operation.
+   * @internal
+   */
+  work(settings: WorkerSettings, memory: SharedArrayBuffer, onReply: (reply: Reply) => void) {
+    return begin(this.#settings, "work", [settings, memory], undefined, onReply);
   }
 
   /** A lease keeps its own cluster, so this works even after its test node has stopped. */

@@ -161,7 +161,7 @@ function connect(settings: string): number {
   return client;
 }
 
-function post(message: ToWorker): void {
+export function post(message: ToWorker): void {
   // A promise, because an application's fake timers replace `queueMicrotask` and `nextTick`.
   if (outbox.push(message) === 1) void Promise.resolve().then(flush);
 }

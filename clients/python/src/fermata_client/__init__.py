@@ -2,15 +2,17 @@
 
 from . import presets
 from ._client import AsyncFermata, Fermata
-from ._errors import ApiError, FermataError, LeaseLost, QueueFull, QuotaTimeout, Unavailable
+from ._errors import ApiError, FermataError, JobStopped, LeaseLost, QueueFull, QuotaTimeout, Unavailable
 from ._fencing import FencingToken
 from ._inline_limits import InlineLimit, JobLimit, QueueLimit, RateLimit, RetryLimit, TimeLimit
 from ._job import AsyncJob, Job, WorkflowStep
 from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
+from ._running_job import RunningJob
 from ._takes import TakeResult
 from ._tally import ModelUsage
 from ._tenants import Limit, QuotaCounts, Reason, Spending, TenantStatus, UsageCounts
+from ._worker import AsyncWorker, Worker
 from .presets import Preset
 
 __all__ = [
@@ -19,12 +21,14 @@ __all__ = [
     "AsyncJob",
     "AsyncPermit",
     "AsyncQuota",
+    "AsyncWorker",
     "FencingToken",
     "Fermata",
     "FermataError",
     "InlineLimit",
     "Job",
     "JobLimit",
+    "JobStopped",
     "LeaseLost",
     "Limit",
     "ModelUsage",
@@ -38,12 +42,14 @@ __all__ = [
     "RateLimit",
     "Reason",
     "RetryLimit",
+    "RunningJob",
     "Spending",
     "TakeResult",
     "TenantStatus",
     "TimeLimit",
     "Unavailable",
     "UsageCounts",
+    "Worker",
     "WorkflowStep",
     "presets",
 ]

@@ -59,6 +59,7 @@ class Call:
     """When another node is tried."""
     unavailable_timeout: float | None = None
     prefer: str | None = None
+    traceparent: str | None = None
     weight: int = 1
     """How many items of a batch it counts as: one for each take of a list."""
 
@@ -88,6 +89,8 @@ class Call:
     def batch_item(self) -> bytes:
         # Paths and keys need no escapes.
         key = f',"idempotency_key":"{self.idempotency_key}"' if self.idempotency_key else ""
+        if self.traceparent:
+            key += f',"traceparent":{_encode(self.traceparent)}'
         return b'{"path":"%b"%b,"body":%b}' % (self.path.encode(), key.encode(), self.content() or b"{}")
 
 

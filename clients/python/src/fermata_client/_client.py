@@ -19,6 +19,8 @@ from ._quota import AsyncQuota, Quota
 from ._rates import Rates, parse_rates
 from ._strict import check_names, strict
 from ._transport import AsyncTransport, Transport
+from ._worker import AsyncHandler, AsyncWorker, Handler, Worker
+from ._worker.options import WorkerOptions, checked
 from .presets import Preset
 
 if TYPE_CHECKING:
@@ -183,6 +185,10 @@ class Fermata(_Client):
         """Reads a job."""
         return Job(self._cluster, self._cluster.run(self._read_job(id)))
 
+    def worker(self, handlers: Mapping[str, Handler], **options: Unpack[WorkerOptions]) -> Worker:
+        """Creates a worker with a function for each event. It sends no request until it is run."""
+        return Worker(self._cluster, handlers, checked(handlers, options, is_async=False))
+
     def close(self) -> None:
         """Releases this client's permits. Its waits and later calls raise `FermataError`."""
         self._cluster.is_closed = True
@@ -234,6 +240,10 @@ class AsyncFermata(_Client):
         """Reads a job."""
         return AsyncJob(self._cluster, await self._cluster.arun(self._read_job(id)))
 
+    def worker(self, handlers: Mapping[str, AsyncHandler], **options: Unpack[WorkerOptions]) -> AsyncWorker:
+        """Creates a worker with a coroutine function for each event. It sends no request until it is run."""
+        return AsyncWorker(self._cluster, handlers, checked(handlers, options, is_async=True))
+
     async def close(self) -> None:
         """Releases this client's permits. Its waits and later calls raise `FermataError`."""
         self._cluster.is_closed = True
@@ -250,6 +260,7 @@ def node_client(url: str) -> Fermata:
     """A client of a test node, which ignores the environment."""
     client = Fermata.__new__(Fermata)
     client._cluster = Cluster(Config(url, None, None, None, False, None, {}), is_routable=False)
+    client._cluster.is_of_fixture = True
     return client
 
 

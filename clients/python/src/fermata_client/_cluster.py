@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, TypeVar
 
-from . import _green, _testing
+from . import _attempt, _green, _testing
 from ._call import Call, Json
 from ._config import Config, Portable
 from ._errors import FermataError, QueueFull, QuotaTimeout, Unavailable
@@ -36,6 +36,7 @@ class Cluster:
         self.config = config
         self._is_routable = is_routable
         self.test_node: tuple[int, str] | None = None
+        self.is_of_fixture = False
         self.is_closed = False
         self.declared: dict[str, Json] = {}
         self.reset()
@@ -80,6 +81,11 @@ class Cluster:
         finally:
             if not caller.is_done:
                 loop().post(self._cancel, caller)
+
+    def wait(self, operation: Coroutine[Any, Any, T]) -> T:
+        """Like `run`, for an operation that may wait long. In a handler, it ends when the job must stop."""
+        attempt = _attempt.current.get()
+        return self.run(attempt.interruptible(operation) if attempt else operation)
 
     async def arun(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Awaits an operation from another event loop. Cancelling the caller cancels it."""

@@ -48,3 +48,7 @@ class ApiError(FermataError):
 
 class LeaseLost(FermataError):
     """The permit is not held any more, so its work must stop."""
+
+
+class JobStopped(FermataError):
+    """The handler's job was cancelled, or must stop for another reason."""

@@ -158,6 +158,7 @@ class Http:
             "fermata-timeout-ms": str(math.ceil(timeout * 1000)),
             "idempotency-key": call.idempotency_key,
             "prefer": call.prefer,
+            "traceparent": call.traceparent,
         }
         headers = {name: value for name, value in fields.items() if value}
         return Request(call.method, url, call.path, headers, content)

@@ -186,7 +186,7 @@ class Job(_Job):
 
     def wait(self, timeout: float | None = None) -> "Job":
         """Waits until the job is complete or aborted. After a `TimeoutError`, the job goes on."""
-        self._cluster.run(self._wait(timeout))
+        self._cluster.wait(self._wait(timeout))
         return self
 
     def cancel(self) -> "Job":

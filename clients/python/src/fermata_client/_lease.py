@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable
 from dataclasses import replace
 
-from . import _costs, _declared, _definitions, _long_waits
+from . import _attempt, _costs, _declared, _definitions, _long_waits
 from ._call import REPLACED, RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
 from ._completion import ENDED_CODES, Completion
@@ -50,6 +50,8 @@ class Lease:
         outer = cluster.process_lenders
         if self.options.tenant is None and (tenant := enclosing_tenant(self._quota_key(), outer)) is not None:
             self.options = replace(self.options, tenant=tenant)
+        attempt = _attempt.current.get()
+        self._traceparent = attempt.traceparent if attempt else None
         self.deadline = options.deadline()
         self.id = ""
         self.fencing_token: FencingToken | None = None
@@ -143,7 +145,7 @@ class Lease:
         """Waits for the permit. Calling it again reports `retry_after` and waits for another turn."""
         try:
             if not self._acquire_directly():
-                self.cluster.run(self._acquire())
+                self.cluster.wait(self._acquire())
         except BaseException as error:
             self._discard_start()
             self.release(WITHDRAWN, wait=_withdrawal_wait(error))
@@ -275,6 +277,7 @@ class Lease:
         )
         call = Call("POST", "/v1/jobs", body, is_batched=True, fail_open_quota=options.quota)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(1, options.lease / 3))
+        call.traceparent = self._traceparent
         if options.timeout != 0:
             # The cluster counts whole seconds. If it ends the wait on time, await its cause and delay.
             call.deadline = self.deadline + (1 if left < math.inf and -left % 1 < 0.25 else 0)

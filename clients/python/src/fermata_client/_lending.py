@@ -112,6 +112,17 @@ class ProcessLender(Lender):
         return f"job {self.job}, which this process runs under"
 
 
+class JobLender(Lender):
+    """The job of a handler, which lends until the handler returns."""
+
+    def __init__(self, config: Config, job: str, attempt: int, tenant: str | None) -> None:
+        super().__init__(config.quota_key(""), job, lambda: True, tenant, True, None, COUNTED_FORMAT)
+        self.attempt = attempt
+
+    def note_refusal(self) -> str:
+        return "the handler's job"
+
+
 def process_lenders(config: Config) -> list[Lender]:
     """Each client has its own, because the cluster may refuse one client and lend to another."""
     return [ProcessLender(config.quota_key(level.quota), level) for level in config.enclosing]
@@ -210,9 +221,12 @@ def is_nested() -> bool:
 
 
 def enclosing_tenant(key: QuotaKey, outer: Sequence[Lender]) -> str | None:
-    """The tenant of the innermost open block or outer level of this quota, even if that cannot lend."""
+    """The tenant of the innermost open block or outer level of this quota, even if that cannot lend.
+
+    A handler works for its job's tenant in every quota.
+    """
     for lender in (*_enclosing.get(), *outer):
-        if lender.is_in_block and lender.key.matches(key):
+        if lender.is_in_block and (lender.key.matches(key) or isinstance(lender, JobLender)):
             return lender.tenant
     return None
 

@@ -47,6 +47,15 @@ class Sender:
     def cluster_format(self) -> int:
         return self._http.nodes.format
 
+    @property
+    def epoch(self) -> int:
+        """Changes when another cluster replaces the one that it knew."""
+        return self._http.nodes.epoch
+
+    async def attempt(self, call: Call, is_urgent: bool) -> Response:
+        """Sends a call once, for a caller whose next request will differ. Raises `Failure`."""
+        return await self._http.attempt(call, is_urgent=is_urgent)
+
     def is_orphan(self, call: Call) -> bool:
         return self._http.is_orphan(call)
 

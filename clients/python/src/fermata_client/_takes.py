@@ -87,6 +87,7 @@ class Use(ABC, Generic[T]):
 
     _action = "take"
     _direct_statuses: tuple[int, ...] = (200,)
+    _may_wait = False
 
     def __init__(self, cluster: Cluster, options: Options) -> None:
         self._cluster, self._options = cluster, options.in_context()
@@ -96,7 +97,7 @@ class Use(ABC, Generic[T]):
         result = exchange.wait() if (exchange := self._send_directly()) else None
         if result and result.get("status") in self._direct_statuses:
             return self._direct_result(result)
-        return self._cluster.run(self._on_loop())
+        return (self._cluster.wait if self._may_wait else self._cluster.run)(self._on_loop())
 
     async def arun(self) -> T:
         # The default event loop of Windows cannot watch a socket.
@@ -169,6 +170,8 @@ class TryTake(Use[TakeResult]):
 
 
 class Take(Use[None]):
+    _may_wait = True
+
     def run(self) -> None:
         try:
             super().run()

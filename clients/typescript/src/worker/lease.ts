@@ -264,7 +264,7 @@ export class Lease {
       if (waits && launch.delivery.wasSent && now() >= deadline) throw TIMED_OUT;
       // A free quota grants a permit even if the timeout is too short to reach the leader.
       const end = launch.delivery.wasSent ? deadline : Math.max(deadline, now() + FAILOVER_MS);
-      const post = { path: "/v1/jobs", body: launch.body };
+      const post = { path: "/v1/jobs", body: launch.body, traceparent: this.#demand.traceparent };
       const answer = await until(waits ? end : Infinity, signal, (signal) =>
         this.#cluster.calls.send(post, { signal, began, delivery: launch.delivery }),
       );

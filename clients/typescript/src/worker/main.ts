@@ -1,6 +1,7 @@
 // The worker thread: runs the application's calls, and cleans up when the process ends.
 import { parentPort, workerData } from "node:worker_threads";
 import { FermataError } from "../errors";
+import type { FromHandlers } from "../handlers/messages";
 import { parseJson } from "../json";
 import { encodeError, jobPath, quotaPath } from "../protocol";
 import type {
@@ -18,6 +19,7 @@ import { Table } from "../table";
 import { alignClock } from "../time";
 import { bodyOf, takeOutcome } from "./answer";
 import { Cluster } from "./cluster";
+import { Shift } from "./handlers/shift";
 import { Lease } from "./lease";
 import { LongWaits } from "./long-waits";
 import type { SentRequest } from "./sender";
@@ -43,6 +45,8 @@ const calls = new Table<Signal>();
 const responses = new Table<(response: RawResponse | string) => void>();
 /** The leases that the application holds. */
 const leases = new Table<Lease>();
+
+const shifts = new Table<Shift>();
 
 const outbox: FromWorker[] = [];
 const flush = coalesced(() => parentPort?.postMessage(outbox.splice(0)));
@@ -75,12 +79,16 @@ const granter = (id: number) => (call: number, rate: RateLeft | undefined) => {
   last[2].push(call, rate?.[0], rate?.[1], rate?.[2], rate?.[3]);
 };
 
+const isFromHandlers = (message: ToWorker): message is FromHandlers =>
+  message[0] === "ended" || message[0] === "drain" || message[0] === "signal";
+
 parentPort?.on("message", (messages: ToWorker[]) => {
   for (const message of messages) {
     if (message[0] === "connect") clients.set(message[1], { connection: message[2] });
     else if (message[0] === "abort") calls.get(message[1])?.abort(ABORTED);
     else if (message[0] === "response") responses.take(message[1])?.(message[2]);
     else if (message[0] === "exit") void exit(message[1], message[2]);
+    else if (isFromHandlers(message)) shifts.get(message[1])?.receive(message);
     else void respond(message);
   }
 });
@@ -97,6 +105,7 @@ async function respond(call: Call): Promise<void> {
   }
   calls.take(id);
   responses.take(id);
+  shifts.take(id);
   clients.get(call[2])?.waits?.delete(id);
   onFinished();
 }
@@ -140,6 +149,11 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
       return cluster.unlessDown(quotaPath(call[3].quota), signal, () =>
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
       );
+    case "work": {
+      const shift = new Shift(call[1], cluster, call[3], call[4], post, (it) => warn(call[1], it));
+      shifts.set(call[1], shift);
+      return shift.run(signal);
+    }
     case "release":
       return leases.take(call[3])?.release(call[4]);
     case "acquire": {

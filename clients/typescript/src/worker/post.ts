@@ -9,6 +9,7 @@ export interface Post {
   /** JSON text. */
   body?: string;
   idempotencyKey?: string;
+  traceparent?: string;
   /** How many items it counts as, if it is a list of takes. */
   weight?: number;
 }
@@ -32,7 +33,8 @@ function hasLoneSurrogate(json: string): boolean {
   return json.includes("\\ud") && json.replaceAll("\\\\", "").includes("\\ud");
 }
 
-function encode({ path, body, idempotencyKey }: Post): string {
-  const key = idempotencyKey ? `,"idempotency_key":"${idempotencyKey}"` : "";
+function encode({ path, body, idempotencyKey, traceparent }: Post): string {
+  let key = idempotencyKey ? `,"idempotency_key":"${idempotencyKey}"` : "";
+  if (traceparent) key += `,"traceparent":${JSON.stringify(traceparent)}`;
   return body ? `{"path":"${path}","body":${body}${key}}` : `{"path":"${path}"${key}}`;
 }

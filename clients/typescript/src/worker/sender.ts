@@ -48,6 +48,8 @@ interface AttemptOptions {
   signal?: Signal;
   /** Replaces `RESPONSE_MS`. */
   responseMs?: number;
+  /** Whether the node delays its response on purpose. Default: whether `responseMs` is long. */
+  isLongPoll?: boolean;
   /** Called whenever the request may have reached a node. */
   onSent?: () => void;
   /** How long the request stays open, while copies are sent after `responseMs`. */
@@ -199,13 +201,13 @@ export class Sender {
   /** Sends a request once, to the presumed leader. */
   async attempt(
     request: ApiRequest,
-    { signal, responseMs = RESPONSE_MS, onSent, hedgedMs, sent }: AttemptOptions,
+    { signal, responseMs = RESPONSE_MS, isLongPoll, onSent, hedgedMs, sent }: AttemptOptions,
   ): Promise<(Answer & { url: string; epoch: number }) | Failure> {
     const attempt: Attempt = {
       url: sent?.url ?? this.#nodes.current,
       sentAt: sent?.sentAt ?? now(),
       signal: new Signal(),
-      isLongPoll: responseMs > FAILOVER_MS,
+      isLongPoll: isLongPoll ?? responseMs > FAILOVER_MS,
     };
     const { url, sentAt } = attempt;
     const key = this.#apiKey;
@@ -278,12 +280,13 @@ export class Sender {
     return within(timeoutMs, signal, response);
   }
 
-  #headers({ body, idempotencyKey, prefer }: Partial<ApiRequest>, timeoutMs: number) {
+  #headers({ body, idempotencyKey, prefer, traceparent }: Partial<ApiRequest>, timeoutMs: number) {
     return {
       authorization: this.#apiKey && `Bearer ${this.#apiKey}`,
       "content-type": body && "application/json",
       "idempotency-key": idempotencyKey,
       prefer,
+      traceparent,
       "fermata-cluster": this.#nodes.clusterId,
       // A little shorter, so that a follower of a frozen leader responds before we give up on it.
       "fermata-timeout-ms": String(Math.round(timeoutMs - 100)),

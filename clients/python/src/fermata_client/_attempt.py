@@ -1,0 +1,63 @@
+"""What the calls that a handler makes know of its job, and how the handler is told to stop."""
+
+import asyncio
+import math
+from collections.abc import Callable, Coroutine
+from contextvars import ContextVar
+from typing import Any, TypeVar
+
+from ._errors import JobStopped
+from ._runtime import now
+
+T = TypeVar("T")
+
+LEASE_ENDING = "the worker's lease could not be renewed in time"
+
+
+class Attempt:
+    def __init__(
+        self,
+        job: str,
+        tenant: str | None,
+        traceparent: str | None = None,
+        usable_until: Callable[[], float] = lambda: math.inf,
+    ) -> None:
+        self.job = job
+        self.tenant = tenant
+        self.traceparent = traceparent
+        self.stop_reason: str | None = None
+        self.is_interrupted = False
+        """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
+        self.on_stop: set[Callable[[], object]] = set()
+        self._usable_until = usable_until
+
+    def stop(self, reason: str) -> None:
+        if self.stop_reason is None:
+            self.stop_reason = reason
+            for listener in list(self.on_stop):
+                listener()
+
+    def check(self) -> None:
+        # After a pause of the process, the handler may run before the background loop does.
+        reason = self.stop_reason or (LEASE_ENDING if now() >= self._usable_until() else None)
+        if reason:
+            self.is_interrupted = True
+            raise JobStopped(f"job {self.job} must stop: {reason}")
+
+    async def interruptible(self, wait: Coroutine[Any, Any, T]) -> T:
+        """Ends a wait on the background loop at a stop, because a blocked thread cannot call `check`."""
+        task = asyncio.current_task()
+        assert task
+        self.on_stop.add(task.cancel)
+        try:
+            self.check()
+            return await wait
+        except asyncio.CancelledError:
+            self.check()
+            raise
+        finally:
+            self.on_stop.discard(task.cancel)
+            wait.close()
+
+
+current: ContextVar[Attempt | None] = ContextVar("fermata_attempt", default=None)

@@ -1,0 +1,95 @@
+"""The argument of a handler."""
+
+import contextlib
+import email.utils
+import math
+import time
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+
+from . import _costs
+from ._attempt import Attempt
+from ._call import Json, present
+from ._options import DURATION_MAX_S, boolean
+from ._strict import strict
+
+
+@strict
+class RunningJob:
+    """One attempt of a job. A unit test can create one, and pass it to a handler."""
+
+    def __init__(
+        self,
+        *,
+        id: str = "test",
+        event: str = "test",
+        params: Any = None,
+        tenant: str | None = None,
+        attempt: int = 1,
+        scheduled_at: datetime | None = None,
+    ) -> None:
+        self.id = id
+        self.event = event
+        self.params: Any = {} if params is None else params
+        self.tenant = tenant
+        self.attempt = attempt
+        """Counts from 1. A start that was refunded has used a number too."""
+        self.scheduled_at = scheduled_at
+        """The due time, if a schedule submitted the job."""
+        self.reported: Json = {}
+        """What `report` has recorded, in the form of the HTTP API."""
+        self._attempt = Attempt(id, tenant)
+
+    def __repr__(self) -> str:
+        return f"RunningJob({self.id!r}, event={self.event!r}, attempt={self.attempt})"
+
+    @property
+    def traceparent(self) -> str | None:
+        """The W3C trace context of the job's submission."""
+        return self._attempt.traceparent
+
+    def check(self) -> None:
+        """Raises `JobStopped` once the job must stop. This needs no request."""
+        self._attempt.check()
+
+    def report(
+        self,
+        *,
+        cost: Mapping[str, float] | None = None,
+        throttled: float | str | None = None,
+        window: str | None = None,
+        tenant_only: bool = False,
+        retry: bool | None = None,
+    ) -> None:
+        """Adds to the job's result. A later report replaces only the values that it sets.
+
+        `throttled` is the vendor's delay in seconds, or its `Retry-After` header. The job's quota or
+        windows then back off, or only its `window` or its tenant, and the job is requeued.
+        """
+        costs = self.reported.get("cost", {}) | _costs.checked(cost)
+        if len(costs) > _costs.COST_NAMES_MAX or not all(isinstance(unit, str) for unit in costs):
+            raise ValueError(f"cost: expected up to {_costs.COST_NAMES_MAX} names of units, got {cost!r}")
+        if not (window is None or isinstance(window, str)):
+            raise TypeError(f"window: expected the ID of a window, got {window!r}")
+        scope = present(window=window, tenant=boolean("tenant_only", tenant_only) or None)
+        if len(scope) > (throttled is not None):
+            raise ValueError("window, tenant_only: expected at most one, and only with throttled")
+        self.reported |= present(
+            cost=costs or None,
+            throttled=None if throttled is None else {"retry_after_s": _delay(throttled), **scope},
+            retry=None if retry is None else boolean("retry", retry),
+        )
+
+
+def _delay(throttled: float | str) -> float:
+    seconds = math.nan
+    if isinstance(throttled, str):
+        with contextlib.suppress(ValueError):
+            date = email.utils.parsedate_tz(throttled)
+            seconds = email.utils.mktime_tz(date) - time.time() if date else float(throttled)
+    elif _costs.is_number(throttled):
+        seconds = throttled
+    if math.isnan(seconds):
+        raise ValueError(f"throttled: expected seconds or an HTTP date, got {throttled!r}")
+    return float(min(max(seconds, 0), DURATION_MAX_S))

@@ -1,0 +1,153 @@
+"""Workers that run functions. The protocol runs on the background loop, so no handler can delay it."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import threading
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Any, TypeVar
+
+from .._call import Call, Json, path
+from .._cluster import Cluster
+from .._job import AsyncJob, Job
+from .._running_job import RunningJob
+from .._runtime import log, loop, spawn
+from .._strict import strict
+from .handlers import Executor, Tasks, Threads
+from .options import Settings
+from .registration import prepare_test_node
+from .shift import Shift
+
+J = TypeVar("J", Job, AsyncJob)
+Handler = Callable[[RunningJob], object]
+AsyncHandler = Callable[[RunningJob], Awaitable[object]]
+
+
+class _Worker:
+    def __init__(self, cluster: Cluster, handlers: Mapping[str, Handler], settings: Settings) -> None:
+        self._cluster = cluster
+        self._handlers = dict(handlers)
+        self._shift = Shift(settings)
+        self._used = threading.Lock()
+
+    def drain(self) -> None:
+        """Accepts no more jobs, so that `run` returns once the running ones have ended. It is thread-safe."""
+        loop().post(self._shift.drain)
+
+    @contextlib.contextmanager
+    def _running(self) -> Iterator[None]:
+        """Handles SIGTERM and Ctrl-C meanwhile. Only the main thread can do that."""
+        if not self._used.acquire(blocking=False):
+            raise RuntimeError("a worker runs once; call worker() again")
+        pid, previous = os.getpid(), dict[int, Any]()
+
+        def on_signal(number: int, _: object) -> None:
+            if pid == os.getpid():
+                loop().post(self._shift.on_signal)
+            else:
+                # A handler's forked child must still end when it is terminated.
+                restore()
+                signal.raise_signal(number)
+
+        def restore() -> None:
+            for number, handler in previous.items():
+                signal.signal(number, signal.SIG_DFL if handler is None else handler)
+
+        with contextlib.suppress(ValueError):
+            for number in (signal.SIGTERM, signal.SIGINT):
+                previous[number] = signal.signal(number, on_signal)
+        try:
+            yield
+        finally:
+            restore()
+
+    async def _prepare(self) -> None:
+        """Runs on the loop, where a client under pytest already has its node."""
+        if self._cluster.test_node or self._cluster.is_of_fixture:
+            await prepare_test_node(self._cluster.sender, self._handlers)
+
+    async def _work(self, executor: Executor, until: Job | AsyncJob | None) -> None:
+        # A task of its own, because it must enforce the lease for as long as any handler runs.
+        working = spawn(self._shift.run(self._cluster.config, executor))
+        waiting = spawn(self._drain_after(until)) if until else None
+        try:
+            await asyncio.shield(working)
+        except asyncio.CancelledError:
+            self._shift.stop("the worker was cancelled, or its client closed")
+            raise
+        finally:
+            if waiting:
+                waiting.cancel()
+        if waiting and waiting.done() and not waiting.cancelled():
+            waiting.result()
+
+    async def _drain_after(self, job: Job | AsyncJob) -> None:
+        try:
+            await job._wait(None)
+        finally:
+            self._shift.drain()
+
+    async def _read(self, job: Job | AsyncJob) -> Json:
+        """A wait reports only a summary."""
+        return await self._cluster.send(Call("GET", path("jobs", job.id)))
+
+
+def _submitted(job: object, kind: type[J]) -> J:
+    if not isinstance(job, kind):
+        raise TypeError(f"submit: expected a function that returns the submitted job, got {job!r}")
+    return job
+
+
+@strict
+class Worker(_Worker):
+    """Runs each job's function on a thread."""
+
+    def run(self) -> None:
+        """Works until it has drained, after SIGTERM, Ctrl-C or `fermata server drain`.
+
+        Raises `FermataError` if it had to stop jobs, or the cluster rejects it. If a handler does not stop
+        when it must, the process exits.
+        """
+        self._cluster.run(self._prepare())
+        self._run(None)
+
+    def run_until(self, submit: Callable[[], Job]) -> Job:
+        """For tests: calls `submit`, works until its job has ended, and returns that job."""
+        self._cluster.run(self._prepare())
+        job = _submitted(submit(), Job)
+        self._run(job)
+        return Job(self._cluster, self._cluster.run(self._read(job)))
+
+    def _run(self, until: Job | None) -> None:
+        with self._running(), contextlib.closing(Threads(self._handlers)) as threads:
+            self._cluster.run(self._work(threads, until))
+
+
+@strict
+class AsyncWorker(_Worker):
+    """Runs each job's coroutine as a task."""
+
+    async def run(self) -> None:
+        """Like `Worker.run`. Cancelling it cancels the jobs, and waits for their handlers."""
+        await self._cluster.arun(self._prepare())
+        await self._run(None)
+
+    async def run_until(self, submit: Callable[[], Awaitable[AsyncJob]]) -> AsyncJob:
+        """For tests: awaits `submit()`, works until its job has ended, and returns that job."""
+        await self._cluster.arun(self._prepare())
+        job = _submitted(await submit(), AsyncJob)
+        await self._run(job)
+        return AsyncJob(self._cluster, await self._cluster.arun(self._read(job)))
+
+    async def _run(self, until: AsyncJob | None) -> None:
+        with self._running():
+            working = asyncio.ensure_future(self._cluster.arun(self._work(Tasks(self._handlers), until)))
+            try:
+                await asyncio.shield(working)
+            except asyncio.CancelledError:
+                loop().post(self._shift.stop, "the worker was cancelled")
+                (error,) = await asyncio.gather(working, return_exceptions=True)
+                if isinstance(error, Exception):
+                    log.warning("%s", error)
+                raise

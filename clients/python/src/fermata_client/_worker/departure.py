@@ -1,0 +1,75 @@
+"""Leaves the cluster, also if handlers will not stop.
+
+A job's slot must stay taken until its function is gone, and only the end of the process stops a thread.
+So the process replaces itself with a new interpreter, which reports those jobs. Otherwise they would hold
+their slots until the lease ends.
+"""
+
+import asyncio
+import contextlib
+import os
+import pickle
+import sys
+import tempfile
+from typing import NoReturn
+
+from .._call import Call, Json, path
+from .._config import Config
+from .._errors import FermataError
+from .._runtime import Blocked, log, loop, spawn
+from .._sender import Sender
+
+LEAVE_TIME_S = 3
+REPORT_TIME_S = 10
+
+
+async def leave(sender: Sender, server: str, incarnation: int) -> None:
+    """Tells the cluster that it need not wait for the lease to end."""
+    call = Call("POST", path("servers", server, "leave"), {"incarnation": incarnation})
+    try:
+        await asyncio.wait_for(sender.send(call), LEAVE_TIME_S)
+    except (FermataError, asyncio.TimeoutError) as error:
+        log.warning("worker %s could not say that it leaves: %s", server, str(error) or "no response")
+
+
+def _print(why: str) -> None:
+    """Uses neither `logging` nor `sys.stderr`, whose locks a handler may hold."""
+    with contextlib.suppress(OSError):
+        os.write(2, f"fermata: exiting, because {why}\n".encode())
+
+
+def exit_now(why: str) -> NoReturn:
+    _print(why)
+    os._exit(1)
+
+
+def exit_and_report(why: str, config: Config, server: str, poll: Json) -> NoReturn:
+    _print(why)
+    # In a frozen or embedded program, the executable is not an interpreter.
+    is_python = os.path.basename(sys.executable or "").startswith(("python", "pypy"))
+    try:
+        if is_python and os.name == "posix":
+            settings = config.portable._replace(url=config.urls, api_key=config.key, api_key_file=None)
+            with tempfile.TemporaryFile() as file:
+                pickle.dump((settings, server, poll), file)
+                file.seek(0)
+                os.dup2(file.fileno(), 0)
+            code = f"import sys; sys.path[:] = {sys.path!r}; import {__name__} as it; it.report()"
+            os.execv(sys.executable, [sys.executable, "-c", code])
+    finally:
+        os._exit(1)
+
+
+def report() -> NoReturn:
+    """The main function of the new interpreter."""
+    settings, server, poll = pickle.load(sys.stdin.buffer)
+    done = Blocked()
+
+    async def send() -> None:
+        sender = Sender(settings.load())
+        await sender.send(Call("POST", path("servers", server, "poll"), poll | {"wait_ms": 0}))
+        await leave(sender, server, poll["incarnation"])
+
+    loop().post(lambda: spawn(send()).add_done_callback(lambda _: done.complete(None, None)))
+    done.result(REPORT_TIME_S)
+    sys.exit(1)

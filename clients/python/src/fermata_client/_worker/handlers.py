@@ -1,0 +1,153 @@
+"""Calls handlers on threads or as tasks, and turns what they do into results."""
+
+import asyncio
+import contextlib
+import contextvars
+import functools
+import inspect
+import queue
+import threading
+import traceback
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Protocol
+
+from .. import _attempt, _green
+from .._call import Json
+from .._errors import JobStopped
+from .._lending import Lender
+from .._running_job import RunningJob
+from .._runtime import log, loop
+
+CODE_INTERRUPTED = 75
+DESCRIPTION_BYTES_MAX = 4096
+SUMMARY_LENGTH_MAX = 500
+CUT_MARK = b"[earlier output was cut]\n"
+
+Handlers = Mapping[str, Callable[[RunningJob], Any]]
+
+
+class Execution:
+    """One call of a handler."""
+
+    def __init__(self, job: RunningJob, lender: Lender, on_end: Callable[["Execution"], None]) -> None:
+        self.job = job
+        self.attempt = job._attempt
+        self.result: Json = {"code": 0}
+        self._lender = lender
+        self._on_end = on_end
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Encloses the handler, in a context of its own, and records how it ends."""
+        _attempt.current.set(self.attempt)
+        self._lender.enter()
+        try:
+            yield
+        except BaseException as error:
+            if not (self.attempt.is_interrupted and isinstance(error, JobStopped | asyncio.CancelledError)):
+                self.result = {"code": 1, "description": describe(error)}
+                log.error("job %s of event %r failed", self.job.id, self.job.event, exc_info=error)
+        finally:
+            self._lender.leave()
+            loop().post(self._end)
+
+    def _end(self) -> None:
+        self._lender.end(lambda: None)
+        self._on_end(self)
+
+
+def describe(error: BaseException) -> str:
+    """The end of the traceback. The cluster groups failures by the last line, so that names the exception."""
+    text = "".join(traceback.format_exception(error)).rstrip()
+    # A syntax error's own line follows some that are indented.
+    lines = traceback.format_exception_only(error)
+    summary = next((line for line in lines if line[:1].strip()), "").splitlines()[0][:SUMMARY_LENGTH_MAX]
+    if not text.endswith(f"\n{summary}"):
+        text += f"\n{summary}"
+    encoded = text.encode(errors="replace")
+    if len(encoded) > DESCRIPTION_BYTES_MAX:
+        encoded = CUT_MARK + encoded[len(CUT_MARK) - DESCRIPTION_BYTES_MAX :]
+    return encoded.decode(errors="ignore")
+
+
+class Executor(Protocol):
+    def start(self, executions: list[Execution], running: int) -> None:
+        """Is called on the background loop. `running` includes these."""
+
+
+class Threads:
+    """Keeps its threads, and with them a handler's connections. With monkey-patching it uses greenlets."""
+
+    def __init__(self, handlers: Handlers) -> None:
+        self._handlers = handlers
+        self._context = contextvars.copy_context()
+        self._hub = _green.current_hub()
+        self._queue: queue.SimpleQueue[Execution | None] = queue.SimpleQueue()
+        self._threads = 0
+
+    def start(self, executions: list[Execution], running: int) -> None:
+        if self._hub:
+            for execution in executions:
+                self._hub.spawn(functools.partial(self._context.copy().run, self._call, execution))
+            return
+        while self._threads < running:
+            # Not a pool of `concurrent.futures`, which would wait at exit for a handler that hangs.
+            threading.Thread(target=self._serve, name=f"fermata-job-{self._threads}", daemon=True).start()
+            self._threads += 1
+        for execution in executions:
+            self._queue.put(execution)
+
+    def close(self) -> None:
+        threads, self._threads = self._threads, 0
+        for _ in range(threads):
+            self._queue.put(None)
+
+    def _serve(self) -> None:
+        while execution := self._queue.get():
+            self._context.copy().run(self._call, execution)
+
+    def _call(self, execution: Execution) -> None:
+        with execution.running():
+            execution.job.check()
+            result = self._handlers[execution.job.event](execution.job)
+            if inspect.iscoroutine(result):
+                result.close()
+                raise TypeError("the handler returned a coroutine, which needs AsyncFermata")
+
+
+class Tasks:
+    def __init__(self, handlers: Handlers) -> None:
+        self._handlers = handlers
+        self._context = contextvars.copy_context()
+        self._loop = asyncio.get_running_loop()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def start(self, executions: list[Execution], running: int) -> None:
+        self._loop.call_soon_threadsafe(self._create, executions, context=self._context)
+
+    def _create(self, executions: list[Execution]) -> None:
+        for execution in executions:
+            task = self._loop.create_task(self._call(execution))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+
+    async def _call(self, execution: Execution) -> None:
+        task, attempt = asyncio.current_task(), execution.attempt
+
+        def cancel() -> None:
+            if task and task.cancel(attempt.stop_reason):
+                attempt.is_interrupted = True
+
+        def on_stop() -> None:
+            self._loop.call_soon_threadsafe(cancel)
+
+        # Before the check, so that no stop is missed.
+        attempt.on_stop.add(on_stop)
+        with execution.running():
+            try:
+                execution.job.check()
+                result = self._handlers[execution.job.event](execution.job)
+                if inspect.isawaitable(result):
+                    await result
+            finally:
+                attempt.on_stop.discard(on_stop)

@@ -1,0 +1,76 @@
+"""Tracks each attempt from its offer until its completion is acknowledged."""
+
+from itertools import islice
+
+from .._call import Json
+from .handlers import Execution
+
+# Keeps a poll within the cluster's limit on a body, even if every result has a long description.
+COMPLETIONS_MAX = 256
+
+Key = tuple[str, int]
+
+
+def key_of(item: Json) -> Key:
+    return item["job"], item["attempt"]
+
+
+def references(keys: list[Key]) -> list[Json]:
+    return [{"job": job, "attempt": attempt} for job, attempt in keys]
+
+
+class Ledger:
+    def __init__(self) -> None:
+        self.offers: dict[Key, Json] = {}
+        self.running: dict[str, Execution] = {}
+        """By job, because a job's next attempt waits for the handler of its last."""
+        self.ended: dict[Key, Json] = {}
+        self.watchers: list[set[Key]] = []
+        """For each poll in flight, what was forgotten since. Its response may still offer or stop those."""
+        self._confirming: set[Key] = set()
+
+    def holds(self) -> list[Key]:
+        running = [(job, execution.job.attempt) for job, execution in self.running.items()]
+        return [*self.offers, *running, *self.ended]
+
+    def is_empty(self) -> bool:
+        return not (self.offers or self.running or self.ended)
+
+    def execution(self, key: Key) -> Execution | None:
+        execution = self.running.get(key[0])
+        return execution if execution and execution.job.attempt == key[1] else None
+
+    def add_offer(self, offer: Json) -> None:
+        key = key_of(offer)
+        if key not in self.ended and not self.execution(key):
+            self.offers.setdefault(key, offer)
+
+    def has_reports(self) -> bool:
+        return bool(self.ended) or any(job not in self.running for job, _ in self.offers)
+
+    def reports(self) -> Json:
+        """The confirmations and completions for the next poll."""
+        started = [key for key in self.offers if key[0] not in self.running]
+        self._confirming.update(started)
+        return {
+            "started": references(started),
+            "completed": list(islice(self.ended.values(), COMPLETIONS_MAX)),
+        }
+
+    def take_offer(self, key: Key) -> Json | None:
+        self._confirming.discard(key)
+        return self.offers.pop(key, None)
+
+    def drop_offers(self) -> None:
+        """Keeps those whose confirmation was sent, because the cluster may have accepted it."""
+        self.offers = {key: offer for key, offer in self.offers.items() if key in self._confirming}
+
+    def forget(self, key: Key) -> None:
+        self.take_offer(key)
+        self.ended.pop(key, None)
+        for forgotten in self.watchers:
+            forgotten.add(key)
+
+    def drop_cost(self, key: Key) -> bool:
+        """Lets a completion pass whose cost the cluster rejects. Returns false if it has none."""
+        return self.ended.get(key, {}).pop("cost", None) is not None

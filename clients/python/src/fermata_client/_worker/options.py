@@ -1,0 +1,82 @@
+"""The options of a worker, which are those of `fermata worker`."""
+
+import inspect
+import math
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TypedDict
+
+from .._options import boolean, integer, seconds
+
+EVENTS_MAX = 32
+JOBS_MAX = 100_000
+
+
+class WorkerOptions(TypedDict, total=False):
+    max_jobs: int
+    """Jobs that run at once, in units of job weight. The default is the number of CPUs."""
+    server: str | None
+    """The worker's ID. The default is the API key's server, or else an ID that no other worker has."""
+    groups: Sequence[str]
+    """Groups that events can target."""
+    grace: float
+    """Seconds that a handler has to return once it is told to stop. The default is 10."""
+    drain_timeout: float | None
+    """Seconds after which a drain stops the remaining jobs. The default is an hour. None waits for ever."""
+    requeue_interrupted: bool
+    """Whether the jobs that a drain stops are requeued, without using a retry."""
+
+
+@dataclass(frozen=True)
+class Settings:
+    events: list[str]
+    max_jobs: int
+    server: str | None
+    groups: list[str]
+    grace: float
+    drain_timeout: float
+    requeue_interrupted: bool
+
+
+def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool) -> Settings:
+    _check_handlers(handlers, is_async)
+    max_jobs = integer("max_jobs", options.get("max_jobs", os.cpu_count() or 1))
+    if not 1 <= max_jobs <= JOBS_MAX:
+        raise ValueError(f"max_jobs: expected 1 to {JOBS_MAX}, got {max_jobs}")
+    server, groups = options.get("server"), options.get("groups", ())
+    if not (server is None or (isinstance(server, str) and server)):
+        raise TypeError(f"server: expected an ID, got {server!r}")
+    drain_timeout = options.get("drain_timeout", 3600)
+    return Settings(
+        sorted(handlers),
+        max_jobs,
+        server,
+        [groups] if isinstance(groups, str) else list(groups),
+        _duration("grace", options.get("grace", 10)),
+        # As in the CLI, 0 is no timeout.
+        _duration("drain_timeout", drain_timeout or math.inf),
+        boolean("requeue_interrupted", options.get("requeue_interrupted", False)),
+    )
+
+
+def _duration(field: str, value: float) -> float:
+    if not seconds(field, value) >= 0:
+        raise ValueError(f"{field}: expected at least 0 seconds, got {value!r}")
+    return value
+
+
+def _check_handlers(handlers: Mapping[str, Any], is_async: bool) -> None:
+    if not (isinstance(handlers, Mapping) and all(isinstance(event, str) for event in handlers)):
+        raise TypeError(f'handlers: expected functions by event, such as {{"sync": sync}}, got {handlers!r}')
+    if not 1 <= len(handlers) <= EVENTS_MAX:
+        raise ValueError(f"handlers: expected 1 to {EVENTS_MAX} events, got {len(handlers)}")
+    for event, handler in handlers.items():
+        if (
+            not callable(handler)
+            or inspect.isgeneratorfunction(handler)
+            or inspect.isasyncgenfunction(handler)
+        ):
+            raise TypeError(f"handlers[{event!r}]: expected a function that does not yield, got {handler!r}")
+        if inspect.iscoroutinefunction(handler) and not is_async:
+            raise TypeError(f"handlers[{event!r}]: expected a plain function; coroutines need AsyncFermata")

@@ -1,0 +1,175 @@
+"""Sends a worker's polls, and keeps its lease."""
+
+import asyncio
+import math
+import random
+import time
+from collections.abc import Callable
+
+from .._call import RESPONSE_TIMEOUT_S, Call, Failure, Json, error_of, path
+from .._errors import ApiError, FermataError
+from .._lease import USABLE_SHARE
+from .._runtime import log, now, spawn
+from .._sender import Sender
+from .ledger import Key, Ledger, key_of, references
+from .options import Settings
+from .registration import register
+
+WAIT_MAX_S = 10
+PAUSE_MIN_S = 0.01
+PAUSE_MAX_S = 1
+WARN_AFTER_S = 5
+# A report's response has the same updates, so a busy worker needs no long poll.
+QUIET_S = 0.005
+SLOW_REPORT_S = 0.25
+# Another node may accept a key that is being replaced.
+DENIALS_MAX = 5
+
+# Applies a response, except for the attempts given. Returns whether it changed anything.
+OnResponse = Callable[[Json, set[Key]], bool]
+
+
+class Polls:
+    """At most one long poll and one report are in flight."""
+
+    def __init__(
+        self,
+        sender: Sender,
+        settings: Settings,
+        server: str,
+        ledger: Ledger,
+        on_response: OnResponse,
+        wake: Callable[[], None],
+    ) -> None:
+        self.server = server
+        self.incarnation = time.time_ns() // 1000
+        self.number = 0
+        self.usable_until = math.inf
+        """When handlers are told that the lease is ending."""
+        self.exit_at = math.inf
+        """When no handler may run any more, just before the lease ends."""
+        self.is_draining = False
+        self.is_on_standby = False
+        self.error: Exception | None = None
+        """Why the worker cannot go on."""
+        self._sender, self._settings, self._ledger = sender, settings, ledger
+        self._on_response, self._wake = on_response, wake
+        self._epoch = sender.epoch
+        self._tasks: dict[bool, asyncio.Task[None]] = {}
+        self._pauses = {False: 0.0, True: 0.0}
+        self._long_poll_at = -math.inf
+        self._renewed_at = -math.inf
+        self._server_timeout = 0.0
+        self._is_drain_reported = False
+        self._failing_since = math.inf
+        self._has_warned = False
+        self._denials = 0
+
+    def send(self) -> float:
+        """Starts the polls that are due. Returns when to call it again, unless it wakes the worker first."""
+        must_report = self._ledger.has_reports() or (self.is_draining and not self._is_drain_reported)
+        if must_report and True not in self._tasks:
+            self._tasks[True] = spawn(self._poll(is_report=True))
+            self._long_poll_at = now() + SLOW_REPORT_S
+        if False not in self._tasks and now() >= self._long_poll_at:
+            self._tasks[False] = spawn(self._poll(is_report=False))
+        return math.inf if False in self._tasks else self._long_poll_at
+
+    def close(self) -> None:
+        for task in self._tasks.values():
+            task.cancel()
+
+    def body(self) -> Json:
+        self.number += 1
+        holds = references(self._ledger.holds())
+        return {
+            "incarnation": self.incarnation,
+            "number": self.number,
+            "holds": holds,
+            "draining": self.is_draining,
+        }
+
+    async def _poll(self, is_report: bool) -> None:
+        if pause := self._pauses[is_report]:
+            await asyncio.sleep(pause * random.uniform(0.5, 1))
+        forgotten, began = set[Key](), now()
+        self._ledger.watchers.append(forgotten)
+        try:
+            made_progress = await self._exchange(is_report, forgotten)
+        except Exception as error:
+            self.error, made_progress = error, False
+        self._ledger.watchers = [it for it in self._ledger.watchers if it is not forgotten]
+        has_waited = now() - began >= min(PAUSE_MAX_S, self._server_timeout / 6) > 0
+        longer = min(max(pause * 2, PAUSE_MIN_S), PAUSE_MAX_S)
+        self._pauses[is_report] = 0 if made_progress or has_waited else longer
+        if is_report and made_progress:
+            self._long_poll_at = now() + QUIET_S
+        del self._tasks[is_report]
+        self._wake()
+
+    async def _exchange(self, is_report: bool, forgotten: set[Key]) -> bool:
+        """Returns whether it made progress, and raises what ends the worker."""
+        interval = min(self._server_timeout / 3, WAIT_MAX_S)
+        # After a failure, the lease needs a quick renewal.
+        wait = 0 if is_report or self._failing_since < math.inf else interval
+        body = self.body() | {"wait_ms": round(wait * 1000)} | (self._ledger.reports() if is_report else {})
+        call = Call("POST", path("servers", self.server, "poll"), body, hold=wait)
+        # The worker's jobs belong to this cluster, and not to one that replaces it.
+        call.epoch, call.may_be_applied = self._epoch, True
+        # A report waits for a commit.
+        patience = WAIT_MAX_S if is_report else RESPONSE_TIMEOUT_S
+        call.response_timeout = min(patience, max(interval, 0.5)) if interval else WAIT_MAX_S
+        try:
+            status, response = await self._sender.attempt(call, is_urgent=not wait)
+        except (Failure, ApiError) as failure:
+            return self._note_failure(failure)
+        if status >= 300:
+            return await self._on_rejection(error_of(status, response), body, call.sent_at)
+        if not self._renew(response, call.sent_at):
+            return False
+        if response.get("standby") and not self.is_on_standby:
+            log.warning("waiting until the previous worker %s has drained", self.server)
+        self.is_on_standby = bool(response.get("standby"))
+        is_news = not interval or self._failing_since < math.inf or body["draining"] > self._is_drain_reported
+        self._is_drain_reported |= bool(body["draining"])
+        self._failing_since, self._has_warned, self._denials = math.inf, False, 0
+        return self._on_response(response, forgotten) or is_news
+
+    def _renew(self, response: Json, sent_at: float) -> bool:
+        """Returns false if the response is so late, as in a paused process, that no job may start."""
+        lease = response["lease_ms"] / 1000
+        usable_until = sent_at + lease * USABLE_SHARE
+        if now() >= usable_until:
+            return False
+        if sent_at > self._renewed_at:
+            self._renewed_at, self.usable_until = sent_at, usable_until
+            self.exit_at = sent_at + lease - min(1, lease / 24)
+            self._server_timeout = response["server_timeout_ms"] / 1000
+        return True
+
+    async def _on_rejection(self, error: FermataError, body: Json, sent_at: float) -> bool:
+        if not isinstance(error, ApiError) or error.status == 413 or error.status >= 500:
+            return self._note_failure(error)
+        if error.code == "unknown_server" and sent_at < self._renewed_at:
+            # It may have been registered since.
+            return False
+        # Only an offline server expires, so any other was deleted on purpose.
+        if error.code == "unknown_server" and now() >= self._renewed_at + self._server_timeout:
+            await register(self._sender, self._settings, self.server)
+            return False
+        if error.status == 400:
+            dropped = [self._ledger.drop_cost(key_of(result)) for result in body.get("completed", ())]
+            if any(dropped):
+                log.warning("reporting results without their costs: %s", error)
+                return True
+        self._denials += 1
+        if error.status in (401, 403) and self._denials < DENIALS_MAX:
+            return self._note_failure(error)
+        raise error
+
+    def _note_failure(self, cause: Exception) -> bool:
+        self._failing_since = min(self._failing_since, now())
+        if now() >= self._failing_since + WARN_AFTER_S and not self._has_warned:
+            self._has_warned = True
+            log.warning("worker %s cannot reach the cluster, and keeps trying: %s", self.server, cause)
+        return False

@@ -1,0 +1,70 @@
+"""Defines a worker's server."""
+
+import os
+import re
+import socket
+from collections.abc import Iterable
+
+from .._call import Call, error_of, path
+from .._errors import Unavailable
+from .._runtime import log
+from .._sender import Sender
+from .options import Settings
+
+# Leaves room for the suffix within an ID's 64 bytes.
+HOST_LENGTH_MAX = 40
+
+
+async def register(sender: Sender, settings: Settings, server: str | None) -> str:
+    """Returns the server's ID. It keeps trying while the cluster is unreachable."""
+    while True:
+        try:
+            server = server or await _default_id(sender)
+            if await _define(sender, settings, server):
+                return server
+        except Unavailable as error:
+            log.warning("the worker is not registered yet: %s", error)
+
+
+async def _default_id(sender: Sender) -> str:
+    _, session = await sender.request(Call("GET", "/v1/session"))
+    host = re.split(r"[^\w-]", socket.gethostname(), flags=re.ASCII)[0][:HOST_LENGTH_MAX]
+    # Containers can share both a host name and a process ID.
+    return session.get("server") or f"{host or 'worker'}-{os.urandom(4).hex()}"
+
+
+async def _define(sender: Sender, settings: Settings, server: str) -> bool:
+    """Returns false after a concurrent edit, which may have disabled the server."""
+    status, known = await sender.request(Call("GET", path("servers", server)))
+    if status >= 300 and known.get("code") != "unknown_server":
+        raise error_of(status, known)
+    body = {
+        "events": settings.events,
+        "groups": settings.groups,
+        "max_jobs": settings.max_jobs,
+        "enabled": known.get("enabled", True),
+        "revision": known.get("revision", 0),
+    }
+    status, stored = await sender.request(Call("PUT", path("servers", server), body, prefer="ephemeral"))
+    if stored.get("code") == "revision_conflict":
+        return False
+    if status >= 300:
+        raise error_of(status, stored)
+    if not stored["enabled"]:
+        log.warning("worker %s is disabled, and gets no jobs until `fermata server enable`", server)
+    for field in ("events", "groups"):
+        if set(stored.get(field, ())) != set(body[field]):
+            log.warning("an admin has set the %s of worker %s; it has %s", field, server, stored.get(field))
+    for event in settings.events:
+        status, _ = await sender.request(Call("GET", path("events", event)))
+        if status == 404:
+            log.warning("event %r does not exist yet; check its spelling", event)
+    return True
+
+
+async def prepare_test_node(sender: Sender, events: Iterable[str]) -> None:
+    """Disables the node's sample worker, which takes any job, and creates the events that are missing."""
+    await sender.send(Call("PUT", path("servers", "dev"), {"enabled": False}))
+    for event in events:
+        created = {"limits": [{"type": "queue", "amount": 10_000}], "revision": 0}
+        await sender.request(Call("PUT", path("events", event), created))

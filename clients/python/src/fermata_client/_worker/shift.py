@@ -1,0 +1,266 @@
+"""One run of a worker, on the background loop: it starts and stops handlers, and drains.
+
+working ──► draining: jobs finish ──► stopping: handlers are told ──► the process exits if one goes on
+"""
+
+import asyncio
+import math
+
+from .._attempt import LEASE_ENDING, Attempt
+from .._call import Json, parse_time, present
+from .._config import Config
+from .._errors import FermataError
+from .._lending import JobLender
+from .._running_job import RunningJob
+from .._runtime import log, loop, now, resolve, spawn, wait_until
+from .._sender import Sender
+from . import departure
+from .handlers import CODE_INTERRUPTED, Execution, Executor
+from .ledger import Key, Ledger, key_of
+from .options import Settings
+from .polls import Polls
+from .registration import register
+
+# How long a worker that has stopped its jobs tries to report them.
+REPORT_TIME_S = 10
+# Timers do not count a suspension of the machine, but the lease does.
+SLEEP_MAX_S = 1
+# A wrapper such as `timeout` can deliver one signal twice.
+DEBOUNCE_S = 0.2
+
+SHUTDOWN = "the worker is shutting down"
+STALE = "the attempt is no longer current"
+_STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": "it exceeded its time limit", "stale": STALE}
+_ENDED_CODES = ("stale_attempt", "final", "unknown_job")
+
+
+class Shift:
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._ledger = Ledger()
+        self._wakeup: asyncio.Future[None] | None = None
+        self._registering: asyncio.Task[str] | None = None
+        self._drain_ends: float | None = None
+        self._reports_end: float | None = None
+        """Set once the worker stops its jobs."""
+        self._grace_ends: dict[Execution, float] = {}
+        self._stale: set[Execution] = set()
+        self._failure: str | None = None
+        self._interrupted = 0
+        self._signals = 0
+        self._signalled_at = -math.inf
+
+    def drain(self) -> None:
+        if self._drain_ends is None:
+            self._drain_ends = now() + self._settings.drain_timeout
+            self._ledger.drop_offers()
+            if self._registering:
+                self._registering.cancel()
+            self._wake()
+
+    def stop(self, why: str) -> None:
+        self.drain()
+        if self._reports_end is None:
+            if self._ledger.running:
+                log.warning("stopping %d jobs: %s", len(self._ledger.running), why)
+            self._reports_end = now() + self._settings.grace + REPORT_TIME_S
+            for execution in self._ledger.running.values():
+                self._tell(execution, SHUTDOWN)
+            self._wake()
+
+    def on_signal(self) -> None:
+        if now() < self._signalled_at + DEBOUNCE_S:
+            return
+        self._signals, self._signalled_at = self._signals + 1, now()
+        if self._signals == 1:
+            if self._ledger.running:
+                log.warning("draining %d jobs; signal again to stop them", len(self._ledger.running))
+            self.drain()
+        elif self._signals == 2:
+            self.stop("a second signal; signal again to exit at once")
+        else:
+            self._grace_ends, self._reports_end = dict.fromkeys(self._grace_ends, now()), now()
+            self._wake()
+
+    async def run(self, config: Config, executor: Executor) -> None:
+        if self._drain_ends is not None:
+            return
+        self._config, self._executor = config, executor
+        # Its own connections, which closing the client must not disturb.
+        sender = Sender(config)
+        try:
+            self._registering = spawn(register(sender, self._settings, self._settings.server))
+            await asyncio.wait([self._registering])
+            if self._registering.cancelled():
+                return
+            server = self._registering.result()
+            log.info("worker %s takes the jobs of %s", server, ", ".join(self._settings.events))
+            polls = self._polls = Polls(sender, self._settings, server, self._ledger, self._apply, self._wake)
+            try:
+                await self._work()
+            finally:
+                polls.close()
+            if polls.error:
+                raise polls.error
+            if not polls.is_on_standby:
+                await departure.leave(sender, server, polls.incarnation)
+        finally:
+            sender.close()
+        unreported = len(self._ledger.ended)
+        if self._failure or self._interrupted or unreported:
+            counts = f"jobs stopped: {self._interrupted}, results not reported: {unreported}"
+            raise FermataError(f"{self._failure or 'the drain was incomplete'}; {counts}")
+
+    async def _work(self) -> None:
+        ledger, polls = self._ledger, self._polls
+        while True:
+            if polls.error:
+                self.stop(str(polls.error))
+            next_at = self._enforce_deadlines()
+            polls.is_draining = self._drain_ends is not None
+            gives_up = polls.error or (self._reports_end is not None and now() >= self._reports_end)
+            if polls.is_draining and (ledger.is_empty() or (gives_up and not ledger.running)):
+                return
+            if not polls.error:
+                next_at = min(next_at, polls.send())
+            self._wakeup = loop().create_future()
+            await wait_until(self._wakeup, next_at)
+
+    def _wake(self) -> None:
+        if self._wakeup:
+            resolve(self._wakeup)
+
+    def _enforce_deadlines(self) -> float:
+        """Returns the next one."""
+        running, polls = self._ledger.running, self._polls
+        if running and now() >= polls.exit_at:
+            departure.exit_now(f"{LEASE_ENDING}, and these jobs still run: {', '.join(running)}")
+        if now() >= polls.usable_until:
+            # No grace applies, because a handler may go on if the lease is renewed after all.
+            for execution in running.values():
+                execution.attempt.stop(LEASE_ENDING)
+        if self._drain_ends is not None and now() >= self._drain_ends:
+            self.stop("the drain timeout has expired")
+        if overdue := [execution for execution, ends in self._grace_ends.items() if now() >= ends]:
+            self._on_overdue(overdue)
+        times = (polls.usable_until, polls.exit_at, self._drain_ends or 0, *self._grace_ends.values())
+        return min([now() + SLEEP_MAX_S, *(time for time in times if time > now())])
+
+    def _on_overdue(self, overdue: list[Execution]) -> None:
+        """Only the end of the process stops a function, so that waits for the other jobs."""
+        jobs = ", ".join(execution.job.id for execution in overdue)
+        why = f"these jobs did not stop within the grace period: {jobs}"
+        if not self._failure:
+            self._failure = why
+            log.error("%s; draining", why)
+            self.drain()
+        if len(overdue) == len(self._ledger.running):
+            for execution in overdue:
+                execution.result = {
+                    "code": 1,
+                    "description": "the handler did not stop, so its worker exited",
+                }
+                execution.attempt.is_interrupted = True
+                self._on_end(execution)
+            polls = self._polls
+            report = polls.body() | {"draining": True, "completed": list(self._ledger.ended.values())}
+            departure.exit_and_report(why, self._config, polls.server, report)
+
+    def _tell(self, execution: Execution, reason: str) -> bool:
+        is_new = execution not in self._grace_ends
+        self._grace_ends.setdefault(execution, now() + self._settings.grace)
+        execution.attempt.stop(reason)
+        return is_new
+
+    def _apply(self, response: Json, forgotten: set[Key]) -> bool:
+        """Returns whether the response has changed anything."""
+        changes = [self._on_completed(result) for result in response["completed"]]
+        started: list[Execution] = []
+        traces = response.get("traceparents", {})
+        for result in response["started"]:
+            changes.append(self._on_confirmed(result, traces.get(result["job"]), started))
+        changes += [
+            self._on_stop_order(order) for order in response["stop"] if key_of(order) not in forgotten
+        ]
+        if started:
+            self._executor.start(started, len(self._ledger.running))
+        if response.get("drain"):
+            self.drain()
+        for offer in response["launches"]:
+            if offer.get("event") not in self._settings.events and self._drain_ends is None:
+                # Only a drain returns an offer without a failure or a timeout.
+                self._failure = (
+                    f"job {offer['job']} is of an event without a handler; check the server's filter"
+                )
+                self.drain()
+            if self._drain_ends is None and key_of(offer) not in forgotten:
+                self._ledger.add_offer(offer)
+        # The cluster holds a long poll back while it has only the same offers.
+        return any(changes) or bool(response["launches"])
+
+    def _on_completed(self, result: Json) -> bool:
+        error, key = result.get("error"), key_of(result)
+        if error == "invalid_request" and self._ledger.drop_cost(key):
+            log.warning("the cluster rejected the cost of job %s; reporting its result without it", key[0])
+        elif error is None or error in (*_ENDED_CODES, "not_active", "invalid_request"):
+            self._ledger.forget(key)
+        else:
+            return False
+        return True
+
+    def _on_confirmed(self, result: Json, traceparent: str | None, started: list[Execution]) -> bool:
+        error, key = result.get("error"), key_of(result)
+        if error in _ENDED_CODES:
+            self._ledger.forget(key)
+            return True
+        offer = self._ledger.take_offer(key) if error is None and result.get("state") == "active" else None
+        if offer:
+            execution = self._ledger.running[key[0]] = self._execution_of(offer, traceparent)
+            started.append(execution)
+            if self._reports_end is not None:
+                self._tell(execution, SHUTDOWN)
+        return offer is not None
+
+    def _execution_of(self, offer: Json, traceparent: str | None) -> Execution:
+        due = offer.get("scheduled_at")
+        job = RunningJob(
+            id=offer["job"],
+            event=offer["event"],
+            params=offer.get("params"),
+            tenant=offer.get("tenant"),
+            attempt=offer["attempt"],
+            scheduled_at=parse_time(due) if due else None,
+        )
+        job._attempt = Attempt(job.id, job.tenant, traceparent, lambda: self._polls.usable_until)
+        return Execution(job, JobLender(self._config, job.id, job.attempt, job.tenant), self._on_end)
+
+    def _on_stop_order(self, order: Json) -> bool:
+        key, reason = key_of(order), str(order["reason"])
+        is_stale = reason == "stale"
+        if execution := self._ledger.execution(key):
+            if is_stale:
+                self._stale.add(execution)
+            return self._tell(execution, _STOP_REASONS.get(reason, reason))
+        if is_stale:
+            self._ledger.forget(key)
+        return is_stale
+
+    def _on_end(self, execution: Execution) -> None:
+        job, attempt, result = execution.job, execution.attempt, execution.result
+        del self._ledger.running[job.id]
+        self._grace_ends.pop(execution, None)
+        if attempt.is_interrupted and result["code"] == 0:
+            result = {
+                "code": CODE_INTERRUPTED,
+                "description": f"stopped: {attempt.stop_reason or LEASE_ENDING}",
+            }
+        is_shut_down = attempt.is_interrupted and attempt.stop_reason == SHUTDOWN
+        self._interrupted += is_shut_down
+        requeue = present(requeue=(is_shut_down and self._settings.requeue_interrupted) or None)
+        if execution in self._stale:
+            self._stale.remove(execution)
+            self._ledger.forget((job.id, job.attempt))
+        else:
+            reference = {"job": job.id, "attempt": job.attempt}
+            self._ledger.ended[job.id, job.attempt] = job.reported | reference | result | requeue
+        self._wake()

@@ -1,0 +1,50 @@
+// Runs a worker whose handlers do what each job's params say: `node handlers.mjs OPTIONS`.
+// The README describes the params.
+import { existsSync, writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Fermata } from "fermata-client";
+
+const options = JSON.parse(process.argv[2]);
+const permits = new Fermata({ apiKey: options.permit_key });
+const ms = (seconds) => (seconds === undefined ? undefined : seconds * 1000);
+
+class WorkError extends Error {}
+
+function note(what, job, fields) {
+  const at_us = Math.round((performance.timeOrigin + performance.now()) * 1000);
+  writeSync(1, `${JSON.stringify({ [what]: job.id, attempt: job.attempt, at_us, ...fields })}\n`);
+}
+
+async function work(job, params) {
+  const { tenant_only: tenantOnly, ...report } = params.report ?? {};
+  if (job.attempt === 1) job.report({ tenantOnly, ...report });
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms(params.block_s ?? 0));
+  if (params.permit) await permits.quota(params.permit).run(({ id }) => note("permit", job, { id }));
+  while (!existsSync(params.until ?? "/")) {
+    try {
+      await sleep(20, undefined, params.on_stop === "deaf" ? {} : { signal: job.signal });
+    } catch (error) {
+      note("told", job, { why: job.signal.reason.message });
+      if (params.on_stop === "return") return;
+      if (params.on_stop !== "linger") throw error;
+      params.on_stop = "deaf";
+    }
+  }
+  if (params.raise) throw new WorkError(params.raise);
+}
+
+async function handle(job) {
+  note("begin", job, { event: job.event, tenant: job.tenant ?? null });
+  await work(job, job.params).finally(() => note("end", job));
+}
+
+const handlers = Object.fromEntries(options.events.map((event) => [event, handle]));
+await new Fermata()
+  .worker(handlers, {
+    server: options.server,
+    maxJobs: options.max_jobs,
+    graceMs: ms(options.grace),
+    drainTimeoutMs: ms(options.drain_timeout),
+    requeueInterrupted: options.requeue_interrupted,
+  })
+  .run();

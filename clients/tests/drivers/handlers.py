@@ -1,0 +1,93 @@
+"""Runs a worker whose handlers do what each job's params say: `handlers.py KIND OPTIONS`.
+
+KIND is `sync`, `asyncio` or `gevent`. The README describes the params.
+"""
+
+import sys
+
+if sys.argv[1] == "gevent":
+    from gevent import monkey
+
+    monkey.patch_all()
+
+import asyncio
+import contextlib
+import json
+import os
+import time
+
+from fermata_client import AsyncFermata, Fermata
+
+kind, options = sys.argv[1], json.loads(sys.argv[2])
+events, permit_key = options.pop("events"), options.pop("permit_key", None)
+
+
+class WorkError(Exception):
+    pass
+
+
+def note(what, job, **fields):
+    line = {what: job.id, "attempt": job.attempt, "at_us": time.time_ns() // 1000, **fields}
+    os.write(1, f"{json.dumps(line)}\n".encode())
+
+
+@contextlib.contextmanager
+def handling(job):
+    note("begin", job, event=job.event, tenant=job.tenant)
+    try:
+        if job.attempt == 1:
+            job.report(**job.params.get("report", {}))
+        yield job.params
+        if "raise" in job.params:
+            raise WorkError(job.params["raise"])
+    finally:
+        note("end", job)
+
+
+def is_released(params):
+    return os.path.exists(params.get("until", "/"))
+
+
+def handle(job):
+    with handling(job) as params:
+        time.sleep(params.get("block_s", 0))
+        if "permit" in params:
+            with permits.quota(params["permit"]).permit() as permit:
+                note("permit", job, id=permit.id)
+        while not is_released(params):
+            try:
+                if params.get("on_stop") != "deaf":
+                    job.check()
+            except Exception as error:
+                note("told", job, why=str(error))
+                if params.get("on_stop") == "return":
+                    return
+                if params.get("on_stop") != "linger":
+                    raise
+                params["on_stop"] = "deaf"
+            time.sleep(0.02)
+
+
+async def ahandle(job):
+    with handling(job) as params:
+        time.sleep(params.get("block_s", 0))
+        if "permit" in params:
+            async with permits.quota(params["permit"]).permit() as permit:
+                note("permit", job, id=permit.id)
+        while not is_released(params):
+            try:
+                await asyncio.sleep(0.02)
+            except asyncio.CancelledError as error:
+                note("told", job, why=str(error))
+                if params.get("on_stop") == "return":
+                    return
+                if params.get("on_stop") not in ("linger", "deaf"):
+                    raise
+
+
+if kind == "asyncio":
+    permits = AsyncFermata(api_key=permit_key)
+    asyncio.run(AsyncFermata().worker(dict.fromkeys(events, ahandle), **options).run())
+else:
+    permits = Fermata(api_key=permit_key)
+    Fermata().worker(dict.fromkeys(events, handle), **options).run()

@@ -1,0 +1,329 @@
+"""Workers that run functions."""
+
+import json
+import os
+import signal
+import subprocess
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from harness.cluster import running_cluster
+from harness.handlers import Event, Worker, new_key
+from harness.scenario import Case, Each
+from harness.wait import keep_checking, wait_for
+
+SERVER_TIMEOUT_S, LEASE_S = 4, 12
+TRACE = "0af7651916cd43dd8448eb211c80319c"
+
+
+@pytest.fixture(autouse=True)
+def current_packages(request):
+    if request.config.getoption("--released") in ("0.3.0", "0.4.0", "0.5.0", "0.6.0"):
+        pytest.skip("packages before 0.7.0 have no workers")
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    """A cluster of its own, with a lease that is short enough to wait for."""
+    with running_cluster(tmp_path_factory.mktemp("handlers")) as cluster:
+        timeouts = {
+            "server_timeout_s": SERVER_TIMEOUT_S,
+            "job_timeout_s": LEASE_S - SERVER_TIMEOUT_S,
+        }
+        cluster.api("PUT", "/v1/settings", cluster.api("GET", "/v1/settings") | timeouts)
+        yield cluster
+
+
+def test_handler_returns_or_fails_and_is_retried(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event, other = Event(case, retries=1), Event(case)
+        worker = event.worker(events=[event.id, other.id])
+        jobs = [event.submit(tenant="acme"), other.submit()]
+        assert [event.wait_for(job)["result"] for job in jobs] == ["succeeded"] * 2
+        seen = [worker.wait_for("begin", job) for job in jobs]
+        assert [(it["event"], it["tenant"]) for it in seen] == [
+            (event.id, "acme"),
+            (other.id, None),
+        ]
+
+        messages = ["account 7 is gone", "account 81 is gone\nsee above\n" + "é" * 5000]
+        failed = [event.wait_for(event.submit({"raise": text})) for text in messages]
+        assert [(job["code"], job["attempt"]) for job in failed] == [(1, 2)] * 2
+        assert failed[0]["error"] == "WorkError: account 7 is gone"
+        assert failed[0]["error_group"] == failed[1]["error_group"]
+        assert "/handlers." in failed[0]["description"]
+        assert "account 7 is gone" in worker.log()
+
+
+def test_report_settles_declines_a_retry_and_throttles(each: Each, cluster):
+    @each
+    def _(case: Case):
+        quota = case.quota(tokens=1000)
+        event = Event(case, retries=3, quota=quota)
+        event.worker()
+        settled = event.submit({"report": {"cost": {"tokens": 90}}}, cost={"tokens": 500})
+        assert event.wait_for(settled)["code"] == 0 and cluster.used(quota)["tokens"] == 90
+        declined = event.wait_for(event.submit({"report": {"retry": False}, "raise": "bad"}))
+        assert (declined["code"], declined["attempt"]) == (1, 1)
+
+        report = {"throttled": "Fri, 01 Jan 2100 00:00:00 GMT", "tenant_only": True}
+        held = event.submit({"report": report}, tenant="acme")
+        wait_for(lambda: cluster.job(held)["attempt"] == 1, "the first attempt")
+        event.wait_for(held, "queued")
+        again = event.wait_for(event.submit({"report": {"throttled": 0.5}}, tenant="other"))
+        assert (again["code"], again["attempt"]) == (0, 2)
+        assert cluster.job(held)["state"] == "queued"
+
+
+def test_permit_borrows_the_jobs_slot_and_gets_its_tenant_and_trace(each: Each, cluster):
+    @each
+    def _(case: Case):
+        quota = case.quota(max=1)
+        event = Event(case, quota=quota)
+        keys = {role: new_key(case, role, owner=event.id) for role in ("worker", "submitter")}
+        env = {"FERMATA_URL": (relay := case.relay()).url, "FERMATA_API_KEY": keys["worker"]}
+        worker = event.worker(env, permit_key=keys["submitter"])
+        job, params = case.name(), json.dumps({"permit": quota})
+        submit = ["job", "submit", event.id, "--id", job, "--tenant", "acme", "--params", params]
+        traced = cluster.env() | {"TRACEPARENT": f"00-{TRACE}-b7ad6b7169203331-01"}
+        subprocess.run([cluster.binary, *submit], env=traced, check=True, capture_output=True)
+        assert event.wait_for(job)["code"] == 0
+        assert cluster.job(worker.wait_for("permit", job)["id"])["tenant"] == "acme"
+        assert any(TRACE.encode() in it.body for it in relay.requests if it.path == "/v1/batch")
+        assert cluster.used(quota) == {"requests": 2} and "cannot borrow" not in worker.log()
+
+
+def test_stopped_job_keeps_its_slot_until_the_handler_returns(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event = Event(case, max=1)
+        worker = event.worker(grace=60)
+        job = event.running(worker, on_stop="linger")
+        later = event.submit()
+        cluster.api("POST", f"/v1/jobs/{job}/cancel")
+        assert "cancelled" in worker.wait_for("told", job)["why"]
+
+        def is_held():
+            assert [cluster.job(id)["state"] for id in (job, later)] == ["active", "queued"]
+
+        keep_checking(is_held, 1)
+        event.release()
+        assert event.wait_for(job)["reason"] == "cancelled" and event.wait_for(later)["code"] == 0
+
+        limits = [{"type": "time", "duration": 1}]
+        slow = event.submit({"until": "/never"}, limits=limits)
+        assert "time limit" in worker.wait_for("told", slow)["why"]
+        assert event.wait_for(slow)["reason"] == "time_limit"
+        assert worker.process.poll() is None and "failed" not in worker.log()
+
+
+def test_cancellation_ends_a_handlers_wait_for_a_permit(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event, quota = Event(case), case.full_quota()
+        worker = event.worker(cluster.env(), grace=60)
+        job = event.submit({"permit": quota})
+        cluster.wait_for_usage(quota, queued=1)
+        cluster.api("POST", f"/v1/jobs/{job}/cancel")
+        assert event.wait_for(job)["reason"] == "cancelled"
+        cluster.wait_for_usage(quota, queued=0)
+        assert event.wait_for(event.submit())["code"] == 0 and worker.process.poll() is None
+
+
+def test_handler_that_ignores_a_stop_ends_the_process_after_the_other_jobs(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event = Event(case)
+        worker = event.worker(grace=0.2)
+        deaf, other = event.running(worker, on_stop="deaf", until="/never"), event.running(worker)
+        cluster.api("POST", f"/v1/jobs/{deaf}/cancel")
+        worker.wait_for_log("did not stop within the grace period")
+        assert cluster.job(deaf)["state"] == "active"
+        event.release()
+        assert worker.exit_code() == 1
+        # Both are reported, without a wait for the end of the lease.
+        assert cluster.job(other)["result"] == "succeeded"
+        assert "did not stop" in cluster.job(deaf)["description"]
+
+
+@pytest.mark.parametrize("block_s", [0, 600], ids=["deaf", "blocking"])
+def test_process_exits_before_its_lease_ends(each: Each, cluster, block_s):
+    @each
+    def _(case: Case):
+        event, relay = Event(case), case.relay()
+        worker = event.worker({"FERMATA_URL": relay.url})
+        told = event.running(worker)
+        deaf = event.running(worker, on_stop="deaf", block_s=block_s)
+        with relay.partitioned():
+            assert worker.exit_code() in (1, -signal.SIGKILL)
+        assert cluster.job(deaf)["state"] == "active"
+        assert block_s or "lease" in worker.wait_for("told", told)["why"]
+        assert deaf in worker.log()
+        assert event.wait_for(deaf)["reason"] == "server_lost"
+
+
+def test_blocked_event_loop_keeps_the_lease(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event = Event(case)
+        event.worker()
+        job = event.wait_for(event.submit({"block_s": LEASE_S + 2}))
+        assert (job["result"], job["attempt"]) == ("succeeded", 1)
+
+
+def test_drain_finishes_running_jobs_and_takes_no_more(each: Each, cluster):
+    @each
+    def _(case: Case):
+        for how in (signal.SIGTERM, signal.SIGINT, None):
+            event, server = Event(case), case.name()
+            worker = event.worker(server=server)
+            job = event.running(worker)
+            if how:
+                worker.process.send_signal(how)
+            else:
+                cluster.api("POST", f"/v1/servers/{server}/drain")
+            path = f"/v1/servers/{server}"
+            wait_for(lambda path=path: cluster.api("GET", path)["draining"], "the drain")
+            later = event.submit()
+            event.release()
+            assert worker.exit_code() == 0
+            assert cluster.job(job)["code"] == 0 and cluster.job(later)["state"] == "queued"
+            assert not cluster.api("GET", path)["online"]
+
+
+@pytest.mark.parametrize("requeue", [False, True])
+def test_handler_that_a_drain_stops_has_not_succeeded(each: Each, cluster, requeue):
+    @each
+    def _(case: Case):
+        event = Event(case)
+        worker = event.worker(drain_timeout=0.2, grace=0.5, requeue_interrupted=requeue)
+        jobs = [event.running(worker, on_stop=how) for how in ("raise", "return", "deaf")]
+        worker.process.terminate()
+        assert worker.exit_code() == 1
+        ends = [(job["state"], job.get("code")) for job in map(cluster.job, jobs)]
+        failed = [("complete", 75), ("complete", 75), ("complete", 1)]
+        assert ends == ([("queued", None)] * 3 if requeue else failed)
+
+
+def test_new_worker_waits_for_the_draining_one_and_supersedes_another(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event, server = Event(case), case.name()
+        env = {"FERMATA_API_KEY": new_key(case, "worker", server=server)}
+        old = event.worker(env)
+        job = event.running(old)
+        old.process.terminate()
+        wait_for(lambda: cluster.api("GET", f"/v1/servers/{server}")["draining"], "the drain")
+        new = event.worker(env)
+        new.wait_for_log("previous worker")
+        event.release()
+        assert old.exit_code() == 0 and cluster.job(job)["code"] == 0
+        lost = event.running(new, until="/never")
+        event.worker(env)
+        assert new.exit_code() == 1 and "superseded" in new.log() and new.find("told", lost)
+
+
+def test_restarted_worker_takes_its_new_events_within_those_of_an_admin(each: Each, cluster):
+    @each
+    def _(case: Case):
+        (a, b, c), server = (Event(case) for _ in range(3)), case.name()
+        path, env = f"/v1/servers/{server}", {"FERMATA_API_KEY": new_key(case, "worker")}
+
+        def runs(events: list[Event], runnable: Event, waiting: Event) -> Worker:
+            left = waiting.submit()
+            worker = a.worker(env, server=server, events=[event.id for event in events])
+            assert runnable.wait_for(runnable.submit())["code"] == 0
+            assert cluster.job(left)["state"] == "queued"
+            cluster.api("POST", f"/v1/jobs/{left}/cancel")
+            worker.process.terminate()
+            assert worker.exit_code() == 0
+            return worker
+
+        runs([a], a, b)
+        cluster.api("PUT", path, cluster.api("GET", path) | {"groups": ["eu"]})
+        runs([b], b, a)
+        cluster.api("PUT", path, {"groups": ["eu"], "events": [a.id, b.id]})
+        assert "admin has set the events" in runs([b, c], b, c).log()
+
+
+def test_killed_leader_loses_no_job_and_runs_none_twice(each: Each, cluster):
+    @each
+    def _(case: Case):
+        quota, count = case.quota(max=5, queue=150), 150
+        event = Event(case, quota=quota)
+        jobs = [event.submit({"block_s": 0.02}) for _ in range(count)]
+        workers = [event.worker(), event.worker()]
+
+        def begun() -> int:
+            return sum(len(worker.find("begin")) for worker in workers)
+
+        wait_for(lambda: begun() >= 10, "some jobs to run")
+        case.once_for_all(lambda: cluster.fail_leader(signal.SIGKILL))
+        ended = {job: event.wait_for(job) for job in jobs}
+        assert {job["code"] for job in ended.values()} == {0} and begun() == count
+        assert cluster.used(quota) == {"requests": count}
+        audit(f"cap:{quota}", 5, workers, ended)
+
+
+def audit(pool: str, amount: int, workers: list[Worker], jobs: dict) -> None:
+    """Checks what the handlers noted against the jobs' committed starts."""
+    records = [{"record": "expect", "pool": pool, "amount": amount}]
+    for id, job in jobs.items():
+        launch = {"pool": pool, "priority": 0, "sent_us": 0, "answered_us": 0}
+        records.append({"record": "launch", "job": id, **launch})
+        records.append(
+            {"record": "ended", "job": id, "attempt": job["attempt"], "code": job["code"]}
+        )
+    for number, worker in enumerate(workers):
+        for what in ("begin", "end"):
+            for note in worker.find(what):
+                job = jobs[note[what]]
+                started = datetime.fromisoformat(job["started_at"]).timestamp()
+                start = {
+                    "pool": pool,
+                    "start_us": round(started * 1e6),
+                    "start_index": job["start_index"],
+                }
+                record = {"record": what, "job": job["id"], "worker": str(number), "incarnation": 1}
+                record |= {"attempt": note["attempt"], "at_us": note["at_us"]}
+                records.append(record | (start if what == "begin" else {"code": 0}))
+    checker = Path(os.environ["FERMATA_CHAOS_BIN"]).with_name("check_history")
+    history = "".join(f"{json.dumps(record)}\n" for record in records)
+    checked = subprocess.run([checker], input=history, capture_output=True, text=True)
+    assert checked.returncode == 0, checked.stdout + checked.stderr
+
+
+def test_lost_responses_run_each_job_once(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event, relay, polls = Event(case), case.relay(), set()
+        server = case.name()
+        worker = event.worker({"FERMATA_URL": relay.url}, server=server)
+        event.wait_for(event.submit())
+
+        def is_first_report(request) -> bool:
+            poll = json.loads(request.body or "{}")
+            reports = json.dumps([poll.get("started"), poll.get("completed")])
+            is_first = "job" in reports and reports not in polls
+            polls.add(reports)
+            return is_first
+
+        relay.lose_responses(is_first_report)
+        jobs = [event.submit() for _ in range(10)]
+        assert {event.wait_for(job)["attempt"] for job in jobs} == {1}
+        assert all(len(worker.find("begin", job)) == 1 for job in jobs)
+
+
+def test_gevent_runs_handlers_as_greenlets(cluster, installed):
+    case = Case("gevent", installed.driver_command("gevent"), cluster)
+    with case.cleanup:
+        event = Event(case)
+        worker = event.worker()
+        jobs = [event.running(worker), event.running(worker)]
+        worker.process.terminate()
+        event.release()
+        assert worker.exit_code() == 0, worker.log()
+        assert [cluster.job(job)["code"] for job in jobs] == [0, 0]

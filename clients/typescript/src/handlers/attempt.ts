@@ -1,0 +1,66 @@
+// What the calls that a handler makes know of its job, and how the handler is told to stop.
+import { AsyncLocalStorage } from "node:async_hooks";
+import { follow } from "../abort";
+import { JobStopped } from "../errors";
+import { type Stop, STOP_REASONS } from "./messages";
+
+/** @internal */
+export class Attempt {
+  #stop: Stop | undefined;
+  /** Created on demand, because it is costly. */
+  #controller: AbortController | undefined;
+  /** A handler that cannot have learned of a stop, and returns, has done its work. */
+  #isListening = false;
+
+  constructor(
+    private readonly job: string,
+    readonly traceparent: string | undefined,
+    private readonly readStop: () => Stop | undefined,
+  ) {}
+
+  get interruptedBy(): Stop | undefined {
+    return this.#isListening ? this.#stop : undefined;
+  }
+
+  get signal(): AbortSignal {
+    this.#isListening = true;
+    return this.#ownSignal();
+  }
+
+  check(): void {
+    if (this.#stop ?? this.readStop()) this.signal.throwIfAborted();
+  }
+
+  stop(stop: Stop): void {
+    if (this.#stop) return;
+    this.#stop = stop;
+    const error = new JobStopped(`job ${this.job} must stop: ${STOP_REASONS[stop]}`);
+    (this.#controller ??= new AbortController()).abort(error);
+  }
+
+  /** Ends a wait for the cluster at a stop, whether or not the handler has passed on its signal. */
+  async interruptible<T>(
+    signal: AbortSignal | undefined,
+    wait: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const controller = new AbortController();
+    const unfollow = [signal, this.#ownSignal()].map((each) => follow(each, controller));
+    try {
+      return await wait(controller.signal);
+    } catch (error) {
+      this.#isListening ||= error instanceof JobStopped;
+      throw error;
+    } finally {
+      unfollow.forEach((each) => each());
+    }
+  }
+
+  #ownSignal(): AbortSignal {
+    const stop = this.readStop();
+    if (stop) this.stop(stop);
+    return (this.#controller ??= new AbortController()).signal;
+  }
+}
+
+/** @internal */
+export const currentAttempt = new AsyncLocalStorage<Attempt>();

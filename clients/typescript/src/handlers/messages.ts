@@ -1,0 +1,79 @@
+// What the two threads say about handlers. The worker thread polls, and the application's runs them.
+
+export interface WorkerSettings {
+  events: string[];
+  maxJobs: number;
+  server: string | undefined;
+  groups: string[];
+  graceMs: number;
+  drainTimeoutMs: number;
+  requeueInterrupted: boolean;
+}
+
+/** The fields of the HTTP API's offer that this package reads. */
+export interface Offer {
+  job: string;
+  attempt: number;
+  event?: string;
+  params?: unknown;
+  tenant?: string;
+  scheduled_at?: string;
+}
+
+/** What `report()` has recorded, in the form of the HTTP API. */
+export interface Reported {
+  cost?: Record<string, number>;
+  throttled?: { retry_after_s: number; window?: string; tenant?: boolean };
+  retry?: boolean;
+}
+
+export interface Result extends Reported {
+  code: number;
+  description?: string;
+}
+
+export const STOP_REASONS = {
+  cancelled: "it was cancelled",
+  time_limit: "it exceeded its time limit",
+  stale: "the attempt is no longer current",
+  shutdown: "the worker is shutting down",
+  lease: "the worker's lease could not be renewed in time",
+};
+export type Stop = keyof typeof STOP_REASONS;
+const STOPS = Object.keys(STOP_REASONS) as Stop[];
+
+/** A call of a handler is known by its number. `id` is that of the operation `work`. */
+export type ToHandlers =
+  | [type: "run", id: number, call: number, Offer, traceparent: string | undefined]
+  | [type: "stop", id: number, call: number, Stop]
+  | [type: "halt", id: number];
+
+export type FromHandlers =
+  | [type: "ended", id: number, call: number, Result, interruptedBy: Stop | undefined]
+  | [type: "drain" | "signal", id: number];
+
+const SLOTS = 4096;
+
+/** The lease and the latest stops in shared memory, which a handler can read while it blocks its thread. */
+export class StopBoard {
+  readonly #values: Float64Array;
+
+  constructor(readonly memory = new SharedArrayBuffer(8 * (SLOTS + 1))) {
+    this.#values = new Float64Array(memory);
+  }
+
+  setUsableUntil(time: number): void {
+    this.#values[SLOTS] = time;
+  }
+
+  /** If two calls share a slot, the earlier one learns of its stop only from the message. */
+  setStop(call: number, stop: Stop): void {
+    this.#values[call % SLOTS] = call * STOPS.length + STOPS.indexOf(stop);
+  }
+
+  /** Calls are numbered from 1. */
+  stopOf(call: number, now: number): Stop | undefined {
+    const stop = STOPS[this.#values[call % SLOTS]! - call * STOPS.length];
+    return stop ?? (now >= this.#values[SLOTS]! ? "lease" : undefined);
+  }
+}

@@ -1,0 +1,65 @@
+// The options of a worker, which are those of `fermata worker`.
+import { availableParallelism } from "node:os";
+import { shown } from "../errors";
+import { checkBoolean, checkNames } from "../options";
+import { checkMs } from "../time";
+import type { WorkerSettings } from "./messages";
+import type { RunningJob } from "./running-job";
+
+const EVENTS_MAX = 32;
+const JOBS_MAX = 100_000;
+
+/** The job succeeds when it returns, and fails if it throws. */
+export type Handler = (job: RunningJob) => unknown;
+
+export interface WorkerOptions {
+  /** Jobs that run at once, in units of job weight. Default: the number of CPUs. */
+  maxJobs?: number;
+  /** The worker's ID. Default: the API key's server, or else an ID that no other worker has. */
+  server?: string;
+  /** Groups that events can target. */
+  groups?: readonly string[];
+  /** How long a handler has to return once it is told to stop. Default: 10 s. */
+  graceMs?: number;
+  /** When a drain stops the remaining jobs. Default: an hour. 0 waits for ever. */
+  drainTimeoutMs?: number;
+  /** Whether the jobs that a drain stops are requeued, without using a retry. */
+  requeueInterrupted?: boolean;
+}
+const OPTIONS = ["maxJobs", "server", "groups", "graceMs", "drainTimeoutMs", "requeueInterrupted"];
+
+/** @internal */
+export function checkWorker(
+  handlers: Record<string, Handler>,
+  options: WorkerOptions,
+): WorkerSettings {
+  const events = typeof handlers === "object" && handlers ? Object.keys(handlers) : [];
+  if (events.length < 1 || events.length > EVENTS_MAX) {
+    throw new TypeError(
+      `invalid handlers: expected functions for 1 to ${EVENTS_MAX} events, such as { sync }`,
+    );
+  }
+  for (const [event, handler] of Object.entries(handlers)) {
+    if (typeof handler === "function" && !handler.constructor.name.includes("Generator")) continue;
+    throw new TypeError(
+      `invalid handlers.${event}: got ${shown(handler)}, expected a function that does not yield`,
+    );
+  }
+  checkNames(options, OPTIONS);
+  const { maxJobs = availableParallelism(), server, groups = [] } = options;
+  if (!Number.isInteger(maxJobs) || maxJobs < 1 || maxJobs > JOBS_MAX) {
+    throw new RangeError(`invalid maxJobs: got ${shown(maxJobs)}, expected 1 to ${JOBS_MAX}`);
+  }
+  if (server !== undefined && !(typeof server === "string" && server)) {
+    throw new TypeError(`invalid server: got ${shown(server)}, expected an ID`);
+  }
+  return {
+    events,
+    maxJobs,
+    server,
+    groups: [groups].flat().map(String),
+    graceMs: checkMs("graceMs", options.graceMs ?? 10_000),
+    drainTimeoutMs: checkMs("drainTimeoutMs", options.drainTimeoutMs ?? 3_600_000) || Infinity,
+    requeueInterrupted: checkBoolean("requeueInterrupted", options.requeueInterrupted) ?? false,
+  };
+}

@@ -1,0 +1,157 @@
+// Runs handlers on the application's thread. The worker thread polls, so none can delay the lease.
+import { inspect } from "node:util";
+import { JobLender } from "../borrowing";
+import { ApiError, FermataError, JobStopped, messageOf, shown } from "../errors";
+import { Job } from "../job";
+import { pick } from "../json";
+import { checkNoOptions } from "../options";
+import { decodeError, jobPath } from "../protocol";
+import type { Session } from "../session";
+import { post, type Reply } from "../thread";
+import { now } from "../time";
+import { Attempt, currentAttempt } from "./attempt";
+import { type Offer, type Result, StopBoard, type WorkerSettings } from "./messages";
+import { checkWorker, type Handler, type WorkerOptions } from "./options";
+import { RunningJob } from "./running-job";
+
+const SIGNALS = ["SIGTERM", "SIGINT"] as const;
+const DESCRIPTION_BYTES_MAX = 4096;
+const SUMMARY_LENGTH_MAX = 500;
+
+/** Runs a function for each job of its events. */
+export class Worker {
+  readonly #session: Session;
+  readonly #handlers: Map<string | undefined, Handler>;
+  readonly #settings: WorkerSettings;
+  readonly #board = new StopBoard();
+  readonly #attempts = new Map<number, Attempt>();
+  /** The ID of its operation on the worker thread, once it runs. */
+  #id: number | undefined;
+  #isDrained = false;
+
+  /** @internal */
+  constructor(session: Session, handlers: Record<string, Handler>, options: WorkerOptions) {
+    this.#settings = checkWorker(handlers, options);
+    this.#session = session;
+    this.#handlers = new Map(Object.entries(handlers));
+  }
+
+  /**
+   * Works until it has drained, after SIGTERM, Ctrl-C or `fermata server drain`. Rejects if it had to
+   * stop jobs, or the cluster rejects it. If a handler does not stop when it must, the process exits.
+   */
+  run(): Promise<void>;
+  async run(options?: unknown): Promise<void> {
+    checkNoOptions(options);
+    await this.#prepareTestNode();
+    return this.#run();
+  }
+
+  /** For tests: calls `submit`, works until its job has ended, and returns that job. */
+  async runUntil(submit: () => Job | Promise<Job>): Promise<Job> {
+    await this.#prepareTestNode();
+    const job = await submit();
+    if (!(job instanceof Job)) {
+      throw new TypeError(`invalid submit: it returned ${shown(job)}, expected the submitted job`);
+    }
+    await this.#run(job);
+    const read = { method: "GET", path: jobPath(job.id) } as const;
+    return new Job(this.#session, await this.#session.request(read));
+  }
+
+  /** Disables the node's sample worker, which takes any job, and creates the events that are missing. */
+  async #prepareTestNode(): Promise<void> {
+    if (!this.#session.usesTestNode) return;
+    const put = (path: string, body: object) =>
+      this.#session.request({ method: "PUT", path, body: JSON.stringify(body) });
+    await put("/v1/servers/dev", { enabled: false });
+    const created = { limits: [{ type: "queue", amount: 10_000 }], revision: 0 };
+    for (const event of this.#settings.events) {
+      await put(`/v1/events/${encodeURIComponent(event)}`, created).catch((error) => {
+        if (!(error instanceof ApiError)) throw error;
+      });
+    }
+  }
+
+  async #run(until?: Job): Promise<void> {
+    if (this.#id) throw new FermataError("a worker runs once; call worker() again");
+    if (this.#isDrained) return;
+    const onSignal = () => post(["signal", this.#id!]);
+    const ended = new AbortController();
+    let waitError: Error | undefined;
+    try {
+      await new Promise<void>((resolve, reject) => {
+        this.#id = this.#session.work(this.#settings, this.#board.memory, (reply) => {
+          if (reply[0] === "result") resolve();
+          else if (reply[0] === "error") reject(decodeError(reply[2]));
+          else this.#onReply(reply);
+        });
+        for (const signal of SIGNALS) process.on(signal, onSignal);
+        void until
+          ?.wait({ signal: ended.signal })
+          .catch((error: Error) => (waitError = error))
+          .then(() => this.drain());
+      });
+      if (waitError) throw waitError;
+    } finally {
+      ended.abort();
+      for (const signal of SIGNALS) process.off(signal, onSignal);
+      // Some are left only if the worker thread has failed.
+      for (const attempt of this.#attempts.values()) attempt.stop("lease");
+    }
+  }
+
+  /** Accepts no more jobs, so that `run` resolves once the running ones have ended. */
+  drain(): void {
+    this.#isDrained = true;
+    if (this.#id) post(["drain", this.#id]);
+  }
+
+  #onReply(reply: Reply): void {
+    if (reply[0] === "run") void this.#call(reply[2], reply[3], reply[4]);
+    else if (reply[0] === "stop") this.#attempts.get(reply[2])?.stop(reply[3]);
+    else if (reply[0] === "warning") this.#session.warn(reply[2]);
+    // The exit listener then blocks every handler, while the worker thread reports their jobs.
+    else if (reply[0] === "halt") process.exit(1);
+  }
+
+  async #call(call: number, offer: Offer, traceparent: string | undefined): Promise<void> {
+    const { job: id, event, params, tenant, scheduled_at: due } = offer;
+    const attempt = new Attempt(id, traceparent, () => this.#board.stopOf(call, now()));
+    const scheduledAt = due ? new Date(due) : undefined;
+    const fields = { id, event, params, tenant, attempt: offer.attempt, scheduledAt };
+    const job = new RunningJob(fields, attempt);
+    const lender = new JobLender(this.#session, offer);
+    const result: Result = { code: 0 };
+    this.#attempts.set(call, attempt);
+    try {
+      job.check();
+      await lender.run(() => currentAttempt.run(attempt, this.#handlers.get(event)!, job));
+    } catch (error) {
+      if (!(attempt.interruptedBy && isStop(error))) {
+        Object.assign(result, { code: 1, description: describe(error) });
+        this.#session.warn(`job ${id} of event "${event}" failed: ${inspect(error)}`);
+      }
+    }
+    lender.close();
+    this.#attempts.delete(call);
+    post(["ended", this.#id!, call, { ...job.reported, ...result }, attempt.interruptedBy]);
+  }
+}
+
+/** Node.js wraps a signal's reason in an `AbortError`. */
+const isStop = (error: unknown) =>
+  error instanceof JobStopped || pick(error, "cause") instanceof JobStopped;
+
+/** The start of the stack. The cluster groups failures by the last line, so that names the error. */
+function describe(error: unknown): string {
+  const stack = inspect(error);
+  const type = typeof pick(error, "stack") === "string" && pick(error, "constructor", "name");
+  const line = typeof type === "string" ? `${type}: ${messageOf(error)}` : stack;
+  const summary = line.split("\n", 1)[0]!.slice(0, SUMMARY_LENGTH_MAX);
+  // A cut character becomes one of 3 bytes.
+  const room = DESCRIPTION_BYTES_MAX - Buffer.byteLength(summary) - 4;
+  const start = stack === summary ? "" : `${Buffer.from(stack).subarray(0, room).toString()}\n`;
+  // The round trip replaces a lone surrogate, which the cluster would reject.
+  return start + Buffer.from(summary).toString();
+}

@@ -1,0 +1,89 @@
+// Tracks each attempt from its offer until its completion is acknowledged.
+import type { Offer, Result, Stop } from "../../handlers/messages";
+
+/** Keeps a poll within the cluster's limit on a body, even if every result has a long description. */
+const COMPLETIONS_MAX = 256;
+
+export interface Reference {
+  job: string;
+  attempt: number;
+}
+
+export interface Running extends Reference {
+  call: number;
+  stop?: Stop;
+  graceEnds?: number;
+  isStale?: boolean;
+}
+
+export const keyOf = ({ job, attempt }: Reference) => `${attempt} ${job}`;
+const referenceTo = ({ job, attempt }: Reference) => ({ job, attempt });
+
+export class Ledger {
+  readonly offers = new Map<string, Offer>();
+  /** By job, because a job's next attempt waits for the handler of its last. */
+  readonly running = new Map<string, Running>();
+  readonly ended = new Map<string, Reference & Result & { requeue?: boolean }>();
+  /** For each poll in flight, what was forgotten since. Its response may still offer or stop those. */
+  readonly watchers = new Set<Set<string>>();
+  readonly #confirming = new Set<string>();
+
+  get isEmpty(): boolean {
+    return this.offers.size + this.running.size + this.ended.size === 0;
+  }
+
+  get hasReports(): boolean {
+    return this.ended.size > 0 || this.#confirmable().length > 0;
+  }
+
+  holds(): Reference[] {
+    const all = [...this.offers.values(), ...this.running.values(), ...this.ended.values()];
+    return all.map(referenceTo);
+  }
+
+  runningOf({ job, attempt }: Reference): Running | undefined {
+    const running = this.running.get(job);
+    return running?.attempt === attempt ? running : undefined;
+  }
+
+  addOffer(offer: Offer): void {
+    const key = keyOf(offer);
+    if (this.offers.has(key) || this.ended.has(key) || this.runningOf(offer)) return;
+    this.offers.set(key, offer);
+  }
+
+  /** The confirmations and completions for the next poll. */
+  reports() {
+    const started = this.#confirmable().map(referenceTo);
+    for (const reference of started) this.#confirming.add(keyOf(reference));
+    return { started, completed: [...this.ended.values()].slice(0, COMPLETIONS_MAX) };
+  }
+
+  takeOffer(key: string): Offer | undefined {
+    const offer = this.offers.get(key);
+    this.offers.delete(key);
+    this.#confirming.delete(key);
+    return offer;
+  }
+
+  /** Keeps those whose confirmation was sent, because the cluster may have accepted it. */
+  dropOffers(): void {
+    for (const key of this.offers.keys()) if (!this.#confirming.has(key)) this.offers.delete(key);
+  }
+
+  forget(key: string): void {
+    this.takeOffer(key);
+    this.ended.delete(key);
+    for (const forgotten of this.watchers) forgotten.add(key);
+  }
+
+  /** Lets a completion pass whose cost the cluster rejects. Returns false if it has none. */
+  dropCost(key: string): boolean {
+    const result = this.ended.get(key);
+    return result?.cost !== undefined && delete result.cost;
+  }
+
+  #confirmable(): Offer[] {
+    return [...this.offers.values()].filter((offer) => !this.running.has(offer.job));
+  }
+}

@@ -1,0 +1,203 @@
+// Sends a worker's polls, and keeps its lease.
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Offer } from "../../handlers/messages";
+import { decodeError } from "../../protocol";
+import { now } from "../../time";
+import { type Answer, isSuccess, rejection } from "../answer";
+import { Failure, RESPONSE_MS } from "../retry";
+import type { Sender } from "../sender";
+import { ABORTED, Signal } from "../signal";
+import { keyOf, type Ledger, type Reference } from "./ledger";
+import { serverPath, type Warn } from "./registration";
+
+const WAIT_MS_MAX = 10_000;
+const PAUSE_MS_MIN = 10;
+const PAUSE_MS_MAX = 1000;
+const WARN_AFTER_MS = 5000;
+/** Handlers are told to stop after this share of the lease. */
+const USABLE_SHARE = 5 / 6;
+/** A report's response has the same updates, so a busy worker needs no long poll. */
+const QUIET_MS = 5;
+const SLOW_REPORT_MS = 250;
+/** Another node may accept a key that is being replaced. */
+const DENIALS_MAX = 5;
+
+export interface AttemptResult extends Reference {
+  state?: string;
+  error?: string;
+}
+
+export interface PollResponse {
+  lease_ms: number;
+  server_timeout_ms: number;
+  launches: Offer[];
+  started: AttemptResult[];
+  completed: AttemptResult[];
+  stop: (Reference & { reason: string })[];
+  traceparents?: Record<string, string>;
+  drain?: boolean;
+  standby?: boolean;
+}
+
+export interface Listener {
+  /** Applies a response, except for the attempts given. Returns whether it changed anything. */
+  apply(response: PollResponse, forgotten: Set<string>): boolean;
+  register(): Promise<unknown>;
+  wake(): void;
+  warn: Warn;
+}
+
+/** One poll in flight. */
+interface Slot {
+  signal?: Signal;
+  pauseMs: number;
+}
+
+export class Polls {
+  readonly incarnation = Date.now() * 1000 + Math.floor(Math.random() * 1000);
+  /** When handlers are told that the lease is ending. */
+  usableUntil = Infinity;
+  /** When the process is asked to exit, and when it is killed, if a handler still runs. */
+  exitAt = Infinity;
+  killAt = Infinity;
+  isDraining = false;
+  isOnStandby = false;
+  /** Why the worker cannot go on. */
+  error: Error | undefined;
+  readonly #longPoll: Slot = { pauseMs: 0 };
+  readonly #report: Slot = { pauseMs: 0 };
+  #number = 0;
+  #epoch: number | undefined;
+  #longPollAt = -Infinity;
+  #renewedAt = -Infinity;
+  #serverTimeoutMs = 0;
+  #isDrainReported = false;
+  #failingSince = Infinity;
+  #hasWarned = false;
+  #denials = 0;
+
+  constructor(
+    private readonly sender: Sender,
+    readonly server: string,
+    private readonly ledger: Ledger,
+    private readonly listener: Listener,
+  ) {}
+
+  /** Starts the polls that are due. Returns when to call it again, unless it wakes the worker first. */
+  send(): number {
+    const mustReport = () => this.ledger.hasReports || (this.isDraining && !this.#isDrainReported);
+    if (!this.#report.signal && mustReport()) {
+      void this.#poll(this.#report);
+      this.#longPollAt = now() + SLOW_REPORT_MS;
+    }
+    if (!this.#longPoll.signal && now() >= this.#longPollAt) void this.#poll(this.#longPoll);
+    return this.#longPoll.signal ? Infinity : this.#longPollAt;
+  }
+
+  close(): void {
+    for (const slot of [this.#longPoll, this.#report]) slot.signal?.abort(ABORTED);
+  }
+
+  async #poll(slot: Slot): Promise<void> {
+    const signal = (slot.signal = new Signal());
+    if (slot.pauseMs) await sleep(slot.pauseMs * (0.5 + Math.random() / 2));
+    const [forgotten, began] = [new Set<string>(), now()];
+    this.ledger.watchers.add(forgotten);
+    let madeProgress = false;
+    try {
+      madeProgress = await this.#exchange(slot === this.#report, forgotten, signal);
+    } catch (error) {
+      if (error !== ABORTED) this.error = error as Error;
+    }
+    this.ledger.watchers.delete(forgotten);
+    const hasWaited =
+      now() - began >= Math.min(PAUSE_MS_MAX, this.#serverTimeoutMs / 6 || Infinity);
+    const longerMs = Math.min(Math.max(slot.pauseMs * 2, PAUSE_MS_MIN), PAUSE_MS_MAX);
+    slot.pauseMs = madeProgress || hasWaited ? 0 : longerMs;
+    if (slot === this.#report && madeProgress) this.#longPollAt = now() + QUIET_MS;
+    slot.signal = undefined;
+    this.listener.wake();
+  }
+
+  /** Returns whether it made progress, and throws what ends the worker. */
+  async #exchange(isReport: boolean, forgotten: Set<string>, signal: Signal): Promise<boolean> {
+    // The worker's jobs belong to this cluster, and not to one that replaces it.
+    this.sender.throwIfReplaced(this.#epoch);
+    const intervalMs = Math.floor(Math.min(this.#serverTimeoutMs / 3, WAIT_MS_MAX));
+    const wasFailing = this.#failingSince < Infinity;
+    // After a failure, the lease needs a quick renewal.
+    const waitMs = isReport || wasFailing ? 0 : intervalMs;
+    const { incarnation, isDraining: draining } = this;
+    const reports = isReport ? this.ledger.reports() : undefined;
+    const poll = { incarnation, number: ++this.#number, holds: this.ledger.holds(), draining };
+    const body = JSON.stringify({ ...poll, ...reports, wait_ms: waitMs });
+    // A report waits for a commit.
+    const patienceMs = isReport ? WAIT_MS_MAX : RESPONSE_MS;
+    const responseMs = intervalMs ? Math.min(patienceMs, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
+    const answer = await this.sender.attempt(
+      { method: "POST", path: `${serverPath(this.server)}/poll`, body },
+      { signal, responseMs: waitMs + responseMs, isLongPoll: waitMs > 0 },
+    );
+    if (answer instanceof Failure) return this.#noteFailure(answer.message);
+    this.#epoch = answer.epoch;
+    if (!isSuccess(answer)) return this.#onRejection(answer, reports?.completed ?? []);
+    const response = answer.body as PollResponse;
+    if (!this.#renew(response, answer.sentAt)) return false;
+    if (response.standby && !this.isOnStandby) {
+      this.listener.warn(`waiting until the previous worker ${this.server} has drained`);
+    }
+    this.isOnStandby = response.standby === true;
+    const isNews = !intervalMs || wasFailing || (draining && !this.#isDrainReported);
+    this.#isDrainReported ||= draining;
+    [this.#failingSince, this.#hasWarned, this.#denials] = [Infinity, false, 0];
+    return this.listener.apply(response, forgotten) || isNews;
+  }
+
+  /** Returns false if the response is so late, as in a paused process, that no job may start. */
+  #renew({ lease_ms: leaseMs, server_timeout_ms }: PollResponse, sentAt: number): boolean {
+    const usableUntil = sentAt + leaseMs * USABLE_SHARE;
+    if (!(now() < usableUntil)) return false;
+    if (sentAt > this.#renewedAt) {
+      const marginMs = Math.min(1000, leaseMs / 24);
+      [this.#renewedAt, this.usableUntil] = [sentAt, usableUntil];
+      this.killAt = sentAt + leaseMs - marginMs;
+      this.exitAt = this.killAt - marginMs;
+      this.#serverTimeoutMs = server_timeout_ms;
+    }
+    return true;
+  }
+
+  async #onRejection({ status, body, sentAt }: Answer, completed: Reference[]): Promise<boolean> {
+    const error = rejection(status, body);
+    // A proxy's response says nothing about this worker.
+    const isPassing = [413, 429].includes(status) || status >= 500;
+    if (isPassing || error.code === "unexpected_response") return this.#noteFailure(error.message);
+    if (error.code === "unknown_server") {
+      // It may have been registered since.
+      if (sentAt < this.#renewedAt) return false;
+      // Only an offline server expires, so any other was deleted on purpose.
+      if (now() >= this.#renewedAt + this.#serverTimeoutMs) {
+        await this.listener.register();
+        return false;
+      }
+    }
+    if (status === 400 && completed.filter((it) => this.ledger.dropCost(keyOf(it))).length > 0) {
+      this.listener.warn(`reporting results without their costs: ${error.message}`);
+      return true;
+    }
+    const isDenial = status === 401 || status === 403;
+    if (isDenial && ++this.#denials < DENIALS_MAX) return this.#noteFailure(error.message);
+    throw decodeError(error);
+  }
+
+  #noteFailure(cause: string): false {
+    this.#failingSince = Math.min(this.#failingSince, now());
+    if (now() >= this.#failingSince + WARN_AFTER_MS && !this.#hasWarned) {
+      this.#hasWarned = true;
+      this.listener.warn(
+        `worker ${this.server} cannot reach the cluster, and keeps trying: ${cause}`,
+      );
+    }
+    return false;
+  }
+}

@@ -1,0 +1,72 @@
+// Defines a worker's server.
+import { randomBytes } from "node:crypto";
+import { hostname } from "node:os";
+import { Unavailable } from "../../errors";
+import type { WorkerSettings } from "../../handlers/messages";
+import { pick } from "../../json";
+import type { ApiRequest } from "../../protocol";
+import { type Answer, bodyOf } from "../answer";
+
+/** Leaves room for the suffix within an ID's 64 bytes. */
+const HOST_LENGTH_MAX = 40;
+
+interface Server {
+  enabled: boolean;
+  revision: number;
+  events?: string[];
+  groups?: string[];
+}
+
+type Send = (request: ApiRequest) => Promise<Answer>;
+export type Warn = (message: string) => void;
+
+export const serverPath = (server: string) => `/v1/servers/${encodeURIComponent(server)}`;
+
+/** Returns the server's ID. It keeps trying while the cluster is unreachable. */
+export async function register(send: Send, settings: WorkerSettings, warn: Warn): Promise<string> {
+  for (let { server } = settings; ;) {
+    try {
+      server ??= await defaultId(send);
+      if (await define(send, settings, server, warn)) return server;
+    } catch (error) {
+      if (!(error instanceof Unavailable)) throw error;
+      warn(`the worker is not registered yet: ${error.message}`);
+    }
+  }
+}
+
+async function defaultId(send: Send): Promise<string> {
+  const bound = pick((await send({ method: "GET", path: "/v1/session" })).body, "server");
+  const host =
+    hostname()
+      .split(/[^\w-]/)[0]!
+      .slice(0, HOST_LENGTH_MAX) || "worker";
+  // Containers can share both a host name and a process ID.
+  return typeof bound === "string" ? bound : `${host}-${randomBytes(4).toString("hex")}`;
+}
+
+/** Returns false after a concurrent edit, which may have disabled the server. */
+async function define(send: Send, settings: WorkerSettings, server: string, warn: Warn) {
+  const { events, groups, maxJobs } = settings;
+  const path = serverPath(server);
+  const read = await send({ method: "GET", path });
+  const isNew = pick(read.body, "code") === "unknown_server";
+  const { enabled, revision } = isNew ? { enabled: true, revision: 0 } : bodyOf<Server>(read);
+  const body = JSON.stringify({ events, groups, max_jobs: maxJobs, enabled, revision });
+  const written = await send({ method: "PUT", path, body, prefer: "ephemeral" });
+  if (pick(written.body, "code") === "revision_conflict") return false;
+  const stored = bodyOf<Server>(written);
+  if (!stored.enabled) {
+    warn(`worker ${server} is disabled, and gets no jobs until \`fermata server enable\``);
+  }
+  const listed = (names: string[] = []) => [...new Set(names)].sort().join(", ");
+  for (const field of ["events", "groups"] as const) {
+    if (listed(stored[field]) === listed(settings[field])) continue;
+    warn(`an admin has set the ${field} of worker ${server}; it has [${listed(stored[field])}]`);
+  }
+  for (const event of events) {
+    const found = await send({ method: "GET", path: `/v1/events/${encodeURIComponent(event)}` });
+    if (found.status === 404) warn(`event "${event}" does not exist yet; check its spelling`);
+  }
+  return true;
+}

@@ -1,0 +1,311 @@
+// One run of a worker, on the worker thread: it starts and stops handlers, and drains.
+//
+// working ──► draining: jobs finish ──► stopping: handlers are told ──► the process exits if one goes on
+import { writeSync } from "node:fs";
+import { FermataError, messageOf } from "../../errors";
+import type { FromHandlers, Result, Stop, ToHandlers } from "../../handlers/messages";
+import { STOP_REASONS, StopBoard, type WorkerSettings } from "../../handlers/messages";
+import { now } from "../../time";
+import { bodyOf } from "../answer";
+import type { Sender } from "../sender";
+import { ABORTED, Signal } from "../signal";
+import { until } from "../tasks";
+import { keyOf, Ledger, type Reference, type Running } from "./ledger";
+import { type AttemptResult, type PollResponse, Polls } from "./polls";
+import { register, serverPath, type Warn } from "./registration";
+
+const CODE_INTERRUPTED = 75;
+/** How long a worker that has stopped its jobs tries to report them. */
+const REPORT_MS = 10_000;
+const LEAVE_MS = 3000;
+/** How long a process may take to begin its exit. Its event loop may be blocked. */
+const HALT_MS = 1000;
+const SLEEP_MS_MAX = 1000;
+/** A wrapper such as npm forwards a signal, so that it arrives twice. */
+const DEBOUNCE_MS = 200;
+const ENDED_CODES = ["stale_attempt", "final", "unknown_job"];
+
+const kill = () => process.kill(process.pid, "SIGKILL");
+
+export class Shift {
+  readonly #ledger = new Ledger();
+  readonly #board: StopBoard;
+  readonly #calls = new Map<number, Running>();
+  /** The calls that have a grace period. */
+  readonly #told = new Set<Running>();
+  readonly #registering = new Signal();
+  #polls!: Polls;
+  #wake = () => {};
+  #lastCall = 0;
+  #drainEnds: number | undefined;
+  /** Set once the worker stops its jobs. */
+  #reportsEnd: number | undefined;
+  /** Set once the process is asked to exit. */
+  #killAt: number | undefined;
+  #isExiting = false;
+  #failure: string | undefined;
+  #interrupted = 0;
+  #signals = 0;
+  #signalledAt = -Infinity;
+
+  constructor(
+    private readonly id: number,
+    private readonly sender: Sender,
+    private readonly settings: WorkerSettings,
+    memory: SharedArrayBuffer,
+    private readonly post: (message: ToHandlers) => void,
+    private readonly warn: Warn,
+  ) {
+    this.#board = new StopBoard(memory);
+  }
+
+  receive(message: FromHandlers): void {
+    if (message[0] === "drain") this.#drain();
+    else if (message[0] === "signal") this.#onSignal();
+    else if (message[0] === "ended") this.#onEnd(message[2], message[3], message[4]);
+    this.#wake();
+  }
+
+  /** `exit` is aborted when the process exits. No handler runs from then on. */
+  async run(exit: Signal): Promise<void> {
+    exit.onAbort(() => this.#onExit());
+    const define = (server = this.settings.server) =>
+      register(
+        (request) => this.sender.send(request, { signal: this.#registering }),
+        { ...this.settings, server },
+        this.warn,
+      );
+    const server = await define().catch((error) => {
+      if (error !== ABORTED) throw error;
+    });
+    if (!server) return;
+    const polls = (this.#polls = new Polls(this.sender, server, this.#ledger, {
+      apply: (response, forgotten) => this.#apply(response, forgotten),
+      register: () => define(server),
+      wake: () => this.#wake(),
+      warn: this.warn,
+    }));
+    await this.#work().finally(() => polls.close());
+    if (polls.error) throw polls.error;
+    if (!polls.isOnStandby) await this.#leave();
+    const unreported = this.#ledger.ended.size;
+    if (this.#failure || this.#interrupted || unreported) {
+      const counts = `jobs stopped: ${this.#interrupted}, results not reported: ${unreported}`;
+      throw new FermataError(`${this.#failure ?? "the drain was incomplete"}; ${counts}`);
+    }
+  }
+
+  async #work(): Promise<void> {
+    for (const [ledger, polls] = [this.#ledger, this.#polls]; ;) {
+      if (polls.error) this.#stop(polls.error.message);
+      let nextAt = this.#enforceDeadlines();
+      polls.isDraining = this.#drainEnds !== undefined;
+      const givesUp = polls.error ?? now() >= (this.#reportsEnd ?? Infinity);
+      if (polls.isDraining && (ledger.isEmpty || (givesUp && ledger.running.size === 0))) return;
+      if (!polls.error) nextAt = Math.min(nextAt, polls.send());
+      let timer: NodeJS.Timeout | undefined;
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve;
+        timer = setTimeout(resolve, Math.max(1, nextAt - now()));
+      });
+      clearTimeout(timer);
+    }
+  }
+
+  /** Tells the cluster that it need not wait for the lease to end. */
+  async #leave(): Promise<void> {
+    const { server, incarnation } = this.#polls;
+    const [path, body] = [`${serverPath(server)}/leave`, JSON.stringify({ incarnation })];
+    await until(now() + LEAVE_MS, new Signal(), (signal) =>
+      this.sender.send({ method: "POST", path, body }, { signal }).then(bodyOf),
+    ).catch((error) =>
+      this.warn(`worker ${server} could not say that it leaves: ${messageOf(error)}`),
+    );
+  }
+
+  #drain(): void {
+    this.#drainEnds ??= now() + this.settings.drainTimeoutMs;
+    this.#ledger.dropOffers();
+    this.#registering.abort(ABORTED);
+  }
+
+  #stop(why: string): void {
+    this.#drain();
+    if (this.#reportsEnd !== undefined) return;
+    if (this.#calls.size > 0) this.warn(`stopping ${this.#calls.size} jobs: ${why}`);
+    this.#reportsEnd = now() + this.settings.graceMs + REPORT_MS;
+    for (const running of this.#calls.values()) this.#tell(running, "shutdown");
+  }
+
+  #onSignal(): void {
+    if (now() < this.#signalledAt + DEBOUNCE_MS) return;
+    this.#signalledAt = now();
+    if (++this.#signals === 1) {
+      const jobs = this.#calls.size;
+      if (jobs > 0) this.warn(`draining ${jobs} jobs; signal again to stop them`);
+      this.#drain();
+    } else if (this.#signals === 2) {
+      this.#stop("a second signal; signal again to exit at once");
+    } else {
+      this.#reportsEnd = now();
+      for (const running of this.#told) running.graceEnds = now();
+    }
+  }
+
+  #onExit(): void {
+    this.#isExiting = true;
+    this.#drain();
+    if (this.#calls.size > 0) {
+      // Their pending I/O goes on while the process waits for reports and releases.
+      setTimeout(kill, Math.min(this.#polls.killAt - now(), REPORT_MS));
+      if (now() >= this.#polls.exitAt) this.#polls.error = new FermataError(STOP_REASONS.lease);
+    }
+    for (const { call, stop } of this.#calls.values()) {
+      const why = stop ? "the handler did not stop, so its worker exited" : "the process exited";
+      this.#onEnd(call, { code: 1, description: why }, stop);
+    }
+    this.#wake();
+  }
+
+  /** Returns the next one. */
+  #enforceDeadlines(): number {
+    const { usableUntil, exitAt, killAt } = this.#polls;
+    const jobs = (calls: Iterable<Running>) => [...calls].map(({ job }) => job).join(", ");
+    if (this.#calls.size > 0 && now() >= exitAt) {
+      this.#halt(`${STOP_REASONS.lease}, and these jobs still run: ${jobs(this.#calls.values())}`);
+    }
+    if (this.#calls.size > 0 && now() >= Math.min(killAt, this.#killAt ?? Infinity)) {
+      kill();
+    }
+    // No grace applies, because a handler may go on if the lease is renewed after all.
+    if (now() >= usableUntil) this.#calls.forEach((running) => this.#notify(running, "lease"));
+    if (now() >= (this.#drainEnds ?? Infinity)) this.#stop("the drain timeout has expired");
+    const overdue = [...this.#told].filter((running) => now() >= running.graceEnds!);
+    if (overdue.length > 0) {
+      const why = `these jobs did not stop within the grace period: ${jobs(overdue)}`;
+      if (!this.#failure) this.warn(`${why}; draining`);
+      this.#failure ??= why;
+      this.#drain();
+      // Only the end of the process stops a function, so that waits for the other jobs.
+      if (overdue.length === this.#calls.size) this.#halt(why);
+    }
+    const times = [usableUntil, exitAt, killAt, this.#killAt ?? 0, this.#drainEnds ?? 0];
+    for (const running of this.#told) times.push(running.graceEnds!);
+    const soonest = (next: number, time: number) => (time > now() ? Math.min(next, time) : next);
+    return times.reduce(soonest, now() + SLEEP_MS_MAX);
+  }
+
+  #halt(why: string): void {
+    if (this.#killAt !== undefined) return;
+    this.#killAt = now() + HALT_MS;
+    this.post(["halt", this.id]);
+    try {
+      // The logger is on the application's thread, which may be blocked.
+      writeSync(2, `fermata: exiting, because ${why}\n`);
+    } catch {
+      // The exit must not depend on stderr.
+    }
+  }
+
+  #notify(running: Running, stop: Stop): void {
+    if (running.stop) return;
+    running.stop = stop;
+    this.#board.setStop(running.call, stop);
+    this.post(["stop", this.id, running.call, stop]);
+  }
+
+  #tell(running: Running, stop: Stop): boolean {
+    const isNew = !this.#told.has(running);
+    running.graceEnds ??= now() + this.settings.graceMs;
+    this.#told.add(running);
+    this.#notify(running, stop);
+    return isNew;
+  }
+
+  #apply(response: PollResponse, forgotten: Set<string>): boolean {
+    this.#board.setUsableUntil(this.#polls.usableUntil);
+    const traces = new Map(Object.entries(response.traceparents ?? {}));
+    const changes = [
+      ...response.completed.map((result) => this.#onCompleted(result)),
+      ...response.started.map((result) => this.#onConfirmed(result, traces.get(result.job))),
+      ...response.stop.map((order) => !forgotten.has(keyOf(order)) && this.#onStopOrder(order)),
+    ];
+    if (response.drain) this.#drain();
+    for (const offer of response.launches) {
+      if (this.#drainEnds !== undefined) break;
+      if (!this.settings.events.includes(offer.event!)) {
+        // Only a drain returns an offer without a failure or a timeout.
+        this.#failure = `job ${offer.job} is of an event without a handler; check the server's filter`;
+        this.#drain();
+      } else if (!forgotten.has(keyOf(offer))) this.#ledger.addOffer(offer);
+    }
+    // The cluster holds a long poll back while it has only the same offers.
+    return changes.includes(true) || response.launches.length > 0;
+  }
+
+  #onCompleted({ error, ...result }: AttemptResult): boolean {
+    if (error === "invalid_request" && this.#ledger.dropCost(keyOf(result))) {
+      this.warn(
+        `the cluster rejected the cost of job ${result.job}; reporting its result without it`,
+      );
+    } else if (!error || [...ENDED_CODES, "not_active", "invalid_request"].includes(error)) {
+      this.#ledger.forget(keyOf(result));
+    } else return false;
+    return true;
+  }
+
+  #onConfirmed(result: AttemptResult, traceparent: string | undefined): boolean {
+    const { job, attempt, error, state } = result;
+    if (error && ENDED_CODES.includes(error)) {
+      this.#ledger.forget(keyOf(result));
+      return true;
+    }
+    const offer = !error && state === "active" && this.#ledger.takeOffer(keyOf(result));
+    if (!offer) return false;
+    const running = { job, attempt, call: ++this.#lastCall };
+    this.#ledger.running.set(job, running);
+    this.#calls.set(running.call, running);
+    if (this.#isExiting) {
+      this.#onEnd(running.call, { code: 0 }, "shutdown");
+      return true;
+    }
+    if (this.#reportsEnd !== undefined) this.#tell(running, "shutdown");
+    const { event, params, tenant, scheduled_at } = offer;
+    // Cloning the other fields would cost as much again.
+    const fields = { job, attempt, event, params, tenant, scheduled_at };
+    this.post(["run", this.id, running.call, fields, traceparent]);
+    return true;
+  }
+
+  #onStopOrder(order: Reference & { reason: string }): boolean {
+    const isStale = order.reason === "stale";
+    const running = this.#ledger.runningOf(order);
+    if (running) {
+      running.isStale ||= isStale;
+      return this.#tell(
+        running,
+        order.reason in STOP_REASONS ? (order.reason as Stop) : "cancelled",
+      );
+    }
+    if (isStale) this.#ledger.forget(keyOf(order));
+    return isStale;
+  }
+
+  #onEnd(call: number, result: Result, interruptedBy: Stop | undefined): void {
+    const running = this.#calls.get(call);
+    if (!running) return;
+    const { job, attempt } = running;
+    this.#calls.delete(call);
+    this.#told.delete(running);
+    this.#ledger.running.delete(job);
+    if (interruptedBy && result.code === 0) {
+      result.code = CODE_INTERRUPTED;
+      result.description = `stopped: ${STOP_REASONS[interruptedBy]}`;
+    }
+    const isShutDown = interruptedBy === "shutdown";
+    this.#interrupted += Number(isShutDown);
+    const requeue = (isShutDown && this.settings.requeueInterrupted) || undefined;
+    if (running.isStale) this.#ledger.forget(keyOf(running));
+    else this.#ledger.ended.set(keyOf(running), { job, attempt, ...result, requeue });
+  }
+}
