@@ -26,7 +26,6 @@ Workloads for Redis (redis://HOST:PORT):
   semaphore    redis-semaphore's acquire(), then release()
   semaphore-contended
                the same with 20 slots, each held for 50 ms
-  cycle        BullMQ's add(), until a worker in this process has completed the job
 
 Options:
   --clients N        calls in flight (default 256)

@@ -13,7 +13,6 @@ const NAME = `bench-${randomUUID().slice(0, 8)}`;
 const TAKES_PER_HOUR = 1_000_000_000;
 const TOKENS_PER_HOUR = 1_000_000_000_000;
 const JOBS_MAX = 10_000_000;
-const WORKER_CONCURRENCY = 256;
 // Primes, so that a tenant rarely repeats a cost.
 const TENANTS = 1009;
 const COST_MAX = 997;
@@ -22,7 +21,7 @@ const CONTENDED = { slots: 20, workMs: 50 };
 // Each side loads only its own libraries.
 const require = createRequire(import.meta.url);
 
-function connectFermata(url) {
+export function connectFermata(url) {
   const checkout = fileURLToPath(new URL('../../../clients/typescript', import.meta.url));
   const { Fermata } = require(resolve(process.env.FERMATA_NODE_CLIENT || checkout));
   return new Fermata(url);
@@ -39,7 +38,7 @@ async function request(url, method, path, body) {
 const stats = (url) => request(url, 'GET', '/v1/stats');
 const starts = async (url) => (await request(url, 'GET', `/v1/usage/cap:${NAME}`)).total.starts;
 
-function redisOptions({ url, autoPipelining }) {
+export function redisOptions({ url, autoPipelining }) {
   const { hostname, port } = new URL(url);
   return { host: hostname, port: Number(port || 6379), enableAutoPipelining: autoPipelining };
 }
@@ -189,30 +188,6 @@ export const workloads = {
     return {
       call: () => limiter.consume(NAME),
       count: async () => (await limiter.get(NAME))?.consumedPoints ?? 0,
-    };
-  },
-
-  async cycle(options) {
-    const { Worker } = require('bullmq');
-    const queue = await connectQueue(options);
-    const settings = { connection: redisOptions(options), concurrency: WORKER_CONCURRENCY };
-    const worker = new Worker(NAME, async () => {}, settings);
-    // By job name, because a job can complete before add() returns its ID.
-    const waiting = new Map();
-    let sequence = 0;
-    worker.on('completed', ({ name }) => {
-      waiting.get(name)();
-      waiting.delete(name);
-    });
-    await worker.waitUntilReady();
-    return {
-      call: () =>
-        new Promise((completed, failed) => {
-          const name = String(sequence++);
-          waiting.set(name, completed);
-          queue.add(name, options.data).catch(failed);
-        }),
-      count: () => queue.getCompletedCount(),
     };
   },
 };

@@ -25,6 +25,8 @@ const NODE_DIRECTORY: &str = "scripts/bench/node";
 const PYTHON_DIRECTORY: &str = "scripts/bench/python";
 /// Under full load, Node's compiler competes with the servers for the CPUs.
 const THROUGHPUT_WARM_UP: Duration = Duration::from_secs(2);
+/// Filling a backlog can take one sync for each job.
+const SETUP_MAX: Duration = Duration::from_secs(120);
 const LONE_DURATION: Duration = Duration::from_secs(1);
 
 /// A library call that a load generator repeats.
@@ -37,8 +39,12 @@ pub(crate) enum Call {
     NodePermit,
     NodeContended,
     PythonTake,
+    NodeWorker,
+    PythonWorker,
     BullmqAdd,
-    BullmqCycle,
+    BullmqWorker,
+    Celery,
+    Dramatiq,
     FlexibleConsume,
     FlexibleTenants,
     FlexibleFamily,
@@ -68,7 +74,8 @@ struct Output {
     /// Only Node.js reports it.
     longest_wait_ms: Option<f64>,
     succeeded: u64,
-    server_count: u64,
+    /// Absent if `succeeded` already is the server's count.
+    server_count: Option<u64>,
     errors: u64,
     first_error: Option<String>,
 }
@@ -82,8 +89,12 @@ impl Call {
             | Self::NodeFamilyTake
             | Self::NodeContended
             | Self::NodePermit
+            | Self::NodeWorker
+            | Self::PythonWorker
             | Self::PythonTake => "fermata",
-            Self::BullmqAdd | Self::BullmqCycle => "BullMQ",
+            Self::Celery => "Celery",
+            Self::Dramatiq => "Dramatiq",
+            Self::BullmqAdd | Self::BullmqWorker => "BullMQ",
             Self::Semaphore | Self::SemaphoreContended => "redis-semaphore",
             Self::FlexibleConsume | Self::FlexibleTenants | Self::FlexibleFamily => {
                 "rate-limiter-flexible"
@@ -102,7 +113,11 @@ impl Call {
             Self::NodeContended => node("permit-contended"),
             Self::PythonTake => python("take"),
             Self::BullmqAdd => node("add"),
-            Self::BullmqCycle => node("cycle"),
+            Self::NodeWorker => drain("node"),
+            Self::PythonWorker => drain("python"),
+            Self::BullmqWorker => drain("bullmq"),
+            Self::Celery => drain("celery"),
+            Self::Dramatiq => drain("dramatiq"),
             Self::FlexibleConsume => node("consume"),
             Self::FlexibleTenants => node("consume-tenants"),
             Self::Semaphore => node("semaphore"),
@@ -196,6 +211,12 @@ fn python(workload: &str) -> Command {
     command
 }
 
+fn drain(system: &str) -> Command {
+    let mut command = Command::new(python_interpreter());
+    command.args([&format!("{PYTHON_DIRECTORY}/drain.py"), system]);
+    command
+}
+
 /// The interpreter of the virtual environment that `scripts/bench/all` creates.
 pub(crate) fn python_interpreter() -> String {
     let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
@@ -211,7 +232,7 @@ async fn run(
 ) -> Output {
     command.args(["--warm-up", &warm_up.as_secs().to_string()]);
     command.args(["--seconds", &duration.as_secs().to_string()]);
-    let output = timeout(duration + DEADLINE, command.kill_on_drop(true).output()).await;
+    let output = timeout(duration + SETUP_MAX, command.kill_on_drop(true).output()).await;
     let output = output
         .expect("the load generator ends in time")
         .expect("its interpreter is installed");
@@ -219,10 +240,10 @@ async fn run(
     assert!(output.status.success(), "{command:?} failed: {stderr}");
     let output: Output = serde_json::from_slice(&output.stdout).expect("a result as JSON");
     sample.note_errors(output.errors, output.first_error.as_deref());
-    if output.succeeded != output.server_count {
+    if let Some(count) = output.server_count.filter(|it| *it != output.succeeded) {
         sample.notes.push(format!(
-            "the client counted {} successes, and the server {}",
-            output.succeeded, output.server_count
+            "the client counted {} successes, and the server {count}",
+            output.succeeded
         ));
     }
     output

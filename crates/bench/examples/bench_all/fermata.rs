@@ -20,10 +20,6 @@ use crate::contenders::contender::params;
 use crate::load::Load;
 use crate::sample::Sample;
 
-/// The worker of [`Pools::Served`].
-pub(crate) const SERVER: &str = "bench";
-/// Jobs that the worker runs at once.
-pub(crate) const CONCURRENCY: u64 = 256;
 const EVENT: &str = "bench";
 const MANY_POOLS: usize = 1_000;
 const STARTS_PER_SECOND: u64 = 1_000;
@@ -51,8 +47,6 @@ pub(crate) enum Pools {
     Rated,
     /// One pool per capacity key, in which they queue.
     Many,
-    /// One pool with a worker.
-    Served,
 }
 
 impl Pools {
@@ -64,17 +58,13 @@ impl Pools {
                 "type": "job", "amount": 100_000,
                 "rate": STARTS_PER_SECOND, "window": 1, "style": "sliding",
             }]}),
-            Pools::Served => json!({
-                "targets": [SERVER],
-                "limits": [{"type": "job", "amount": CONCURRENCY}, queue],
-            }),
         }
     }
 
     /// The launches that each client sends in rotation.
     fn jobs(self) -> Vec<Value> {
         match self {
-            Pools::One | Pools::Served => vec![json!({"event": EVENT, "params": params()})],
+            Pools::One => vec![json!({"event": EVENT, "params": params()})],
             Pools::Rated => vec![json!({"event": EVENT, "params": params(), "executor": "caller"})],
             Pools::Many => (0..MANY_POOLS)
                 .map(|key| json!({"type": "job", "amount": 1, "cap_key": format!("tenant-{key}")}))

@@ -11,7 +11,6 @@ mod client;
 mod closed_loop;
 mod connection;
 mod contenders;
-mod cycle;
 mod driver;
 mod etcd;
 mod failover;

@@ -184,6 +184,8 @@ fn versions() -> String {
         ("ioredis", node_package_version("ioredis")),
         ("Python", version_of(&python_interpreter(), "Python ")),
         ("limits", python_package_version("limits")),
+        ("Celery", python_package_version("celery")),
+        ("Dramatiq", python_package_version("dramatiq")),
     ];
     let versions = versions
         .map(|(name, version)| format!("{name} {}", version.as_deref().unwrap_or("not installed")));

@@ -11,7 +11,7 @@ use crate::fermata::{Launches, Pools};
 use crate::load::Load;
 use crate::options::{Options, Row};
 use crate::sample::Sample;
-use crate::{cycle, etcd, failover, fermata, flood, restart};
+use crate::{etcd, failover, fermata, flood, restart};
 
 /// Concurrent batch requests: enough to saturate both systems, with short response times.
 const BATCH_CLIENTS: usize = 16;
@@ -19,9 +19,6 @@ const BATCH_JOBS: u64 = 100;
 const PEER_ROUND_TRIP: Duration = Duration::from_millis(20);
 /// At that round trip, 16 batches in flight would cap the rate at 80,000 jobs a second.
 const DISTANT_BATCH_CLIENTS: usize = 64;
-
-/// BullMQ's worker needs a backlog: when the queue runs empty, it fetches one job at a time.
-const BULLMQ_CYCLES: Workload = library(Call::BullmqCycle, cycle::BACKLOG_MAX, 1);
 
 const PER_SECOND: &[&str] = &["per second"];
 
@@ -48,7 +45,6 @@ pub(crate) enum Workload {
     Launch(Launches),
     DistantLaunch(Launches),
     Library(Call, Mode),
-    Cycle,
     Failover(Fault),
     Flood,
     NoFlood,
@@ -160,6 +156,21 @@ const fn library(call: Call, clients: usize, batch: u64) -> Workload {
     Workload::Library(call, Mode::Throughput { clients, batch })
 }
 
+fn drain(calls: [Call; 2], at_once: usize, targets: &'static [Target]) -> Comparison {
+    let language = if calls[0] == Call::NodeWorker {
+        "Node.js"
+    } else {
+        "Python"
+    };
+    let title = format!("{language} worker, {at_once} empty jobs at once");
+    compare(
+        &title,
+        PER_SECOND,
+        calls.map(|call| library(call, at_once, 1)),
+        targets,
+    )
+}
+
 fn against_etcd(title: &str, launches: Launches, targets: &'static [Target]) -> Comparison {
     let clients = launches.clients;
     let workloads = [Workload::Launch(launches), Workload::EtcdPut { clients }];
@@ -234,9 +245,16 @@ impl Row {
             }
             Row::HotPool => against_etcd("One hot pool with a rate", pools(Pools::Rated), &[]),
             Row::ManyPools => against_etcd("1,000 pools", pools(Pools::Many), &[]),
-            Row::Cycle => {
-                let workloads = [Workload::Cycle, BULLMQ_CYCLES];
-                compare("Whole cycles", PER_SECOND, workloads, &[AtLeast(1.5)])
+            Row::PythonWorker => {
+                return vec![
+                    drain([Call::PythonWorker, Call::Celery], 10, &[AtLeast(2.0)]),
+                    drain([Call::PythonWorker, Call::Dramatiq], 10, &[]),
+                    drain([Call::PythonWorker, Call::Dramatiq], 100, &[]),
+                ];
+            }
+            Row::NodeWorker => {
+                let calls = [Call::NodeWorker, Call::BullmqWorker];
+                return vec![drain(calls, 10, &[AtLeast(0.33)]), drain(calls, 100, &[])];
             }
             Row::Failover => against_etcd_failover("Killed leader", Fault::Kill, &[AtMost(0.8)]),
             Row::Frozen => against_etcd_failover("Frozen leader", Fault::Freeze, &[AtMost(1.0)]),
@@ -284,7 +302,6 @@ impl Workload {
                 fermata::measure_distant(launches, closed, PEER_ROUND_TRIP).await
             }
             Self::Library(call, mode) => call.measure(mode, duration).await,
-            Self::Cycle => cycle::measure(duration).await,
             Self::Failover(fault) => failover::measure_fermata(fault, options.kills).await,
             Self::Flood => flood::measure(true, duration).await,
             Self::NoFlood => flood::measure(false, duration).await,

@@ -405,7 +405,9 @@ pub struct ServerLease {
 }
 
 impl ServerLease {
-    pub(crate) fn of(pool: &Pool) -> ServerLease {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(pool: &Pool) -> ServerLease {
         let settings = pool.settings();
         ServerLease {
             server_timeout: Duration::from_secs(u64::from(settings.server_timeout_s)),
