@@ -208,6 +208,33 @@ def test_handler_that_a_drain_stops_has_not_succeeded(each: Each, cluster, reque
         assert ends == ([("queued", None)] * 3 if requeue else failed)
 
 
+def test_drain_that_requeues_its_jobs_is_no_error(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event = Event(case)
+        worker = event.worker(drain_timeout=0.2, requeue_interrupted=True)
+        job = event.running(worker)
+        worker.process.terminate()
+        assert worker.exit_code() == 0 and cluster.job(job)["state"] == "queued"
+
+
+def test_cancelled_coroutine_keeps_its_slot_until_its_thread_ends(cluster, installed):
+    case = Case("asyncio", installed.driver_command("asyncio"), cluster)
+    with case.cleanup:
+        event = Event(case)
+        worker = event.worker(grace=60)
+        job = event.running(worker, in_thread=True)
+        cluster.api("POST", f"/v1/jobs/{job}/cancel")
+        worker.wait_for("end", job)
+
+        def is_held():
+            assert cluster.job(job)["state"] == "active"
+
+        keep_checking(is_held, 1)
+        event.release()
+        assert event.wait_for(job)["reason"] == "cancelled"
+
+
 def test_new_worker_waits_for_the_draining_one_and_supersedes_another(each: Each, cluster):
     @each
     def _(case: Case):

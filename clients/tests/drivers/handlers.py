@@ -48,6 +48,11 @@ def is_released(params):
     return os.path.exists(params.get("until", "/"))
 
 
+def wait_for_release(params):
+    while not is_released(params):
+        time.sleep(0.02)
+
+
 def handle(job):
     with handling(job) as params:
         time.sleep(params.get("block_s", 0))
@@ -74,6 +79,8 @@ async def ahandle(job):
         if "permit" in params:
             async with permits.quota(params["permit"]).permit() as permit:
                 note("permit", job, id=permit.id)
+        if params.get("in_thread"):
+            await asyncio.to_thread(wait_for_release, params)
         while not is_released(params):
             try:
                 await asyncio.sleep(0.02)

@@ -3,6 +3,7 @@
 import asyncio
 import math
 from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
@@ -29,6 +30,8 @@ class Attempt:
         self.is_interrupted = False
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
         self.on_stop: set[Callable[[], object]] = set()
+        self.threads: set[Future[Any]] = set()
+        """What an asyncio handler runs on other threads."""
         self._usable_until = usable_until
 
     def stop(self, reason: str) -> None:

@@ -6,6 +6,7 @@ import math
 import time
 from collections.abc import Mapping
 from datetime import datetime
+from types import EllipsisType
 from typing import Any
 
 from . import _costs
@@ -57,7 +58,7 @@ class RunningJob:
         self,
         *,
         cost: Mapping[str, float] | None = None,
-        throttled: float | str | None = None,
+        throttled: float | str | EllipsisType = ...,
         window: str | None = None,
         tenant_only: bool = False,
         retry: bool | None = None,
@@ -73,16 +74,17 @@ class RunningJob:
         if not (window is None or isinstance(window, str)):
             raise TypeError(f"window: expected the ID of a window, got {window!r}")
         scope = present(window=window, tenant=boolean("tenant_only", tenant_only) or None)
-        if len(scope) > (throttled is not None):
+        if len(scope) > (throttled is not ...):
             raise ValueError("window, tenant_only: expected at most one, and only with throttled")
         self.reported |= present(
             cost=costs or None,
-            throttled=None if throttled is None else {"retry_after_s": _delay(throttled), **scope},
+            throttled=None if throttled is ... else {"retry_after_s": _delay(throttled), **scope},
             retry=None if retry is None else boolean("retry", retry),
         )
 
 
 def _delay(throttled: float | str) -> float:
+    """Rejects None, the value of a missing header, because ignoring it would let the job succeed."""
     seconds = math.nan
     if isinstance(throttled, str):
         with contextlib.suppress(ValueError):

@@ -483,9 +483,6 @@ pub const CODE_INTERRUPTED: i32 = 75;
 /// How many servers a retry avoids (S76).
 pub const FAILED_SERVERS_MAX: usize = 8;
 
-/// How long a last attempt waits for a server on which its job has not failed (S204).
-pub(crate) const SERVER_WAIT_S: u64 = 600;
-
 /// What a job's earlier attempts mean for its next ones. Stored since format 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -13,12 +13,14 @@ import sys
 import tempfile
 from typing import NoReturn
 
+from .. import _green
 from .._call import Call, Json, path
 from .._config import Config
 from .._errors import FermataError
 from .._runtime import Blocked, log, loop, spawn
 from .._sender import Sender
 
+FLUSH_TIME_S = 0.02
 LEAVE_TIME_S = 3
 REPORT_TIME_S = 10
 
@@ -38,6 +40,21 @@ def _print(why: str) -> None:
         os.write(2, f"fermata: exiting, because {why}\n".encode())
 
 
+def _flush_output() -> None:
+    """Saves what other jobs have printed. Another thread does it, because a handler may hold the lock."""
+    flushed = _green.original("_thread", "allocate_lock")()
+    flushed.acquire()
+
+    def flush() -> None:
+        with contextlib.suppress(Exception):
+            sys.stdout.flush()
+        flushed.release()
+
+    with contextlib.suppress(RuntimeError):
+        _green.start_thread(flush, "fermata-flush")
+        flushed.acquire(timeout=FLUSH_TIME_S)
+
+
 def exit_now(why: str) -> NoReturn:
     _print(why)
     os._exit(1)
@@ -45,6 +62,7 @@ def exit_now(why: str) -> NoReturn:
 
 def exit_and_report(why: str, config: Config, server: str, poll: Json) -> NoReturn:
     _print(why)
+    _flush_output()
     # In a frozen or embedded program, the executable is not an interpreter.
     is_python = os.path.basename(sys.executable or "").startswith(("python", "pypy"))
     try:

@@ -9,6 +9,7 @@ import queue
 import threading
 import traceback
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Protocol
 
 from .. import _attempt, _green
@@ -44,7 +45,8 @@ class Execution:
         try:
             yield
         except BaseException as error:
-            if not (self.attempt.is_interrupted and isinstance(error, JobStopped | asyncio.CancelledError)):
+            is_stop = self.attempt.is_interrupted and isinstance(error, JobStopped | asyncio.CancelledError)
+            if not (is_stop or (isinstance(error, SystemExit) and not error.code)):
                 self.result = {"code": 1, "description": describe(error)}
                 log.error("job %s of event %r failed", self.job.id, self.job.event, exc_info=error)
         finally:
@@ -121,6 +123,7 @@ class Tasks:
         self._context = contextvars.copy_context()
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
+        _track_threads(self._loop)
 
     def start(self, executions: list[Execution], running: int) -> None:
         self._loop.call_soon_threadsafe(self._create, executions, context=self._context)
@@ -135,7 +138,8 @@ class Tasks:
         task, attempt = asyncio.current_task(), execution.attempt
 
         def cancel() -> None:
-            if task and task.cancel(attempt.stop_reason):
+            # The handler may have returned since.
+            if task and on_stop in attempt.on_stop and task.cancel(attempt.stop_reason):
                 attempt.is_interrupted = True
 
         def on_stop() -> None:
@@ -151,3 +155,23 @@ class Tasks:
                     await result
             finally:
                 attempt.on_stop.discard(on_stop)
+                # Cancelling `to_thread` does not stop its thread, which still uses the job's slot.
+                if attempt.stop_reason and (threads := list(attempt.threads)):
+                    await asyncio.gather(*map(asyncio.wrap_future, threads), return_exceptions=True)
+
+
+def _track_threads(event_loop: asyncio.AbstractEventLoop) -> None:
+    """Notes which job each call on the loop's default executor belongs to. asyncio has no hook for that."""
+    executor: Any = getattr(event_loop, "_default_executor", None)
+    if executor is None:
+        executor = ThreadPoolExecutor(thread_name_prefix="asyncio")
+        event_loop.set_default_executor(executor)
+
+    def submit(*args: Any, **kwargs: Any) -> Future[Any]:
+        future: Future[Any] = type(executor).submit(executor, *args, **kwargs)
+        if attempt := _attempt.current.get():
+            attempt.threads.add(future)
+            future.add_done_callback(attempt.threads.discard)
+        return future
+
+    executor.submit = submit

@@ -7,7 +7,7 @@ import asyncio
 import math
 
 from .._attempt import LEASE_ENDING, Attempt
-from .._call import Json, parse_time, present
+from .._call import Json, parse_time
 from .._config import Config
 from .._errors import FermataError
 from .._lending import JobLender
@@ -254,13 +254,18 @@ class Shift:
                 "code": CODE_INTERRUPTED,
                 "description": f"stopped: {attempt.stop_reason or LEASE_ENDING}",
             }
+        elif "throttled" in job.reported and result["code"] == 0:
+            # It is the job's error if the cluster cannot requeue it.
+            result["description"] = "refused by the vendor"
         is_shut_down = attempt.is_interrupted and attempt.stop_reason == SHUTDOWN
-        self._interrupted += is_shut_down
-        requeue = present(requeue=(is_shut_down and self._settings.requeue_interrupted) or None)
+        if is_shut_down and self._settings.requeue_interrupted:
+            result["requeue"] = True
+        elif is_shut_down:
+            self._interrupted += 1
         if execution in self._stale:
             self._stale.remove(execution)
             self._ledger.forget((job.id, job.attempt))
         else:
             reference = {"job": job.id, "attempt": job.attempt}
-            self._ledger.ended[job.id, job.attempt] = job.reported | reference | result | requeue
+            self._ledger.ended[job.id, job.attempt] = job.reported | reference | result
         self._wake()

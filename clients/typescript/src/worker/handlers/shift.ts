@@ -301,10 +301,13 @@ export class Shift {
     if (interruptedBy && result.code === 0) {
       result.code = CODE_INTERRUPTED;
       result.description = `stopped: ${STOP_REASONS[interruptedBy]}`;
+    } else if (result.throttled && result.code === 0) {
+      // It is the job's error if the cluster cannot requeue it.
+      result.description = "refused by the vendor";
     }
     const isShutDown = interruptedBy === "shutdown";
-    this.#interrupted += Number(isShutDown);
     const requeue = (isShutDown && this.settings.requeueInterrupted) || undefined;
+    if (isShutDown && !requeue) this.#interrupted++;
     if (running.isStale) this.#ledger.forget(keyOf(running));
     else this.#ledger.ended.set(keyOf(running), { job, attempt, ...result, requeue });
   }

@@ -16,6 +16,11 @@ use crate::parts::jobs::Jobs;
 /// Bounds the work after each command. Part of the format.
 const GROUPS_MAX: usize = 256;
 
+const WAIT_S_MIN: u64 = 600;
+/// A broken worker turns a whole backlog into waiters at once, and the others need time to work it off.
+const WAIT_S_PER_JOB_AHEAD: u64 = 10;
+const WAIT_S_MAX: u64 = 86_400;
+
 /// Everything that decides which servers a job waits for.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Group {
@@ -48,6 +53,15 @@ impl Jobs {
     pub(crate) fn has_room_for_server_waiter(&self, number: JobNumber) -> bool {
         let has_group = |group| self.server_waiters.get(&group).is_some();
         self.server_waiters.len() < GROUPS_MAX || self.group_of(number).is_some_and(has_group)
+    }
+
+    /// How long a job may wait that begins to now.
+    pub(super) fn new_server_wait_s(&self, number: JobNumber) -> u64 {
+        let ahead = self
+            .group_of(number)
+            .and_then(|it| self.server_waiters.get(&it));
+        let ahead = ahead.map_or(0, SortedSet::len) as u64;
+        (WAIT_S_MIN + ahead * WAIT_S_PER_JOB_AHEAD).min(WAIT_S_MAX)
     }
 
     pub(super) fn add_server_waiter(&mut self, number: JobNumber, until: Instant) {

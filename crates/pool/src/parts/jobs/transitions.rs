@@ -4,8 +4,7 @@ use crate::collections::violations::{self, Required};
 use crate::model::change::Change;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{
-    Attempt, End, Failure, Job, JobNumber, Note, RequeueCause, SERVER_WAIT_S, ScopeNumber,
-    SpecNumber, State,
+    Attempt, End, Failure, Job, JobNumber, Note, RequeueCause, ScopeNumber, SpecNumber, State,
 };
 use crate::model::outcome::{JobStatus, Move, Reason};
 use crate::model::queue::LaneMigration;
@@ -103,7 +102,7 @@ impl Jobs {
     /// Delays a job that has left its queue, until another server has room or its wait is over (S204).
     pub(crate) fn await_other_server(&mut self, number: JobNumber, now: Instant) {
         let earlier = self.server_wait(number);
-        let due = earlier.unwrap_or(now.plus_s(SERVER_WAIT_S));
+        let due = earlier.unwrap_or_else(|| now.plus_s(self.new_server_wait_s(number)));
         self.transition(number, |job| {
             job.state = State::Delayed { due };
             if earlier.is_none() {

@@ -56,7 +56,8 @@ fn broken_worker_fails_no_job_for_good() {
     cluster.apply_all(ids.iter().map(|id| launch(id)).collect());
     for _ in 0..70 {
         fail_on_z(&mut cluster);
-        cluster.wait(1);
+        // The backlog takes the other servers over half an hour.
+        cluster.wait(29);
         for job in ["w1", "w2", "w3"]
             .map(|server| job_on(&cluster, server))
             .iter()

@@ -13,6 +13,7 @@ use fermata_pool::named_quota::VendorReading;
 use fermata_pool::time::Instant;
 use proptest::prelude::*;
 use proptest::sample::select;
+use std::collections::BTreeSet;
 
 impl Model {
     /// Ends an active attempt that no throttle requeues (S75).
@@ -70,11 +71,24 @@ impl Model {
         })
     }
 
+    fn server_wait_s(&self, job: &Job<'_>) -> u64 {
+        let failed_on = |job: &Job<'_>| BTreeSet::from_iter(self.failed_on(job));
+        let is_ahead = |other: &&Job<'_>| {
+            other.server_wait.is_some()
+                && matches!(other.phase, Phase::Delayed(_))
+                && (&other.plan.event, &other.plan.targets) == (&job.plan.event, &job.plan.targets)
+                && (other.weight(), failed_on(other)) == (job.weight(), failed_on(job))
+        };
+        600 + 10 * self.jobs().iter().filter(is_ahead).count() as u64
+    }
+
     /// Delays a last attempt that could start, but only where its job has failed (S204).
     pub(crate) fn await_other_server(&mut self, number: Number) -> bool {
         let job = self.job(number);
         let retry = job.limits.and_then(job_spec::retry);
-        let due = job.server_wait.unwrap_or(self.now().plus_s(600));
+        let due = job
+            .server_wait
+            .unwrap_or_else(|| self.now().plus_s(self.server_wait_s(&job)));
         let waits = self.has_format(7)
             && retry.is_some_and(|retry| u64::from(job.retries) >= retry.amount)
             && self.now() < due
