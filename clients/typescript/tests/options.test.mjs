@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Fermata } from "fermata-client";
+import { Fermata, RunningJob } from "fermata-client";
 import { startNode } from "fermata-client/testing";
 import { node } from "./stand-in.mjs";
 
@@ -44,6 +44,8 @@ test("every constructor and method rejects an unknown option, unless it is undef
     "Fermata.context": [(it) => fermata.context(it, () => {}), "tenant"],
     "Fermata.submit": [(it) => fermata.submit("e", it), "params"],
     "Fermata.job": [(it) => fermata.job("j", it), "none"],
+    "Fermata.worker": [(it) => fermata.worker({ a() {} }, it), "maxJobs"],
+    "new RunningJob": [(it) => new RunningJob(it), "params"],
     "Quota.run": [(it) => quota.run(() => {}, it), "leaseMs"],
     "Quota.acquire": [async (it) => (await quota.acquire(it)).release(), "leaseMs"],
     "Quota.take": [(it) => quota.take(it), "timeoutMs"],

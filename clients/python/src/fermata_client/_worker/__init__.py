@@ -24,6 +24,7 @@ Handler = Callable[[RunningJob], object]
 AsyncHandler = Callable[[RunningJob], Awaitable[object]]
 
 
+@strict
 class _Worker:
     def __init__(self, cluster: Cluster, handlers: Mapping[str, Handler], settings: Settings) -> None:
         self._cluster = cluster
