@@ -57,6 +57,13 @@ SOURCES = {
         "_cluster FAIL_OPEN_WARNING_INTERVAL_S",
         "session FAIL_OPEN_WARNING_INTERVAL_MS",
     ),
+    "Results in a poll": (
+        "_worker/ledger COMPLETIONS_MAX",
+        "worker/handlers/ledger COMPLETIONS_MAX",
+    ),
+    "Quiet time": ("_worker/polls QUIET_S", "worker/handlers/polls QUIET_MS"),
+    "Slow report": ("_worker/polls SLOW_REPORT_S", "worker/handlers/polls SLOW_REPORT_MS"),
+    "Exit margin": ("_worker/polls EXIT_MARGIN_S", "worker/handlers/polls EXIT_MARGIN_MS"),
 }
 
 

@@ -11,7 +11,7 @@ import { ABORTED, Signal } from "./signal";
 
 const RENEWALS_PER_LEASE = 3;
 /** The share of the lease in which work may run. The rest is its time to stop. */
-const USABLE_SHARE = 5 / 6;
+export const USABLE_SHARE = 5 / 6;
 const RESPONSE_MS_MIN = 500;
 const RETRY_MS_MAX = 1000;
 /** Lets a short lease count as fresh after a slow round trip. */

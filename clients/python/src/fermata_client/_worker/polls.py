@@ -19,6 +19,7 @@ WAIT_MAX_S = 10
 PAUSE_MIN_S = 0.01
 PAUSE_MAX_S = 1
 WARN_AFTER_S = 5
+EXIT_MARGIN_S = 1
 # A report's response has the same updates, so a busy worker needs no long poll.
 QUIET_S = 0.005
 SLOW_REPORT_S = 0.25
@@ -143,7 +144,7 @@ class Polls:
             return False
         if sent_at > self._renewed_at:
             self._renewed_at, self.usable_until = sent_at, usable_until
-            self.exit_at = sent_at + lease - min(1, lease / 24)
+            self.exit_at = sent_at + lease - min(EXIT_MARGIN_S, lease / 24)
             self._server_timeout = response["server_timeout_ms"] / 1000
         return True
 

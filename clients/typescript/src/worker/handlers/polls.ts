@@ -4,6 +4,7 @@ import type { Offer } from "../../handlers/messages";
 import { decodeError } from "../../protocol";
 import { now } from "../../time";
 import { type Answer, isSuccess, rejection } from "../answer";
+import { USABLE_SHARE } from "../renewal";
 import { Failure, RESPONSE_MS } from "../retry";
 import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
@@ -14,8 +15,7 @@ const WAIT_MS_MAX = 10_000;
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 1000;
 const WARN_AFTER_MS = 5000;
-/** Handlers are told to stop after this share of the lease. */
-const USABLE_SHARE = 5 / 6;
+const EXIT_MARGIN_MS = 1000;
 /** A report's response has the same updates, so a busy worker needs no long poll. */
 const QUIET_MS = 5;
 const SLOW_REPORT_MS = 250;
@@ -158,7 +158,7 @@ export class Polls {
     const usableUntil = sentAt + leaseMs * USABLE_SHARE;
     if (!(now() < usableUntil)) return false;
     if (sentAt > this.#renewedAt) {
-      const marginMs = Math.min(1000, leaseMs / 24);
+      const marginMs = Math.min(EXIT_MARGIN_MS, leaseMs / 24);
       [this.#renewedAt, this.usableUntil] = [sentAt, usableUntil];
       this.killAt = sentAt + leaseMs - marginMs;
       this.exitAt = this.killAt - marginMs;
