@@ -8,6 +8,7 @@ import math
 
 from .._attempt import LEASE_ENDING, Attempt
 from .._call import Json, parse_time
+from .._completion import ENDED_CODES
 from .._config import Config
 from .._errors import FermataError
 from .._lending import JobLender
@@ -31,7 +32,6 @@ DEBOUNCE_S = 0.2
 SHUTDOWN = "the worker is shutting down"
 STALE = "the attempt is no longer current"
 _STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": "it exceeded its time limit", "stale": STALE}
-_ENDED_CODES = ("stale_attempt", "final", "unknown_job")
 
 
 class Shift:
@@ -202,7 +202,7 @@ class Shift:
         error, key = result.get("error"), key_of(result)
         if error == "invalid_request" and self._ledger.drop_cost(key):
             log.warning("the cluster rejected the cost of job %s; reporting its result without it", key[0])
-        elif error is None or error in (*_ENDED_CODES, "not_active", "invalid_request"):
+        elif error is None or error in (*ENDED_CODES, "not_active", "invalid_request"):
             self._ledger.forget(key)
         else:
             return False
@@ -210,7 +210,7 @@ class Shift:
 
     def _on_confirmed(self, result: Json, traceparent: str | None, started: list[Execution]) -> bool:
         error, key = result.get("error"), key_of(result)
-        if error in _ENDED_CODES:
+        if error in ENDED_CODES:
             self._ledger.forget(key)
             return True
         offer = self._ledger.take_offer(key) if error is None and result.get("state") == "active" else None
