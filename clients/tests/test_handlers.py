@@ -5,7 +5,6 @@ import os
 import signal
 import subprocess
 from datetime import datetime
-from pathlib import Path
 
 import pytest
 
@@ -317,7 +316,7 @@ def audit(pool: str, amount: int, workers: list[Worker], jobs: dict) -> None:
                 record = {"record": what, "job": job["id"], "worker": str(number), "incarnation": 1}
                 record |= {"attempt": note["attempt"], "at_us": note["at_us"]}
                 records.append(record | (start if what == "begin" else {"code": 0}))
-    checker = Path(os.environ["FERMATA_CHAOS_BIN"]).with_name("check_history")
+    checker = os.environ["FERMATA_CHECK_HISTORY_BIN"]
     history = "".join(f"{json.dumps(record)}\n" for record in records)
     checked = subprocess.run([checker], input=history, capture_output=True, text=True)
     assert checked.returncode == 0, checked.stdout + checked.stderr

@@ -23,6 +23,7 @@ const ARGUMENTS: &[&str] = &[
 fn targets(group: Group) -> &'static [&'static str] {
     match group {
         _ if group.has_tests() => &["--tests"],
+        Group::Clients => &["--example=check_history"],
         Group::Manual => &["--example=chaos"],
         Group::Chaos => &["--example=chaos", "--example=vendor"],
         _ => &[],

@@ -237,8 +237,12 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
 
 /// Runs `scripts/check-NAME` on the built binaries, for each name. Arguments may follow a name.
 fn script_jobs(root: &Path, build: &Build, names: &[&str]) -> Vec<Job> {
-    let binaries = [("FERMATA_BIN", "fermata"), ("FERMATA_CHAOS_BIN", "chaos")]
-        .map(|(variable, name)| Some((variable, build.binary(name).ok()?)));
+    let binaries = [
+        ("FERMATA_BIN", "fermata"),
+        ("FERMATA_CHAOS_BIN", "chaos"),
+        ("FERMATA_CHECK_HISTORY_BIN", "check_history"),
+    ]
+    .map(|(variable, name)| Some((variable, build.binary(name).ok()?)));
     let jobs = names.iter().map(|name| {
         let name = format!("scripts/check-{name}");
         let words: Vec<_> = name.split(' ').collect();
