@@ -10,6 +10,7 @@ use crate::model::quota::Settlement;
 use crate::model::reached_limit::ReachedLimit;
 use crate::model::refund::Refund;
 use crate::model::time::Instant;
+use crate::model::validation::tail;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -464,12 +465,10 @@ impl Failure {
         result: Result<i32, Reason>,
         description: &str,
     ) -> Self {
-        let from = (description.len().saturating_sub(FAILURE_BYTES_MAX)..=description.len())
-            .find(|at| description.is_char_boundary(*at));
         Failure {
             attempt,
             result,
-            description: description[from.unwrap_or_default()..].into(),
+            description: tail(description, FAILURE_BYTES_MAX).into(),
         }
     }
 }

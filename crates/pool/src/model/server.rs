@@ -118,8 +118,7 @@ pub(crate) fn check_event_filter(events: &[Box<str>]) -> Result<(), InvalidField
 }
 
 /// The filter of a server whose two lists have nothing in common. No event can have this ID.
-#[doc(hidden)]
-pub const NO_EVENT: &str = "(none)";
+const NO_EVENT: &str = "(none)";
 
 /// The events that an admin allows a server, and those that its worker takes (S205). An empty list
 /// allows all. Stored since format 7.

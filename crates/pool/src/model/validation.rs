@@ -302,6 +302,14 @@ impl Launch {
     }
 }
 
+/// The last whole characters of `text` that fit in `bytes_max`.
+pub(crate) fn tail(text: &str, bytes_max: usize) -> &str {
+    let mut starts = text.len().saturating_sub(bytes_max)..;
+    starts
+        .find_map(|start| text.get(start..))
+        .unwrap_or_default()
+}
+
 /// Truncates text at a character boundary.
 pub(crate) fn truncate(text: &str, bytes_max: usize) -> &str {
     if text.len() <= bytes_max {

@@ -42,8 +42,7 @@ use crate::model::scope::{Gate, Pause, Scope, SplitOverride};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
 };
-use crate::model::server::EventFilters;
-use crate::model::server::Server;
+use crate::model::server::{EventFilters, Server};
 use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
 use crate::model::slowdown::Slowdown;

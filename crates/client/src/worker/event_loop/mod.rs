@@ -207,7 +207,7 @@ where
         let leaving = self.client.leave_server(server, self.options.incarnation);
         match timeout(LEAVE_TIME_MAX, leaving).await {
             Ok(Ok(_)) => info!(server, "left the cluster"),
-            // The server is still the other worker's.
+            // A refusal is expected, unless the standby ended after the last response.
             _ if self.is_on_standby => {}
             Ok(Err(error)) => warn!(%error, server, "leave request failed"),
             Err(_) => warn!(server, "leave request timed out"),

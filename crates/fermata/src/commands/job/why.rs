@@ -33,20 +33,15 @@ async fn cause_outside_gates(
     client: &Client,
     why: &Explanation,
 ) -> Result<Option<String>, ClientError> {
+    let worker_wait = why.cause.as_ref().filter(|it| it.code == "servers");
     Ok(match (why.state, &why.server) {
-        // Its due time only bounds a wait for another worker.
-        (JobState::Delayed, _)
-            if why
-                .cause
-                .as_ref()
-                .is_some_and(|it| it.code == "servers" && it.at.is_some()) =>
-        {
-            let until = why.cause.as_ref().and_then(|it| it.at);
-            until.map(|until| {
-                format!("it takes any worker from {until}, or after `fermata job promote`")
-            })
-        }
-        (JobState::Delayed, _) => delay_cause(&client.get_job(&why.id).await?),
+        (JobState::Delayed, _) => match worker_wait.and_then(|it| it.at) {
+            // Its due time only bounds a wait for another worker.
+            Some(until) => Some(format!(
+                "it takes any worker from {until}, or after `fermata job promote`"
+            )),
+            None => delay_cause(&client.get_job(&why.id).await?),
+        },
         (JobState::Active, Some(id)) => {
             let server = unless_refused(client.get_server(id).await)?;
             server.filter(|it| !it.online).map(|_| {

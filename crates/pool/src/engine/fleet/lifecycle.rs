@@ -159,6 +159,7 @@ impl Pool {
         let revision = self
             .header
             .next_revision(before.map(|server| server.revision), if_revision)?;
+        let is_draining = before.is_some_and(|server| server.draining && server.online);
         let source = self.authorizer().authorize_groups(definition, attributes)?;
         let takes_name = self.fleet.takes_name(definition);
         let may_expire = attributes.contains(&Attribute::SelfRegistered);
@@ -177,6 +178,10 @@ impl Pool {
             },
             &self.header,
         );
+        // Without the drain, the registering worker would supersede the one that is finishing its jobs.
+        if is_draining && may_expire && self.header.features().registration_keeps_drain() {
+            self.fleet.apply(number, ServerChange::Drain, &self.header);
+        }
         self.fleet.set_group_source(number, source);
         if takes_name {
             self.reserve_server_name(&definition.id);

@@ -25,7 +25,8 @@ impl Pool {
         let view = self.waiters_view();
         let found = view.check_gates(job, context.place(), self.now());
         let decision = view.decide(job, found, |head| view.closed_gate(head));
-        if matches!(decision, Decision::Start(it) if self.gates().awaits_other_server(job, it)) {
+        if matches!(decision, Decision::Start(it) if self.gates().should_await_other_server(job, it))
+        {
             return self.await_other_server(job.number(), context);
         }
         self.waiters.count_arrival(job, decision, self.now());

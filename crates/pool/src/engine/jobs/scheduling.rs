@@ -63,7 +63,7 @@ impl Pool {
             .waiters_view()
             .check_gates(job, context.place(), self.now())
         {
-            Ok(server) if self.gates().awaits_other_server(job, server) => {
+            Ok(server) if self.gates().should_await_other_server(job, server) => {
                 self.scopes().dequeue(number, job.pool);
                 self.await_other_server(number, context);
                 Verdict::Removed

@@ -458,6 +458,11 @@ impl Features {
         self.format >= WORKER_SAFEGUARDS
     }
 
+    /// A new worker's registration does not cancel the drain of the previous one (S42).
+    pub(crate) fn registration_keeps_drain(self) -> bool {
+        self.format >= WORKER_SAFEGUARDS
+    }
+
     /// A server keeps the event filters of its admin and its worker apart (S205).
     #[doc(hidden)]
     #[must_use]

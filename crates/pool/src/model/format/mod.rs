@@ -181,10 +181,9 @@ const COUNTS_PER_JOB: u32 = 7;
 #[doc(hidden)]
 pub const TRIGGERS: u32 = 7;
 
-/// From this format on, a last attempt waits for another server, and a server keeps its admin's event filter
-/// apart from its worker's (S204, S205).
-#[doc(hidden)]
-pub const WORKER_SAFEGUARDS: u32 = 7;
+/// From this format on, a last attempt waits for another server, a server keeps its admin's event filter
+/// apart from its worker's, and a registration keeps a drain (S42, S204, S205).
+pub(crate) const WORKER_SAFEGUARDS: u32 = 7;
 
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;

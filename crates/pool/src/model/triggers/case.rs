@@ -11,6 +11,7 @@ use crate::model::failure::error_line;
 use crate::model::job::End;
 use crate::model::outcome::Reason;
 use crate::model::time::Instant;
+use crate::model::validation::tail;
 
 /// How many cases a schedule or a notification keeps. Older ones are only counted.
 pub const CASES_MAX: usize = 10;
@@ -57,12 +58,9 @@ pub enum Cause {
 
 impl Cause {
     pub(crate) fn failure(end: &End) -> Cause {
-        let output = &*end.description;
-        let mut starts = output.len().saturating_sub(OUTPUT_BYTES_MAX)..;
-        let tail = starts.find_map(|start| output.get(start..));
         Cause::Failed {
             result: end.result,
-            output: tail.unwrap_or_default().into(),
+            output: tail(&end.description, OUTPUT_BYTES_MAX).into(),
         }
     }
 

@@ -28,7 +28,11 @@ impl<'a> Gates<'a> {
     }
 
     /// Whether a job that could start on `usual` or its preferred server waits for another instead (S204).
-    pub(crate) fn awaits_other_server(self, job: &Applicant, usual: Option<ServerNumber>) -> bool {
+    pub(crate) fn should_await_other_server(
+        self,
+        job: &Applicant,
+        usual: Option<ServerNumber>,
+    ) -> bool {
         let (number, Some(usual)) = (job.number(), usual) else {
             return false;
         };

@@ -87,9 +87,7 @@ impl Jobs {
     pub(crate) fn link_to_rerun(&mut self, original: JobNumber, rerun: JobNumber) {
         // Admission may abort the rerun despite the earlier check, because it first gives the job's
         // settings to windows that only takes had used (S89).
-        let admitted = self
-            .get(rerun)
-            .filter(|job| !matches!(job.state, State::Ended(_)));
+        let admitted = self.get(rerun).filter(|_| self.is_unfinished(rerun));
         let Some(link) = admitted.map(|job| JobLink::new(rerun, Arc::clone(&job.id))) else {
             return;
         };

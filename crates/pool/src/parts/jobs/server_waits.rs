@@ -55,7 +55,7 @@ impl Jobs {
         self.server_waiters.len() < GROUPS_MAX || self.group_of(number).is_some_and(has_group)
     }
 
-    /// How long a job may wait that begins to now.
+    /// The length of a wait that begins now, which grows with the jobs ahead of it.
     pub(super) fn new_server_wait_s(&self, number: JobNumber) -> u64 {
         let ahead = self
             .group_of(number)

@@ -117,3 +117,18 @@ fn cancelled_waiter_is_forgotten() {
     assert_eq!(job_on(&cluster, "w"), None);
     assert_eq!(cluster.pool.awaits_other_server_until("a2"), None);
 }
+
+#[test]
+fn registration_keeps_a_drain_and_an_admin_edit_cancels_it() {
+    let mut cluster = fleet(&["w"]);
+    cluster.apply(Command::ServerDraining(Holder {
+        server: "w".into(),
+        incarnation: "1".into(),
+    }));
+    let put = worker("w", &[]).remove(0);
+    cluster.apply(put.clone().with(vec![Attribute::SelfRegistered]));
+    cluster.launch_all(&["a1"]);
+    assert_eq!(job_on(&cluster, "w"), None);
+    cluster.apply(put);
+    assert_eq!(job_on(&cluster, "w").as_deref(), Some("a1"));
+}

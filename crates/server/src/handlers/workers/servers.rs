@@ -8,7 +8,7 @@ use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::servers::{LeaveRequest, Server, ServerDefinition};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Holder};
+use fermata_pool::command::Command;
 use fermata_pool::outcome::Refusal;
 use http::{HeaderMap, StatusCode};
 
@@ -72,24 +72,8 @@ pub(crate) async fn put(
         app.sender_attribute(&principal),
     ];
     let command = command.with(attributes.into_iter().flatten().collect());
-    let draining = app.replica.read(|pool| draining_worker(pool, &id));
     app.edit(actor, deadline, expected, command).await?;
-    // A definition cancels a drain, and the registering worker would then supersede the draining one.
-    if let Some(holder) = draining.filter(|_| is_registration) {
-        // A rejection means that the drain is over.
-        app.propose_all(deadline, vec![Command::ServerDraining(holder)])
-            .await?;
-    }
     respond(&app, &id)
-}
-
-/// The server's worker, if it is finishing its jobs and still polls.
-pub(super) fn draining_worker(pool: &Pool, id: &str) -> Option<Holder> {
-    let server = pool.server(id).filter(|it| it.draining && it.online)?;
-    Some(Holder {
-        server: id.into(),
-        incarnation: server.incarnation.clone()?,
-    })
 }
 
 pub(crate) async fn get(

@@ -14,7 +14,6 @@ use http::StatusCode;
 use tokio::time::{Instant, sleep_until};
 
 use super::millis;
-use crate::handlers::workers::servers::draining_worker;
 use crate::protocol::response::json;
 use crate::state::AppState;
 use crate::state::polls::PollWait;
@@ -24,10 +23,10 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The lease to state if this worker has to wait. It holds no job, so nothing relies on it.
 pub(super) fn lease(pool: &Pool, worker: &Holder) -> Option<ServerLease> {
-    let draining = draining_worker(pool, &worker.server)?;
-    let superseded = &pool.server(&worker.server)?.superseded;
-    let is_new = draining != *worker && !superseded.contains(&worker.incarnation);
-    is_new.then(|| ServerLease::of(pool))
+    let server = pool.server(&worker.server)?;
+    let is_new = *server.incarnation.as_ref()? != worker.incarnation
+        && !server.superseded.contains(&worker.incarnation);
+    (is_new && server.draining && server.online).then(|| ServerLease::of(pool))
 }
 
 pub(super) async fn respond(app: AppState, lease: ServerLease, wait: PollWait) -> Response {
