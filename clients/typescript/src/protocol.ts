@@ -219,7 +219,7 @@ export interface Operations {
   acquire: [[lease: number, PermitDemand, Report?], Grant];
   /** Returns a warning if the cluster did not accept the whole report. */
   release: [[lease: number, Report], string | undefined];
-  /** Polls for a worker until it has drained. The memory is that of its `StopBoard`. */
+  /** Polls for a worker until it has drained. The memory is that of its `SharedStopState`. */
   work: [[WorkerSettings, SharedArrayBuffer], void];
 }
 

@@ -5,7 +5,7 @@
 import { MessageChannel } from "node:worker_threads";
 import { now } from "./time";
 
-const SIGNALS: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM"];
+export const SIGNALS: readonly NodeJS.Signals[] = ["SIGINT", "SIGTERM"];
 /** Node.js drops a signal that arrives just as its listener is removed, so removals are rationed. */
 const REMOVALS_PER_SECOND_MAX = 5;
 

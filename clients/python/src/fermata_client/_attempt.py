@@ -16,23 +16,17 @@ LEASE_ENDING = "the worker's lease could not be renewed in time"
 
 
 class Attempt:
-    def __init__(
-        self,
-        job: str,
-        tenant: str | None,
-        traceparent: str | None = None,
-        usable_until: Callable[[], float] = lambda: math.inf,
-    ) -> None:
+    def __init__(self, job: str) -> None:
         self.job = job
-        self.tenant = tenant
-        self.traceparent = traceparent
+        self.traceparent: str | None = None
+        self.usable_until: Callable[[], float] = lambda: math.inf
+        """When the handler must stop unless the lease is renewed. A job in a unit test has no lease."""
         self.stop_reason: str | None = None
         self.is_interrupted = False
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
         self.on_stop: set[Callable[[], object]] = set()
         self.threads: set[Future[Any]] = set()
         """What an asyncio handler runs on other threads."""
-        self._usable_until = usable_until
 
     def stop(self, reason: str) -> None:
         if self.stop_reason is None:
@@ -42,7 +36,7 @@ class Attempt:
 
     def check(self) -> None:
         # After a pause of the process, the handler may run before the background loop does.
-        reason = self.stop_reason or (LEASE_ENDING if now() >= self._usable_until() else None)
+        reason = self.stop_reason or (LEASE_ENDING if now() >= self.usable_until() else None)
         if reason:
             self.is_interrupted = True
             raise JobStopped(f"job {self.job} must stop: {reason}")

@@ -142,9 +142,6 @@ class _Client:
         if self._cluster.test_node and (router := _testing.router()):
             router.remember(name, body)
 
-    async def _read_job(self, id: str) -> Json:
-        return await self._cluster.sender.send(Call("GET", path("jobs", id)))
-
 
 @strict
 class Fermata(_Client):
@@ -183,7 +180,7 @@ class Fermata(_Client):
 
     def job(self, id: str) -> Job:
         """Reads a job."""
-        return Job(self._cluster, self._cluster.run(self._read_job(id)))
+        return Job(self._cluster, self._cluster.run(_job.read_job(self._cluster, id)))
 
     def worker(self, handlers: Mapping[str, Handler], **options: Unpack[WorkerOptions]) -> Worker:
         """Creates a worker with a function for each event. It sends no request until it is run."""
@@ -238,7 +235,7 @@ class AsyncFermata(_Client):
 
     async def job(self, id: str) -> AsyncJob:
         """Reads a job."""
-        return AsyncJob(self._cluster, await self._cluster.arun(self._read_job(id)))
+        return AsyncJob(self._cluster, await self._cluster.arun(_job.read_job(self._cluster, id)))
 
     def worker(self, handlers: Mapping[str, AsyncHandler], **options: Unpack[WorkerOptions]) -> AsyncWorker:
         """Creates a worker with a coroutine function for each event. It sends no request until it is run."""
@@ -260,7 +257,7 @@ def node_client(url: str) -> Fermata:
     """A client of a test node, which ignores the environment."""
     client = Fermata.__new__(Fermata)
     client._cluster = Cluster(Config(url, None, None, None, False, None, {}), is_routable=False)
-    client._cluster.is_of_fixture = True
+    client._cluster.is_fixture_client = True
     return client
 
 

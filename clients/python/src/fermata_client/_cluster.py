@@ -36,7 +36,7 @@ class Cluster:
         self.config = config
         self._is_routable = is_routable
         self.test_node: tuple[int, str] | None = None
-        self.is_of_fixture = False
+        self.is_fixture_client = False
         self.is_closed = False
         self.declared: dict[str, Json] = {}
         self.reset()

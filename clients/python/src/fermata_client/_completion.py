@@ -17,13 +17,13 @@ ENDED_CODES = ("final", "stale_attempt", "unknown_job")
 
 class Completion:
     def __init__(
-        self, cluster: Cluster, launch: Call, patience: float, is_preset: bool, sent: Call | None
+        self, cluster: Cluster, launch: Call, unavailable_timeout: float, is_preset: bool, sent: Call | None
     ) -> None:
         """`sent` is the completion, if the caller's thread has sent it."""
         assert isinstance(launch.body, dict)
         self._cluster = cluster
         self._launch, self._spec = launch, launch.body
-        self._patience = patience
+        self._unavailable_timeout = unavailable_timeout
         self._is_preset = is_preset
         self._sent = sent
 
@@ -84,11 +84,11 @@ class Completion:
             return error.problem.get("job")
 
     async def _send(self, url: str, body: Json | None) -> Json:
-        call, self._sent = self._sent or follow_up(self._launch, url, body, self._patience), None
+        call, self._sent = self._sent or follow_up(self._launch, url, body, self._unavailable_timeout), None
         return await self._cluster.sender.send(call)
 
 
-def follow_up(launch: Call, url: str, body: Json | None, patience: float) -> Call:
-    call = Call("POST", url, body, is_batched=True, unavailable_timeout=patience)
+def follow_up(launch: Call, url: str, body: Json | None, unavailable_timeout: float) -> Call:
+    call = Call("POST", url, body, is_batched=True, unavailable_timeout=unavailable_timeout)
     call.response_timeout = launch.response_timeout
     return call.following(launch)

@@ -20,10 +20,10 @@ FRESH_S = 2
 KEEP_S = 60
 
 
-async def load(cluster: Cluster, quota: str, patience: float | None = None) -> Json:
+async def load(cluster: Cluster, quota: str, unavailable_timeout: float | None = None) -> Json:
     async def read(url: str) -> Json:
         return await cluster.sender.send(
-            Call("GET", url, unavailable_timeout=patience, fail_open_quota=quota)
+            Call("GET", url, unavailable_timeout=unavailable_timeout, fail_open_quota=quota)
         )
 
     definition = await read(path("quotas", quota))

@@ -55,7 +55,7 @@ class Http:
     def node_for(self, call: Call) -> str:
         return call.exchange.route.request.node if call.exchange else self.nodes.current
 
-    def patience(self, call: Call) -> float:
+    def unavailable_timeout(self, call: Call) -> float:
         return call.unavailable_timeout or self.config.unavailable_timeout
 
     def is_orphan(self, call: Call) -> bool:

@@ -84,6 +84,10 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
     return job
 
 
+async def read_job(cluster: Cluster, id: str) -> Json:
+    return await cluster.send(Call("GET", path("jobs", id)))
+
+
 @strict
 class _Job:
     def __init__(self, cluster: Cluster, data: Json) -> None:

@@ -471,7 +471,7 @@ class Lease:
         if self._launch:
             await self._withdraw(self._launch)
 
-    async def _complete(self, patience: float) -> Json | None:
+    async def _complete(self, unavailable_timeout: float) -> Json | None:
         """Completes the attempt that ran, and returns the job."""
         assert self._launch
         quota = self.options.quota
@@ -484,7 +484,7 @@ class Lease:
         readings = self.outcome.limits(self.cluster.sender.cluster_format)
         if readings and await _definitions.follows_vendor(self.cluster, quota):
             report["vendor"] = readings
-        return await self._completion(self._launch, patience).settle(report, cost, preset_cost)
+        return await self._completion(self._launch, unavailable_timeout).settle(report, cost, preset_cost)
 
     def _final_cost(self) -> PresetCost:
         if not (self._estimate and self._reservation):
@@ -492,12 +492,14 @@ class Lease:
         cost = self.actual_cost or self.cost_so_far() or replace(self._estimate, is_unknown=True)
         return cost.at_least(self._reservation.held) if cost.is_unknown else cost
 
-    async def _withdraw(self, launch: Call, patience: float | None = None) -> None:
-        await self._completion(launch, patience or self.options.lease).withdraw()
+    async def _withdraw(self, launch: Call, unavailable_timeout: float | None = None) -> None:
+        await self._completion(launch, unavailable_timeout or self.options.lease).withdraw()
 
-    def _completion(self, launch: Call, patience: float) -> Completion:
+    def _completion(self, launch: Call, unavailable_timeout: float) -> Completion:
         sent, self._sent_completion = self._sent_completion, None
-        return Completion(self.cluster, launch, patience, is_preset=self._estimate is not None, sent=sent)
+        return Completion(
+            self.cluster, launch, unavailable_timeout, is_preset=self._estimate is not None, sent=sent
+        )
 
     def _is_orphan(self) -> bool:
         return self._launch is not None and self.cluster.sender.is_orphan(self._launch)

@@ -61,13 +61,13 @@ class Nodes:
     def _usable(self) -> list[str]:
         return [it for it in self._failed_at if it in self.seeds or it in self._proven]
 
-    def adopt(self, url: str, named: str | None, patience: float) -> bool:
+    def adopt(self, url: str, named: str | None, unavailable_timeout: float) -> bool:
         """Records a response of another cluster. Returns true if that replaces ours."""
         if url not in self.seeds or named in (None, self.cluster_id):
             return False
         self._foreign_since = min(self._foreign_since, now())
         # The call that finds the replacement has time left to use it.
-        if now() < self._foreign_since + min(REPLACED_AFTER_S, patience / 2):
+        if now() < self._foreign_since + min(REPLACED_AFTER_S, unavailable_timeout / 2):
             return False
         self.cluster_id, self.current, self.epoch = named, url, self.epoch + 1
         self.term, self._members, self._foreign_since = 0, "", math.inf

@@ -32,7 +32,7 @@ def retry_after(response: Response) -> float | None:
         return milliseconds / 1000
     if (seconds := _number(headers.get("retry-after"))) is not None:
         return seconds
-    if (date := _http_date(headers.get("retry-after", ""))) is not None:
+    if (date := http_date(headers.get("retry-after", ""))) is not None:
         return max(0, date - _vendor_time(headers))
     # Policy names are quoted, and may contain separators.
     policies = re.sub(r'"(?:[^"\\]|\\.)*"', "", headers.get("ratelimit", "")).split(",")
@@ -205,11 +205,11 @@ def until_reset(reset: str, headers: Mapping[str, str]) -> float | None:
 
 def _vendor_time(headers: Mapping[str, str]) -> float:
     """This machine's clock is more precise than `Date`, unless it is wrong."""
-    date, own = _http_date(headers.get("date", "")), time.time()
+    date, own = http_date(headers.get("date", "")), time.time()
     return own if date is None or abs(date - own) < RULES["windows"]["clock_skew_s_min"] else date
 
 
-def _http_date(text: str) -> float | None:
+def http_date(text: str) -> float | None:
     with contextlib.suppress(ValueError, OverflowError):
         if date := email.utils.parsedate_tz(text):
             return email.utils.mktime_tz(date)

@@ -30,7 +30,7 @@ class Retries:
         # A long poll that went well for a while starts the count again.
         was_alive = call.hold and http.healthy_at > call.sent_at and now() > call.sent_at + 1
         if self.gives_up_at == math.inf or was_alive:
-            left = http.patience(call) - failure.waited
+            left = http.unavailable_timeout(call) - failure.waited
             self.gives_up_at = min(now() + left, max(now() + FAILOVER_S, call.deadline))
         is_futile = not http.has_responded and self._misconfigured.keys() == http.nodes.seeds
         if is_futile or now() + self._pause >= self.gives_up_at:

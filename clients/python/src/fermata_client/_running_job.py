@@ -1,7 +1,6 @@
 """The argument of a handler."""
 
 import contextlib
-import email.utils
 import math
 import time
 from collections.abc import Mapping
@@ -13,6 +12,7 @@ from . import _costs
 from ._attempt import Attempt
 from ._call import Json, present
 from ._options import DURATION_MAX_S, boolean
+from ._refusals import http_date
 from ._strict import strict
 
 
@@ -40,7 +40,7 @@ class RunningJob:
         """The due time, if a schedule submitted the job."""
         self.reported: Json = {}
         """What `report` has recorded, in the form of the HTTP API."""
-        self._attempt = Attempt(id, tenant)
+        self._attempt = Attempt(id)
 
     def __repr__(self) -> str:
         return f"RunningJob({self.id!r}, event={self.event!r}, attempt={self.attempt})"
@@ -74,7 +74,7 @@ class RunningJob:
         if not (window is None or isinstance(window, str)):
             raise TypeError(f"window: expected the ID of a window, got {window!r}")
         scope = present(window=window, tenant=boolean("tenant_only", tenant_only) or None)
-        if len(scope) > (throttled is not ...):
+        if len(scope) > 1 or (scope and throttled is ...):
             raise ValueError("window, tenant_only: expected at most one, and only with throttled")
         self.reported |= present(
             cost=costs or None,
@@ -88,8 +88,8 @@ def _delay(throttled: float | str) -> float:
     seconds = math.nan
     if isinstance(throttled, str):
         with contextlib.suppress(ValueError):
-            date = email.utils.parsedate_tz(throttled)
-            seconds = email.utils.mktime_tz(date) - time.time() if date else float(throttled)
+            date = http_date(throttled)
+            seconds = float(throttled) if date is None else date - time.time()
     elif _costs.is_number(throttled):
         seconds = throttled
     if math.isnan(seconds):

@@ -119,7 +119,7 @@ class Sender:
         async with self._alone:
             try:
                 left = max(ATTEMPT_MIN_S, ends - now())
-                return await self._http.attempt(call, min(self._http.patience(call), left))
+                return await self._http.attempt(call, min(self._http.unavailable_timeout(call), left))
             except Failure as failure:
                 return failure
 

@@ -55,7 +55,7 @@ export type FromHandlers =
 const SLOTS = 4096;
 
 /** The lease and the latest stops in shared memory, which a handler can read while it blocks its thread. */
-export class StopBoard {
+export class SharedStopState {
   readonly #values: Float64Array;
 
   constructor(readonly memory = new SharedArrayBuffer(8 * (SLOTS + 1))) {

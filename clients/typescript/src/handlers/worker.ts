@@ -7,14 +7,14 @@ import { pick } from "../json";
 import { checkNoOptions } from "../options";
 import { decodeError, jobPath } from "../protocol";
 import type { Session } from "../session";
+import { SIGNALS } from "../signals";
 import { post, type Reply } from "../thread";
 import { now } from "../time";
 import { Attempt, currentAttempt } from "./attempt";
-import { type Offer, type Result, StopBoard, type WorkerSettings } from "./messages";
+import { type Offer, type Result, SharedStopState, type WorkerSettings } from "./messages";
 import { checkWorker, type Handler, type WorkerOptions } from "./options";
 import { RunningJob } from "./running-job";
 
-const SIGNALS = ["SIGTERM", "SIGINT"] as const;
 const DESCRIPTION_BYTES_MAX = 4096;
 const SUMMARY_LENGTH_MAX = 500;
 
@@ -23,7 +23,7 @@ export class Worker {
   readonly #session: Session;
   readonly #handlers: Map<string | undefined, Handler>;
   readonly #settings: WorkerSettings;
-  readonly #board = new StopBoard();
+  readonly #stopState = new SharedStopState();
   readonly #attempts = new Map<number, Attempt>();
   /** The ID of its operation on the worker thread, once it runs. */
   #id: number | undefined;
@@ -81,7 +81,7 @@ export class Worker {
     let waitError: Error | undefined;
     try {
       await new Promise<void>((resolve, reject) => {
-        this.#id = this.#session.work(this.#settings, this.#board.memory, (reply) => {
+        this.#id = this.#session.work(this.#settings, this.#stopState.memory, (reply) => {
           if (reply[0] === "result") resolve();
           else if (reply[0] === "error") reject(decodeError(reply[2]));
           else this.#onReply(reply);
@@ -117,7 +117,7 @@ export class Worker {
 
   async #call(call: number, offer: Offer, traceparent: string | undefined): Promise<void> {
     const { job: id, event, params, tenant, scheduled_at: due } = offer;
-    const attempt = new Attempt(id, traceparent, () => this.#board.stopOf(call, now()));
+    const attempt = new Attempt(id, traceparent, () => this.#stopState.stopOf(call, now()));
     const scheduledAt = due ? new Date(due) : undefined;
     const fields = { id, event, params, tenant, attempt: offer.attempt, scheduledAt };
     const job = new RunningJob(fields, attempt);

@@ -19,7 +19,7 @@ import { Table } from "../table";
 import { alignClock } from "../time";
 import { bodyOf, takeOutcome } from "./answer";
 import { Cluster } from "./cluster";
-import { Shift } from "./handlers/shift";
+import { WorkerLoop } from "./handlers/worker-loop";
 import { Lease } from "./lease";
 import { LongWaits } from "./long-waits";
 import type { SentRequest } from "./sender";
@@ -46,7 +46,7 @@ const responses = new Table<(response: RawResponse | string) => void>();
 /** The leases that the application holds. */
 const leases = new Table<Lease>();
 
-const shifts = new Table<Shift>();
+const workerLoops = new Table<WorkerLoop>();
 
 const outbox: FromWorker[] = [];
 const flush = coalesced(() => parentPort?.postMessage(outbox.splice(0)));
@@ -88,7 +88,7 @@ parentPort?.on("message", (messages: ToWorker[]) => {
     else if (message[0] === "abort") calls.get(message[1])?.abort(ABORTED);
     else if (message[0] === "response") responses.take(message[1])?.(message[2]);
     else if (message[0] === "exit") void exit(message[1], message[2]);
-    else if (isFromHandlers(message)) shifts.get(message[1])?.receive(message);
+    else if (isFromHandlers(message)) workerLoops.get(message[1])?.receive(message);
     else void respond(message);
   }
 });
@@ -105,7 +105,7 @@ async function respond(call: Call): Promise<void> {
   }
   calls.take(id);
   responses.take(id);
-  shifts.take(id);
+  workerLoops.take(id);
   clients.get(call[2])?.waits?.delete(id);
   onFinished();
 }
@@ -150,9 +150,11 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
       );
     case "work": {
-      const shift = new Shift(call[1], cluster, call[3], call[4], post, (it) => warn(call[1], it));
-      shifts.set(call[1], shift);
-      return shift.run(signal);
+      const loop = new WorkerLoop(call[1], cluster, call[3], call[4], post, (it) =>
+        warn(call[1], it),
+      );
+      workerLoops.set(call[1], loop);
+      return loop.run(signal);
     }
     case "release":
       return leases.take(call[3])?.release(call[4]);

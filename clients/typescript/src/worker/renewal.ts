@@ -16,7 +16,7 @@ const RESPONSE_MS_MIN = 500;
 const RETRY_MS_MAX = 1000;
 /** Lets a short lease count as fresh after a slow round trip. */
 const FRESH_SLACK_MS = 250;
-const ENDED_CODES = ["stale_attempt", "final", "unknown_job"];
+export const ENDED_CODES = ["stale_attempt", "final", "unknown_job"];
 /** Shared memory is costly to allocate and to send, so permits use slots of a page in turn. */
 const PAGE_SLOTS = 256;
 

@@ -8,16 +8,15 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Any, TypeVar
 
-from .._call import Call, Json, path
 from .._cluster import Cluster
-from .._job import AsyncJob, Job
+from .._job import AsyncJob, Job, read_job
 from .._running_job import RunningJob
 from .._runtime import log, loop, spawn
 from .._strict import strict
 from .handlers import Executor, Tasks, Threads
 from .options import Settings
 from .registration import prepare_test_node
-from .shift import Shift
+from .worker_loop import WorkerLoop
 
 J = TypeVar("J", Job, AsyncJob)
 Handler = Callable[[RunningJob], object]
@@ -29,12 +28,12 @@ class _Worker:
     def __init__(self, cluster: Cluster, handlers: Mapping[str, Handler], settings: Settings) -> None:
         self._cluster = cluster
         self._handlers = dict(handlers)
-        self._shift = Shift(settings)
+        self._worker_loop = WorkerLoop(settings)
         self._used = threading.Lock()
 
     def drain(self) -> None:
         """Accepts no more jobs, so that `run` returns once the running ones have ended. It is thread-safe."""
-        loop().post(self._shift.drain)
+        loop().post(self._worker_loop.drain)
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[None]:
@@ -45,7 +44,7 @@ class _Worker:
 
         def on_signal(number: int, _: object) -> None:
             if pid == os.getpid():
-                loop().post(self._shift.on_signal)
+                loop().post(self._worker_loop.on_signal)
             else:
                 # A handler's forked child must still end when it is terminated.
                 restore()
@@ -65,17 +64,17 @@ class _Worker:
 
     async def _prepare(self) -> None:
         """Runs on the loop, where a client under pytest already has its node."""
-        if self._cluster.test_node or self._cluster.is_of_fixture:
+        if self._cluster.test_node or self._cluster.is_fixture_client:
             await prepare_test_node(self._cluster.sender, self._handlers)
 
     async def _work(self, executor: Executor, until: Job | AsyncJob | None) -> None:
         # A task of its own, because it must enforce the lease for as long as any handler runs.
-        working = spawn(self._shift.run(self._cluster.config, executor))
+        working = spawn(self._worker_loop.run(self._cluster.config, executor))
         waiting = spawn(self._drain_after(until)) if until else None
         try:
             await asyncio.shield(working)
         except asyncio.CancelledError:
-            self._shift.stop("the worker was cancelled, or its client closed")
+            self._worker_loop.stop("the worker was cancelled, or its client closed")
             raise
         finally:
             if waiting:
@@ -87,11 +86,7 @@ class _Worker:
         try:
             await job._wait(None)
         finally:
-            self._shift.drain()
-
-    async def _read(self, job: Job | AsyncJob) -> Json:
-        """A wait reports only a summary."""
-        return await self._cluster.send(Call("GET", path("jobs", job.id)))
+            self._worker_loop.drain()
 
 
 def _submitted(job: object, kind: type[J]) -> J:
@@ -118,7 +113,8 @@ class Worker(_Worker):
         self._cluster.run(self._prepare())
         job = _submitted(submit(), Job)
         self._run(job)
-        return Job(self._cluster, self._cluster.run(self._read(job)))
+        # A wait reports only a summary.
+        return Job(self._cluster, self._cluster.run(read_job(self._cluster, job.id)))
 
     def _run(self, until: Job | None) -> None:
         with self._running(), contextlib.closing(Threads(self._handlers)) as threads:
@@ -139,7 +135,7 @@ class AsyncWorker(_Worker):
         await self._cluster.arun(self._prepare())
         job = _submitted(await submit(), AsyncJob)
         await self._run(job)
-        return AsyncJob(self._cluster, await self._cluster.arun(self._read(job)))
+        return AsyncJob(self._cluster, await self._cluster.arun(read_job(self._cluster, job.id)))
 
     async def _run(self, until: AsyncJob | None) -> None:
         with self._running():
@@ -147,7 +143,7 @@ class AsyncWorker(_Worker):
             try:
                 await asyncio.shield(working)
             except asyncio.CancelledError:
-                loop().post(self._shift.stop, "the worker was cancelled")
+                loop().post(self._worker_loop.stop, "the worker was cancelled")
                 (error,) = await asyncio.gather(working, return_exceptions=True)
                 if isinstance(error, Exception):
                     log.warning("%s", error)

@@ -1,6 +1,7 @@
 """Sends a worker's polls, and keeps its lease."""
 
 import asyncio
+import enum
 import math
 import random
 import time
@@ -30,6 +31,11 @@ DENIALS_MAX = 5
 OnResponse = Callable[[Json, set[Key]], bool]
 
 
+class PollKind(enum.Enum):
+    LONG_POLL = enum.auto()
+    REPORT = enum.auto()
+
+
 class Polls:
     """At most one long poll and one report are in flight."""
 
@@ -56,8 +62,8 @@ class Polls:
         self._sender, self._settings, self._ledger = sender, settings, ledger
         self._on_response, self._wake = on_response, wake
         self._epoch = sender.epoch
-        self._tasks: dict[bool, asyncio.Task[None]] = {}
-        self._pauses = {False: 0.0, True: 0.0}
+        self._tasks: dict[PollKind, asyncio.Task[None]] = {}
+        self._pauses = dict.fromkeys(PollKind, 0.0)
         self._long_poll_at = -math.inf
         self._renewed_at = -math.inf
         self._server_timeout = 0.0
@@ -69,12 +75,12 @@ class Polls:
     def send(self) -> float:
         """Starts the polls that are due. Returns when to call it again, unless it wakes the worker first."""
         must_report = self._ledger.has_reports() or (self.is_draining and not self._is_drain_reported)
-        if must_report and True not in self._tasks:
-            self._tasks[True] = spawn(self._poll(is_report=True))
+        if must_report and PollKind.REPORT not in self._tasks:
+            self._tasks[PollKind.REPORT] = spawn(self._poll(PollKind.REPORT))
             self._long_poll_at = now() + SLOW_REPORT_S
-        if False not in self._tasks and now() >= self._long_poll_at:
-            self._tasks[False] = spawn(self._poll(is_report=False))
-        return math.inf if False in self._tasks else self._long_poll_at
+        if PollKind.LONG_POLL not in self._tasks and now() >= self._long_poll_at:
+            self._tasks[PollKind.LONG_POLL] = spawn(self._poll(PollKind.LONG_POLL))
+        return math.inf if PollKind.LONG_POLL in self._tasks else self._long_poll_at
 
     def close(self) -> None:
         for task in self._tasks.values():
@@ -90,26 +96,28 @@ class Polls:
             "draining": self.is_draining,
         }
 
-    async def _poll(self, is_report: bool) -> None:
-        if pause := self._pauses[is_report]:
+    async def _poll(self, kind: PollKind) -> None:
+        if pause := self._pauses[kind]:
             await asyncio.sleep(pause * random.uniform(0.5, 1))
         forgotten, began = set[Key](), now()
         self._ledger.watchers.append(forgotten)
         try:
-            made_progress = await self._exchange(is_report, forgotten)
+            made_progress = await self._exchange(kind, forgotten)
         except Exception as error:
             self.error, made_progress = error, False
         self._ledger.watchers = [it for it in self._ledger.watchers if it is not forgotten]
-        has_waited = now() - began >= min(PAUSE_MAX_S, self._server_timeout / 6) > 0
+        # The server timeout is 0 until the first response.
+        has_waited = self._server_timeout > 0 and now() - began >= min(PAUSE_MAX_S, self._server_timeout / 6)
         longer = min(max(pause * 2, PAUSE_MIN_S), PAUSE_MAX_S)
-        self._pauses[is_report] = 0 if made_progress or has_waited else longer
-        if is_report and made_progress:
+        self._pauses[kind] = 0 if made_progress or has_waited else longer
+        if kind is PollKind.REPORT and made_progress:
             self._long_poll_at = now() + QUIET_S
-        del self._tasks[is_report]
+        del self._tasks[kind]
         self._wake()
 
-    async def _exchange(self, is_report: bool, forgotten: set[Key]) -> bool:
+    async def _exchange(self, kind: PollKind, forgotten: set[Key]) -> bool:
         """Returns whether it made progress, and raises what ends the worker."""
+        is_report = kind is PollKind.REPORT
         interval = min(self._server_timeout / 3, WAIT_MAX_S)
         # After a failure, the lease needs a quick renewal.
         wait = 0 if is_report or self._failing_since < math.inf else interval
@@ -118,8 +126,8 @@ class Polls:
         # The worker's jobs belong to this cluster, and not to one that replaces it.
         call.epoch, call.may_be_applied = self._epoch, True
         # A report waits for a commit.
-        patience = WAIT_MAX_S if is_report else RESPONSE_TIMEOUT_S
-        call.response_timeout = min(patience, max(interval, 0.5)) if interval else WAIT_MAX_S
+        timeout_max = WAIT_MAX_S if is_report else RESPONSE_TIMEOUT_S
+        call.response_timeout = min(timeout_max, max(interval, 0.5)) if interval else WAIT_MAX_S
         try:
             status, response = await self._sender.attempt(call, is_urgent=not wait)
         except (Failure, ApiError) as failure:
@@ -131,10 +139,14 @@ class Polls:
         if response.get("standby") and not self.is_on_standby:
             log.warning("waiting until the previous worker %s has drained", self.server)
         self.is_on_standby = bool(response.get("standby"))
-        is_news = not interval or self._failing_since < math.inf or body["draining"] > self._is_drain_reported
-        self._is_drain_reported |= bool(body["draining"])
+        is_first_response = not interval
+        has_recovered = self._failing_since < math.inf
+        is_first_drain_report = bool(body["draining"]) and not self._is_drain_reported
+        if is_first_drain_report:
+            self._is_drain_reported = True
         self._failing_since, self._has_warned, self._denials = math.inf, False, 0
-        return self._on_response(response, forgotten) or is_news
+        has_changes = self._on_response(response, forgotten)
+        return has_changes or is_first_response or has_recovered or is_first_drain_report
 
     def _renew(self, response: Json, sent_at: float) -> bool:
         """Returns false if the response is so late, as in a paused process, that no job may start."""

@@ -132,8 +132,8 @@ export class Polls {
     const poll = { incarnation, number: ++this.#number, holds: this.ledger.holds(), draining };
     const body = JSON.stringify({ ...poll, ...reports, wait_ms: waitMs });
     // A report waits for a commit.
-    const patienceMs = isReport ? WAIT_MS_MAX : RESPONSE_MS;
-    const responseMs = intervalMs ? Math.min(patienceMs, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
+    const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
+    const responseMs = intervalMs ? Math.min(timeoutMsMax, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
     const answer = await this.sender.attempt(
       { method: "POST", path: `${serverPath(this.server)}/poll`, body },
       { signal, responseMs: waitMs + responseMs, isLongPoll: waitMs > 0 },
@@ -147,10 +147,12 @@ export class Polls {
       this.listener.warn(`waiting until the previous worker ${this.server} has drained`);
     }
     this.isOnStandby = response.standby === true;
-    const isNews = !intervalMs || wasFailing || (draining && !this.#isDrainReported);
+    const isFirstResponse = !intervalMs;
+    const isFirstDrainReport = draining && !this.#isDrainReported;
     this.#isDrainReported ||= draining;
     [this.#failingSince, this.#hasWarned, this.#denials] = [Infinity, false, 0];
-    return this.listener.apply(response, forgotten) || isNews;
+    const hasChanges = this.listener.apply(response, forgotten);
+    return hasChanges || isFirstResponse || wasFailing || isFirstDrainReport;
   }
 
   /** Returns false if the response is so late, as in a paused process, that no job may start. */
@@ -170,8 +172,9 @@ export class Polls {
   async #onRejection({ status, body, sentAt }: Answer, completed: Reference[]): Promise<boolean> {
     const error = rejection(status, body);
     // A proxy's response says nothing about this worker.
-    const isPassing = [413, 429].includes(status) || status >= 500;
-    if (isPassing || error.code === "unexpected_response") return this.#noteFailure(error.message);
+    const isTransient = [413, 429].includes(status) || status >= 500;
+    if (isTransient || error.code === "unexpected_response")
+      return this.#noteFailure(error.message);
     if (error.code === "unknown_server") {
       // It may have been registered since.
       if (sentAt < this.#renewedAt) return false;

@@ -31,7 +31,7 @@ async def leave(sender: Sender, server: str, incarnation: int) -> None:
     try:
         await asyncio.wait_for(sender.send(call), LEAVE_TIME_S)
     except (FermataError, asyncio.TimeoutError) as error:
-        log.warning("worker %s could not say that it leaves: %s", server, str(error) or "no response")
+        log.warning("worker %s failed to leave the cluster: %s", server, str(error) or "no response")
 
 
 def _print(why: str) -> None:

@@ -1,12 +1,13 @@
-// One run of a worker, on the worker thread: it starts and stops handlers, and drains.
+// A worker's event loop, on the worker thread: it starts and stops handlers, and drains.
 //
 // working ──► draining: jobs finish ──► stopping: handlers are told ──► the process exits if one goes on
 import { writeSync } from "node:fs";
 import { FermataError, messageOf } from "../../errors";
 import type { FromHandlers, Result, Stop, ToHandlers } from "../../handlers/messages";
-import { STOP_REASONS, StopBoard, type WorkerSettings } from "../../handlers/messages";
+import { STOP_REASONS, SharedStopState, type WorkerSettings } from "../../handlers/messages";
 import { now } from "../../time";
 import { bodyOf } from "../answer";
+import { ENDED_CODES } from "../renewal";
 import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
 import { until } from "../tasks";
@@ -23,13 +24,12 @@ const HALT_MS = 1000;
 const SLEEP_MS_MAX = 1000;
 /** A wrapper such as npm forwards a signal, so that it arrives twice. */
 const DEBOUNCE_MS = 200;
-const ENDED_CODES = ["stale_attempt", "final", "unknown_job"];
 
 const kill = () => process.kill(process.pid, "SIGKILL");
 
-export class Shift {
+export class WorkerLoop {
   readonly #ledger = new Ledger();
-  readonly #board: StopBoard;
+  readonly #stopState: SharedStopState;
   readonly #calls = new Map<number, Running>();
   /** The calls that have a grace period. */
   readonly #told = new Set<Running>();
@@ -56,7 +56,7 @@ export class Shift {
     private readonly post: (message: ToHandlers) => void,
     private readonly warn: Warn,
   ) {
-    this.#board = new StopBoard(memory);
+    this.#stopState = new SharedStopState(memory);
   }
 
   receive(message: FromHandlers): void {
@@ -119,7 +119,7 @@ export class Shift {
     await until(now() + LEAVE_MS, new Signal(), (signal) =>
       this.sender.send({ method: "POST", path, body }, { signal }).then(bodyOf),
     ).catch((error) =>
-      this.warn(`worker ${server} could not say that it leaves: ${messageOf(error)}`),
+      this.warn(`worker ${server} failed to leave the cluster: ${messageOf(error)}`),
     );
   }
 
@@ -210,7 +210,7 @@ export class Shift {
   #notify(running: Running, stop: Stop): void {
     if (running.stop) return;
     running.stop = stop;
-    this.#board.setStop(running.call, stop);
+    this.#stopState.setStop(running.call, stop);
     this.post(["stop", this.id, running.call, stop]);
   }
 
@@ -223,7 +223,7 @@ export class Shift {
   }
 
   #apply(response: PollResponse, forgotten: Set<string>): boolean {
-    this.#board.setUsableUntil(this.#polls.usableUntil);
+    this.#stopState.setUsableUntil(this.#polls.usableUntil);
     const traces = new Map(Object.entries(response.traceparents ?? {}));
     const changes = [
       ...response.completed.map((result) => this.#onCompleted(result)),

@@ -1,4 +1,4 @@
-"""One run of a worker, on the background loop: it starts and stops handlers, and drains.
+"""A worker's event loop, a task on the background loop: it starts and stops handlers, and drains.
 
 working ──► draining: jobs finish ──► stopping: handlers are told ──► the process exits if one goes on
 """
@@ -6,7 +6,7 @@ working ──► draining: jobs finish ──► stopping: handlers are told �
 import asyncio
 import math
 
-from .._attempt import LEASE_ENDING, Attempt
+from .._attempt import LEASE_ENDING
 from .._call import Json, parse_time
 from .._completion import ENDED_CODES
 from .._config import Config
@@ -15,7 +15,7 @@ from .._lending import JobLender
 from .._running_job import RunningJob
 from .._runtime import log, loop, now, resolve, spawn, wait_until
 from .._sender import Sender
-from . import departure
+from . import shutdown
 from .handlers import CODE_INTERRUPTED, Execution, Executor
 from .ledger import Key, Ledger, key_of
 from .options import Settings
@@ -34,7 +34,7 @@ STALE = "the attempt is no longer current"
 _STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": "it exceeded its time limit", "stale": STALE}
 
 
-class Shift:
+class WorkerLoop:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._ledger = Ledger()
@@ -103,7 +103,7 @@ class Shift:
             if polls.error:
                 raise polls.error
             if not polls.is_on_standby:
-                await departure.leave(sender, server, polls.incarnation)
+                await shutdown.leave(sender, server, polls.incarnation)
         finally:
             sender.close()
         unreported = len(self._ledger.ended)
@@ -134,7 +134,7 @@ class Shift:
         """Returns the next one."""
         running, polls = self._ledger.running, self._polls
         if running and now() >= polls.exit_at:
-            departure.exit_now(f"{LEASE_ENDING}, and these jobs still run: {', '.join(running)}")
+            shutdown.exit_now(f"{LEASE_ENDING}, and these jobs still run: {', '.join(running)}")
         if now() >= polls.usable_until:
             # No grace applies, because a handler may go on if the lease is renewed after all.
             for execution in running.values():
@@ -164,7 +164,7 @@ class Shift:
                 self._on_end(execution)
             polls = self._polls
             report = polls.body() | {"draining": True, "completed": list(self._ledger.ended.values())}
-            departure.exit_and_report(why, self._config, polls.server, report)
+            shutdown.exit_and_report(why, self._config, polls.server, report)
 
     def _tell(self, execution: Execution, reason: str) -> bool:
         is_new = execution not in self._grace_ends
@@ -231,7 +231,8 @@ class Shift:
             attempt=offer["attempt"],
             scheduled_at=parse_time(due) if due else None,
         )
-        job._attempt = Attempt(job.id, job.tenant, traceparent, lambda: self._polls.usable_until)
+        job._attempt.traceparent = traceparent
+        job._attempt.usable_until = lambda: self._polls.usable_until
         return Execution(job, JobLender(self._config, job.id, job.attempt, job.tenant), self._on_end)
 
     def _on_stop_order(self, order: Json) -> bool:
