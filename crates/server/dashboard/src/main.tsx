@@ -3,6 +3,7 @@ import "./styles/theme.css";
 import "./styles/layout.css";
 import "./styles/controls.css";
 import "./styles/data.css";
+import "./styles/workflow.css";
 import { render } from "preact";
 import { useErrorBoundary } from "preact/hooks";
 import { LoadState, PageHeader } from "./components/layout";

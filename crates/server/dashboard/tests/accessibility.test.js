@@ -1,9 +1,9 @@
 // axe-core's default rules on every page and dialog, in both themes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import axe from "axe-core";
+import { violations } from "./harness/axe.js";
 import { button, confirm, field, gone, logIn, see, visit } from "./harness/browser.js";
-import { cluster, hasTexts, hourly, pageTest } from "./harness/fixture.js";
+import { cluster, hourly, pageTest } from "./harness/fixture.js";
 import { budget, define, permit, tokens } from "./harness/quotas.js";
 
 // A route, a text that shows that it has loaded, and the buttons that open its dialogs.
@@ -39,23 +39,6 @@ const PAGES = {
     ["nowhere", "Page not found"],
   ],
 };
-
-async function violations(page, name) {
-  await hasTexts(page.getByText(/^(Loading|Checking|Counting).*…$/), []);
-  // The page's content security policy forbids a script tag.
-  if (await page.evaluate(() => !window.axe)) await page.evaluate(axe.source);
-  const found = [];
-  for (const colorScheme of ["dark", "light"]) {
-    await page.emulateMedia({ colorScheme });
-    await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
-    const rules = await page.evaluate(
-      async () => (await window.axe.run({ resultTypes: ["violations"] })).violations,
-    );
-    for (const { id, nodes } of rules)
-      found.push(`${name}, ${colorScheme}: ${id} at ${nodes[0].html}: ${nodes[0].failureSummary}`);
-  }
-  return found;
-}
 
 test("the cluster has work in every severity", async () => {
   await define("org", {

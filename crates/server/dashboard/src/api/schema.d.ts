@@ -2281,6 +2281,7 @@ export interface components {
              * @description The current revision. In a `PUT`, the expected revision.
              */
             revision?: number | null;
+            run?: components["schemas"]["Runner"] | null;
             /**
              * Format: int64
              * @description Its jobs in `starting` and `active`. This and the next six fields are returned only with
@@ -2390,6 +2391,11 @@ export interface components {
              * @description How many of them are permits, which cannot be rerun.
              */
             permits: number;
+            /**
+             * Format: int64
+             * @description How many are steps of a workflow that a script drove, and that has ended. They cannot be rerun either.
+             */
+            script_steps?: number;
         };
         /** @description The failures that were neither rerun nor dismissed. */
         Failures: {
@@ -2889,7 +2895,7 @@ export interface components {
             error_group?: string | null;
             /** @description The event from which it was launched. */
             event?: string | null;
-            /** @description Who executes it. */
+            /** @description Who executes it. It is `server` for a workflow with `run: cluster`, because no caller holds that. */
             executor: components["schemas"]["Executor"];
             /** @description The id. */
             id: string;
@@ -2936,11 +2942,14 @@ export interface components {
             reason?: components["schemas"]["AbortReason"] | null;
             /** @description The job whose launch replaced it (S186). */
             replaced_by?: string | null;
+            /** @description Why a workflow's job or step that did not succeed cannot be rerun, if so. */
+            rerun_error?: string | null;
             result?: components["schemas"]["JobResult"] | null;
             /** @description Its rerun, which may no longer be retained (S100). */
             retried_as?: string | null;
             /** @description The job that it reruns (S100). */
             retry_of?: string | null;
+            run?: components["schemas"]["Runner"] | null;
             scheduled_at?: components["schemas"]["Timestamp"] | null;
             /** @description The server of the current or last attempt. */
             server?: string | null;
@@ -2948,6 +2957,8 @@ export interface components {
             started_at?: components["schemas"]["Timestamp"] | null;
             /** @description The state. */
             state: components["schemas"]["JobState"];
+            /** @description The steps of a workflow with `run: cluster`, each after its predecessors; absent in lists. */
+            steps?: components["schemas"]["Step"][];
             /** @description Whether this is a take from a quota or a charge to it; absent if not (S86). */
             take?: boolean;
             /** @description The tenant (S69). */
@@ -3427,12 +3438,15 @@ export interface components {
         };
         /** @description A node of a workflow: jobs launched from it share a pool within one execution (S9). */
         Node: {
+            /** @description The nodes whose steps must succeed before this one's is submitted. Needs `run: cluster` (S206). */
+            after?: string[];
             /** @description The default event for jobs launched from this node. */
             event?: string | null;
             /** @description The id, unique within the workflow. */
             id: string;
             /** @description Its limits (S7), at most 16. */
             limits?: components["schemas"]["Limit"][];
+            params?: components["schemas"]["Params"] | null;
             /** @description The quota under which its jobs run (S79). */
             quota?: string | null;
             /** @description A display name. */
@@ -4438,6 +4452,16 @@ export interface components {
             retried: number;
             /**
              * Format: int64
+             * @description How many of `not_retryable` are steps of a workflow that a script drove, and that has ended.
+             */
+            script_steps?: number;
+            /**
+             * Format: int64
+             * @description How many of `not_retryable` are the jobs of such workflows.
+             */
+            script_workflows?: number;
+            /**
+             * Format: int64
              * @description How many of `not_retryable` were skipped because a later submission replaced their dedup key (S192).
              */
             superseded?: number;
@@ -4486,6 +4510,11 @@ export interface components {
          * @enum {string}
          */
         Role: "leader" | "follower" | "candidate" | "learner" | "unreachable";
+        /**
+         * @description Who submits the steps of a workflow.
+         * @enum {string}
+         */
+        Runner: "caller" | "cluster";
         /** @description When a schedule is due, and what has become of its due times since it was added. */
         ScheduleStatus: {
             /**
@@ -4872,6 +4901,34 @@ export interface components {
              */
             succeeded: number;
         };
+        /** @description A step of a workflow's job. It is kept as long as that job, even if its own has expired. */
+        Step: {
+            /** @description The nodes whose steps must succeed first. */
+            after?: string[];
+            /** @description For humans: why a `pending`, `waiting` or `skipped` step has not run. The wording may change. */
+            cause?: string | null;
+            ended_at?: components["schemas"]["Timestamp"] | null;
+            /** @description Why it failed: the last line of its error, its exit code, its abort reason, or why it was rejected. */
+            error?: string | null;
+            /** @description The event that it runs. */
+            event: string;
+            /** @description Its job, while that is retained. */
+            job?: string | null;
+            /** @description The id of its node. */
+            node: string;
+            /** @description Whether it succeeded in a job that this one reruns, and was therefore not repeated. */
+            reused?: boolean;
+            started_at?: components["schemas"]["Timestamp"] | null;
+            /** @description The state. */
+            state: components["schemas"]["StepState"];
+            /** @description The node's display name. */
+            title?: string | null;
+        };
+        /**
+         * @description The state of a step.
+         * @enum {string}
+         */
+        StepState: "pending" | "waiting" | "running" | "succeeded" | "failed" | "cancelled" | "skipped";
         /** @description An attempt that must be stopped. */
         StopOrder: {
             /**
@@ -5425,10 +5482,12 @@ export interface components {
             /** @description The quota that governs its pool (S80). */
             quota?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
+            run?: components["schemas"]["Runner"] | null;
             /** @description The server of that attempt. */
             server?: string | null;
             /** @description The current state, or the state right after the launch. */
             state: components["schemas"]["JobState"];
+            step?: components["schemas"]["Step"] | null;
             /** @description The tenant. `position` and `behind` then refer to the tenant's own queue (S69). */
             tenant?: string | null;
             times_out_at?: components["schemas"]["Timestamp"] | null;

@@ -46,6 +46,7 @@ export type Server = Schemas["ServerView"];
 export type Session = Schemas["SessionView"];
 export type Spending = Schemas["Spending"];
 export type Stats = Schemas["Statistics"];
+export type Step = Schemas["Step"];
 export type StoredQuota = With<Quota, "name" | "pool" | "rates" | "usage">;
 export type TenantQueue = Schemas["TenantView"];
 export type TenantUsage = Schemas["TenantUsage"];

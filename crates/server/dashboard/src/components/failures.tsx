@@ -31,10 +31,11 @@ const COLUMNS: Column<FailureGroup>[] = [
   {
     title: "Jobs",
     kind: "numeric",
-    cell: ({ jobs, permits }) => (
+    cell: ({ jobs, permits, script_steps = 0 }) => (
       <>
         <b>{number(jobs)}</b>
         {permits > 0 && <small>{plural(permits, "permit")} cannot be rerun</small>}
+        {script_steps > 0 && <small>{plural(script_steps, "script step")} cannot be rerun</small>}
       </>
     ),
   },
@@ -65,7 +66,7 @@ export function FailureGroups(props: {
   const pages = Math.ceil(rows.length / ROWS_MAX);
   const page = Math.max(0, Math.min(wanted, pages - 1));
   const total = rows.reduce((sum, { jobs }) => sum + jobs, only ? 0 : other);
-  function actions({ id, error, jobs, permits }: FailureGroup) {
+  function actions({ id, error, jobs, permits, script_steps = 0 }: FailureGroup) {
     const filter = { ...scope, error_group: id };
     return (
       <>
@@ -77,7 +78,7 @@ export function FailureGroups(props: {
             Show
           </a>
         )}
-        {canAct && jobs > permits && (
+        {canAct && jobs > permits + script_steps && (
           <DialogButton label="Rerun">
             <RetryJobsDialog filter={filter} errorLine={error} />
           </DialogButton>

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import type { Case, EventDefinition, ScheduleStatus } from "../api/types";
 import { list, number, words } from "../format";
+import { needsScript } from "../workflow";
 import { Field, Fields } from "./form";
 import { Card } from "./layout";
 import { type Column, Table } from "./table";
@@ -76,14 +77,20 @@ export function ScheduleEditor({
   return (
     <Card title="Schedule and notifications">
       <div class="body stack">
-        <Field
-          name="schedule"
-          label="Schedule"
-          placeholder="None"
-          hint="Cron expressions such as 0 2 * * *, separated by semicolons"
-          value={text}
-          onChange={(typed) => type(typed?.toString())}
-        />
+        {needsScript(event) ? (
+          <p class="muted">
+            A schedule needs a workflow with <code>run: cluster</code>.
+          </p>
+        ) : (
+          <Field
+            name="schedule"
+            label="Schedule"
+            placeholder="None"
+            hint="Cron expressions such as 0 2 * * *, separated by semicolons"
+            value={text}
+            onChange={(typed) => type(typed?.toString())}
+          />
+        )}
         <Fields value={event} onChange={nullIfCleared} specs={SPECS} />
       </div>
     </Card>

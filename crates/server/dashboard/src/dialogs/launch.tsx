@@ -16,6 +16,7 @@ import { figure, unitName } from "../format";
 import { usePoll, useSettled } from "../state/poll";
 import { href } from "../state/route";
 import { session, useCanLaunch, useCanSetLimits } from "../state/session";
+import { needsScript } from "../workflow";
 
 interface Draft {
   event: string;
@@ -105,11 +106,6 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
       onSubmit={launch}
       error={settled === draft ? preview.error : undefined}
     >
-      {event.type === "workflow" && (
-        <p class="notice info">
-          Your code must confirm and renew a workflow job, or it is aborted.
-        </p>
-      )}
       <Fields
         value={draft}
         onChange={setDraft}
@@ -145,7 +141,7 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
 }
 
 export function LaunchButton({ event }: { event: EventDefinition }) {
-  return useCanLaunch(event) && event.enabled ? (
+  return useCanLaunch(event) && event.enabled && !needsScript(event) ? (
     <DialogButton label="Submit job">
       <LaunchDialog event={event} />
     </DialogButton>

@@ -45,11 +45,11 @@ function isBoundTo(event: string | null | undefined, capacityKey: unknown) {
   return events.some((id) => id === event) || capacity_keys.some((key) => key === capacityKey);
 }
 
-export function useCanLaunch({ id, type, quota, category, limits }: EventDefinition) {
+export function useCanLaunch({ id, quota, category, limits }: EventDefinition) {
   const { role, targets, capacity_keys = [] } = session.use() ?? {};
   if (role !== "submitter") return role === "admin";
-  // Without targets, a key launches only what the caller runs.
-  if (targets?.length === 0 && type !== "workflow") return false;
+  // Without targets, a key submits only what the caller runs, and the dashboard runs nothing.
+  if (targets?.length === 0) return false;
   const limit = limits.find((it) => it.type === "job" && it.enabled);
   // The server decides about a capacity key that the event may inherit from its category.
   const mayInherit = !quota && !limit && Boolean(category) && capacity_keys.length > 0;

@@ -83,10 +83,21 @@ function LeaderChanges({ changes = [] }: { changes?: LeaderChange[] }) {
   );
 }
 
-function serverStatus({ draining, enabled, failing, online }: Server) {
+function serverStatus({ id, draining, enabled, failing, online }: Server) {
   if (draining && online) return <Badge tone="warn">Draining</Badge>;
   if (!enabled) return <Badge>Disabled</Badge>;
-  if (online && failing) return <Badge tone="bad">Failing: {number(failing)} in a row</Badge>;
+  if (online && failing) {
+    return (
+      <>
+        <Badge tone="bad">Failing</Badge>
+        <small>
+          <a href={withQuery("#/jobs", { server: id, result: "failed" })}>
+            {number(failing)} attempts in a row
+          </a>
+        </small>
+      </>
+    );
+  }
   return online ? <Badge tone="good">Online</Badge> : <Badge tone="bad">Offline</Badge>;
 }
 

@@ -4,6 +4,7 @@ import type { EventDefinition } from "../api/types";
 import { DocumentForm } from "../components/document-form";
 import { EventResults } from "../components/event-results";
 import { Fields, integer, ListField, QUEUE_TIMEOUT } from "../components/form";
+import { Graph } from "../components/graph";
 import { Card, PageHeader, Tile } from "../components/layout";
 import { INHERIT_RATES, LimitEditor } from "../components/limit-editor";
 import { PauseText } from "../components/pause";
@@ -14,7 +15,7 @@ import {
   NotRun,
   ScheduleEditor,
 } from "../components/schedule";
-import { Ago, JobLink, JobState, Ratio } from "../components/values";
+import { Ago, JobLink, JobState, Link, Ratio } from "../components/values";
 import { LaunchButton } from "../dialogs/launch";
 import { PauseButtons } from "../dialogs/pause";
 import { useMayHavePauses } from "../dialogs/upgrade";
@@ -22,6 +23,7 @@ import { number } from "../format";
 import { eventPool } from "../ids";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
+import { needsScript } from "../workflow";
 
 const QUOTA = { label: "Quota", placeholder: "None" };
 
@@ -81,12 +83,20 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
             onChange({ ...event, nodes: nodes.with(index, { ...node, limits }) })
           }
         >
-          <Fields
-            prefix={`nodes[${index}].`}
-            specs={{ quota: QUOTA }}
-            value={node}
-            onChange={(next) => onChange({ ...event, nodes: nodes.with(index, next) })}
-          />
+          <div class="stack">
+            {event.run === "cluster" && (
+              <p>
+                Runs <Link to="events" id={node.event} />{" "}
+                {node.after ? `after ${node.after.join(", ")}` : "when the workflow starts"}.
+              </p>
+            )}
+            <Fields
+              prefix={`nodes[${index}].`}
+              specs={{ quota: QUOTA }}
+              value={node}
+              onChange={(next) => onChange({ ...event, nodes: nodes.with(index, next) })}
+            />
+          </div>
         </LimitEditor>
       ))}
       {params && (
@@ -150,7 +160,17 @@ export function EventView({ id }: { id: string }) {
           <PauseText pause={stored.pause} />
         </p>
       )}
+      {stored && needsScript(stored) && (
+        <p class="notice info">
+          A script runs this workflow: <code>fermata exec --event {id} -- COMMAND</code>
+        </p>
+      )}
       {stored && hasStatus && <Summary event={stored} />}
+      {stored?.run === "cluster" && stored.nodes && (
+        <Card title="Order of nodes" aside="A node runs once those before it have succeeded">
+          <Graph nodes={stored.nodes.map((node) => ({ ...node, detail: `Event ${node.event}` }))} />
+        </Card>
+      )}
       {stored?.schedule_status && <NotRun status={stored.schedule_status} />}
       <DocumentForm path={path}>{editor}</DocumentForm>
       {stored && hasStatus && <EventResults path={path} />}

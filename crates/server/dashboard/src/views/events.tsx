@@ -16,6 +16,7 @@ import { describeLimit, describeQueueTimeout, number, plural } from "../format";
 import { eventPool } from "../ids";
 import { href } from "../state/route";
 import { useIsAdmin } from "../state/session";
+import { needsScript } from "../workflow";
 
 const COLUMNS: Column<EventDefinition>[] = [
   {
@@ -29,8 +30,15 @@ const COLUMNS: Column<EventDefinition>[] = [
   },
   {
     title: "Type",
-    cell: ({ type, nodes = [] }) =>
-      type === "workflow" ? `Workflow, ${plural(nodes.length, "node")}` : "Event",
+    cell: (event) =>
+      event.type === "workflow" ? (
+        <>
+          Workflow, {plural(event.nodes?.length ?? 0, "node")}
+          <small>{needsScript(event) ? "Run it with fermata exec" : "The cluster runs it"}</small>
+        </>
+      ) : (
+        "Event"
+      ),
   },
   {
     title: "Status",

@@ -4,6 +4,7 @@ import type { Forecast, Job } from "../api/types";
 import { Confirm, DialogButton } from "../components/dialog";
 import { ForecastView } from "../components/forecast";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
+import { Steps } from "../components/steps";
 import { Table } from "../components/table";
 import { Badge, Costs, failureTone, JobState, Link, TenantLink, Time } from "../components/values";
 import { PromoteDialog } from "../dialogs/promote";
@@ -18,6 +19,11 @@ async function load(path: string) {
   const { data: job, text } = await request<Job>("GET", path);
   const why = isWaiting(job) ? await get<Forecast>(`${path}/why`) : undefined;
   return { job, why, params: fieldText(text, "params") };
+}
+
+function describeExecutor({ run, take, server, executor }: Job) {
+  if (run === "cluster") return "Cluster";
+  return take ? "None: a take or charge" : (server ?? words(executor));
 }
 
 function Details({ job, params }: { job: Job; params?: string }) {
@@ -43,7 +49,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
                 job.queue_timeout_s == null ? undefined : describeQueueTimeout(job.queue_timeout_s),
               Workflow: job.workflow && (
                 <>
-                  <Link to="jobs" id={job.workflow.job} />, node {job.workflow.node}
+                  <Link to="jobs" id={job.workflow.job} />, step {job.workflow.node}
                 </>
               ),
             }}
@@ -53,7 +59,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
           <Facts
             items={{
               "Latest attempt": job.attempt || "None yet",
-              Executor: job.take ? "None: a take or charge" : (job.server ?? words(job.executor)),
+              Executor: describeExecutor(job),
               Throttles: job.throttles ?? 0,
               "Exit code": job.code,
               Started: <Time at={job.started_at} />,
@@ -114,8 +120,17 @@ function Details({ job, params }: { job: Job; params?: string }) {
   );
 }
 
-const isRetryable = ({ result, executor, retried_as }: Job) =>
-  Boolean(result) && result !== "succeeded" && executor !== "caller" && !retried_as;
+const isRetryable = ({ result, executor, retried_as, rerun_error }: Job) =>
+  Boolean(result) && result !== "succeeded" && executor !== "caller" && !retried_as && !rerun_error;
+
+function describeRerun({ run, workflow }: Job) {
+  const newRun = "repeats only the steps that did not succeed.";
+  if (run === "cluster") return `A new run ${newRun}`;
+  // A step does not say who runs its workflow.
+  if (workflow)
+    return `If the cluster runs this step's workflow, a new run ${newRun} Otherwise, a new job repeats this step.`;
+  return "A new job runs with the same parameters, and obeys all limits.";
+}
 
 function Reruns({ job: { retry_of, retried_as } }: { job: Job }) {
   return retry_of || retried_as ? (
@@ -160,13 +175,14 @@ export function JobView({ id }: { id: string }) {
             done="Cancellation requested"
             onSubmit={() => request("POST", `${path}/cancel`)}
           >
-            A waiting job is aborted. A running job is told to stop, and keeps its slot until it
-            does.
+            {job.run === "cluster"
+              ? "Its running steps are told to stop, and no other step starts."
+              : "A waiting job is aborted. A running job is told to stop, and keeps its slot until it does."}
           </Confirm>
         )}
         {canRetry && (
           <Confirm label="Retry" title={`Retry ${id}?`} done="Job retried" onSubmit={retry}>
-            A new job runs with the same parameters, and obeys all limits.
+            {describeRerun(job)}
           </Confirm>
         )}
       </PageHeader>
@@ -179,6 +195,7 @@ export function JobView({ id }: { id: string }) {
         </p>
       )}
       {job && <Reruns job={job} />}
+      {job?.rerun_error && <p class="notice info">Rerun is unavailable: {job.rerun_error}</p>}
       {state.error?.status === 404 ? (
         <Empty title="Job not found">
           Finished jobs are removed after the retention period. Check the ID, or{" "}
@@ -194,6 +211,7 @@ export function JobView({ id }: { id: string }) {
           </div>
         </Card>
       )}
+      {job?.steps && <Steps steps={job.steps} />}
       {job && <Details job={job} params={params} />}
     </>
   );

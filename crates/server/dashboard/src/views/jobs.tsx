@@ -21,7 +21,8 @@ import { href, route } from "../state/route";
 import { useCanRetry, useIsAdmin } from "../state/session";
 import { Heartbeat, useStream } from "../state/stream";
 
-function describeServer({ take, server, executor }: Job) {
+function describeServer({ take, server, executor, run }: Job) {
+  if (run === "cluster") return "Cluster";
   if (take) return "Take or charge";
   return server ?? (executor === "caller" ? "Caller" : "–");
 }

@@ -1,0 +1,96 @@
+// The steps of a workflow that the cluster runs.
+import type { Step } from "../api/types";
+import { list, number, words } from "../format";
+import { href } from "../state/route";
+import { Graph } from "./graph";
+import { Card } from "./layout";
+import { type Column, Table } from "./table";
+import { Badge, JobDuration, Link, type Tone } from "./values";
+
+const STATES: Record<Step["state"], { tone: Tone; symbol: string }> = {
+  failed: { tone: "bad", symbol: "✕" },
+  cancelled: { tone: "bad", symbol: "■" },
+  running: { tone: "info", symbol: "●" },
+  waiting: { tone: "warn", symbol: "◐" },
+  pending: { tone: "neutral", symbol: "○" },
+  skipped: { tone: "neutral", symbol: "–" },
+  succeeded: { tone: "good", symbol: "✓" },
+};
+
+const COLUMNS: Column<Step>[] = [
+  {
+    title: "Step",
+    cell: ({ node, title, job }) => (
+      <>
+        {job ? (
+          <a class="id" href={href("jobs", job)}>
+            {node}
+          </a>
+        ) : (
+          <b>{node}</b>
+        )}
+        <small>{title}</small>
+      </>
+    ),
+  },
+  {
+    title: "State",
+    cell: ({ state, reused }) => (
+      <>
+        <Badge tone={STATES[state].tone}>{words(state)}</Badge>
+        {reused && <small>In an earlier run</small>}
+      </>
+    ),
+  },
+  { title: "Duration", kind: "numeric", cell: (step) => <JobDuration job={step} /> },
+  { title: "Event", cell: ({ event }) => <Link to="events" id={event} /> },
+  {
+    title: "Details",
+    kind: "wide",
+    optional: true,
+    // A cause may begin with the ID of a node, which must keep its case.
+    cell: ({ error, cause }) => (error ? <span class="error-line">{error}</span> : cause),
+  },
+  {
+    title: "After",
+    kind: "wide",
+    optional: true,
+    cell: ({ after }) =>
+      after && (
+        <span class="clamped" title={after.join(", ")}>
+          {after.join(", ")}
+        </span>
+      ),
+  },
+];
+
+function describeCounts(steps: Step[]) {
+  const counts = Object.keys(STATES).map((state) => {
+    const count = steps.filter((step) => step.state === state).length;
+    return count && `${number(count)} ${state}`;
+  });
+  return list(...counts);
+}
+
+export function Steps({ steps }: { steps: Step[] }) {
+  const nodes = steps.map(({ node, title, after, state, job }) => ({
+    id: node,
+    title,
+    after,
+    tone: STATES[state].tone,
+    href: job ? href("jobs", job) : undefined,
+    detail: (
+      <>
+        <span aria-hidden="true">{STATES[state].symbol}</span> {words(state)}
+      </>
+    ),
+  }));
+  return (
+    <div class="steps short">
+      <Card title="Steps" aside={describeCounts(steps)}>
+        <Graph nodes={nodes} />
+        <Table rows={steps} rowKey={({ node }) => node} columns={COLUMNS} />
+      </Card>
+    </div>
+  );
+}
