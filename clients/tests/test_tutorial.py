@@ -139,7 +139,7 @@ def test_sizing_page(terminal):
 def test_jobs_page(terminal):
     page = "docs/jobs.md"
     disable, limit, cron, define, work, submit, promote, replace, *rest = blocks(page, "sh")
-    check, fail, rerun, work_on_steps, workflow, drain = rest
+    check, fail, rerun, drain = rest
     (terminal.directory / "sync.py").write_text(blocks(page, "python")[0])
     start_with_worker(terminal)
     terminal.run(disable + limit + cron + define)
@@ -159,16 +159,33 @@ def test_jobs_page(terminal):
     jobs = terminal.query("job list --event sync")["items"]
     assert len(jobs) == 6, "the page submits five jobs and reruns one"
 
+    terminal.run(drain)
+    worker.terminate()
+    assert "[sync-42] synced account 42\n" in finish(worker)
+
+
+def test_workflows_page(terminal):
+    page = "docs/workflows.md"
+    define, work, show, rerun, work_on_steps, workflow = blocks(page, "sh")
+    start_with_worker(terminal)
+    terminal.run(f"fermata server disable dev\n{define}")
+    terminal.start(f"exec {work}")
+
+    # The submission exits with an error, because the run fails.
+    shown = terminal.run(f"set +e\n{show}")
+    for row in blocks(page, "text")[0].splitlines():
+        cells = re.split(r"  +", row)
+        assert re.search(f"{cells[0]} +{cells[1]} .*{cells[-1].strip('…')}", shown), shown
+    terminal.run(rerun)
+    wait_for(lambda: terminal.query("event show nightly").get("last_success"), "the rerun")
+    assert len(terminal.query("job list --event stock")["items"]) == 1
+
     terminal.start(f"exec {work_on_steps}")
     assert terminal.run(workflow).endswith("fetched everything\n")
     (parent,) = terminal.query("job list --event import")["items"]
     steps = terminal.query("job list --event fetch")["items"]
     assert parent["result"] == "succeeded"
     assert [step["pool"] for step in steps] == [f"node:fetch@{parent['id']}"] * 5
-
-    terminal.run(drain)
-    worker.terminate()
-    assert "[sync-42] synced account 42\n" in finish(worker)
 
 
 def test_pausing_on_call(terminal):

@@ -18,6 +18,7 @@ use crate::pauses::PauseView;
 use crate::query::{Consistency, PageQuery};
 use crate::time::Timestamp;
 use crate::triggers::{self, ScheduleStatus};
+use crate::workflows::Runner;
 
 pub use crate::compat::events::*;
 
@@ -67,6 +68,9 @@ pub struct EventDefinition {
         deserialize_with = "bounds::list::<_, _, NODES_MAX>"
     )]
     pub nodes: Vec<NodeDefinition>,
+    /// Who submits a workflow's steps (S206). Defaults to `caller`, which responses omit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<Runner>,
     /// When a job's limits are resolved (S8).
     #[serde(default)]
     pub resolve_limits: ResolveLimits,
@@ -312,6 +316,16 @@ pub struct NodeDefinition {
     /// The quota under which its jobs run (S79).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<String>,
+    /// The nodes whose steps must succeed before this one's is submitted. Needs `run: cluster` (S206).
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, NODES_MAX>"
+    )]
+    pub after: Vec<String>,
+    /// Parameters of its step, merged into those of its event and the workflow. Needs `run: cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub params: Option<Params>,
 }
 
 impl NodeDefinition {

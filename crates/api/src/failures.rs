@@ -60,6 +60,9 @@ pub struct FailureGroup {
     pub jobs: u64,
     /// How many of them are permits, which cannot be rerun.
     pub permits: u64,
+    /// How many are steps of a workflow that a script drove, and that has ended. They cannot be rerun either.
+    #[serde(default)]
+    pub script_steps: u64,
     /// The earliest end.
     pub first_at: Timestamp,
     /// The latest end.

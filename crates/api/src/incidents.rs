@@ -199,6 +199,12 @@ pub struct RetryProgress {
     /// How many of `not_retryable` were skipped because a later submission replaced their dedup key (S192).
     #[serde(default)]
     pub superseded: u64,
+    /// How many of `not_retryable` are steps of a workflow that a script drove, and that has ended.
+    #[serde(default)]
+    pub script_steps: u64,
+    /// How many of `not_retryable` are the jobs of such workflows.
+    #[serde(default)]
+    pub script_workflows: u64,
     /// How many of `retried` are queued and have a queue timeout, which may abort them. A dry run
     /// counts all that have one.
     #[serde(default)]
@@ -222,6 +228,8 @@ impl RetryProgress {
         self.rejected += step.rejected;
         self.not_retryable += step.not_retryable;
         self.superseded += step.superseded;
+        self.script_steps += step.script_steps;
+        self.script_workflows += step.script_workflows;
         self.may_time_out += step.may_time_out;
         (self.after, self.through) = (step.after, step.through);
         for problem in step.problems {

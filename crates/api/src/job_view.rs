@@ -11,6 +11,7 @@ use crate::limits::SourcedLimit;
 use crate::params::Params;
 use crate::priority::Priority;
 use crate::time::Timestamp;
+use crate::workflows::{Runner, Step};
 
 /// A node of a running workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -189,8 +190,17 @@ pub struct Job {
     pub pool: Option<String>,
     /// The priority.
     pub priority: Priority,
-    /// Who executes it.
+    /// Who executes it. It is `server` for a workflow with `run: cluster`, because no caller holds that.
     pub executor: Executor,
+    /// Set if it is a workflow's job: who submits its steps (S206).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<Runner>,
+    /// The steps of a workflow with `run: cluster`, each after its predecessors; absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<Step>,
+    /// Why a workflow's job or step that did not succeed cannot be rerun, if so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rerun_error: Option<String>,
     /// The workflow node from which it was launched.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workflow: Option<WorkflowNode>,

@@ -76,3 +76,4 @@ pub mod vendor;
 pub mod warnings;
 pub mod watches;
 pub mod why;
+pub mod workflows;

@@ -22,6 +22,7 @@ use crate::pauses::PauseView;
 use crate::pools::{Override, Window};
 use crate::problem::{ProblemDetails, split_result};
 use crate::time::Timestamp;
+use crate::workflows::{Runner, Step};
 
 pub use crate::compat::why::*;
 
@@ -104,6 +105,12 @@ pub struct Explanation {
     /// The pause, event's `max`, rate, backoff, slowdown, lack of a worker or earlier job that holds a queued job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Reason>,
+    /// Set if it is a workflow's job: who submits its steps (S206).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<Runner>,
+    /// With `run: cluster`, the first step that waits, or else that runs, or else that did not succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<Step>,
 }
 
 /// The queue whose turn it is.

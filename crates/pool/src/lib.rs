@@ -77,13 +77,13 @@ pub use collections::{steps, violations};
 pub use engine::Pool;
 pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
-#[doc(hidden)]
-pub use model::triggers;
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
     access, attribute, audit, format, id, job, job_spec, job_spec as terms, ledger, limits, memory,
     outcome, queue, quota, refund, rerun, scope, series, server, session, time, trace, window,
 };
+#[doc(hidden)]
+pub use model::{triggers, workflow};
 
 /// The replicated state, its header and its stored definitions.
 pub mod state {

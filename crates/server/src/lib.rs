@@ -158,6 +158,7 @@ async fn run(
         fermata_replica::JobTemplates {
             new_id: || idempotency::job_id::choose(None, None, 0).into(),
             notification_params: convert::triggers::notification_params,
+            step_params: convert::workflows::step_params,
         },
     ));
     let actions = tokio::spawn(start_actions::run(app));

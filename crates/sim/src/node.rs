@@ -145,6 +145,7 @@ impl Node {
             tokio::spawn(replica.clone().submit_triggered_jobs(JobTemplates {
                 new_id: || format!("triggered-{}", JOB_IDS.fetch_add(1, Ordering::Relaxed)).into(),
                 notification_params: |_, _| None,
+                step_params: |_, _| None,
             }));
         }
         if self.scenario.checks_health() {

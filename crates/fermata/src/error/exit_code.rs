@@ -62,7 +62,10 @@ impl CommandError {
             Self::Supervisor(SupervisorError::Exec { .. }) => 126,
             Self::SomeFailed { exit_code, .. } => *exit_code,
             Self::NoQuorum { .. } => 5,
-            Self::WouldBeAborted { .. } | Self::TakeWithdrawn | Self::RerunsRejected { .. } => 4,
+            Self::WouldBeAborted { .. }
+            | Self::TakeWithdrawn
+            | Self::RerunsRejected { .. }
+            | Self::OnlyScriptSteps => 4,
             Self::Permit(error) => permit_exit_code(error),
             Self::PermitLost { .. } => 76,
             Self::BeforeCommand(_) => 125,

@@ -157,6 +157,10 @@ pub(crate) enum CommandError {
         "there was no room for {jobs} of the reruns; run the command again later, or add --wait"
     )]
     RerunsRejected { jobs: u64 },
+    #[error(
+        "nothing was rerun, because the steps belong to workflows that a script drove; run the script again"
+    )]
+    OnlyScriptSteps,
     /// The title of its code, `final`, says only that the job has ended.
     #[error("The job was already rerun")]
     RerunGone { source: Box<ClientError> },

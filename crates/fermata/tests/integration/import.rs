@@ -6,12 +6,17 @@ use tempfile::NamedTempFile;
 use crate::harness::{Cluster, Outcome, capture, fermata, wait_for};
 
 fn import(input: &impl ToString) -> Outcome {
+    import_with(input, &[])
+}
+
+fn import_with(input: &impl ToString, flags: &[&str]) -> Outcome {
     let file = NamedTempFile::new().expect("a file");
     std::fs::write(&file, input.to_string()).expect("a write");
     capture(
         fermata()
             .args(["event", "import", "--from", "xyops", "-f"])
-            .arg(file.path()),
+            .arg(file.path())
+            .args(flags),
     )
 }
 
@@ -26,9 +31,7 @@ fn nightly() -> Value {
 #[test]
 fn imported_event_applies_and_dropped_fields_are_listed() {
     let outcome = import(&nightly()).assert_exit(0, "dropped limits[2] (mem)");
-    for field in ["actions", "notes", "plugin", "triggers"] {
-        assert!(outcome.stderr.contains(field), "{outcome:?}");
-    }
+    assert!(outcome.stderr.ends_with("dropped plugin\n"), "{outcome:?}");
     let cluster = Cluster::start();
     let file = cluster.file("events.json", &outcome.stdout);
     cluster
@@ -148,28 +151,98 @@ fn each_event_and_step_gets_its_lowest_day_limit() {
     }
 }
 
-#[test]
-fn workflow_steps_get_their_connected_limits() {
-    let outcome = import(&json!({"id": "w", "type": "workflow", "workflow": {
-        "nodes": [
+/// `a` and `b` are joined before `c`. `more` are further connections.
+fn workflow(more: &[Value]) -> Value {
+    let wire = |source, dest| json!({"source": source, "dest": dest, "condition": "success"});
+    let wires = [
+        ("t", "a"),
+        ("t", "b"),
+        ("a", "j"),
+        ("b", "j"),
+        ("j", "c"),
+        ("b", "l"),
+    ];
+    let wires = [&wires.map(|(source, dest)| wire(source, dest)), more].concat();
+    let job = json!({"label": "Load", "targets": ["db"], "category": "c", "params": {"n": 1}, "icon": "x"});
+    json!([{"id": "c", "color": "plain"}, {"id": "w", "type": "workflow", "notes": "Ours", "tags": [],
+        "triggers": [{"type": "schedule", "enabled": true, "minutes": [0], "timezone": "UTC"}],
+        "workflow": {"connections": wires, "nodes": [
             {"id": "t", "type": "trigger"},
-            {"id": "a", "type": "event", "data": {"event": "other"}},
-            {"id": "b", "type": "job", "data": {"label": "Load", "targets": ["db"], "category": "c"}},
-            {"id": "l", "type": "limit", "data": {"type": "job", "enabled": true, "amount": 7}}],
-        "connections": [{"source": "a", "dest": "b"}, {"source": "b", "dest": "l"}]}}));
-    for warning in [
-        "trigger node t",
-        "nodes.b.targets",
-        "nodes.b.category c and its limits",
-        "connections",
-        "other is not",
-    ] {
-        assert!(outcome.stderr.contains(warning), "{outcome:?}");
-    }
-    let nodes = &outcome.json()["events"][0]["nodes"];
+            {"id": "a", "type": "event", "data": {"event": "other", "params": {"p": 2}, "targets": []}},
+            {"id": "b", "type": "job", "data": job},
+            {"id": "c", "type": "job"},
+            {"id": "j", "type": "controller", "data": {"controller": "join"}},
+            {"id": "s", "type": "action", "data": {"type": "suspend", "enabled": true}},
+            {"id": "l", "type": "limit", "data": {"type": "job", "enabled": true, "amount": 7}}]}}])
+}
+
+#[test]
+fn job_node_keeps_its_limits_category_targets_and_params() {
+    let outcome = import(&workflow(&[])).assert_exit(0, "add --run cluster");
+    let result = outcome.assert_exit(0, "nodes.a.params").json();
+    let (nodes, event) = (&result["events"][0]["nodes"], &result["events"][1]);
     assert_eq!(nodes[0], json!({"id": "a", "event": "other", "limits": []}));
-    assert_eq!(nodes[1]["title"], "Load");
-    assert_eq!(nodes[1]["limits"][0]["amount"], 7);
+    assert_eq!(
+        json!([nodes[1]["event"], nodes[1]["limits"][0]["amount"]]),
+        json!(["w.b", 7])
+    );
+    let kept = ["id", "title", "category", "targets", "params"].map(|field| &event[field]);
+    assert_eq!(json!(kept), json!(["w.b", "Load", "c", ["db"], {"n": 1}]));
+}
+
+#[test]
+fn success_wires_and_joins_become_after() {
+    let outcome = import_with(&workflow(&[]), &["--run", "cluster", "--schedules"]);
+    let outcome = outcome.assert_exit(0, "other is not in the input");
+    assert_eq!(outcome.stderr.lines().count(), 1, "{outcome:?}");
+    let event = &outcome.json()["events"][0];
+    assert_eq!(
+        json!([event["run"], event["schedule"]]),
+        json!(["cluster", ["0 * * * *"]])
+    );
+    let nodes = &event["nodes"];
+    assert_eq!(
+        json!([nodes[0]["params"], nodes[2]["after"]]),
+        json!([{"p": 2}, ["a", "b"]])
+    );
+}
+
+#[test]
+fn other_wires_leave_the_workflow_to_a_script() {
+    for (source, dest, condition, warning) in [
+        ("a", "c", "error", "not on success"),
+        ("a", "c", "success", "once for each of its wires"),
+        ("c", "j", "success", "loop"),
+        ("c", "s", "start", "nothing will wait for an approval"),
+    ] {
+        let wire = json!({"source": source, "dest": dest, "condition": condition});
+        let outcome = import_with(&workflow(&[wire]), &["--run", "cluster", "--schedules"]);
+        let result = outcome
+            .assert_exit(0, warning)
+            .assert_exit(0, "a script must")
+            .json();
+        let event = &result["events"][0];
+        let converted = json!([event["run"], event["schedule"], event["nodes"][2]["after"]]);
+        assert_eq!(converted, json!([null, null, null]));
+    }
+}
+
+#[test]
+fn approval_and_other_actions_are_named() {
+    let actions = json!([{"type": "email", "enabled": false}, {"type": "web_hook", "enabled": true},
+        {"type": "suspend", "enabled": true, "condition": "start"}]);
+    import(&json!({"id": "e", "icon": "cog", "actions": actions}))
+        .assert_exit(0, "actions[2] (suspend): nothing will wait")
+        .assert_exit(0, "dropped actions[1] (web_hook)\n");
+}
+
+#[test]
+fn category_without_its_own_fields_is_known_by_its_events() {
+    let result = import(&json!([{"id": "c", "limits": []}, {"id": "e", "category": "c"}])).json();
+    assert_eq!(
+        json!([result["categories"][0]["id"], result["events"][1]]),
+        json!(["c", null])
+    );
 }
 
 #[test]

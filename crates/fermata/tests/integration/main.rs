@@ -60,4 +60,5 @@ mod why;
 mod worker_deploys;
 mod worker_echo;
 mod workers;
+mod workflow_runs;
 mod workflows;

@@ -74,3 +74,34 @@ fn stopped_workflow_cancels_the_steps_that_it_waits_for() {
         "cancelled"
     );
 }
+
+#[test]
+fn step_inherits_its_workflows_tenant() {
+    let cluster = cluster();
+    cluster.run_line("job submit import --id run --tenant acme");
+    for (flags, tenant) in [("", "acme"), (" --tenant own", "own")] {
+        let step = cluster.json(&words(&format!(
+            "job submit --node fetch --parent run{flags}"
+        )));
+        assert_eq!(step["tenant"], tenant);
+    }
+}
+
+#[test]
+fn retry_says_why_a_step_of_an_ended_script_cannot_be_rerun() {
+    let cluster = cluster();
+    cluster
+        .run_line("job retry --failed")
+        .assert_exit(0, "0 jobs");
+    let _worker = cluster.worker("w", &[], "false");
+    let mut exec = cluster.client();
+    exec.args(words("exec --event import -- sh -c"));
+    let script = r#""$0" job submit --id step --node fetch --wait end"#;
+    capture(exec.args([script, env!("CARGO_BIN_EXE_fermata")])).assert_exit(1, "");
+    for line in ["job retry step", "job retry --failed"] {
+        cluster
+            .run_line(line)
+            .assert_exit(4, "run the script again");
+    }
+    assert!(cluster.json(&words("job show step"))["rerun_error"].is_string());
+}

@@ -37,6 +37,7 @@ macro_rules! dispatched_earlier {
             | Command::Promote { .. }
             | Command::Fire(_)
             | Command::Notify(_)
+            | Command::Step(_)
             | Command::Pause { .. }
             | Command::Resume { .. }
             | Command::Dismiss(_)
@@ -305,6 +306,7 @@ impl Pool {
                 .map(PendingOutcome::Plain),
             Command::Fire(firing) => self.fire(firing, context),
             Command::Notify(notification) => self.submit_notification(notification, context),
+            Command::Step(request) => self.launch_step(request, context),
             Command::Dismiss(job) => self.dismiss(*job),
             Command::AssignPlan(assignment) => self
                 .quota_editor()

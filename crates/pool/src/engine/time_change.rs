@@ -195,6 +195,7 @@ impl Pool {
                 rewind.shift(pause.until.iter_mut().chain([&mut pause.since]));
             }
             Row::EventResults(_, results) => results.to_mut().rewind(rewind),
+            Row::WorkflowRun(_, run) => run.to_mut().rewind(rewind),
             Row::Schedule(_, state) => state.to_mut().rewind(rewind),
             Row::Notifications(_, state) => rewind.shift([&mut state.to_mut().not_before]),
             Row::ScheduledRuns(totals) => rewind.shift(&mut totals.not_run_at),

@@ -103,7 +103,8 @@ impl<'a> DryRunner<'a> {
         }
         self.predictor().fill_prediction(&mut why, &subject);
         if let JobStatus::Starting { attempt, .. } = why.standing
-            && submission.attributes.contains(&Attribute::Confirm)
+            && (submission.attributes.contains(&Attribute::Confirm)
+                || subject.job.interned.spec.executor == Executor::Cluster)
         {
             why.standing = JobStatus::Active {
                 attempt,
@@ -139,7 +140,7 @@ impl<'a> DryRunner<'a> {
             .forecast(&subject.job, 0, subject.at, subject.calendar);
         let found = match forecast.first_blocked(subject.at) {
             Some(blocked) => Err(blocked),
-            None if subject.job.interned.spec.executor == Executor::Caller => Ok(None),
+            None if subject.job.interned.spec.executor != Executor::Server => Ok(None),
             None => Ok(self
                 .pool
                 .gates()

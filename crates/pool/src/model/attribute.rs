@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, EVENT_CONTROLS, FAILED_JOBS, INHERITED_PLACES,
-    KEPT_BUDGETS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
-    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN,
-    WORKER_SAFEGUARDS,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, CLUSTER_WORKFLOWS, EVENT_CONTROLS, FAILED_JOBS,
+    INHERITED_PLACES, KEPT_BUDGETS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS,
+    QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, TRIGGERS,
+    VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -31,6 +31,7 @@ use crate::model::slowdown::VendorRefusal;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use crate::model::vendor::{VendorReading, WINDOW_UNKNOWN};
+use crate::model::workflow::{Graph, StepId};
 
 /// An optional field. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +77,7 @@ pub enum Attribute {
     RetriedAs(JobLink),
     /// How many identical takes a take stands for. Its stored job has the number granted (S114).
     Takes(u32),
-    /// The id of the active permit whose slot a launch uses (S115).
+    /// The id of the active permit, job or run whose slots a launch uses (S115, S209).
     Borrows(Arc<str>),
     /// The lease of a take while it waits, in seconds (S116).
     Lease(u32),
@@ -147,6 +148,10 @@ pub enum Attribute {
     Notification,
     /// Takes the place of `Events`, with the lists of a server's admin and its worker (S205).
     EventFilters(Box<EventFilters>),
+    /// The cluster submits a workflow's steps in this order. Each run keeps a copy (S206).
+    Graph(Arc<Graph>),
+    /// The step of a run that a job is. Only stored jobs have it (S207).
+    Step(StepId),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -257,6 +262,8 @@ impl Attribute {
             Self::ScheduledAt(_) => ("scheduled_at", TRIGGERS, &[Launch]),
             Self::Notification => ("notification", TRIGGERS, &[Launch]),
             Self::EventFilters(_) => ("event filters", WORKER_SAFEGUARDS, &[Server]),
+            Self::Graph(_) => ("run", CLUSTER_WORKFLOWS, &[Event]),
+            Self::Step(_) => ("step", CLUSTER_WORKFLOWS, &[]),
         }
     }
 

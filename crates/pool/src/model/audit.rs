@@ -181,6 +181,9 @@ pub enum Field {
     TimeZone,
     Notify,
     Tenant,
+    Run,
+    NodesAfter,
+    NodesParams,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

@@ -28,6 +28,7 @@ use crate::model::time::{Instant, Stamp};
 use crate::model::time_change::TimeChange;
 use crate::model::trace::TraceContext;
 use crate::model::triggers::{Firing, Notification};
+use crate::model::workflow::StepLaunch;
 
 /// The term of the leader that proposed an entry (S39).
 #[derive(
@@ -397,6 +398,8 @@ pub enum Command {
     Fire(Box<Firing>),
     /// Launches a job that reports failures (S203). Since format 7.
     Notify(Box<Notification>),
+    /// Launches a step of a run (S207). Since format 7.
+    Step(Box<StepLaunch>),
 }
 
 /// A change of membership or leadership.
@@ -451,6 +454,8 @@ pub enum Executor {
     Server,
     /// The client that launched the job.
     Caller,
+    /// The cluster, which submits the steps of a workflow (S207). No launch may name it. Since format 7.
+    Cluster,
 }
 
 /// The node of a workflow job that a job is launched from (S9).

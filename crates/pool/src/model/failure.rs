@@ -60,6 +60,7 @@ impl End {
     }
 }
 
+/// Part of the format, because a run stores it for each step.
 pub(super) fn error_line(result: Result<i32, Reason>, output: &str) -> String {
     match result {
         // The output of a job that was stopped ends at an arbitrary line.

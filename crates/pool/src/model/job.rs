@@ -442,6 +442,8 @@ pub enum Note {
     RetryDeclined,
     /// Its last attempt waits for a server on which it has not failed (S204). Since format 7.
     AwaitsOtherServer,
+    /// The step waits until its workflow is resumed (S209). Since format 7.
+    WorkflowPaused,
 }
 
 /// Maximum bytes of a failure description in the meta log. The tail is kept, because commands

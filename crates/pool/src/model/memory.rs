@@ -10,6 +10,7 @@ use crate::model::job_spec::{JobSpec, Rules};
 use crate::model::quota::LaunchOptions;
 use crate::model::tenant::TenantRow;
 use crate::model::window::history::History;
+use crate::model::workflow::{Graph, Run};
 
 /// The budget until an operator sets one.
 pub const BUDGET_BYTES_DEFAULT: u64 = 2 << 30;
@@ -52,6 +53,9 @@ pub(crate) const LANE_BYTES: u64 = 2_048;
 /// The indexes of the heads that wait for one target, and for one bucket.
 const AWAITED_TARGET_BYTES: usize = 2_304;
 const AWAITED_BUCKET_BYTES: usize = 1_024;
+
+/// A step in a run's record and graph, with its result. Reserved at launch, like a retry.
+const STEP_BYTES: usize = 512;
 
 /// A receipt with its index entries.
 pub(crate) const RECEIPT_BYTES: u64 = 96;
@@ -199,6 +203,13 @@ pub(crate) fn options_bytes(job: &Job, options: &LaunchOptions) -> u64 {
 pub(crate) fn attributes_bytes(attributes: &[Attribute]) -> u64 {
     let costs = find_attribute!(attributes, CostsMax).map_or(0, |costs| 1 + costs.len());
     ((attributes.iter().filter(|it| it.is_job_data()).count() + costs) * OPTION_BYTES) as u64
+}
+
+pub(crate) fn run_bytes(graph: &Graph, run: &Run) -> u64 {
+    let edges: usize = graph.nodes.iter().map(|node| node.after.len()).sum();
+    let targets: usize = run.steps.iter().map(|step| step.targets.len()).sum();
+    (run.steps.len() * STEP_BYTES + graph.params_bytes() + 2 * edges + targets * TARGET_BYTES)
+        as u64
 }
 
 pub(crate) fn spec_bytes(spec: &JobSpec) -> u64 {

@@ -57,3 +57,5 @@ pub mod triggers;
 pub(crate) mod validation;
 pub(crate) mod vendor;
 pub mod window;
+#[doc(hidden)]
+pub mod workflow;

@@ -326,6 +326,18 @@ impl Refusal {
         matches!(self, Refusal::Invalid(fault) if fault.field == SENDER_FIELD)
     }
 
+    /// For a caller that confirms, renews or completes the job of a workflow with `run: cluster` (S207).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn run_has_no_executor() -> Self {
+        let allowed = "a job that a worker or its caller executes; this one ends with its steps, or when it is cancelled";
+        Refusal::Invalid(InvalidField::new(
+            "id",
+            "a workflow with `run: cluster`",
+            allowed,
+        ))
+    }
+
     pub(crate) fn unknown_server(server: &str) -> Self {
         Refusal::UnknownServer {
             server: server.into(),

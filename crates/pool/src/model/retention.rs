@@ -98,7 +98,7 @@ impl Tier {
                 && job.attempt == 0
                 && !has_note(job, |it| matches!(it, Note::QueueTimeout { .. }))
         };
-        match JobResult::of(job).filter(|_| spec.executor == Executor::Server) {
+        match JobResult::of(job).filter(|_| spec.executor != Executor::Caller) {
             None | Some(JobResult::Succeeded) => Tier::Ordinary,
             Some(JobResult::Failed) if !is_skipped() => Tier::Failure,
             Some(_) => Tier::Dropped,

@@ -1,6 +1,6 @@
 //! Validation that needs no state (S6, S11).
 
-use crate::model::command::{Launch, PARAMS_BYTES_MAX};
+use crate::model::command::{Executor, Launch, PARAMS_BYTES_MAX};
 use crate::model::definitions::{
     ACTION_TIMEOUT_S_MAX, Category, Event, EventKind, GROUPS_MAX, HEADER_BYTES_MAX, HEADERS_MAX,
     NODES_MAX, Override, ServerDefinition, Settings, StartAction, TARGETS_MAX, TITLE_BYTES_MAX,
@@ -294,6 +294,10 @@ impl Launch {
         check_targets("targets", self.targets.as_deref().unwrap_or(&[]))?;
         within("delay_s", self.delay_s.unwrap_or(0), 0, DURATION_S_MAX)?;
         within("lease_s", self.lease_s.unwrap_or(1), 1, DURATION_S_MAX)?;
+        if self.executor == Some(Executor::Cluster) {
+            let allowed = "`server` or `caller`";
+            return Err(InvalidField::new("executor", "`cluster`", allowed));
+        }
         if let Some(parent) = &self.parent {
             check_id("workflow.job", &parent.job)?;
             check_id("workflow.node", &parent.node)?;

@@ -26,6 +26,7 @@ mod usage;
 mod usage_scan;
 mod view;
 mod windows;
+mod workflows;
 
 pub use crate::model::failure::JobError;
 pub use crate::model::retention::{FAILED_RETENTION_S_DEFAULT, JobResult, RECENT_FAILURES_S};

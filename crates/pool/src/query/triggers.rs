@@ -4,6 +4,7 @@ use crate::engine::Pool;
 use crate::model::job::State;
 use crate::model::time::Instant;
 use crate::model::triggers::{EventTriggers, NotificationState, RunTotals, ScheduleState};
+use crate::model::workflow::Run;
 
 /// How long after its first contact with a leader a worker has reported the results that it kept.
 const REPORT_DELAY_S: u64 = 3;
@@ -36,23 +37,27 @@ impl Pool {
         self.triggers.schedules_by_time()
     }
 
-    /// Whether an event's scheduled job may have ended while its worker could not report it. That lasts
+    /// Whether an event's scheduled job, or its last step, may have ended while its worker could not report it. That lasts
     /// until shortly after the worker has reached the current leader, or else until its lease ends.
     #[doc(hidden)]
     #[must_use]
     pub fn awaits_result_of_run(&self, event: &str, now: Instant) -> bool {
-        let server = || {
-            let (_, job) = self
-                .triggers
-                .schedule(event)
-                .filter(|it| !it.is_restored)?
-                .job?;
+        let state = self.triggers.schedule(event).filter(|it| !it.is_restored);
+        let Some((_, job)) = state.and_then(|state| state.job) else {
+            return false;
+        };
+        let server = |job| {
             let State::Active(attempt) = &self.jobs.get(job)?.state else {
                 return None;
             };
             self.fleet.get(attempt.server?)
         };
-        server().is_some_and(|server| {
+        let steps = self
+            .jobs
+            .run(job)
+            .into_iter()
+            .flat_map(Run::unfinished_jobs);
+        steps.chain([job]).filter_map(server).any(|server| {
             server.seen_under < self.header.takeovers
                 || now < server.heard_at.plus_s(REPORT_DELAY_S)
         })
@@ -75,9 +80,19 @@ impl Pool {
     #[doc(hidden)]
     #[must_use]
     pub fn oldest_waiting_run(&self) -> Option<Instant> {
+        let has_begun = |number| {
+            let job = self.jobs.get(number);
+            job.is_none_or(|job| job.retries > 0 || matches!(job.state, State::Active(_)))
+        };
         self.triggers.runs().find_map(|(due, number)| {
-            let job = self.jobs.get(number)?;
-            let has_run = job.retries > 0 || matches!(job.state, State::Active(_));
+            // A workflow is active at once, even if no worker takes its first step.
+            let has_run = self.jobs.run(number).map_or_else(
+                || has_begun(number),
+                |run| {
+                    run.steps.iter().any(|it| it.end().is_some())
+                        || run.unfinished_jobs().any(has_begun)
+                },
+            );
             (!has_run).then_some(due)
         })
     }

@@ -12,12 +12,12 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, COMPACT_TENANTS, EVENT_CONTROLS, FAILED_JOBS,
-    FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, LANES, LEDGER, LEDGER_ISOLATION,
-    LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS,
-    QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS,
-    SHARED_PARAMS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
-    WORKER_SAFEGUARDS,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, CLUSTER_WORKFLOWS, COMPACT_TENANTS,
+    EVENT_CONTROLS, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, LANES, LEDGER,
+    LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, PAUSES,
+    QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS,
+    WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ScopeNumber,
@@ -49,6 +49,7 @@ use crate::model::slowdown::Slowdown;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::triggers::{NotificationState, RunTotals, ScheduleState};
+use crate::model::workflow::Run;
 use crate::schema::header::{Header, StoredCategory, StoredEvent, StoredQuota};
 
 macro_rules! rows {
@@ -287,4 +288,6 @@ rows! {
     ServerWait(JobNumber, Instant) since WORKER_SAFEGUARDS;
     /// The two lists from which a server's event filter follows (S205).
     EventFilters(ServerNumber, Cow<'a, EventFilters>) since WORKER_SAFEGUARDS;
+    /// The steps of a job of a workflow that the cluster runs (S207).
+    WorkflowRun(JobNumber, Cow<'a, Run>) since CLUSTER_WORKFLOWS;
 }

@@ -1,4 +1,5 @@
-//! The task with which the leader submits scheduled jobs and notifications (S199, S203).
+//! The task with which the leader submits scheduled jobs, notifications and the steps of workflows
+//! (S199, S203, S207).
 //!
 //! It keeps no state. Each round reads the records that are due and proposes a command for each, which
 //! `apply` accepts only if the record is unchanged. An unknown outcome or a failover therefore needs no
@@ -11,6 +12,7 @@ use fermata_pool::command::Command;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::{Firing, Notification};
+use fermata_pool::workflow::{StepId, StepLaunch};
 
 use super::replica::Replica;
 use super::schedules::add_due_times;
@@ -24,6 +26,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// One round is in flight at a time, so these bound the task's share of an entry.
 const FIRINGS_PER_ROUND_MAX: usize = 200;
 const NOTIFICATIONS_PER_ROUND_MAX: usize = 10;
+const STEPS_PER_ROUND_MAX: usize = 200;
+/// A round takes no further step once it has merged this many bytes of params, under the state's lock.
+const PARAMS_BYTES_PER_ROUND_MAX: usize = 1 << 20;
 /// A round ends early once it has counted this many missed runs.
 const MISSED_PER_ROUND_MAX: u64 = 100_000;
 /// When a postponed schedule is tried again.
@@ -38,6 +43,8 @@ pub struct JobTemplates {
     pub new_id: fn() -> Box<str>,
     /// Describes the unreported cases of an event in the params of its next job.
     pub notification_params: fn(&Pool, &str) -> Option<Box<[u8]>>,
+    /// Merges the params of a step's event, workflow and node.
+    pub step_params: fn(&Pool, StepId) -> Option<Box<[u8]>>,
 }
 
 /// What the task needs to know of a schedule, so that it can search without the state's lock.
@@ -82,8 +89,10 @@ impl Replica {
             let now = self.now();
             let mut commands = self.firings(now, templates).await;
             commands.extend(self.notifications(now, templates));
+            commands.extend(self.steps(templates));
             if commands.is_empty() {
-                tokio::time::sleep(self.time_until_due()).await;
+                let step_due = self.inner.core.state.steps_due.notified();
+                let _ = tokio::time::timeout(self.time_until_due(), step_due).await;
                 continue;
             }
             let fired = Vec::from_iter(commands.iter().filter_map(fired_event));
@@ -153,6 +162,27 @@ impl Replica {
             tokio::task::yield_now().await;
         }
         commands
+    }
+
+    /// They wait while the disks are too full for new jobs.
+    fn steps(&self, templates: JobTemplates) -> Vec<Command> {
+        if self.are_disks_full() {
+            return Vec::new();
+        }
+        self.read(|pool| {
+            let (mut commands, mut bytes) = (Vec::new(), 0);
+            for step in pool.due_steps().take(STEPS_PER_ROUND_MAX) {
+                let mut launch = StepLaunch::default();
+                (launch.step, launch.job) = (step, (templates.new_id)());
+                launch.params = (templates.step_params)(pool, step);
+                bytes += launch.params.as_ref().map_or(0, |params| params.len());
+                commands.push(Command::Step(Box::new(launch)));
+                if bytes >= PARAMS_BYTES_PER_ROUND_MAX {
+                    break;
+                }
+            }
+            commands
+        })
     }
 
     /// They are submitted even while the disks are too full for other work, which is when they matter.

@@ -9,7 +9,7 @@ use fermata_api::jobs::{self, JobState};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers;
 use fermata_api::{limits as api_limits, pools, settings};
-use fermata_pool::attribute::Attribute;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{
     Algo, Category, Command, Event, EventKind, Executor, Header, Holder, Launch, Node, OnFailure,
     Override, PARAMS_BYTES_MAX, Parent, ResolveLimits, ServerDefinition, Settings, StartAction,
@@ -98,18 +98,22 @@ pub(crate) fn event_attributes(
     let rates = (body.inherit_rates == Some(false)).then_some(Attribute::NoInheritedRates);
     let timeout = body.queue_timeout_s.map(Attribute::QueueTimeout);
     let max = body.max.map(|max| number("max", max)).transpose()?;
-    Ok([rates, timeout, max.map(Attribute::Max)]
+    let graph = super::workflows::graph(body).map_err(invalid)?;
+    Ok([rates, timeout, max.map(Attribute::Max), graph]
         .into_iter()
         .flatten()
         .chain(super::triggers::attributes(body, format >= TRIGGERS))
         .collect())
 }
 
-/// Validates an event's triggers, except its time zone, which only the leader can look up.
-pub(crate) fn check_triggers(
+/// Validates an event's graph and triggers, except its time zone, which only the leader can look up.
+pub(crate) fn check_event_attributes(
     event: &Event,
     attributes: &[Attribute],
 ) -> Result<(), ProblemDetails> {
+    if let Some(graph) = find_attribute!(attributes, Graph) {
+        graph.check(event, PARAMS_BYTES_ANY).map_err(invalid)?;
+    }
     let triggers = EventTriggers::of(attributes);
     triggers.check(event).map_err(invalid)?;
     parse_expressions(triggers.schedule)

@@ -3,6 +3,7 @@
 use fermata_api::jobs;
 use fermata_ids::amount::{number, of_window, plural};
 use fermata_pool::Pool;
+use fermata_pool::command::Executor;
 use fermata_pool::condition::{Allowance, ReachedLimit};
 use fermata_pool::job::{Difference, Failure, MetaLine, Note, RequeueCause, State};
 use fermata_pool::outcome::Reason;
@@ -17,20 +18,28 @@ pub(super) const AWAITS_OTHER_SERVER: &str =
     "its last attempt waits for a worker on which it has not failed";
 
 /// The line names only the jobs and windows that the reader may see.
-pub(super) fn line(pool: &Pool, line: &MetaLine, visibility: &Visibility) -> jobs::MetaLine {
+pub(super) fn line(
+    pool: &Pool,
+    job: &JobView<'_>,
+    line: &MetaLine,
+    visibility: &Visibility,
+) -> jobs::MetaLine {
     jobs::MetaLine {
         at: time(line.at),
-        text: note(pool, &line.note, visibility),
+        text: note(pool, job.terms.executor, &line.note, visibility),
     }
 }
 
-fn note(pool: &Pool, note: &Note, visibility: &Visibility) -> String {
+fn note(pool: &Pool, executor: Executor, note: &Note, visibility: &Visibility) -> String {
     match note {
         Note::Delayed => "submitted with a delay".to_owned(),
         Note::Queued(why) => format!("queued: {}", why.code()),
         Note::QueuedBehind => "queued behind others".to_owned(),
         Note::Started { attempt, server } => match server {
             Some(server) => format!("attempt {attempt} started on {server}"),
+            None if executor == Executor::Cluster => {
+                format!("attempt {attempt} started on the cluster")
+            }
             None => format!("attempt {attempt} started on the caller"),
         },
         Note::Confirmed { attempt } => format!("attempt {attempt} confirmed"),
@@ -94,6 +103,7 @@ fn note(pool: &Pool, note: &Note, visibility: &Visibility) -> String {
         }
         Note::Replaced(_) => "replaced by another job".to_owned(),
         Note::AwaitsOtherServer => AWAITS_OTHER_SERVER.to_owned(),
+        Note::WorkflowPaused => "waits until its workflow is resumed".to_owned(),
         Note::RetryDeclined => {
             "not retried: the attempt reported that a retry would not help".to_owned()
         }

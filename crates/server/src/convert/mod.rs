@@ -24,6 +24,7 @@ pub(crate) mod rejections;
 pub(crate) mod reports;
 pub(crate) mod selector;
 pub(crate) mod status;
+pub(crate) mod steps;
 pub(crate) mod submission;
 pub(crate) mod summary;
 pub(crate) mod takes;
@@ -36,3 +37,4 @@ pub(crate) mod window_labels;
 
 #[cfg(test)]
 mod tests;
+pub(crate) mod workflows;

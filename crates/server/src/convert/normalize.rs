@@ -5,6 +5,7 @@ use fermata_api::limits::Limit;
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::settings::Settings;
+use fermata_pool::find_attribute;
 pub use fermata_pool::format::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
 pub use fermata_pool::named_quota::PLANS_MAX;
@@ -12,7 +13,7 @@ pub use fermata_pool::query::FAILED_RETENTION_S_DEFAULT;
 use fermata_pool::query::Stored;
 use fermata_pool::triggers::EventTriggers;
 
-use crate::convert::{from_api, named_quotas, to_api, triggers};
+use crate::convert::{from_api, named_quotas, to_api, triggers, workflows};
 
 /// Gives a cron expression single spaces, so that an edit of the spacing alone does not restart its schedule.
 #[must_use]
@@ -30,9 +31,12 @@ pub fn event_definition(event: EventDefinition) -> Result<EventDefinition, Probl
     let (queue_timeout_s, max) = (event.queue_timeout_s, event.max);
     let attributes = from_api::event_attributes(&event, TRIGGERS)?;
     let event = from_api::event(event, &id)?;
-    from_api::check_triggers(&event, &attributes)?;
+    from_api::check_event_attributes(&event, &attributes)?;
     let mut event = to_api::event_fields(&stored(&event));
     triggers::show(EventTriggers::of(&attributes), &mut event);
+    if let Some(graph) = find_attribute!(attributes, Graph) {
+        workflows::show(graph, &mut event);
+    }
     event.inherit_rates = inherit_rates;
     event.queue_timeout_s = queue_timeout_s;
     event.max = max;

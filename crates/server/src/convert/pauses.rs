@@ -4,6 +4,7 @@ use fermata_api::condition::{ConditionState, Reason, Severity};
 use fermata_api::pauses::PauseView;
 use fermata_pool::Pool;
 use fermata_pool::id::ScopeId;
+use fermata_pool::job::JobNumber;
 use fermata_pool::scope::Pause;
 use fermata_pool::time::Instant;
 
@@ -49,6 +50,13 @@ pub(crate) fn reason(pool: &Pool, id: &str, pause: &Pause, names_author: bool) -
     shown.at = pause.until.map(time);
     shown.message = message(pool, id, pause, names_author);
     shown
+}
+
+/// The pause of a run's workflow, without its author.
+pub(super) fn of_workflow(pool: &Pool, run: JobNumber) -> Option<Reason> {
+    let pause = pool.pause_of_run(run)?;
+    let event = pool.job(pool.job_id(run)?)?.terms.event.as_deref()?;
+    Some(reason(pool, &ScopeId::Event(event).name(), pause, false))
 }
 
 /// Such as `quota "vendor" is paused by ops until it is resumed (note: "incident 7")`.

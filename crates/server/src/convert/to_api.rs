@@ -21,9 +21,9 @@ use fermata_pool::terms::{Source, SourcedLimit};
 use fermata_pool::time::Instant;
 
 use super::costs::costs_by_window;
-use super::meta_log;
 use super::rejections::reason;
 use super::visibility::Visibility;
+use super::{meta_log, steps};
 
 /// Rounds up to milliseconds (S30).
 pub(crate) fn time(at: Instant) -> Timestamp {
@@ -57,6 +57,8 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
         job: parent.job.to_string(),
         node: parent.node.to_string(),
     });
+    shown.run = steps::runner(view);
+    shown.rerun_error = steps::rerun_error(pool, view);
     shown.attempt = job.attempt;
     shown.server = view.server.map(Into::into);
     shown.launched_at = time(job.launched_at);
@@ -75,9 +77,10 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
     show_links(pool, view, &mut shown);
     if let Detail::Full(visibility) = detail {
         shown.params = view.params.and_then(params);
+        shown.steps = steps::of_run(pool, view, visibility);
         let lines = job.meta.iter();
         shown.meta = lines
-            .map(|it| meta_log::line(pool, it, visibility))
+            .map(|it| meta_log::line(pool, view, it, visibility))
             .collect();
         super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.
@@ -134,7 +137,10 @@ fn show_links(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
             Attribute::CostsMax(costs) => shown.cost_max = costs_by_window(costs),
             Attribute::ScheduledAt(due) => shown.scheduled_at = Some(time(*due)),
             Attribute::Dismissed => shown.dismissed = true,
-            Attribute::Borrows(lender) => shown.borrows = Some(String::from(&**lender)),
+            // A step's lender is its workflow, which is shown already.
+            Attribute::Borrows(lender) if pool.step_id(view.number).is_none() => {
+                shown.borrows = Some(String::from(&**lender));
+            }
             Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
             Attribute::ReplacedBy(link) => shown.replaced_by = Some(pool.linked_id(link).into()),
             Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),
@@ -225,6 +231,9 @@ pub(crate) fn event(pool: &Pool, stored: &Stored<'_, Event>) -> EventDefinition 
     shown.queue_timeout_s = queue_timeout_s(pool.event_attributes(&stored.definition.id));
     shown.max = pool.event_max(&stored.definition.id).map(u64::from);
     super::triggers::show(pool.event_triggers(&stored.definition.id), &mut shown);
+    if let Some(graph) = pool.event_graph(&stored.definition.id) {
+        super::workflows::show(graph, &mut shown);
+    }
     shown
 }
 
@@ -449,7 +458,8 @@ pub(crate) fn mode(mode: Mode) -> api_limits::Mode {
 
 fn executor(executor: Executor) -> jobs::Executor {
     match executor {
-        Executor::Server => jobs::Executor::Server,
+        // Released clients know only these two, and must not try to hold a run.
+        Executor::Server | Executor::Cluster => jobs::Executor::Server,
         Executor::Caller => jobs::Executor::Caller,
     }
 }

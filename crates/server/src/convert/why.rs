@@ -3,6 +3,7 @@
 use fermata_api::condition::{ConditionState, Reason, Severity};
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom, Turn};
+use fermata_api::workflows::Runner;
 use fermata_pool::Pool;
 use fermata_pool::command::Submission;
 use fermata_pool::named_quota::pool_of;
@@ -21,7 +22,7 @@ use super::status::whole_second;
 use super::to_api::{mode, queue_timeout_s, standing, time};
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
-use super::{event_status, holdups, pauses, reasons};
+use super::{event_status, holdups, pauses, reasons, steps};
 
 /// What an explanation needs from a job or a launch.
 struct Subject<'a> {
@@ -63,6 +64,13 @@ pub(crate) fn of_job(
     if let Some(holdup) = pool.holdup(&view.job.id, at) {
         holdups::add(pool, &holdup, &mut shown);
     }
+    shown.run = steps::runner(view);
+    let waits = matches!(why.standing, JobStatus::Delayed | JobStatus::Queued);
+    let step = pool.step_id(view.number).filter(|_| waits);
+    if let Some(cause) = step.and_then(|step| pauses::of_workflow(pool, step.run)) {
+        (shown.earliest_at, shown.earliest_is_exact) = (cause.at, cause.at.map(|_| false));
+        (shown.cause, shown.estimated_at) = (Some(cause), None);
+    }
     shown
 }
 
@@ -102,7 +110,13 @@ pub(crate) fn of_dry_run(
             Some(at.plus_us(seconds * 1_000_000))
         }),
     };
-    explain(pool, &subject, why, at, calendar)
+    let mut shown = explain(pool, &subject, why, at, calendar);
+    let workflow = event.filter(|it| !it.nodes.is_empty());
+    shown.run = workflow.map(|it| {
+        pool.event_graph(&it.id)
+            .map_or(Runner::Caller, |_| Runner::Cluster)
+    });
+    shown
 }
 
 fn explain(

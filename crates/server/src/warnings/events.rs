@@ -1,7 +1,7 @@
 //! Warnings about the definition of an event.
 
 use fermata_pool::Pool;
-use fermata_pool::command::Event;
+use fermata_pool::command::{Event, EventKind};
 use fermata_pool::limits::{Limit, LimitKind};
 
 use super::limits::NAMED_MAX;
@@ -11,8 +11,30 @@ pub(crate) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
     [
         replaced_limits(pool, event),
         triggers::warnings(pool, event),
+        unavailable_steps(pool, event),
     ]
     .concat()
+}
+
+/// Names the steps that the cluster could not submit now (S207).
+fn unavailable_steps(pool: &Pool, event: &Event) -> Vec<String> {
+    let nodes = pool
+        .event_graph(&event.id)
+        .map_or(&[][..], |_| &event.nodes);
+    let warnings = nodes.iter().filter_map(|node| {
+        let id = node.event.as_deref()?;
+        let problem = match pool.event(id).map(|stored| stored.definition) {
+            None => "does not exist",
+            Some(it) if !it.enabled => "is disabled",
+            Some(it) if it.kind == EventKind::Workflow => "is a workflow",
+            Some(_) => return None,
+        };
+        Some(format!(
+            "step \"{}\" will fail, because event \"{id}\" {problem}",
+            node.id
+        ))
+    });
+    warnings.take(NAMED_MAX).collect()
 }
 
 /// Names each `job` limit whose amount or rate a quota replaces (S80).

@@ -38,8 +38,9 @@ fn of_target(pool: &Pool, id: &str) -> Option<String> {
     let problem = match pool.event(id).map(|stored| stored.definition) {
         None => format!("does not exist; create it with `fermata event set {id}`"),
         Some(target) if !target.enabled => "is disabled".to_owned(),
+        Some(target) if pool.event_graph(&target.id).is_some() => return None,
         Some(target) if target.kind == EventKind::Workflow => {
-            "is a workflow, which only a caller can execute".to_owned()
+            "is a workflow without `run: cluster`".to_owned()
         }
         Some(target) => {
             return pool.unfiltered_server_for(target).map(|worker| {

@@ -17,6 +17,7 @@ mod permits;
 pub(crate) mod schedules;
 mod takes;
 mod workers;
+pub(crate) mod workflows;
 
 use std::time::Duration;
 
@@ -31,7 +32,11 @@ use crate::users::User;
 
 /// The workload of the `schedules` scenario.
 pub(crate) async fn run_schedules(user: User) -> turmoil::Result {
-    schedules::run(Client::new(&user, "schedules", user.seed)).await;
+    tokio::join!(
+        biased;
+        schedules::run(Client::new(&user, "schedules", user.seed)),
+        workflows::run(Client::new(&user, "workflows", user.seed)),
+    );
     Ok(())
 }
 
@@ -51,6 +56,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(workers::run(client("workers")));
     clients.spawn(events::run(client("events")));
     clients.spawn(schedules::run(client("schedules")));
+    clients.spawn(workflows::run(client("workflows")));
 
     let operator = client("operator");
     operator.wait_for_format(QUOTA_OPTIONS).await?;

@@ -84,6 +84,7 @@ const SLOW: &[&str] = &[
     "crates/pool/integration estimates::drains::",
     "crates/pool/integration events::laws::",
     "crates/pool/integration events::progress::replaced_key_",
+    "crates/pool/integration events::workflow_laws::",
     "crates/pool/integration fairness::",
     "crates/pool/integration families::laws::",
     "crates/pool/integration families::ledger::",

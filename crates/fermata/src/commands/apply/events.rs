@@ -1,18 +1,23 @@
-//! Replaces events entirely, and prints their warnings.
+//! Checks the steps of workflows, replaces events entirely, and prints their warnings.
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
-use fermata_api::events::EventDefinition;
+use fermata_api::events::{EventDefinition, EventType};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::workflows::Runner;
 use fermata_client::{Client, ClientError};
 use fermata_server::normalize::TRIGGERS;
 
 use super::plan::found;
+use crate::config::definitions::{Definition, Entry};
 use crate::output::logging::warn;
 use crate::output::printer::Format;
 
 /// The first field of an event that needs [`TRIGGERS`].
 pub(super) fn trigger_field(event: &EventDefinition) -> Option<&'static str> {
     let fields = [
+        ("run", event.run.is_some()),
         ("schedule", event.schedule.is_some()),
         ("time_zone", event.time_zone.is_some()),
         ("notify", event.notify.is_some()),
@@ -21,6 +26,50 @@ pub(super) fn trigger_field(event: &EventDefinition) -> Option<&'static str> {
     ];
     let mut fields = fields.into_iter();
     fields.find_map(|(name, is_set)| is_set.then_some(name))
+}
+
+/// The position and event of each step that the cluster would submit.
+fn steps(definition: &Definition) -> impl Iterator<Item = (usize, &String)> {
+    let nodes = match definition {
+        Definition::Event(event) if event.run == Some(Runner::Cluster) => &event.nodes[..],
+        _ => &[],
+    };
+    let nodes = nodes.iter().enumerate();
+    nodes.filter_map(|(index, node)| Some((index, node.event.as_ref()?)))
+}
+
+/// The steps' events that will be workflows once the files are applied.
+pub(super) async fn workflows_among_steps(
+    client: &Client,
+    entries: &[Entry],
+) -> Result<BTreeSet<String>, ClientError> {
+    let types = BTreeMap::from_iter(entries.iter().filter_map(|entry| match &entry.definition {
+        Definition::Event(event) => Some((event.id.as_ref()?, event.r#type)),
+        _ => None,
+    }));
+    let all_steps = entries.iter().flat_map(|entry| steps(&entry.definition));
+    let mut workflows = BTreeSet::new();
+    for id in BTreeSet::from_iter(all_steps.map(|(_, event)| event)) {
+        let event_type = match types.get(id) {
+            Some(given) => Some(*given),
+            None => found(client.get_event(id).await)?.map(|event| event.r#type),
+        };
+        workflows.extend((event_type == Some(EventType::Workflow)).then(|| id.clone()));
+    }
+    Ok(workflows)
+}
+
+/// The cluster would notice only in the middle of the writes, or not at all if the inner workflow comes later.
+pub(super) fn check_steps(
+    definition: &Definition,
+    workflows: &BTreeSet<String>,
+) -> Result<(), ProblemDetails> {
+    let nested = steps(definition).find(|(_, event)| workflows.contains(*event));
+    nested.map_or(Ok(()), |(index, event)| {
+        let detail = format!("{event:?} is a workflow, but a worker must run each step");
+        let problem = ProblemDetails::new(ErrorCode::InvalidRequest, detail);
+        Err(problem.with_field(format!("nodes[{index}].event")))
+    })
 }
 
 pub(crate) struct EventWriter<'a> {

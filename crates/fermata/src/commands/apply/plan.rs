@@ -9,7 +9,7 @@ use fermata_client::{Client, ClientError};
 use fermata_server::normalize::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS, large_count};
 use serde::Serialize;
 
-use super::events::trigger_field;
+use super::events::{check_steps, trigger_field, workflows_among_steps};
 use super::stored::Stored;
 use crate::commands::export::LEDGER_FORMAT;
 use crate::config::definitions::{Definition, Entry, Kind, all_valid};
@@ -71,6 +71,7 @@ pub(super) async fn plan(
         )
     });
     stored.warn(&entries, format);
+    let workflows = workflows_among_steps(client, &entries).await?;
     let (mut categories, mut params_bytes_max) = (stored.categories, stored.params_bytes_max);
     let mut quotas = stored.quotas;
     // A released node has no such route.
@@ -91,6 +92,7 @@ pub(super) async fn plan(
             .and_then(|()| check_ledger_fields(&definition, state_format))
             .and_then(|()| stored.parents.check(&definition, state_format))
             .and_then(|()| stored.assignments.check(&definition))
+            .and_then(|()| check_steps(&definition, &workflows))
             .and_then(|()| compare(old, definition));
         let change = change.and_then(|change| match &change.new {
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
@@ -280,10 +282,18 @@ fn check_event(
         let detail = format!("{field} needs format {TRIGGERS}; see `fermata cluster status`");
         return Err(invalid(field, detail));
     }
-    let bytes = event.params.as_ref().map_or(0, |it| it.as_json().len());
-    if bytes as u64 > params_bytes_max {
-        let detail = format!("params have {bytes} bytes; params_bytes_max is {params_bytes_max}");
-        return Err(invalid("params", detail));
+    let nodes = event.nodes.iter().enumerate();
+    let of_nodes = nodes.map(|(index, node)| (format!("nodes[{index}].params"), &node.params));
+    for (field, params) in [("params".to_owned(), &event.params)]
+        .into_iter()
+        .chain(of_nodes)
+    {
+        let bytes = params.as_ref().map_or(0, |it| it.as_json().len());
+        if bytes as u64 > params_bytes_max {
+            let detail =
+                format!("params have {bytes} bytes; params_bytes_max is {params_bytes_max}");
+            return Err(invalid(&field, detail));
+        }
     }
     Ok(())
 }

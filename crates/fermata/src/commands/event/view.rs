@@ -165,6 +165,7 @@ fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String
         ("event", Some(maybe(event.id.as_ref()))),
         ("title", event.title.as_ref().map(cell)),
         ("type", Some(cell(json_name(&event.r#type)))),
+        ("run", event.run.map(|run| cell(json_name(&run)))),
         ("enabled", Some(enabled(event.enabled))),
     ];
     lines.extend(status_lines(event, scopes));
@@ -201,11 +202,20 @@ fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String
     }));
     lines.extend(event.nodes.iter().map(|node| {
         let quota = scopes.quota(node.quota.as_deref(), &node.limits);
+        let after = (!node.after.is_empty()).then(|| format!("after {}", node.after.join(", ")));
+        let params = node
+            .params
+            .as_ref()
+            .map(|it| format!("params {}", it.as_json()));
+        let parts = after
+            .into_iter()
+            .chain(summary(quota, &node.limits))
+            .chain(params);
         let text = format!(
             "{}: {} {}",
             node.id,
             node.event.as_deref().unwrap_or_default(),
-            summary(quota, &node.limits).join("; ")
+            Vec::from_iter(parts).join("; ")
         );
         ("node", Some(cell(text)))
     }));

@@ -1,7 +1,7 @@
 //! Converts one xyOps event or category. `docs/reference/inline-limits.md` lists the rules.
 //!
-//! Each step removes the fields that it understands. What remains is reported as dropped, so that
-//! a field of a newer xyOps is never lost silently.
+//! Each step removes the fields that it understands. What remains is reported as dropped unless it is empty or
+//! cosmetic, so that a field of a newer xyOps is never lost silently.
 
 use fermata_api::events::Algorithm;
 use fermata_api::excerpt::excerpt;
@@ -15,10 +15,28 @@ use super::triggers;
 
 const DAY_S: u32 = 86_400;
 
+/// The fields that change nothing about how jobs run.
+const COSMETIC_FIELDS: [&str; 8] = [
+    "color",
+    "created",
+    "icon",
+    "modified",
+    "notes",
+    "revision",
+    "sort_order",
+    "username",
+];
+
+pub(super) const APPROVAL: &str = "nothing will wait for an approval";
+
 #[derive(Default)]
 pub(super) struct Converter {
-    warnings: Vec<String>,
-    dropped: Vec<String>,
+    pub(super) has_schedules: bool,
+    pub(super) runs_in_cluster: bool,
+    /// The ID of each job node of a workflow, and the xyOps event that stands for it.
+    pub(super) job_nodes: Vec<(String, Object)>,
+    pub(super) warnings: Vec<String>,
+    pub(super) dropped: Vec<String>,
 }
 
 impl Converter {
@@ -40,6 +58,7 @@ impl Converter {
             self.warnings
                 .push("it is disabled, so its events are imported as disabled".into());
         }
+        self.drop_actions(&mut source)?;
         self.drop_rest("", &source);
         Ok(category)
     }
@@ -48,7 +67,6 @@ impl Converter {
         &mut self,
         mut source: Object,
         input: &Input,
-        has_schedules: bool,
     ) -> Result<Object, ProblemDetails> {
         let mut event = take(
             &mut source,
@@ -76,19 +94,28 @@ impl Converter {
         }
         let id = text(&event, "id").to_owned();
         event.insert("limits".into(), self.with_daily_rate(&id, limits)?);
-        if source.get("type").is_some_and(|kind| kind == "workflow") {
-            event.extend(take(&mut source, &["type"]));
+        if source.remove("type").is_some_and(|kind| kind == "workflow") {
+            event.insert("type".into(), "workflow".into());
+            // Every workflow has this built-in plugin.
+            source.remove("plugin");
             let graph = object(source.remove("workflow"), "workflow")?;
-            event.insert("nodes".into(), self.nodes(&id, graph, input)?);
+            event.extend(self.workflow(&id, graph, input)?);
         }
-        if has_schedules {
-            let is_workflow = event.contains_key("nodes");
-            let sources = objects(&mut source, "triggers")?;
-            event.extend(triggers::convert(&sources, is_workflow, &mut self.warnings));
-        } else if triggers::has_schedule(source.get("triggers")) {
+        let sources = objects(&mut source, "triggers")?;
+        if self.has_schedules {
+            let needs_script = event.contains_key("nodes") && !event.contains_key("run");
+            event.extend(triggers::convert(
+                &sources,
+                needs_script,
+                &mut self.warnings,
+            ));
+        } else if triggers::has_schedule(&sources) {
             self.warnings
                 .push("it is not scheduled; add --schedules to convert its triggers".into());
+        } else {
+            self.dropped.extend(triggers::others(&sources));
         }
+        self.drop_actions(&mut source)?;
         self.drop_rest("", &source);
         Ok(event)
     }
@@ -105,77 +132,24 @@ impl Converter {
         nearest.into()
     }
 
-    /// Keeps the nodes that launch jobs, with the limit nodes that are connected to them.
-    fn nodes(
-        &mut self,
-        workflow: &str,
-        mut graph: Object,
-        input: &Input,
-    ) -> Result<Value, ProblemDetails> {
-        let connections = objects(&mut graph, "connections")?;
-        let all = objects(&mut graph, "nodes")?;
-        let is_step = |node: &Object| matches!(text(node, "type"), "event" | "job");
-        let find = |id: &str| all.iter().find(|node| text(node, "id") == id);
-        let attached: Vec<_> = connections
-            .iter()
-            .filter_map(|link| find(text(link, "source")).zip(find(text(link, "dest"))))
-            .filter(|(step, limit)| is_step(step) && text(limit, "type") == "limit")
-            .collect();
-        let mut nodes = Vec::new();
-        for node in &all {
-            if is_step(node) {
-                let own = attached.iter().filter(|(step, _)| *step == node);
-                let limits = own
-                    .map(|(_, limit)| data(limit))
-                    .collect::<Result<_, _>>()?;
-                nodes.push(self.node(workflow, node, limits, input)?);
-            } else if !attached.iter().any(|(_, limit)| *limit == node) {
-                let (kind, id) = (excerpt(text(node, "type")), excerpt(text(node, "id")));
-                self.dropped.push(format!("{kind} node {id}"));
+    /// Names each action that is lost. An approval gets a warning of its own, since jobs now run without it.
+    fn drop_actions(&mut self, source: &mut Object) -> Result<(), ProblemDetails> {
+        for (index, action) in objects(source, "actions")?.iter().enumerate() {
+            let (path, kind) = (format!("actions[{index}]"), text(action, "type"));
+            if action.get("enabled").is_some_and(|it| !is_set(it)) {
+                continue;
+            }
+            if kind == "suspend" {
+                self.warnings
+                    .push(format!("dropped {path} (suspend): {APPROVAL}"));
+            } else {
+                self.dropped.push(format!("{path} ({})", excerpt(kind)));
             }
         }
-        if connections.len() > attached.len() {
-            self.warnings
-                .push("dropped the connections; your code must launch the steps".into());
-        }
-        self.drop_rest("workflow.", &graph);
-        Ok(nodes.into())
+        Ok(())
     }
 
-    fn node(
-        &mut self,
-        workflow: &str,
-        source: &Object,
-        limits: Vec<Object>,
-        input: &Input,
-    ) -> Result<Object, ProblemDetails> {
-        let (id, mut data) = (text(source, "id"), data(source)?);
-        let prefix = format!("nodes.{}.", excerpt(id));
-        let mut node = take(&mut data, &["event"]);
-        if let Some(event) = node.get("event")
-            && !input.events.contains_key(text(&node, "event"))
-        {
-            self.warnings
-                .push(format!("{prefix}event {} is not in the input", name(event)));
-        }
-        node.insert("id".into(), id.into());
-        if let Some(label) = data.remove("label").filter(is_set) {
-            node.insert("title".into(), label);
-        }
-        if let Some(category) = data.remove("category").filter(is_set) {
-            self.warnings.push(format!(
-                "dropped {prefix}category {} and its limits; copy them to the node to keep them",
-                name(&category)
-            ));
-        }
-        let limits = self.limits(&prefix, limits);
-        let owner = format!("{workflow}:{id}");
-        node.insert("limits".into(), self.with_daily_rate(&owner, limits)?);
-        self.drop_rest(&prefix, &data);
-        Ok(node)
-    }
-
-    fn limits(&mut self, prefix: &str, sources: Vec<Object>) -> Vec<Object> {
+    pub(super) fn limits(&mut self, prefix: &str, sources: Vec<Object>) -> Vec<Object> {
         let mut limits: Vec<Object> = Vec::new();
         for (index, mut source) in sources.into_iter().enumerate() {
             let (path, kind) = (
@@ -209,7 +183,7 @@ impl Converter {
     }
 
     /// Replaces the `day` limits with one `rate` limit, which has the lowest of their amounts.
-    fn with_daily_rate(
+    pub(super) fn with_daily_rate(
         &mut self,
         owner: &str,
         limits: Vec<Object>,
@@ -234,11 +208,12 @@ impl Converter {
         Ok(limits.into())
     }
 
-    fn drop_rest(&mut self, prefix: &str, rest: &Object) {
-        self.dropped.extend(
-            rest.keys()
-                .map(|field| format!("{prefix}{}", excerpt(field))),
-        );
+    pub(super) fn drop_rest(&mut self, prefix: &str, rest: &Object) {
+        let is_loss = |(field, value): &(&String, &Value)| {
+            is_used(value) && !COSMETIC_FIELDS.contains(&field.as_str())
+        };
+        let losses = rest.iter().filter(is_loss);
+        (self.dropped).extend(losses.map(|(field, _)| format!("{prefix}{}", excerpt(field))));
     }
 }
 
@@ -291,7 +266,7 @@ fn is_daily(limit: &Object) -> bool {
 }
 
 /// Removes the named fields, and returns those that are set.
-fn take(source: &mut Object, names: &[&str]) -> Object {
+pub(super) fn take(source: &mut Object, names: &[&str]) -> Object {
     let fields = names.iter().filter_map(|name| source.remove_entry(*name));
     fields.filter(|(_, value)| is_set(value)).collect()
 }
@@ -307,6 +282,15 @@ pub(super) fn is_set(value: &Value) -> bool {
     }
 }
 
+/// Whether a value is set and not empty.
+pub(super) fn is_used(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+        other => is_set(other),
+    }
+}
+
 pub(super) fn text<'a>(object: &'a Object, field: &str) -> &'a str {
     object
         .get(field)
@@ -314,17 +298,13 @@ pub(super) fn text<'a>(object: &'a Object, field: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-fn name(value: &Value) -> String {
+pub(super) fn name(value: &Value) -> String {
     value
         .as_str()
         .map_or_else(|| excerpt(&value.to_string()), excerpt)
 }
 
-fn data(node: &Object) -> Result<Object, ProblemDetails> {
-    object(node.get("data").cloned(), "workflow.nodes.data")
-}
-
-fn object(value: Option<Value>, field: &str) -> Result<Object, ProblemDetails> {
+pub(super) fn object(value: Option<Value>, field: &str) -> Result<Object, ProblemDetails> {
     match value {
         None | Some(Value::Null) => Ok(Object::new()),
         Some(Value::Object(object)) => Ok(object),
@@ -335,7 +315,7 @@ fn object(value: Option<Value>, field: &str) -> Result<Object, ProblemDetails> {
     }
 }
 
-fn objects(source: &mut Object, field: &str) -> Result<Vec<Object>, ProblemDetails> {
+pub(super) fn objects(source: &mut Object, field: &str) -> Result<Vec<Object>, ProblemDetails> {
     serde_json::from_value(source.remove(field).unwrap_or_default())
         .map(Option::<Vec<Object>>::unwrap_or_default)
         .map_err(|_| problem(field, format!("expected `{field}` to be a list of objects")))

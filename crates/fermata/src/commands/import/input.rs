@@ -16,8 +16,10 @@ use crate::output::printer::Format;
 
 pub(super) type Object = Map<String, Value>;
 
-/// Plain JSON does not say what it is. Categories have a `sort_order` and none of these fields.
+/// Plain JSON does not say what it is. A category has none of these fields.
 const EVENT_FIELDS: [&str; 5] = ["category", "plugin", "targets", "triggers", "workflow"];
+/// An event has none of these. Copy to Clipboard omits the first.
+const CATEGORY_FIELDS: [&str; 2] = ["sort_order", "color"];
 
 /// Limits the documents with definitions, plus the one that is being parsed.
 const VALUES_MAX: usize = 1_000_000;
@@ -58,6 +60,7 @@ impl Input {
                 input.add_document(&file, document, format)?;
             }
         }
+        input.move_named_categories();
         if !input.skipped_kinds.is_empty() {
             let kinds = Vec::from_iter(std::mem::take(&mut input.skipped_kinds)).join(", ");
             warn(
@@ -71,6 +74,28 @@ impl Input {
             ));
         }
         Ok(input)
+    }
+
+    /// Recognizes the categories that have no field of their own kind, by the events and nodes that name them.
+    fn move_named_categories(&mut self) {
+        let named = self.events.values().flat_map(|item| {
+            let nodes = item
+                .fields
+                .get("workflow")
+                .and_then(|it| it["nodes"].as_array());
+            let of_nodes = nodes
+                .into_iter()
+                .flatten()
+                .map(|node| &node["data"]["category"]);
+            of_nodes.chain(item.fields.get("category"))
+        });
+        for id in BTreeSet::from_iter(named.filter_map(|id| Some(id.as_str()?.to_owned()))) {
+            let is_event =
+                |item: &Item| EVENT_FIELDS.iter().any(|it| item.fields.contains_key(*it));
+            if !self.categories.contains_key(&id) && !self.events.get(&id).is_none_or(is_event) {
+                self.categories.extend(self.events.remove_entry(&id));
+            }
+        }
     }
 
     fn add_document(
@@ -152,10 +177,10 @@ fn id_of(value: &Value) -> Option<String> {
 
 /// The objects in a document, each with its kind.
 fn contents(document: &Value) -> Vec<(&str, &Value)> {
-    let is_event = |value: &Value| EVENT_FIELDS.iter().any(|name| value.get(name).is_some());
-    let kind_of = |value: &Value| match value.get("sort_order") {
-        Some(_) if !is_event(value) => "category",
-        _ => "event",
+    let kind_of = |value: &Value| {
+        let has_any = |names: &[&str]| names.iter().any(|name| value.get(name).is_some());
+        let is_category = has_any(&CATEGORY_FIELDS) && !has_any(&EVENT_FIELDS);
+        if is_category { "category" } else { "event" }
     };
     if document["type"] == "xypdf" {
         let items = document["items"].as_array().into_iter().flatten();

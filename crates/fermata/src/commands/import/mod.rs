@@ -3,11 +3,14 @@
 mod convert;
 mod input;
 mod triggers;
+mod wires;
+mod workflow;
 
 use std::path::PathBuf;
 
 use fermata_api::decode;
 use fermata_api::events::{Category, EventDefinition};
+use fermata_api::excerpt::excerpt;
 use fermata_api::problem::ProblemDetails;
 use fermata_server::normalize;
 use serde::Serialize;
@@ -26,10 +29,11 @@ use crate::output::printer::{Format, Printer, print_document};
 Reads xyOps events and workflows as plain JSON, API responses, portable data files (XYPDF) or
 backups (XYBK). Include their categories, or the limits that they inherit are lost.
 
-Prints the result, and warns about everything that it drops. It does not contact the cluster.
+Prints the result, and warns about everything that it drops and that affects jobs. It does not contact the cluster.
 
 Examples:
   fermata event import --from xyops -f event.json -f category.json > events.json
+  fermata event import --from xyops --schedules --run cluster -f export.json
   gunzip -c backup.gz | fermata event import --from xyops -f - | fermata apply -f -")]
 pub(crate) struct ImportArgs {
     /// System that wrote the files
@@ -41,6 +45,9 @@ pub(crate) struct ImportArgs {
     /// Also convert the triggers that cron can express; stop them in the old system before you apply the result
     #[arg(long)]
     schedules: bool,
+    /// Who submits the steps of workflows. `cluster` converts those that are wired only on success, with joins
+    #[arg(long, value_enum, value_name = "RUNNER", default_value = "caller")]
+    run: RunArg,
     /// Format of the result
     #[arg(long, value_enum, value_name = "FORMAT", default_value = "json")]
     format: Syntax,
@@ -49,6 +56,12 @@ pub(crate) struct ImportArgs {
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum System {
     Xyops,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum RunArg {
+    Caller,
+    Cluster,
 }
 
 #[derive(Serialize)]
@@ -73,16 +86,40 @@ pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandErro
             format,
         )
     });
-    let events = input.events.values().map(|item| {
-        let mut converter = Converter::default();
-        let event = converter.event(item.fields.clone(), &input, args.schedules);
-        finish(item, converter, event, normalize::event_definition, format)
-    });
+    let events = (input.events.values()).flat_map(|item| events(item, &input, args, format));
     let definitions = Definitions {
         categories: all_valid(categories, format)?,
         events: all_valid(events, format)?,
     };
     print_document(&args.format.render(&definitions)?)
+}
+
+/// Converts an event. A workflow is followed by an event for each of its job nodes.
+fn events(
+    item: &Item,
+    input: &Input,
+    args: &ImportArgs,
+    format: Format,
+) -> Vec<Result<EventDefinition, CommandError>> {
+    let mut converter = Converter {
+        has_schedules: args.schedules,
+        runs_in_cluster: args.run == RunArg::Cluster,
+        ..Converter::default()
+    };
+    let event = converter.event(item.fields.clone(), input);
+    let job_nodes = std::mem::take(&mut converter.job_nodes);
+    let mut all = vec![finish(
+        item,
+        converter,
+        event,
+        normalize::event_definition,
+        format,
+    )];
+    for (node, fields) in job_nodes {
+        let place = format!("{}, node {}", item.place, excerpt(&node));
+        all.extend(events(&Item { place, fields }, input, args, format));
+    }
+    all
 }
 
 /// Prints a conversion's warnings, and validates its result as the cluster would.

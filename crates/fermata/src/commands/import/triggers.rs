@@ -27,18 +27,25 @@ fn is_recurring(trigger: &Object) -> bool {
     is_enabled(trigger) && matches!(text(trigger, "type"), "schedule" | "interval")
 }
 
-pub(super) fn has_schedule(triggers: Option<&Value>) -> bool {
-    let triggers = triggers.and_then(Value::as_array).into_iter().flatten();
-    triggers.filter_map(Value::as_object).any(is_recurring)
+pub(super) fn has_schedule(triggers: &[Object]) -> bool {
+    triggers.iter().any(is_recurring)
+}
+
+/// Names the enabled triggers, except the manual one, because any event can be submitted.
+pub(super) fn others(triggers: &[Object]) -> impl Iterator<Item = String> {
+    let kinds = triggers.iter().enumerate().filter(|(_, it)| is_enabled(it));
+    let kinds = kinds.map(|(index, it)| (index, text(it, "type")));
+    let lost = kinds.filter(|(_, kind)| *kind != "manual");
+    lost.map(|(index, kind)| format!("triggers[{index}] ({})", excerpt(kind)))
 }
 
 /// Returns the event's `schedule` and `time_zone`, if any.
 pub(super) fn convert(
     triggers: &[Object],
-    is_workflow: bool,
+    needs_script: bool,
     warnings: &mut Vec<String>,
 ) -> Object {
-    if let Some(cause) = obstacle(triggers, is_workflow) {
+    if let Some(cause) = obstacle(triggers, needs_script) {
         warnings.push(format!("dropped the whole schedule, because {cause}"));
         return Object::new();
     }
@@ -81,12 +88,12 @@ pub(super) fn convert(
 }
 
 /// Why none of the recurring triggers can be kept.
-fn obstacle(triggers: &[Object], is_workflow: bool) -> Option<String> {
+fn obstacle(triggers: &[Object], needs_script: bool) -> Option<String> {
     if !triggers.iter().any(is_recurring) {
         return None;
     }
-    if is_workflow {
-        return Some("a workflow needs a script to launch its steps".to_owned());
+    if needs_script {
+        return Some("a script must submit the workflow's steps".to_owned());
     }
     let mut kinds = triggers
         .iter()

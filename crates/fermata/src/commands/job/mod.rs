@@ -5,6 +5,7 @@ mod failures;
 mod filters;
 mod logs;
 mod retry;
+mod steps;
 mod submit;
 mod view;
 mod watch;

@@ -31,10 +31,11 @@ const PAUSE: Duration = Duration::from_millis(500);
     after_help = "\
 A rerun is a new job with the same params, tenant, cost, priority and owner, and it obeys all
 limits. Each job is rerun at most once, so the command is safe to repeat. A submitter reruns only
-its owner's jobs.
+its owner's jobs. For a workflow with `run: cluster`, or one of its failed steps, the rerun repeats
+the steps that did not succeed.
 
 If a full queue or a rate leaves no room for some reruns, the exit code is 4. Run the command again
-later, or use --wait.
+later, or use --wait. It is 4 too if only the steps of finished scripts match, which cannot be rerun.
 
 Examples:
   fermata job retry import-7
@@ -125,13 +126,12 @@ async fn retry_matching(
         let ran = bulk.run().await;
         total = ran.inspect_err(|_| bulk.report())?;
     }
-    if total.retried
+    let matched = total.retried
         + total.already_retried
         + total.failed_again
         + total.rejected
-        + total.not_retryable
-        == 0
-    {
+        + total.not_retryable;
+    if matched == 0 {
         warn_of_unknown(client, pool.as_deref(), args.event.as_deref(), printer).await?;
     }
     printer.show(&total, |_| summary(&total, args.dry_run))?;
@@ -143,6 +143,9 @@ async fn retry_matching(
     }
     hint_at_rejected(client, not_yet_rerun(&bulk.request), printer).await;
     match total.rejected {
+        0 if total.script_steps > 0 && total.script_steps + total.script_workflows == matched => {
+            Err(CommandError::OnlyScriptSteps)
+        }
         0 => Ok(()),
         jobs => Err(CommandError::RerunsRejected { jobs }),
     }

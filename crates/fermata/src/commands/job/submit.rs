@@ -163,7 +163,7 @@ async fn launch_one(
     if job.executor == Executor::Caller && args.executor.is_none() {
         warn(
             printer.format,
-            "no worker runs a workflow, so this job ends when its lease expires; use `fermata exec --event` to run it",
+            "this workflow needs a script, so the job ends when its lease expires; use `fermata exec --event`, or give the workflow `run: cluster`",
         );
     }
     let show = |job: &Job| printer.show(job, |printer| view::line(job, printer));

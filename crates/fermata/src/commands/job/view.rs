@@ -1,8 +1,10 @@
 //! Formats a job as a status line, a table row or a detailed view.
 
 use fermata_api::jobs::{Job, JobState};
+use fermata_api::workflows::Runner;
 use fermata_ids::amount::with_unit;
 
+use super::steps;
 use crate::output::limits::limit;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, enabled, fields, maybe};
@@ -58,7 +60,7 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
             ahead => format!("{ahead} ahead"),
         }),
         JobState::Starting | JobState::Active => {
-            let server = job.server.as_deref().unwrap_or("its caller");
+            let server = executor(job.server.as_deref(), job.run);
             let stopping = if job.cancel { ", stop requested" } else { "" };
             Some(format!("attempt {} on {server}{stopping}", job.attempt))
         }
@@ -73,6 +75,14 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
         (None, None) => String::new(),
     };
     format!("{}  {state_word}{more}{link}\n", job.id)
+}
+
+/// Where an attempt runs.
+pub(super) fn executor(server: Option<&str>, run: Option<Runner>) -> &str {
+    match run {
+        Some(Runner::Cluster) => "the cluster",
+        _ => server.unwrap_or("its caller"),
+    }
 }
 
 pub(super) fn details(job: &Job, printer: Printer) -> String {
@@ -99,7 +109,13 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("replaced by", job.replaced_by.as_ref().map(cell)),
         ("priority", Some(cell(job.priority.get()))),
         ("position", job.position.map(cell)),
-        ("executor", Some(cell(json_name(&job.executor)))),
+        (
+            "executor",
+            Some(cell(job.run.map_or_else(
+                || json_name(&job.executor),
+                |run| json_name(&run),
+            ))),
+        ),
         (
             "workflow",
             node.map(|node| cell(format!("{} of {}", node.node, node.job))),
@@ -138,6 +154,9 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("limit", Some(cell(text)))
     });
     let mut text = fields(printer, one.into_iter().chain(limits).chain(costs));
+    if !job.steps.is_empty() {
+        text.push_str(&format!("\n{}\n", steps::list(&job.steps, printer)));
+    }
     text.push_str(&history(job, printer));
     if let Some(description) = &job.description {
         let heading = printer.paint(Tone::Strong, "description");

@@ -7,6 +7,7 @@ use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
 use fermata_ids::amount::{number, part};
 
+use super::{steps, view};
 use crate::commands::impact::unless_refused;
 use crate::config::time::after_s;
 use crate::error::CommandError;
@@ -17,15 +18,26 @@ use crate::text::{json_name, printable};
 
 pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
     let why = client.explain_job(id).await?;
-    let mut cause = None;
+    let mut text = String::new();
     if printer.format == Format::Text {
-        cause = cause_outside_gates(client, &why).await?;
+        text = explain(client, &why, printer).await?;
+        text.extend(why.step.as_ref().map(|step| steps::line(step, printer)));
+        if let Some(job) = why.step.as_ref().and_then(|step| step.job.as_ref()) {
+            text.push_str(&explain(client, &client.explain_job(job).await?, printer).await?);
+        }
     }
-    printer.show(&why, |printer| {
-        let mut text = details(&why, printer);
-        text.extend(cause.map(|cause| held_because(&cause, printer)));
-        text
-    })
+    printer.show(&why, |_| text)
+}
+
+async fn explain(
+    client: &Client,
+    why: &Explanation,
+    printer: Printer,
+) -> Result<String, ClientError> {
+    let mut text = details(why, printer);
+    let cause = cause_outside_gates(client, why).await?;
+    text.extend(cause.map(|cause| held_because(&cause, printer)));
+    Ok(text)
 }
 
 /// A delay, or a worker that has gone silent during the attempt.
@@ -35,6 +47,8 @@ async fn cause_outside_gates(
 ) -> Result<Option<String>, ClientError> {
     let worker_wait = why.cause.as_ref().filter(|it| it.code == "servers");
     Ok(match (why.state, &why.server) {
+        // Only the pause of its workflow delays it.
+        (JobState::Delayed, _) if has_cause(why, "pause") => None,
         (JobState::Delayed, _) => match worker_wait.and_then(|it| it.at) {
             // Its due time only bounds a wait for another worker.
             Some(until) => Some(format!(
@@ -50,6 +64,10 @@ async fn cause_outside_gates(
         }
         _ => None,
     })
+}
+
+fn has_cause(why: &Explanation, code: &str) -> bool {
+    why.cause.as_ref().is_some_and(|it| it.code == code)
 }
 
 fn delay_cause(job: &Job) -> Option<String> {
@@ -80,7 +98,7 @@ pub(super) fn prediction(why: &Explanation, printer: Printer) -> String {
             why.reason.as_ref().map(json_name),
         ),
         JobState::Starting | JobState::Active | JobState::Complete => {
-            let server = why.server.as_deref().unwrap_or("its caller");
+            let server = view::executor(why.server.as_deref(), why.run);
             (Tone::Good, "would start", Some(format!("on {server}")))
         }
     };
@@ -128,7 +146,8 @@ fn earliest(why: &Explanation) -> String {
             .iter()
             .any(|gate| gate.awaits_settlement && gate.period.is_some());
     let mut pauses = why.gates.iter().flat_map(|gate| &gate.pause);
-    let awaits_resume = pauses.any(|pause| pause.until.is_none());
+    let awaits_resume = pauses.any(|pause| pause.until.is_none())
+        || (has_cause(why, "pause") && why.cause.as_ref().is_some_and(|it| it.at.is_none()));
     match (why.earliest_at, why.aborts_at) {
         _ if awaits_budget => {
             "unknown: running jobs have reserved the rest of the budget".to_owned()
@@ -167,8 +186,7 @@ fn lacks_worker(why: &Explanation) -> bool {
         }
         _ => false,
     };
-    let is_cause = why.cause.as_ref().is_some_and(|it| it.code == "no_server");
-    why.state == JobState::Queued && (is_cause || why.gates.iter().any(has_none))
+    why.state == JobState::Queued && (has_cause(why, "no_server") || why.gates.iter().any(has_none))
 }
 
 fn awaited(why: &Explanation) -> &'static str {
@@ -191,7 +209,7 @@ fn status_line(why: &Explanation, printer: Printer) -> String {
         JobState::Delayed => (Tone::Plain, None),
         JobState::Queued => (Tone::Plain, Some(queue_position(why))),
         JobState::Starting | JobState::Active => {
-            let server = why.server.as_deref().unwrap_or("its caller");
+            let server = view::executor(why.server.as_deref(), why.run);
             let attempt = why.attempt.unwrap_or_default();
             (Tone::Busy, Some(format!("attempt {attempt} on {server}")))
         }

@@ -207,6 +207,11 @@ fn unquote_params(tree: &mut Tree) -> Result<(), ProblemDetails> {
     let Content::Map(fields) = &mut tree.content else {
         return Ok(());
     };
+    for (_, nodes) in fields.iter_mut().filter(|(key, _)| key == "nodes") {
+        if let Content::List(nodes) = &mut nodes.content {
+            nodes.iter_mut().try_for_each(unquote_params)?;
+        }
+    }
     for (key, value) in fields.iter_mut().filter(|(key, _)| key == PARAMS_JSON) {
         let Some(json) = value
             .string()

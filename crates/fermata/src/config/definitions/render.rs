@@ -47,12 +47,12 @@ impl Syntax {
     }
 
     fn can_hold(self, params: &Tree) -> bool {
-        // Nested as deeply as in an export, because parsers limit the depth.
+        // Nested as deeply as a node's in an export, because parsers limit the depth.
         let nest = |tree, _| Tree {
             line: 0,
             content: Content::Map(vec![(PARAMS.to_owned(), tree)]),
         };
-        let tree = (0..3).fold(params.clone(), nest);
+        let tree = (0..5).fold(params.clone(), nest);
         let read = self.write(&tree).and_then(|text| self.parse(&text));
         matches!(read.as_deref(), Ok([read]) if canonical(&read.to_json()) == canonical(&tree.to_json()))
     }

@@ -28,6 +28,7 @@ impl Authorizer<'_> {
             self.authorize_launch(key, submission, Some(&pending))
                 .and_then(|()| self.authorize_isolation(key, submission, Some(&pending)))
                 .and_then(|()| self.authorize_lease(key, submission.launch))
+                .and_then(|()| self.authorize_steps(key, submission, Some(&pending)))
                 .map_err(|field| (*position, field))?;
             if has_children {
                 self.resolver.add_pending(submission, &mut pending);
@@ -36,7 +37,7 @@ impl Authorizer<'_> {
         Ok(())
     }
 
-    fn authorize_launch(
+    pub(super) fn authorize_launch(
         self,
         key: &ApiKey,
         submission: &Submission<'_>,
@@ -127,10 +128,9 @@ impl Authorizer<'_> {
         let check = |key: &ApiKey| {
             self.authorize_launch(key, submission, None)?;
             if self.gates.features().isolates_keys() {
-                self.authorize_isolation(key, submission, None)
-            } else {
-                Ok(())
+                self.authorize_isolation(key, submission, None)?;
             }
+            self.authorize_steps(key, submission, None).map(drop)
         };
         let key = find_attribute!(submission.attributes, Key);
         key.map(|id| self.access.authorized_owner(id, check))

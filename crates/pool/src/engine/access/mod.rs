@@ -6,6 +6,7 @@ mod inherited_limits;
 mod ownership;
 mod restrictions;
 mod servers;
+mod steps;
 
 use crate::engine::quotas::QuotaView;
 use crate::engine::resolver::Resolver;

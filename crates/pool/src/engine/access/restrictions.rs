@@ -7,7 +7,7 @@ use super::Authorizer;
 use crate::engine::resolver::{Definition, PendingSpecs};
 use crate::model::access::{ApiKey, Role};
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::Launch;
+use crate::model::command::{Executor, Launch};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
 use crate::model::quota::Cost;
@@ -38,7 +38,7 @@ impl Authorizer<'_> {
         }
     }
 
-    fn restrict_launch(
+    pub(super) fn restrict_launch(
         self,
         key: &ApiKey,
         launch: &mut Launch,
@@ -68,7 +68,9 @@ impl Authorizer<'_> {
             attributes.retain(|it| !matches!(it, Attribute::BackoffMax(_)));
             attributes.push(Attribute::BackoffMax(max_s));
         }
+        // A run narrows the targets of each step instead.
         if let Some(allowed) = &restrictions.targets
+            && definition.graph.is_none()
             && launch.targets.as_ref().is_none_or(Vec::is_empty)
         {
             let inherited = definition.targets(launch);
@@ -218,7 +220,7 @@ fn authorize_targets(
     launch: &Launch,
     definition: &Definition<'_>,
 ) -> Result<(), InvalidField> {
-    let targets = match definition.is_callers(launch) {
+    let targets = match definition.executor(launch) != Executor::Server {
         true => launch.targets.as_deref().unwrap_or_default(),
         false if allowed.is_empty() => {
             let allowed = "a permit (executor `caller`), because the key's `targets` are empty";

@@ -1,5 +1,9 @@
 //! Computes the before and after values of a change (S53).
 
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -17,6 +21,7 @@ use crate::model::limits::{Limit, LimitKind};
 use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate};
 use crate::model::pause::Pause;
 use crate::model::triggers::EventTriggers;
+use crate::model::workflow::{Graph, GraphNode};
 
 /// Nominal size of a limit or workflow node without its strings. `size_of` would differ between
 /// platforms, and replicas must omit the same fields.
@@ -123,6 +128,18 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
     }
 }
 
+/// `ID: TEXT` for each node of a graph that has a text, or `None` if none has.
+fn node_lines(
+    nodes: &[Node],
+    graph: Option<&Arc<Graph>>,
+    text_of: impl Fn(&GraphNode) -> String,
+) -> Option<Vec<Box<str>>> {
+    let texts = nodes.iter().zip(graph?.nodes.iter().map(text_of));
+    let texts = texts.filter(|(_, text)| !text.is_empty());
+    let lines = Vec::from_iter(texts.map(|(node, text)| format!("{}: {text}", node.id).into()));
+    (!lines.is_empty()).then_some(lines)
+}
+
 fn event((event, attributes): EventVersion<'_>) -> Fields {
     // The default is unset, so that records of other events do not list the field.
     let inherits_rates = attributes
@@ -133,6 +150,14 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
     let timeout_s = find_attribute!(attributes, QueueTimeout).copied();
     let triggers = EventTriggers::of(attributes);
     let schedule = (!triggers.schedule.is_empty()).then(|| triggers.schedule.to_vec());
+    let graph = find_attribute!(attributes, Graph);
+    let after = node_lines(&event.nodes, graph, |node| {
+        let ids = node.predecessors().filter_map(|at| event.nodes.get(at));
+        Vec::from_iter(ids.map(|it| &*it.id)).join(", ")
+    });
+    let params = node_lines(&event.nodes, graph, |node| {
+        String::from_utf8_lossy(node.params.as_deref().unwrap_or_default()).into()
+    });
     vec![
         (Field::Title, text(&event.title)),
         (Field::Kind, Value::Kind(event.kind)),
@@ -161,6 +186,9 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
         (Field::Notify, optional(triggers.notify, text)),
         (Field::Owner, optional(triggers.owner, text)),
         (Field::Tenant, optional(triggers.tenant, text)),
+        (Field::Run, optional(graph.map(|_| "cluster"), text)),
+        (Field::NodesAfter, optional(after, Value::Texts)),
+        (Field::NodesParams, optional(params, Value::Texts)),
     ]
 }
 

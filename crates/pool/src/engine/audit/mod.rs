@@ -332,6 +332,7 @@ impl<'a> Auditor<'a> {
             | Command::With { .. }
             | Command::Fire(_)
             | Command::Notify(_)
+            | Command::Step(_)
             | legacy_command!() => return None,
         })
     }

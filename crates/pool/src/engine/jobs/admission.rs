@@ -21,6 +21,9 @@ impl Pool {
 
     /// Starts a job if its gates are open and nobody is ahead of it. Otherwise its limits say whether it waits.
     pub(crate) fn admit(&mut self, job: &Applicant, context: &mut ApplyContext) {
+        if let Some(until) = self.gates().workflow_paused_until(job) {
+            return self.pause_step(job.number(), until, context);
+        }
         self.scopes().claim_take_windows(job);
         let view = self.waiters_view();
         let found = view.check_gates(job, context.place(), self.now());
@@ -54,6 +57,7 @@ impl Pool {
 
     /// Delays a last attempt that is in no queue, so that it holds nothing and later jobs pass (S204).
     pub(super) fn await_other_server(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        self.job_quotas().end_loans(number);
         self.jobs.await_other_server(number, self.now());
         self.notify(number, context);
     }

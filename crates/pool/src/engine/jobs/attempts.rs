@@ -45,6 +45,9 @@ impl Pool {
             .map(|holder| self.fleet.check_incarnation(holder))
             .transpose()?;
         let job = self.jobs.get(number).ok_or(Refusal::UnknownJob)?;
+        if self.jobs.run(number).is_some() {
+            return Err(Refusal::run_has_no_executor());
+        }
         if job.attempt != attempt || matches!(job.state, State::Queued | State::Delayed { .. }) {
             return Err(Refusal::StaleAttempt);
         }
@@ -121,11 +124,20 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let number = self.jobs.number_of_job(job).ok_or(Refusal::UnknownJob)?;
-        let Some(job) = self.jobs.get(number) else {
-            return Err(Refusal::UnknownJob);
-        };
-        match &job.state {
+        self.cancel_job(number, is_forced, context)
+    }
+
+    pub(in crate::engine) fn cancel_job(
+        &mut self,
+        number: JobNumber,
+        is_forced: bool,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        match &self.jobs.get(number).ok_or(Refusal::UnknownJob)?.state {
             State::Ended(_) => return Err(Refusal::Final),
+            State::Active(_) if is_forced && self.jobs.run(number).is_some() => {
+                self.force_cancel_run(number, context);
+            }
             State::Active(_) if is_forced => {
                 // Its borrowers would otherwise go on in a slot that another job has taken.
                 for number in self.job_quotas().lender_and_borrowers(number) {

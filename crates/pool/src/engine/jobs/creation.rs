@@ -54,6 +54,11 @@ impl Pool {
         let priority = definition.priority(launch);
         let timeout_s = resolver.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(launch);
+        let run = definition.graph.map(|graph| {
+            let graph = Attribute::Graph(Arc::clone(graph));
+            let attributes = [submission.attributes, &[graph]].concat();
+            (attributes, self.authorizer().step_targets(submission))
+        });
         let inherits_all = definition
             .event
             .filter(|event| inherits_everything(submission, event));
@@ -81,7 +86,13 @@ impl Pool {
         let mut job = Job::new(&launch.id, spec, fingerprint, self.now());
         (job.priority, job.unresolved) = (priority, unresolved);
         let options = resolved.and_then(|resolved| resolved.options);
-        Ok(self.insert_and_admit(submission, job, owner, options, timeout_s, context))
+        let Some((attributes, targets)) = run else {
+            return Ok(self.insert_and_admit(submission, job, owner, options, timeout_s, context));
+        };
+        let submission = Submission::new(launch, &attributes);
+        let number = self.insert_and_admit(&submission, job, owner, options, timeout_s, context);
+        self.jobs.set_step_targets(number, targets);
+        Ok(number)
     }
 
     /// Whether a launch has a lender, costs or a tenant that its limits may reject.

@@ -53,9 +53,22 @@ impl Pool {
     fn retryable(&self, number: JobNumber) -> Result<&Job, Refusal> {
         let job = self.jobs.get(number).ok_or(Refusal::UnknownJob)?;
         let allowed = "a job that failed or was aborted";
+        let is_run = self.jobs.run(number).is_some();
         match JobResult::of(job) {
+            None if is_run => Err(not_retryable(
+                "a workflow that is still running",
+                "one that has ended",
+            )),
             None => Err(not_retryable("an unfinished job", allowed)),
             Some(JobResult::Succeeded) => Err(not_retryable("a job that succeeded", allowed)),
+            _ if self.jobs.step_id(number).is_some() => {
+                let given = "a step whose workflow's job is no longer retained";
+                Err(not_retryable(given, "one whose workflow's job is"))
+            }
+            _ if !is_run && !self.jobs.interned(job).spec.nodes.is_empty() => {
+                let allowed = "a worker's job or a workflow with `run: cluster`";
+                Err(not_retryable("a workflow that a script drives", allowed))
+            }
             _ if self.jobs.interned(job).spec.executor == Executor::Caller => {
                 Err(not_retryable("a permit", "a worker's job"))
             }
@@ -84,6 +97,13 @@ impl Pool {
         };
         let definition = self.resolver().definition_of(&launch, None)?;
         let event = definition.event;
+        if spec.executor == Executor::Cluster && definition.graph.is_none() {
+            let allowed = "a job of a workflow that still has `run: cluster`";
+            return Err(not_retryable(
+                "a run of a workflow that was changed",
+                allowed,
+            ));
+        }
         if event.is_some_and(|it| it.resolve == ResolveLimits::FirstStart)
             && spec.limits.is_empty()
             && job

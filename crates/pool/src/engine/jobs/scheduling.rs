@@ -9,6 +9,17 @@ use crate::parts::waiters::{Pass, Verdict};
 impl Pool {
     /// Evaluates due heads until none remain or the entry's budget is spent.
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
+        // A pass may abort a run's last step, and the end of the run frees its slots for another pass.
+        loop {
+            self.settle_runs(context);
+            self.schedule_once(context);
+            if !self.jobs.has_changed_runs() {
+                break;
+            }
+        }
+    }
+
+    fn schedule_once(&mut self, context: &mut ApplyContext) {
         // Before the pass, or a backlog would take each free place on the servers that these jobs wait for.
         while context.budget > 0
             && let Some(waiter) = self.gates().next_server_waiter()
@@ -56,6 +67,11 @@ impl Pool {
         let number = job.number();
         if self.definitions.event_is_missing(&job.interned) {
             self.end(number, Err(Reason::EventMissing), "".into(), context);
+            return Verdict::Removed;
+        }
+        if let Some(until) = self.gates().workflow_paused_until(job) {
+            self.scopes().dequeue(number, job.pool);
+            self.pause_step(number, until, context);
             return Verdict::Removed;
         }
         self.scopes().claim_take_windows(job);

@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use crate::engine::Pool;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
+use crate::model::command::Executor;
 use crate::model::job::{Attempt, ServerNumber, Tickets};
 use crate::model::outcome::RateOutcome;
 use crate::model::window::meter::Charge;
@@ -15,7 +16,7 @@ use crate::parts::fleet::ServerChange;
 use crate::parts::gates::Applicant;
 
 impl Pool {
-    /// Starts a job whose gates are all open. Without a `server`, its caller executes it.
+    /// Starts a job whose gates are all open. Without a `server`, its caller or the cluster executes it.
     pub(super) fn start(
         &mut self,
         job: &Applicant,
@@ -51,7 +52,9 @@ impl Pool {
         self.header.stats.started += 1;
         let started = self.jobs.start(number, attempt, server_id);
         context.moves.extend(started);
-        if self.jobs.attributes(number).contains(&Attribute::Confirm) {
+        // Nobody would confirm a run, and a failover must not refund it once it has steps.
+        let is_run = interned.spec.executor == Executor::Cluster;
+        if is_run || self.jobs.attributes(number).contains(&Attribute::Confirm) {
             self.confirm(number, context);
         }
         // A job that overtook the head may have used its slot or rate.

@@ -15,6 +15,7 @@ use crate::model::outcome::Refusal;
 use crate::model::queue_order::order;
 use crate::model::quota::LaunchOptions;
 use crate::model::submission::Submission;
+use crate::model::workflow::Graph;
 use crate::parts::gates::Applicant;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -32,6 +33,10 @@ pub(crate) struct Definition<'a> {
     pub(crate) node: Option<&'a Node>,
     /// The targets of the node's workflow job, if steps inherit them (S109).
     workflow_targets: &'a [Box<str>],
+    /// Set if the event is a workflow that the cluster runs.
+    pub(crate) graph: Option<&'a Arc<Graph>>,
+    /// Whether the node's workflow job is such a run.
+    is_in_run: bool,
 }
 
 impl Definition<'_> {
@@ -58,8 +63,44 @@ impl Definition<'_> {
         })
     }
 
+    pub(crate) fn executor(&self, launch: &Launch) -> Executor {
+        match self.graph {
+            Some(_) => Executor::Cluster,
+            None if self.is_workflow() => Executor::Caller,
+            None => launch.executor.unwrap_or_default(),
+        }
+    }
+
     pub(crate) fn is_callers(&self, launch: &Launch) -> bool {
-        self.is_workflow() || launch.executor == Some(Executor::Caller)
+        self.executor(launch) == Executor::Caller
+    }
+
+    /// Rejects an executor that the workflow cannot have, and a step that is not the cluster's own (S207).
+    fn check_workflow(&self, submission: &Submission<'_>) -> Result<(), InvalidField> {
+        let launch = submission.launch;
+        if self.is_in_run {
+            if find_attribute!(submission.attributes, Step).is_none() {
+                let given = "a workflow with `run: cluster`";
+                let allowed =
+                    "a workflow that its caller executes; the cluster submits this one's steps";
+                return Err(InvalidField::new("workflow.job", given, allowed));
+            }
+            if let Some(event) = self.event.filter(|_| self.is_workflow()) {
+                return Err(Graph::nested_workflow(&event.id));
+            }
+        }
+        match (launch.executor, self.executor(launch)) {
+            (Some(Executor::Server), Executor::Caller) => {
+                let allowed = "`caller` or no value, because a workflow is executed by its caller";
+                Err(InvalidField::new("executor", "`server`", allowed))
+            }
+            (Some(Executor::Caller), Executor::Cluster) => {
+                let allowed =
+                    "no value, because the workflow has `run: cluster`; submit it as a job";
+                Err(InvalidField::new("executor", "`caller`", allowed))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn priority(&self, launch: &Launch) -> i8 {
@@ -151,10 +192,12 @@ impl<'a> Resolver<'a> {
             return Err(Refusal::ClusterFull);
         }
         let definition = self.definition_of(launch, pending)?;
-        if definition.is_workflow() && launch.executor == Some(Executor::Server) {
-            let allowed = "`caller` or no value, because a workflow is executed by its caller";
-            let wrong = InvalidField::new("executor", "`server`", allowed);
-            return Err(Refusal::Invalid(wrong));
+        (definition.check_workflow(submission)).map_err(Refusal::Invalid)?;
+        if definition.graph.is_some()
+            && !jobs.has_room_for_run(header)
+            && !self.replaces_waiting_job(submission)
+        {
+            return Err(Refusal::ClusterFull);
         }
         let is_callers = definition.is_callers(launch);
         if let (Some(lease_s), false) = (launch.lease_s, is_callers) {
@@ -314,7 +357,7 @@ impl<'a> Resolver<'a> {
         launch: &Launch,
         pending: Option<&'a PendingSpecs>,
     ) -> Result<Definition<'a>, Refusal> {
-        let (mut node, mut workflow_targets) = (None, &[][..]);
+        let (mut node, mut workflow_targets, mut is_in_run) = (None, &[][..], false);
         if let Some(parent) = &launch.parent {
             let spec = self.parent_spec(&parent.job, pending);
             let spec = spec.ok_or_else(|| Refusal::UnknownParent {
@@ -323,6 +366,7 @@ impl<'a> Resolver<'a> {
             if self.gates.features().steps_inherit_targets() {
                 workflow_targets = &spec.targets;
             }
+            is_in_run = spec.executor == Executor::Cluster;
             let found = spec.nodes.iter().find(|node| node.id == parent.node);
             node = Some(found.ok_or_else(|| Refusal::UnknownNode {
                 node: parent.node.clone(),
@@ -340,10 +384,14 @@ impl<'a> Resolver<'a> {
             let event = event.id.clone();
             return Err(Refusal::EventDisabled { event });
         }
+        let workflow = event.filter(|event| event.kind == EventKind::Workflow);
+        let attributes = workflow.map(|it| self.gates.definitions.event_attributes(&it.id));
         Ok(Definition {
             event,
             node,
             workflow_targets,
+            graph: attributes.and_then(|it| find_attribute!(it, Graph)),
+            is_in_run,
         })
     }
 
@@ -386,17 +434,12 @@ impl<'a> Resolver<'a> {
         if let Some(quota) = limits.iter().find_map(|it| it.limit.quota_name()) {
             self.gates.definitions.quota_named(quota)?;
         }
-        let workflow = definition.is_workflow();
         Ok(JobSpec {
             event: event.map(|event| event.id.clone()),
             limits,
             targets: definition.targets(launch).to_vec(),
             algo: event.map(|event| event.algo).unwrap_or_default(),
-            executor: if workflow {
-                Executor::Caller
-            } else {
-                launch.executor.unwrap_or_default()
-            },
+            executor: definition.executor(launch),
             nodes: event.map(|event| event.nodes.clone()).unwrap_or_default(),
             on_start: event.and_then(|event| event.on_start.clone()),
         })

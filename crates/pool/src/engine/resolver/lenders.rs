@@ -47,7 +47,9 @@ impl<'a> Resolver<'a> {
     ) -> Result<(), InvalidField> {
         // The copy of a dry run has no owners.
         let lender = find_attribute!(submission.attributes, Borrows).filter(|_| !self.is_partial);
-        let Some(id) = lender else {
+        // The cluster itself makes a step borrow from its run.
+        let is_step = || find_attribute!(submission.attributes, Step).is_some();
+        let Some(id) = lender.filter(|_| !is_step()) else {
             return Ok(());
         };
         let is_permit = resolved.interned.spec.executor == Executor::Caller && !resolved.is_late;

@@ -1,7 +1,8 @@
-//! The jobs that the cluster submits by itself, and the records that make it do so (S198–S203).
+//! The jobs that the cluster submits by itself, and the records that make it do so (S198–S203, S207).
 
 mod notifications;
 mod schedules;
+mod workflows;
 
 use alloc::sync::Arc;
 
@@ -66,14 +67,14 @@ impl Pool {
         }
     }
 
-    /// Launches a job for a worker, with the owner and tenant that its event names (S201).
+    /// Launches a job for a worker, or a run, with the owner and tenant that its event names (S201).
     fn launch_triggered(
         &mut self,
         mut launch: Launch,
         trigger: Attribute,
         context: &mut ApplyContext,
     ) -> Result<JobNumber, Refusal> {
-        // Nobody would hold a workflow's job, so this makes its launch invalid.
+        // Nobody would hold the job of a workflow that needs a caller, so this makes its launch invalid.
         launch.executor = Some(Executor::Server);
         let event = launch.event.as_deref().unwrap_or_default();
         let (owner, attributes) = self.definitions.event_triggers(event).for_launch(trigger);

@@ -32,6 +32,7 @@ impl Pool {
             && !self.jobs.is_replaced(number)
             // Two events that notify each other would never stop.
             && !attributes.contains(&Attribute::Notification)
+            && !self.is_reported_by_run(number, event)
         {
             let case = Case {
                 event: Arc::clone(event),
@@ -42,6 +43,14 @@ impl Pool {
             };
             self.report(case, 1);
         }
+    }
+
+    /// Whether the job is a step whose run will report the failure to the same target.
+    fn is_reported_by_run(&self, number: JobNumber, event: &str) -> bool {
+        let target = |event| self.definitions.event_triggers(event).notify;
+        let run = (self.jobs.step_id(number)).and_then(|step| self.jobs.get(step.run));
+        let workflow = run.and_then(|run| self.jobs.spec(run.terms)?.event.as_deref());
+        workflow.is_some_and(|workflow| target(workflow) == target(event))
     }
 
     /// Submits a notification. A launch that is rejected still uses up the minute, so the outcome is `Done`.

@@ -185,6 +185,9 @@ pub const TRIGGERS: u32 = 7;
 /// apart from its worker's, and a registration keeps a drain (S42, S204, S205).
 pub(crate) const WORKER_SAFEGUARDS: u32 = 7;
 
+/// From this format on, the cluster can run a workflow's steps (S206–S211).
+pub(crate) const CLUSTER_WORKFLOWS: u32 = 7;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -259,6 +262,7 @@ impl Command {
             Command::Pause { .. } | Command::Resume { .. } => PAUSES,
             Command::Promote { .. } => EVENT_CONTROLS,
             Command::Fire(_) | Command::Notify(_) => TRIGGERS,
+            Command::Step(_) => CLUSTER_WORKFLOWS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

@@ -31,6 +31,8 @@ pub struct EventTriggers<'a> {
     pub owner: Option<&'a str>,
     /// Their tenant.
     pub tenant: Option<&'a str>,
+    /// Whether it has `run: cluster`.
+    has_graph: bool,
 }
 
 impl<'a> EventTriggers<'a> {
@@ -43,6 +45,7 @@ impl<'a> EventTriggers<'a> {
             notify: find_attribute!(attributes, Notify).and_then(Option::as_deref),
             owner: find_attribute!(attributes, Owner).and_then(Option::as_deref),
             tenant: find_attribute!(attributes, EventTenant).and_then(Option::as_deref),
+            has_graph: find_attribute!(attributes, Graph).is_some(),
         }
     }
 
@@ -84,9 +87,8 @@ impl<'a> EventTriggers<'a> {
             );
             return Err(InvalidField::new("schedule", given, allowed));
         }
-        if count > 0 && event.kind == EventKind::Workflow {
-            let allowed = "no value for a workflow, because its caller executes it; schedule an event \
-                           whose worker runs `fermata exec`";
+        if count > 0 && event.kind == EventKind::Workflow && !self.has_graph {
+            let allowed = "no value for a workflow that its caller executes; add `run: cluster`";
             return Err(InvalidField::new("schedule", "a schedule", allowed));
         }
         Ok(())
@@ -123,7 +125,11 @@ pub(crate) fn with_kept_attributes(old: &[Attribute], edit: &[Attribute]) -> Vec
 
 /// Whether a job with these attributes was submitted by the cluster, or reruns one that was.
 pub(crate) fn is_triggered(attributes: &[Attribute]) -> bool {
-    let is_trigger =
-        |it: &Attribute| matches!(it, Attribute::ScheduledAt(_) | Attribute::Notification);
+    let is_trigger = |it: &Attribute| {
+        matches!(
+            it,
+            Attribute::ScheduledAt(_) | Attribute::Notification | Attribute::Step(_)
+        )
+    };
     attributes.iter().any(is_trigger)
 }

@@ -2,7 +2,9 @@
 
 use crate::model::attribute::{Attribute, DefinitionId, find_attribute};
 use crate::model::command::Command;
-use crate::model::definitions::{Algo, CATEGORIES_MAX, Category, EVENTS_MAX, Event, Settings};
+use crate::model::definitions::{
+    Algo, CATEGORIES_MAX, Category, EVENTS_MAX, Event, EventKind, Settings,
+};
 use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job_spec::JobSpec;
@@ -10,9 +12,11 @@ use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::{check_count, check_revision};
 use crate::model::triggers::{EventTriggers, with_kept_attributes};
+use crate::model::workflow::Graph;
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{Header, StoredCategory, StoredEvent};
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -148,6 +152,7 @@ impl Definitions {
         event
             .check(header.settings.params_bytes_max)
             .and_then(|()| EventTriggers::of(attributes).check(event))
+            .and_then(|()| self.check_graph(event, attributes, header))
             .map_err(Refusal::Invalid)?;
         if let Some(category) = &event.category
             && self.category(category).is_none()
@@ -171,6 +176,26 @@ impl Definitions {
         self.store_event_attributes(&event.id, attributes, header.features());
         self.inherited_specs.clear();
         Ok(Outcome::Stored { revision })
+    }
+
+    /// A node's event may be missing, because definitions can be applied in any order (S206).
+    fn check_graph(
+        &self,
+        event: &Event,
+        attributes: &[Attribute],
+        header: &Header,
+    ) -> Result<(), InvalidField> {
+        let Some(graph) = find_attribute!(attributes, Graph) else {
+            return Ok(());
+        };
+        graph.check(event, header.settings.params_bytes_max)?;
+        let workflow = event.nodes.iter().enumerate().find_map(|(at, node)| {
+            let inner = &self.event(node.event.as_ref()?)?.event;
+            (inner.kind == EventKind::Workflow).then_some((at, &inner.id))
+        });
+        workflow.map_or(Ok(()), |(at, id)| {
+            Err(Graph::nested_workflow(id).under(&format!("nodes[{at}]")))
+        })
     }
 
     pub(crate) fn delete_event(

@@ -61,7 +61,7 @@ impl<'a> Gates<'a> {
         Ok(())
     }
 
-    /// Checks the buckets, then picks a server unless the caller executes the job.
+    /// Checks the buckets, then picks a server if the job needs one.
     pub(crate) fn check_shared_gates(
         self,
         interned: &InternedSpec,
@@ -70,7 +70,7 @@ impl<'a> Gates<'a> {
         at: Instant,
     ) -> Result<Option<ServerNumber>, Blocked> {
         self.check_buckets(interned, options, at)?;
-        if interned.spec.executor == Executor::Caller {
+        if interned.spec.executor != Executor::Server {
             return Ok(None);
         }
         match self.pick(interned, place) {
@@ -297,11 +297,11 @@ impl<'a> Gates<'a> {
 
     fn lacks_only_slots(self, job: &Applicant) -> bool {
         let now = self.header.now();
-        let is_callers = job.interned.spec.executor == Executor::Caller;
+        let needs_server = job.interned.spec.executor == Executor::Server;
         self.closed_tenant_rates(job, now).next().is_none()
             && self
                 .shared_rates_of(job)
                 .all(|scope| self.is_open_for(job, scope, now))
-            && (is_callers || self.fleet.server_for(&job.interned).is_some())
+            && (!needs_server || self.fleet.server_for(&job.interned).is_some())
     }
 }

@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 
 use super::{Applicant, Gates};
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::ScopeNumber;
+use crate::model::job::{JobNumber, ScopeNumber};
 use crate::model::nesting::Slot;
 use crate::model::pause::Pause;
 use crate::model::rate::saturate;
@@ -40,6 +40,22 @@ impl<'a> Gates<'a> {
 
     pub(crate) fn event_pause(self, job: &Applicant, at: Instant) -> Option<&'a Pause> {
         self.windows.pause_of(self.paused_event_of(job)?, at)
+    }
+
+    pub(crate) fn pause_of_event(self, event: &str) -> Option<&'a Pause> {
+        let scope = self.windows.paused_event(event)?;
+        self.windows.pause_of(scope, self.now())
+    }
+
+    pub(crate) fn pause_of_run(self, run: JobNumber) -> Option<&'a Pause> {
+        self.pause_of_event(self.jobs.spec(self.jobs.get(run)?.terms)?.event.as_ref()?)
+    }
+
+    /// When the pause of a step's workflow ends, if it has one (S209).
+    pub(crate) fn workflow_paused_until(self, job: &Applicant) -> Option<Instant> {
+        let may_be_paused = job.is_step && self.windows.has_pauses();
+        let step = may_be_paused.then(|| self.jobs.step_id(job.number()))??;
+        self.pause_of_run(step.run).map(Pause::end)
     }
 
     fn paused_event_of(self, job: &Applicant) -> Option<ScopeNumber> {

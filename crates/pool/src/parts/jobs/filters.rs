@@ -56,7 +56,7 @@ impl Jobs {
             .iter()
             .any(|attribute| matches!(attribute, Attribute::RetriedAs(_) | Attribute::Dismissed));
         !is_handled
-            && (self.interned(job).spec.executor == Executor::Server || !end.is_unused_permit())
+            && (self.interned(job).spec.executor != Executor::Caller || !end.is_unused_permit())
     }
 
     fn listed(&self, number: JobNumber) -> Option<Listed> {
@@ -96,7 +96,7 @@ impl Jobs {
                 bits: labels.bits(end),
             },
             open_failure: is_open.then(|| pool.map(Box::from)),
-            is_for_worker: interned.spec.executor == Executor::Server,
+            is_for_worker: interned.spec.executor != Executor::Caller,
         })
     }
 

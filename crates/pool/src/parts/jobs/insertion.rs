@@ -61,6 +61,7 @@ impl Jobs {
             self.tables.job_options.insert(number, options);
         }
         self.store_attributes(number, new.owner, new.attributes, features);
+        self.record_new_job(number, new.attributes);
         self.index_job(number);
         number
     }

@@ -7,7 +7,7 @@ use crate::model::job::{Job, JobNumber, State};
 use crate::model::limits::within;
 use crate::model::memory::{
     BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, LANE_BYTES, MemoryUsage,
-    PERMIT_HEADROOM_DIVISOR, attributes_bytes, awaited_bytes, job_bytes, options_bytes,
+    PERMIT_HEADROOM_DIVISOR, attributes_bytes, awaited_bytes, job_bytes, options_bytes, run_bytes,
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::parts::jobs::Jobs;
@@ -100,6 +100,13 @@ impl Jobs {
         }
     }
 
+    /// Runs may take only half of the cluster's room. If they filled it, none could submit a step or end.
+    pub(crate) fn has_room_for_run(&self, header: &Header) -> bool {
+        let budget = self.budget_for_jobs(header.features());
+        2 * self.sizes.run_count < u64::from(header.settings.unfinished_max)
+            && budget.is_none_or(|budget| 2 * self.sizes.runs.bytes < budget)
+    }
+
     /// Whether there is room for a permit, which may exceed the budget a little.
     pub(crate) fn has_permit_headroom(&self, header: &Header) -> bool {
         let features = header.features();
@@ -166,6 +173,8 @@ impl Jobs {
             all: whole.sizes.all.partial(&rows),
             unfinished: whole.sizes.unfinished.partial(&rows),
             lanes: whole.sizes.lanes.partial(&rows),
+            runs: whole.sizes.runs.partial(&rows),
+            run_count: whole.sizes.run_count,
             ..Sizes::default()
         };
         if let Some(bytes) = whole.tables.memory_budget.get(&()) {
@@ -222,10 +231,17 @@ impl Jobs {
         };
         let options = self.options(number).map_or(0, |it| options_bytes(job, it))
             + attributes_bytes(self.attributes(number));
+        let run = self
+            .run(number)
+            .and_then(|run| Some(run_bytes(self.graph(number)?, run)));
         let is_finished = matches!(job.state, State::Ended(_));
         let awaited = awaited_bytes(&interned.spec, &interned.rules);
         Some(Footprint {
-            own_bytes: job_bytes(job, &interned.spec, &interned.rules) + own_params + options,
+            own_bytes: job_bytes(job, &interned.spec, &interned.rules)
+                + own_params
+                + options
+                + run.unwrap_or(0),
+            is_run: run.is_some(),
             shared: [
                 Some((SharedRow::Spec(job.terms), interned.bytes)),
                 shared_params,

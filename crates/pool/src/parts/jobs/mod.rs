@@ -28,6 +28,7 @@ mod params;
 mod past_attempts;
 mod places;
 mod retention;
+mod runs;
 mod server_waits;
 mod tables;
 #[cfg(test)]
@@ -69,6 +70,7 @@ pub(crate) use transitions::Released;
 /// - Job numbers rise in launch order and are never reused. An id names at most one row.
 /// - A spec or shared parameters are stored exactly while a job refers to them.
 /// - A job has a pool from when its limits are resolved until it ends.
+/// - A run has a record of its steps, and is active exactly while one of them is unfinished or due.
 /// - Every index follows from the rows. A state changes only in `transition`, which updates `states`.
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
@@ -94,6 +96,7 @@ pub(crate) struct Jobs {
     /// The number of starting and active jobs of each event that has any.
     running_by_event: SortedMap<Arc<str>, u32>,
     server_waiters: server_waits::ServerWaiters,
+    runs: runs::RunIndex,
     sizes: Sizes,
     /// What tenants and receipts took of the budget at the end of the last entry.
     other_bytes: u64,
@@ -112,6 +115,7 @@ impl Jobs {
         }
         self.nestings = self.derive_nestings();
         self.server_waiters = self.derive_server_waiters();
+        self.runs = self.derive_runs();
         let tickets = self.tables.tickets.iter();
         self.ticket_holders
             .extend(tickets.map(|(job, ticket)| (*ticket, *job)));
@@ -146,6 +150,8 @@ impl Jobs {
                 .map(|it| Row::Ticket(number, it)),
             self.nesting(number)
                 .map(|it| Row::Nesting(number, Cow::Borrowed(it))),
+            self.run(number)
+                .map(|it| Row::WorkflowRun(number, Cow::Borrowed(it))),
         ];
         rows.into_iter().flatten()
     }
@@ -188,6 +194,7 @@ impl Jobs {
         self.check_server_waiters()?;
         self.check_running_by_event()?;
         self.check_nestings()?;
+        self.check_runs()?;
         self.check_sizes()?;
         self.check_listing()
     }

@@ -11,6 +11,8 @@ use crate::parts::jobs::Jobs;
 pub(super) struct NestingIndex {
     /// As (enclosing permit, nested permit).
     nested: SortedSet<(JobNumber, JobNumber)>,
+    /// The same for the steps in runs, which are kept apart so that no search visits every open run.
+    steps: SortedSet<(JobNumber, JobNumber)>,
     /// As (lender, slot, whether it still waits, borrower), so a slot's borrower precedes its waiters.
     loans: SortedSet<(JobNumber, Slot, bool, JobNumber)>,
     /// How many running jobs of each pool have borrowed a slot.
@@ -18,9 +20,11 @@ pub(super) struct NestingIndex {
 }
 
 impl NestingIndex {
-    fn update(&mut self, job: JobNumber, nesting: &Nesting, is_added: bool) {
-        if let Some(enclosing) = nesting.enclosing {
-            self.nested.toggle((enclosing, job), is_added);
+    fn update(&mut self, job: JobNumber, nesting: &Nesting, is_in_run: bool, is_added: bool) {
+        match nesting.enclosing {
+            Some(run) if is_in_run => self.steps.toggle((run, job), is_added),
+            Some(enclosing) => self.nested.toggle((enclosing, job), is_added),
+            None => {}
         }
         for loan in &nesting.loans {
             let key = (loan.lender, loan.slot.clone(), !loan.is_granted, job);
@@ -51,13 +55,17 @@ impl Jobs {
         self.tables.nestings.iter().rev().map(|(job, _)| *job)
     }
 
-    /// The permits directly inside this one.
+    /// The permits or steps directly inside this job.
     pub(crate) fn nested_in(&self, job: JobNumber) -> impl Iterator<Item = JobNumber> {
-        let nested = self.nestings.nested.range((job, JobNumber(0))..);
+        let index = match self.run(job) {
+            Some(_) => &self.nestings.steps,
+            None => &self.nestings.nested,
+        };
+        let nested = index.range((job, JobNumber(0))..);
         nested.map_while(move |(of, nested)| (*of == job).then_some(*nested))
     }
 
-    /// The jobs that have permits directly inside them.
+    /// The jobs other than runs that have permits directly inside them.
     pub(crate) fn all_enclosing(&self) -> impl Iterator<Item = JobNumber> {
         let first_from = |from| Some(self.nestings.nested.range((from, JobNumber(0))..).next()?.0);
         let next = move |job: &JobNumber| first_from(JobNumber(job.0 + 1));
@@ -96,13 +104,18 @@ impl Jobs {
         let (old, running_in) = (self.tables.nestings.remove(&job), self.running_in(job));
         for (row, is_added) in [(&old, false), (&nesting, true)] {
             if let Some(row) = row {
-                self.nestings.update(job, row, is_added);
+                self.nestings
+                    .update(job, row, self.is_in_run(row), is_added);
                 running_in.inspect(|pool| self.nestings.count_running(*pool, row, is_added));
             }
         }
         if let Some(nesting) = nesting {
             self.tables.nestings.insert(job, nesting);
         }
+    }
+
+    fn is_in_run(&self, nesting: &Nesting) -> bool {
+        nesting.enclosing.is_some_and(|job| self.run(job).is_some())
     }
 
     fn running_in(&self, job: JobNumber) -> Option<ScopeNumber> {
@@ -112,7 +125,7 @@ impl Jobs {
     pub(super) fn derive_nestings(&self) -> NestingIndex {
         let mut index = NestingIndex::default();
         for (job, nesting) in self.tables.nestings.iter() {
-            index.update(*job, nesting, true);
+            index.update(*job, nesting, self.is_in_run(nesting), true);
             self.running_in(*job)
                 .inspect(|pool| index.count_running(*pool, nesting, true));
         }

@@ -7,7 +7,6 @@ use crate::model::job::{
     FAILED_SERVERS_MAX, INTERRUPTIONS_MAX, JobNumber, Note, PastAttempts, State,
 };
 use crate::model::quota::THROTTLES_MAX;
-use crate::model::rerun::JobLink;
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
 
@@ -87,11 +86,10 @@ impl Jobs {
     pub(crate) fn link_to_rerun(&mut self, original: JobNumber, rerun: JobNumber) {
         // Admission may abort the rerun despite the earlier check, because it first gives the job's
         // settings to windows that only takes had used (S89).
-        let admitted = self.get(rerun).filter(|_| self.is_unfinished(rerun));
-        let Some(link) = admitted.map(|job| JobLink::new(rerun, Arc::clone(&job.id))) else {
-            return;
-        };
-        self.add_attribute(original, Attribute::RetriedAs(link));
+        if let Some(link) = self.link_to(rerun).filter(|_| self.is_unfinished(rerun)) {
+            self.add_attribute(original, Attribute::RetriedAs(link));
+            self.inherit_steps(original, rerun);
+        }
     }
 
     pub(crate) fn add_attribute(&mut self, number: JobNumber, attribute: Attribute) {

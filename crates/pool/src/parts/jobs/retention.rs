@@ -114,6 +114,7 @@ impl Jobs {
         self.tables.job_options.remove(&number);
         self.tables.job_attributes.remove(&number);
         self.tables.throttles.remove(&number);
+        self.tables.runs.remove(&number);
         let Some(job) = self.tables.jobs.remove(&number).required() else {
             return;
         };

@@ -11,6 +11,7 @@ use crate::model::queue_order::Promotion;
 use crate::model::quota::LaunchOptions;
 use crate::model::rerun::{JobLink, ReplacedKey};
 use crate::model::time::Instant;
+use crate::model::workflow::Run;
 use crate::parts::jobs::Jobs;
 use crate::schema::tables::tables;
 use alloc::borrow::Cow;
@@ -86,6 +87,10 @@ tables! {
     server_waits: Table<JobNumber, Instant> as ServerWait(job, until),
         write |job, until| (*job, *until),
         read (job, until);
+
+    runs: Table<JobNumber, Run> as WorkflowRun(job, run),
+        write |job, run| (*job, Cow::Borrowed(run)),
+        read (job, run.into_owned());
 
     last_replacements: Table<ReplacedKey, JobLink> as LastReplacement(key, job),
         write |key, job| (key.clone(), job.clone()),

@@ -10,6 +10,7 @@ use crate::model::outcome::{JobStatus, Move, Reason};
 use crate::model::queue::LaneMigration;
 use crate::model::retention::Tier;
 use crate::model::time::Instant;
+use crate::model::workflow::StepState;
 use crate::parts::jobs::Jobs;
 use crate::parts::jobs::index::states::Placement;
 use crate::schema::header::Header;
@@ -112,7 +113,24 @@ impl Jobs {
         self.add_server_waiter(number, due);
     }
 
+    /// Delays a step that has left its queue, while its workflow is paused (S209).
+    pub(crate) fn pause_step(&mut self, number: JobNumber, due: Instant, now: Instant) {
+        self.forget_server_wait(number);
+        self.transition(number, |job| {
+            job.state = State::Delayed { due };
+            // A full queue or `skip` at the end of the pause would otherwise abort it.
+            job.put_back = true;
+            job.log(now, Note::WorkflowPaused);
+        });
+        if let Some(id) = self.step_id(number) {
+            self.set_step_state(id, StepState::Paused);
+        }
+    }
+
     pub(crate) fn end_delay(&mut self, number: JobNumber) {
+        if let Some(id) = self.step_id(number) {
+            self.set_step_state(id, StepState::Submitted);
+        }
         self.remove_server_waiter(number);
         self.transition(number, |job| job.state = State::Queued);
     }
@@ -185,6 +203,7 @@ impl Jobs {
                 );
             }
         });
+        self.begin_attempt_of_run(number);
     }
 
     /// Notes why an active job must stop, and clears its time limit.
@@ -196,6 +215,7 @@ impl Jobs {
             (attempt.stop, attempt.deadline) = (Some(reason), None);
             job.log(now, Note::Stopping(reason));
         });
+        self.mark_run_changed(number);
     }
 
     /// Counts a start that was not confirmed in time, and returns how many there were since the last retry.
@@ -268,6 +288,7 @@ impl Jobs {
         self.forget_server_wait(number);
         self.forget_past_attempts(number);
         self.forget_place(number);
+        self.record_end_of_step(number);
         self.finished.insert(tier, (now, number));
         self.finished_groups
             .insert(&interned.group, tier, (now, number));

@@ -10,6 +10,7 @@ mod lane_workload;
 mod lanes;
 mod named_quotas;
 mod tenants;
+mod workflows;
 mod workload;
 
 /// Set in the child process.

@@ -1,5 +1,5 @@
-//! The gate, workers and results of events, pauses, changes to single jobs, schedules and
-//! notifications (S182–S205).
+//! The gate, workers and results of events, pauses, changes to single jobs, schedules,
+//! notifications and workflows (S182–S211).
 
 mod counts;
 mod gates;
@@ -15,6 +15,8 @@ mod replacement;
 mod results;
 mod schedules;
 mod workers;
+mod workflow_laws;
+pub(crate) mod workflows;
 
 use crate::families::callers::put;
 use crate::quotas::harness::{Cluster, LATEST, event};

@@ -22,6 +22,7 @@ fn is_routine(command: &Command) -> bool {
         Command::Launch(_)
         | Command::LaunchWith { .. }
         | Command::LaunchWithOptions { .. }
+        | Command::Step(_)
         | Command::Started { .. }
         | Command::Completed { .. }
         | Command::CompletedWithReport { .. }

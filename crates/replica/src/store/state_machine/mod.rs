@@ -42,7 +42,7 @@ use openraft::{EntryPayload, OptionalSend};
 use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Notify, broadcast, watch};
 
 /// Rows that a snapshot reads per lock acquisition; takes well under a millisecond.
 pub const ROWS_PER_STEP: usize = 500;
@@ -70,6 +70,8 @@ pub struct Shared {
     disk_demand: AtomicI64,
     applied: watch::Sender<u64>,
     events: broadcast::Sender<CopyEvent>,
+    /// Wakes the leader's task after an entry that leaves a workflow's step due.
+    pub(crate) steps_due: Notify,
     /// The fatal error, once there is one.
     halted: watch::Sender<Option<ReplicaError>>,
 }
@@ -231,6 +233,7 @@ impl StateMachine {
                 machine: Mutex::new(machine),
                 applied,
                 events: broadcast::Sender::new(EVENTS_MAX),
+                steps_due: Notify::new(),
                 halted: watch::Sender::new(None),
             }),
             recovery,
@@ -308,6 +311,9 @@ impl StateMachine {
                 let mut apply = || machine.pool.apply_traced(entry.log_id.index, &decoded);
                 let (applied, traces) = if is_quick { apply() } else { long_work(apply) };
                 self.shared.summarize(&machine.pool);
+                if machine.pool.has_due_steps() {
+                    self.shared.steps_due.notify_one();
+                }
                 let further_items = decoded
                     .commands
                     .iter()

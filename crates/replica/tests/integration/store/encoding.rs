@@ -201,6 +201,7 @@ fn ordinal(command: &Command) -> usize {
         Command::Promote { .. } => 64,
         Command::Fire(_) => 65,
         Command::Notify(_) => 66,
+        Command::Step(_) => 67,
     }
 }
 

@@ -26,6 +26,7 @@ mod format_6;
 mod format_7_nesting;
 mod format_7_replacements;
 mod format_7_triggers;
+mod format_7_workflows;
 mod frozen_fixtures;
 mod fsync;
 mod full_disk;

@@ -158,7 +158,7 @@ impl AppState {
             let view = view.ok_or_else(|| unknown_job(job))?;
             let is_current = attempt.is_none_or(|attempt| attempt == view.job.attempt);
             let is_executor = match (view.terms.executor, view.server) {
-                (Executor::Caller, _) => pool.owns_job(key, view.number),
+                (Executor::Caller | Executor::Cluster, _) => pool.owns_job(key, view.number),
                 _ if key.role != Role::Worker => false,
                 (_, Some(server)) if is_current => pool.authorize_server(key, server).is_ok(),
                 // Reports about an ended job change nothing.

@@ -42,7 +42,7 @@ pub(crate) async fn put(
     let attributes = from_api::event_attributes(&body, app.replica.applied_format())?;
     let quotas = named_quotas(&body);
     let event = Box::new(from_api::event(body, &id)?);
-    from_api::check_triggers(&event, &attributes)?;
+    from_api::check_event_attributes(&event, &attributes)?;
     if let Some(zone) = EventTriggers::of(&attributes).time_zone {
         let opened = app.replica.schedule(&[], Some(zone));
         opened.map_err(from_api::invalid)?;

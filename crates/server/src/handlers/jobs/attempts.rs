@@ -209,7 +209,11 @@ impl Runner<'_> {
             .await?;
         // An unknown job may just mean that this node is a deposed leader, which the renewal detects.
         let executor = |pool: &Pool| Some(pool.job(&job)?.terms.executor);
-        let runs_on_server = self.app.replica.read(executor) == Some(Executor::Server);
+        let executor = self.app.replica.read(executor);
+        if executor == Some(Executor::Cluster) {
+            return Err(self.rejection(Refusal::run_has_no_executor()).into());
+        }
+        let runs_on_server = executor == Some(Executor::Server);
         Ok(Step::Renew(Heartbeat {
             job,
             attempt,
@@ -383,7 +387,7 @@ fn attempt_status(view: &JobView<'_>) -> AttemptAnswer {
         attempt: job.attempt,
         lease_s: match view.terms.executor {
             Executor::Caller => job.lease.as_deref().map(|lease| lease.lease_s.into()),
-            Executor::Server => None,
+            Executor::Server | Executor::Cluster => None,
         },
         cancel: match &job.state {
             job::State::Delayed { .. } | job::State::Queued => false,

@@ -12,8 +12,8 @@ use fermata_api::failures::{
 use fermata_api::jobs::{JobResult, JobSearch};
 use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
-use fermata_pool::command::Command;
-use fermata_pool::command::Executor;
+use fermata_pool::Pool;
+use fermata_pool::command::{Command, Executor};
 use fermata_pool::format::QUOTA_CONTROLS;
 use fermata_pool::job::{self, JobNumber};
 use fermata_pool::query::{JobError, JobSelector, JobView};
@@ -22,6 +22,7 @@ use http::StatusCode;
 
 use super::bulk::{self, JOBS_MAX, ROWS_MAX};
 use crate::convert::selector::group_id;
+use crate::convert::steps;
 use crate::convert::to_api::time;
 use crate::convert::visibility::Visibility;
 use crate::protocol::actor::Actor;
@@ -58,7 +59,9 @@ pub(crate) async fn list(
     for _ in 0..PAGES_MAX {
         before = app.replica.read(|pool| {
             let page = pool.select_jobs_before(&filter, before, JOBS_MAX, JOBS_MAX);
-            page.jobs.iter().for_each(|view| count(view, &mut groups));
+            page.jobs
+                .iter()
+                .for_each(|view| count(pool, view, &mut groups));
             page.next
         });
         if before.is_none() {
@@ -82,7 +85,7 @@ pub(crate) async fn list(
     Ok(json(StatusCode::OK, &failures))
 }
 
-fn count(view: &JobView<'_>, groups: &mut BTreeMap<u32, FailureGroup>) {
+fn count(pool: &Pool, view: &JobView<'_>, groups: &mut BTreeMap<u32, FailureGroup>) {
     let (Some(error), job::State::Ended(end)) = (JobError::of(view.job), &view.job.state) else {
         return;
     };
@@ -93,6 +96,9 @@ fn count(view: &JobView<'_>, groups: &mut BTreeMap<u32, FailureGroup>) {
     }
     group.jobs += 1;
     group.permits += u64::from(view.terms.executor == Executor::Caller);
+    group.script_steps += u64::from(
+        view.terms.executor == Executor::Server && steps::is_step_of_ended_script(pool, view),
+    );
     (group.first_at, group.last_at) = (group.first_at.min(at), group.last_at.max(at));
 }
 

@@ -9,6 +9,7 @@ use http::StatusCode;
 
 use crate::convert::rejections::unknown_job;
 use crate::convert::selector::selector;
+use crate::convert::steps;
 use crate::convert::to_api::{self, Detail};
 use crate::convert::visibility::Visibility;
 use crate::handlers::pagination;
@@ -30,6 +31,15 @@ pub(crate) async fn get(
         let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it))?;
         let mut job = to_api::job(pool, &view, Detail::Full(&visibility));
         job.deduplicated = *job.id != *id;
+        if !job.steps.is_empty() {
+            steps::explain_waits(
+                pool,
+                &mut job,
+                &visibility,
+                app.replica.now(),
+                &app.calendar(),
+            );
+        }
         Some(job)
     });
     let job = job.ok_or_else(|| unknown_job(&id))?;

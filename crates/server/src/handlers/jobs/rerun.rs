@@ -11,6 +11,7 @@ use fermata_api::incidents::{RetryProblem, RetryProgress, RetryRequest};
 use fermata_api::jobs::{JobResult, JobSearch};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
+use fermata_api::workflows;
 use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::format::FAILED_JOBS;
@@ -24,6 +25,7 @@ use http::StatusCode;
 use super::bulk::{self, JOBS_MAX, ROWS_MAX};
 use super::launch::hidden::hidden_refusal;
 use crate::convert::rejections::{self, unknown_job};
+use crate::convert::steps;
 use crate::convert::submission::NewJob;
 use crate::handlers::operation::Runner;
 use crate::idempotency::job_id;
@@ -70,6 +72,7 @@ pub(crate) async fn one(
     let (earlier, job, warning) = app.replica.read(|pool| {
         let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it));
         let view = view.ok_or_else(|| unknown_job(&id))?;
+        let view = steps::job_to_rerun(pool, &view);
         let earlier = find_attribute!(pool.job_attributes(view.number), RetriedAs);
         let retained = |link| {
             let id = pool.linked_id(link);
@@ -87,6 +90,7 @@ pub(crate) async fn one(
     let explain = |refusal| match refusal {
         Refusal::Final => rerun_is_gone(&id),
         Refusal::UnknownJob => unknown_job(&id),
+        orphan @ Refusal::UnknownParent { .. } => steps::rerun_refusal(orphan),
         other => app.rejection(other, visibility),
     };
     let job = runner.authorize_launch(job.map_err(explain)?).await?;
@@ -193,11 +197,16 @@ fn plan(
     let mut progress = RetryProgress::default();
     progress.through = through;
     progress.after = page.next.map(|it| it.0).filter(|next| *next < through);
-    let (mut reruns, mut params_bytes) = (Vec::new(), 0);
+    let (mut reruns, mut params_bytes, mut runs) = (Vec::new(), 0, HashSet::new());
     for view in page.jobs.iter().take_while(|it| it.number.0 <= through) {
         if params_bytes >= PARAMS_BYTES_MAX {
             progress.after = Some(view.number.0 - 1);
             break;
+        }
+        let view = &steps::job_to_rerun(pool, view);
+        // A run and its failed steps count as one job.
+        if pool.workflow_run(view.number).is_some() && !runs.insert(view.number) {
+            continue;
         }
         let attributes = pool.job_attributes(view.number);
         let has_run_again = find_attribute!(attributes, RetryOf).is_some() && view.job.attempt > 0;
@@ -221,7 +230,11 @@ fn plan(
             match rerun(pool, view).and_then(|job| restricted(pool, principal, job)) {
                 Ok(job) => reruns.push((original, job)),
                 Err(refusal) => {
-                    count_refusal(&mut progress, original, refusal, rejections::refusal);
+                    let is_script = steps::runner(view) == Some(workflows::Runner::Caller);
+                    progress.script_workflows += u64::from(is_script);
+                    progress.script_steps +=
+                        u64::from(matches!(refusal, Refusal::UnknownParent { .. }));
+                    count_refusal(&mut progress, original, refusal, steps::rerun_refusal);
                 }
             }
         }

@@ -7,7 +7,7 @@ use http::StatusCode;
 
 use crate::convert::rejections::unknown_job;
 use crate::convert::visibility::Visibility;
-use crate::convert::why;
+use crate::convert::{steps, why};
 use crate::protocol::extract::{Id, Query};
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
@@ -23,7 +23,8 @@ pub(crate) async fn get(
         let job = pool.job(&id).filter(|it| visibility.sees_job(pool, it))?;
         let calendar = app.calendar();
         let found = pool.why(&id, at, &calendar)?;
-        let view = why::of_job(pool, &job, &found, at, &calendar);
+        let mut view = why::of_job(pool, &job, &found, at, &calendar);
+        view.step = steps::current(pool, &job, &visibility);
         Some(visibility.redact_why(pool, view))
     });
     let view = view.ok_or_else(|| unknown_job(&id))?;

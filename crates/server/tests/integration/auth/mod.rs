@@ -18,6 +18,7 @@ mod roles;
 mod rollout;
 mod schedules;
 mod sessions;
+mod workflows;
 
 use fermata_server::member::Start;
 use fermata_server::{Auth, AuthMode, Options};

@@ -10,6 +10,7 @@ mod schedules;
 mod situations;
 mod slots;
 mod spending;
+mod workflows;
 
 use std::collections::BTreeSet;
 
@@ -24,6 +25,7 @@ use openraft::EntryPayload;
 use self::readings::Step;
 use self::schedules::Schedules;
 use self::situations::Situations;
+use self::workflows::Workflows;
 use crate::disk::Contents;
 use crate::variants::Variants;
 
@@ -40,6 +42,7 @@ pub(crate) struct Replay {
     situations: Situations,
     needs_every_command: bool,
     schedules: Schedules,
+    workflows: Workflows,
     /// The entries that set the time, and so may have moved it back.
     pub(super) time_changes: BTreeSet<u64>,
 }
@@ -53,6 +56,7 @@ impl Replay {
             situations: Situations::default(),
             needs_every_command,
             schedules: Schedules::default(),
+            workflows: Workflows::default(),
             time_changes: BTreeSet::new(),
         }
     }
@@ -70,15 +74,17 @@ impl Replay {
 
     /// The violations at the end of a run.
     pub(super) fn check(&self) -> impl Iterator<Item = String> {
-        self.missing().chain(self.schedules.check(&self.pool))
+        let violations = self.missing().chain(self.schedules.check(&self.pool));
+        violations.chain(Workflows::check(&self.pool))
     }
 
     pub(crate) fn summary(&self) -> String {
         let accepted = self.variants.accepted();
         let (runs, notifications) = self.schedules.counts();
         format!(
-            "  commands: variants {accepted}{} runs {runs} notifications {notifications}",
-            self.situations
+            "  commands: variants {accepted}{} runs {runs} notifications {notifications} workflows {}",
+            self.situations,
+            self.workflows.successes()
         )
     }
 
@@ -115,6 +121,7 @@ impl Replay {
         self.add_commands(&entry, &step.applied);
         self.situations.add(&step, &self.pool);
         self.schedules.add(&step, &self.pool);
+        self.workflows.add(&step, &self.pool)?;
         slots::check(&step, &self.pool)?;
         events::check(&step, &self.pool)?;
         spending::check(&step)?;

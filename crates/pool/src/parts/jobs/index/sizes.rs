@@ -28,6 +28,7 @@ pub(crate) struct Footprint {
     /// Set once it has finished.
     pub(crate) group: Option<RetentionGroup>,
     pub(crate) owner: Option<Arc<str>>,
+    pub(crate) is_run: bool,
 }
 
 /// The size of a set of jobs.
@@ -82,6 +83,9 @@ pub(crate) struct Sizes {
     pub(crate) unfinished: Total,
     /// In neither of those, since older formats do not count it.
     pub(crate) lanes: Total,
+    /// The unfinished runs of workflows with their lanes, and their number.
+    pub(crate) runs: Total,
+    pub(crate) run_count: u64,
     /// The own bytes of the finished jobs.
     pub(crate) finished: Tally<RetentionGroup>,
     /// The number of unfinished jobs of each owner that has any (S106).
@@ -96,6 +100,11 @@ impl Sizes {
         } else {
             self.unfinished.add(job.own_bytes, job.shared);
             self.lanes.add(0, job.lane);
+            if job.is_run {
+                self.runs.add(job.own_bytes, job.shared);
+                self.runs.add(0, [job.lane[0], None]);
+                self.run_count += 1;
+            }
             if let Some(owner) = &job.owner {
                 *self.owners.entry(Arc::clone(owner)).or_default() += 1;
             }
@@ -109,6 +118,11 @@ impl Sizes {
         } else {
             self.unfinished.remove(job.own_bytes, job.shared);
             self.lanes.remove(0, job.lane);
+            if job.is_run {
+                self.runs.remove(job.own_bytes, job.shared);
+                self.runs.remove(0, [job.lane[0], None]);
+                self.run_count = self.run_count.saturating_sub(1);
+            }
             if let Some(owner) = &job.owner {
                 match self.owners.get_mut(owner) {
                     Some(count) if *count > 1 => *count -= 1,

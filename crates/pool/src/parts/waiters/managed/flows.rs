@@ -224,7 +224,7 @@ impl<'a> WaitersView<'a> {
                 && gates
                     .check_buckets(&job.interned, options, self.now())
                     .is_ok()
-                && (job.interned.spec.executor == Executor::Caller || self.has_server(job))
+                && (job.interned.spec.executor != Executor::Server || self.has_server(job))
                 && !gates.is_passed_over(&self.current(job)))
     }
 

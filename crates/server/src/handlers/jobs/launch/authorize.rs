@@ -3,10 +3,12 @@
 //! A restricted key's tenant, priority and targets are filled in here, before the proposal, so that
 //! a dry run sees the same launch. The pool checks them again when it applies the launch.
 
+use std::collections::HashMap;
+
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::ApiKey;
-use fermata_pool::attribute::Attribute;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::limits::InvalidField;
 
 use super::hidden::hidden_items;
@@ -27,6 +29,16 @@ impl Runner<'_> {
         locate: fn(ProblemDetails, usize) -> ProblemDetails,
     ) -> Result<(), ApiError> {
         let (app, principal, visibility) = (self.app, self.principal, &self.visibility);
+        if launches
+            .iter()
+            .flatten()
+            .any(|job| job.launch.parent.is_some())
+            && !app.replica.read(|pool| inherit_tenants(pool, launches))
+        {
+            // A new leader may not have applied the workflow's launch yet.
+            self.confirmation.wait(app).await?;
+            app.replica.read(|pool| inherit_tenants(pool, launches));
+        }
         if let (Some(key), Some(_)) = (&principal.key, &principal.restrictions) {
             let mut parts = Vec::from_iter(launches.iter_mut().flatten().map(NewJob::parts_mut));
             app.replica
@@ -78,6 +90,33 @@ impl Runner<'_> {
         let [job] = launches;
         Ok(job?)
     }
+}
+
+/// Gives the steps that name no tenant their workflow's. Returns whether every workflow was found.
+fn inherit_tenants(pool: &Pool, launches: &mut [Result<NewJob, ProblemDetails>]) -> bool {
+    let (mut earlier, mut found_all) = (HashMap::new(), true);
+    for job in launches.iter_mut().flatten() {
+        let (launch, attributes) = job.parts_mut();
+        if let Some(parent) = &launch.parent
+            && find_attribute!(attributes, Tenant).is_none()
+        {
+            let stored = || {
+                Some(
+                    pool.launch_options(pool.job(&parent.job)?.number)
+                        .tenant
+                        .clone(),
+                )
+            };
+            let tenant = earlier.get(&parent.job).cloned().or_else(stored);
+            found_all &= tenant.is_some();
+            attributes.extend(tenant.flatten().map(Attribute::Tenant));
+        }
+        earlier.insert(
+            launch.id.clone(),
+            find_attribute!(attributes, Tenant).cloned(),
+        );
+    }
+    found_all
 }
 
 fn check_bindings(

@@ -1,0 +1,139 @@
+//! Converts the graph of an xyOps workflow.
+
+use fermata_api::bounds::NODES_MAX;
+use fermata_api::excerpt::excerpt;
+use fermata_api::problem::ProblemDetails;
+use serde_json::Value;
+
+use super::convert::{APPROVAL, Converter, is_used, name, object, objects, take, text};
+use super::input::{Input, Object, problem};
+use super::wires::{self, Order, Wire, data_text, describe, is_disabled_action, is_join, is_step};
+
+/// Bounds the nodes and wires, whose comparison takes quadratic time. Each step may have several limits.
+const GRAPH_ITEMS_MAX: usize = 16 * NODES_MAX;
+
+impl Converter {
+    /// Returns the workflow's `nodes`, and its `run` if the cluster is to run it and can.
+    pub(super) fn workflow(
+        &mut self,
+        id: &str,
+        mut graph: Object,
+        input: &Input,
+    ) -> Result<Object, ProblemDetails> {
+        let (all, links) = (
+            objects(&mut graph, "nodes")?,
+            objects(&mut graph, "connections")?,
+        );
+        if all.len().max(links.len()) > GRAPH_ITEMS_MAX {
+            let detail =
+                format!("expected at most {GRAPH_ITEMS_MAX} nodes and as many connections");
+            return Err(problem("workflow", detail));
+        }
+        let find = |id: &str| all.iter().find(|node| text(node, "id") == id);
+        let wires = links.iter().filter_map(|link| {
+            Some(Wire {
+                source: find(text(link, "source"))?,
+                dest: find(text(link, "dest")).filter(|node| !is_disabled_action(node))?,
+                condition: text(link, "condition"),
+            })
+        });
+        let (attached, flow): (Vec<_>, Vec<_>) =
+            wires.partition(|wire| is_step(wire.source) && text(wire.dest, "type") == "limit");
+        let order = self.order(&all, &flow, input);
+        let mut nodes = Vec::new();
+        for node in &all {
+            if is_step(node) {
+                let own = attached.iter().filter(|wire| wire.source == node);
+                let limits = own.map(|wire| data(wire.dest)).collect::<Result<_, _>>()?;
+                nodes.push(self.node(id, node, limits, order.as_ref(), input)?);
+            } else if flow.iter().any(|wire| wire.dest == node)
+                && !(is_join(node) && order.is_some())
+            {
+                self.drop_node(node);
+            }
+        }
+        self.drop_rest("workflow.", &graph);
+        let run = order.map(|_| ("run".to_owned(), "cluster".into()));
+        Ok(run
+            .into_iter()
+            .chain([("nodes".to_owned(), nodes.into())])
+            .collect())
+    }
+
+    fn order<'a>(
+        &mut self,
+        nodes: &'a [Object],
+        flow: &[Wire<'a>],
+        input: &Input,
+    ) -> Option<Order<'a>> {
+        let order = match wires::order(nodes, flow, input) {
+            Ok(_) if !nodes.iter().any(is_step) => Err("it has no steps".to_owned()),
+            order => order,
+        };
+        let warning = match order {
+            Ok(order) if self.runs_in_cluster => return Some(order),
+            Ok(_) => "your code must submit its steps; add --run cluster to let the cluster do so"
+                .to_owned(),
+            Err(cause) => {
+                format!("dropped the connections, so a script must submit its steps: {cause}")
+            }
+        };
+        self.warnings.push(warning);
+        None
+    }
+
+    fn drop_node(&mut self, node: &Object) {
+        if text(node, "type") == "action" && data_text(node, "type") == "suspend" {
+            self.warnings
+                .push(format!("dropped the {}: {APPROVAL}", describe(node)));
+        } else {
+            self.dropped.push(describe(node));
+        }
+    }
+
+    fn node(
+        &mut self,
+        workflow: &str,
+        source: &Object,
+        limits: Vec<Object>,
+        order: Option<&Order<'_>>,
+        input: &Input,
+    ) -> Result<Object, ProblemDetails> {
+        let (id, mut data) = (text(source, "id"), data(source)?);
+        let prefix = format!("nodes.{}.", excerpt(id));
+        let mut node = Object::from_iter([("id".to_owned(), id.into())]);
+        let title = data.remove("label").filter(is_used);
+        node.extend(title.clone().map(|title| ("title".to_owned(), title)));
+        if text(source, "type") == "job" {
+            // Only an event has a category and targets.
+            let event = Value::from(format!("{workflow}.{id}"));
+            node.insert("event".into(), event.clone());
+            data.insert("id".into(), event);
+            data.extend(title.map(|title| ("title".to_owned(), title)));
+            data.remove("type");
+            self.job_nodes.push((id.to_owned(), data));
+        } else {
+            node.extend(take(&mut data, &["event"]));
+            if let Some(event) = node.get("event")
+                && !input.events.contains_key(text(&node, "event"))
+            {
+                (self.warnings).push(format!("{prefix}event {} is not in the input", name(event)));
+            }
+            if order.is_some() {
+                node.extend(data.remove_entry("params").filter(|(_, it)| is_used(it)));
+            }
+            self.drop_rest(&prefix, &data);
+        }
+        if let Some(after) = order.and_then(|order| order.get(id)) {
+            node.insert("after".into(), after.iter().copied().collect());
+        }
+        let limits = self.limits(&prefix, limits);
+        let owner = format!("{workflow}:{id}");
+        node.insert("limits".into(), self.with_daily_rate(&owner, limits)?);
+        Ok(node)
+    }
+}
+
+fn data(node: &Object) -> Result<Object, ProblemDetails> {
+    object(node.get("data").cloned(), "workflow.nodes.data")
+}

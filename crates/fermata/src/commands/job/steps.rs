@@ -1,0 +1,60 @@
+//! Formats the steps of a workflow's job.
+
+use fermata_api::workflows::{Step, StepState};
+
+use crate::config::time::after_s;
+use crate::output::printer::{Printer, Tone};
+use crate::output::table::{Cell, cell, maybe, table};
+use crate::text::{json_name, printable};
+
+pub(super) fn list(steps: &[Step], printer: Printer) -> String {
+    let row = |step: &Step| {
+        [
+            cell(&step.node),
+            Cell::new(tone(step), json_name(&step.state)),
+            maybe(duration(step)),
+            cell(step.after.join(", ")),
+            maybe(step.job.as_ref()),
+            cell(details(step).unwrap_or_default()),
+        ]
+    };
+    let heading = ["STEP", "STATE", "DURATION", "AFTER", "JOB", "DETAILS"];
+    table(printer, heading, &Vec::from_iter(steps.iter().map(row)))
+}
+
+/// Such as `step report  failed: no rows`.
+pub(super) fn line(step: &Step, printer: Printer) -> String {
+    let state = printer.paint(tone(step), &json_name(&step.state));
+    let details = details(step).map(|text| format!(": {}", printable(text)));
+    format!(
+        "step {}  {state}{}\n",
+        step.node,
+        details.unwrap_or_default()
+    )
+}
+
+fn details(step: &Step) -> Option<&str> {
+    let reused = step.reused.then_some("in an earlier run");
+    step.error.as_deref().or(step.cause.as_deref()).or(reused)
+}
+
+fn duration(step: &Step) -> Option<String> {
+    let end = step.ended_at.unwrap_or_else(|| after_s(0));
+    let ms = (end.unix_ms() - step.started_at?.unix_ms()).max(0);
+    let seconds = ms / 1_000;
+    Some(match seconds {
+        ..60 => format!("{seconds}.{}s", ms % 1_000 / 100),
+        60..3_600 => format!("{}m{}s", seconds / 60, seconds % 60),
+        _ => format!("{}h{}m", seconds / 3_600, seconds % 3_600 / 60),
+    })
+}
+
+fn tone(step: &Step) -> Tone {
+    match step.state {
+        StepState::Running => Tone::Busy,
+        StepState::Succeeded => Tone::Good,
+        StepState::Failed | StepState::Cancelled => Tone::Bad,
+        StepState::Skipped => Tone::Faint,
+        _ => Tone::Plain,
+    }
+}

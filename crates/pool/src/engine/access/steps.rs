@@ -1,0 +1,98 @@
+//! Authorizes the steps of a run at its launch, because no key sends them (S211).
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::Authorizer;
+use crate::engine::resolver::PendingSpecs;
+use crate::model::access::{ApiKey, Role};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{Launch, Parent};
+use crate::model::definitions::Node;
+use crate::model::limits::InvalidField;
+use crate::model::submission::Submission;
+
+/// The targets of one step, if its key restricts them.
+type Targets = Vec<Box<str>>;
+
+impl Authorizer<'_> {
+    /// If the launch creates a run, checks each step as if the key had submitted it, and returns their targets.
+    pub(super) fn authorize_steps(
+        self,
+        key: &ApiKey,
+        submission: &Submission<'_>,
+        pending: Option<&PendingSpecs>,
+    ) -> Result<Vec<Targets>, InvalidField> {
+        let launch = submission.launch;
+        let is_limited = key.is_bound() || self.access.restrictions(key).is_some();
+        let may_create_run = || {
+            (launch.event.is_some() || launch.parent.is_some())
+                && (self.gates.jobs.holder_of_id(&launch.id, self.gates.header)).is_none()
+        };
+        // A launch that cannot be resolved fails by itself.
+        if key.role != Role::Admin
+            && is_limited
+            && may_create_run()
+            && let Ok(definition) = self.resolver.definition_of(launch, pending)
+            && definition.graph.is_some()
+            && let Ok(spec) = self.resolver.resolve_spec(submission, &definition)
+        {
+            let spec = Arc::new(spec);
+            let run = PendingSpecs::from([(launch.id.clone(), Arc::clone(&spec))]);
+            let priority = definition.priority(launch);
+            let steps = spec.nodes.iter().enumerate().map(|(at, node)| {
+                self.authorize_step(key, submission, (node, priority), &run)
+                    .map_err(|error| error.under(&format!("nodes[{at}]")))
+            });
+            return steps.collect();
+        }
+        Ok(Vec::new())
+    }
+
+    fn authorize_step(
+        self,
+        key: &ApiKey,
+        run: &Submission<'_>,
+        (node, priority): (&Node, i8),
+        pending: &PendingSpecs,
+    ) -> Result<Targets, InvalidField> {
+        let mut launch = Launch {
+            parent: Some(Parent {
+                job: run.launch.id.clone(),
+                node: node.id.clone(),
+            }),
+            priority: Some(priority),
+            ..Launch::default()
+        };
+        let mut attributes = Vec::from_iter(run.options.tenant.clone().map(Attribute::Tenant));
+        let has_targets = (self.access.restrictions(key)).is_some_and(|it| it.targets.is_some());
+        let Ok(definition) = self.resolver.definition_of(&launch, Some(pending)) else {
+            // The event may be created or enabled before the step is due, and would then escape these checks.
+            let event = node.event.clone().unwrap_or_default();
+            if has_targets || (key.is_bound() && !key.events.contains(&event)) {
+                let given = format!("event \"{event}\", which is missing or disabled");
+                return Err(InvalidField::new(
+                    "event",
+                    given,
+                    "an event that the key may submit",
+                ));
+            }
+            return Ok(Vec::new());
+        };
+        self.restrict_launch(key, &mut launch, &mut attributes, Some(pending));
+        let step = Submission::new(&launch, &attributes);
+        self.authorize_launch(key, &step, Some(pending))?;
+        self.authorize_isolation(key, &step, Some(pending))?;
+        let targets = has_targets.then(|| definition.targets(&launch).to_vec());
+        Ok(targets.unwrap_or_default())
+    }
+
+    /// The targets of the steps of an authorized run. Empty unless its sender's key is limited.
+    pub(crate) fn step_targets(self, submission: &Submission<'_>) -> Vec<Targets> {
+        let key = find_attribute!(submission.attributes, Key).and_then(|id| self.access.key(id));
+        let targets = key.and_then(|it| self.authorize_steps(&it.key, submission, None).ok());
+        targets.unwrap_or_default()
+    }
+}

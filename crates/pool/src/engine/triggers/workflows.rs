@@ -1,0 +1,159 @@
+//! Submits the steps of runs, and stops and ends the runs (S207–S209).
+//!
+//! A step's job is launched in the same command that enters it in the run's record. A launch that is
+//! repeated, or that a deposed leader computed, therefore finds the step no longer due.
+
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::collections::violations::Required;
+use crate::engine::Pool;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::attribute::Attribute;
+use crate::model::command::{Launch, Parent};
+use crate::model::job::{JobNumber, State};
+use crate::model::limits::InvalidField;
+use crate::model::outcome::{Outcome, Reason, Refusal};
+use crate::model::submission::Submission;
+use crate::model::time::Instant;
+use crate::model::workflow::{Run, StepEnd, StepLaunch, StepState};
+use crate::parts::jobs::fingerprint;
+
+/// The exit code of a run with a step that did not succeed.
+const CODE_STEP_FAILED: i32 = 1;
+
+/// A delay needs an end, so a step is delayed again after this long if its workflow is still paused.
+const PAUSE_DELAY_S_MAX: u64 = 7 * 86_400;
+
+impl Pool {
+    /// A launch that is rejected fails the step, so the outcome is then `Done`. Only a full cluster leaves it due.
+    pub(crate) fn launch_step(
+        &mut self,
+        request: &StepLaunch,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let id = request.step;
+        let is_due = self.jobs.due_steps(id.run).any(|due| due == id)
+            && self.gates().pause_of_run(id.run).is_none();
+        let Some(step) = self.jobs.step(id).filter(|_| is_due) else {
+            let fault = InvalidField::new("step", id.node, "a step that is due");
+            return Err(Refusal::Invalid(fault));
+        };
+        if let Some(paused) = step.job.as_ref().map(|link| link.number) {
+            self.fall_due(paused, context);
+            return Ok(PendingOutcome::first(paused));
+        }
+        self.check_unused_id(&request.job)?;
+        let found = self.launch_of_step(request).required();
+        let (launch, attributes) = found.ok_or(Refusal::UnknownJob)?;
+        let submission = Submission::new(&launch, &attributes);
+        let owner = self.jobs.owner(id.run).cloned();
+        match self.create_job(&submission, fingerprint(&submission), owner, context) {
+            Ok(number) => Ok(PendingOutcome::first(number)),
+            Err(Refusal::ClusterFull) => Err(Refusal::ClusterFull),
+            Err(refusal) => {
+                let end = StepEnd::of_refusal(&refusal, self.now());
+                self.jobs.set_step_state(id, StepState::Ended(end));
+                Ok(PendingOutcome::Plain(Outcome::Done))
+            }
+        }
+    }
+
+    /// A step's launch, with all that it inherits from its run except the owner.
+    fn launch_of_step(&self, request: &StepLaunch) -> Option<(Launch, Vec<Attribute>)> {
+        let id = request.step;
+        let (run, targets) = (self.jobs.get(id.run)?, &self.jobs.step(id)?.targets);
+        let node = self.jobs.spec(run.terms)?.nodes.get(id.position())?;
+        let launch = Launch {
+            id: request.job.clone(),
+            parent: Some(Parent {
+                job: Box::from(&*run.id),
+                node: node.id.clone(),
+            }),
+            priority: Some(run.priority),
+            params: request.params.clone(),
+            targets: (!targets.is_empty()).then(|| targets.clone()),
+            ..Launch::default()
+        };
+        let is_inherited = |it: &&Attribute| {
+            matches!(
+                it,
+                Attribute::ScheduledAt(_)
+                    | Attribute::Notification
+                    | Attribute::BackoffMax(_)
+                    | Attribute::Trace(_)
+            )
+        };
+        let inherited = self.jobs.attributes(id.run).iter().filter(is_inherited);
+        let tenant = self.jobs.launch_options(id.run).tenant.clone();
+        let own = [Attribute::Step(id), Attribute::Borrows(Arc::clone(&run.id))];
+        let attributes = inherited.cloned().chain(tenant.map(Attribute::Tenant));
+        Some((launch, attributes.chain(own).collect()))
+    }
+
+    /// Delays a step that is in no queue, so that it holds nothing while its workflow is paused.
+    pub(in crate::engine) fn pause_step(
+        &mut self,
+        number: JobNumber,
+        pause_end: Instant,
+        context: &mut ApplyContext,
+    ) {
+        let due = pause_end.min(self.now().plus_s(PAUSE_DELAY_S_MAX));
+        self.job_quotas().end_loans(number);
+        self.jobs.pause_step(number, due, self.now());
+        self.notify(number, context);
+    }
+
+    /// Cancels the steps of the runs that were told to stop, and ends the runs that have none left.
+    ///
+    /// The commands only record these changes, because they may be in the middle of a list of jobs.
+    pub(in crate::engine) fn settle_runs(&mut self, context: &mut ApplyContext) {
+        while let Some(number) = self.jobs.next_changed_run() {
+            let Some(State::Active(attempt)) = self.jobs.get(number).map(|job| &job.state) else {
+                continue;
+            };
+            let stop = attempt.stop;
+            if stop.is_some() {
+                self.cancel_steps(number, false, context);
+            }
+            let (Some(run), Some(job)) = (self.jobs.run(number), self.jobs.get(number)) else {
+                continue;
+            };
+            if run.unfinished_jobs().next().is_some()
+                || self.jobs.due_steps(number).next().is_some()
+            {
+                continue;
+            }
+            let (result, description) =
+                match (stop, run.failure(&self.jobs.interned(job).spec.nodes)) {
+                    (Some(reason), _) => (Err(reason), "".into()),
+                    (None, Some(failure)) => (Ok(CODE_STEP_FAILED), failure.into()),
+                    (None, None) => (Ok(0), "".into()),
+                };
+            self.end(number, result, description, context);
+        }
+    }
+
+    /// Ends the active steps of a run without waiting for their workers, which then ends the run (S117).
+    pub(in crate::engine) fn force_cancel_run(
+        &mut self,
+        run: JobNumber,
+        context: &mut ApplyContext,
+    ) {
+        self.stop(run, Reason::Cancelled, context);
+        self.cancel_steps(run, true, context);
+    }
+
+    fn cancel_steps(&mut self, run: JobNumber, is_forced: bool, context: &mut ApplyContext) {
+        for job in Vec::from_iter(
+            self.jobs
+                .run(run)
+                .into_iter()
+                .flat_map(Run::unfinished_jobs),
+        ) {
+            // The copy of a dry run may lack the job.
+            let _ = self.cancel_job(job, is_forced, context);
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The record of a run's steps, and the command that submits one (S207–S209).
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::Graph;
+use crate::model::definitions::Node;
+use crate::model::failure::error_line;
+use crate::model::job::{End, JobNumber};
+use crate::model::outcome::{Reason, Refusal};
+use crate::model::rerun::JobLink;
+use crate::model::time::Instant;
+use crate::model::time_change::Rewind;
+
+/// The steps of a run, in the order of its nodes. It outlives their jobs, which may be evicted first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Run {
+    pub steps: Vec<Step>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Step {
+    pub state: StepState,
+    /// `None` while it is pending, and if its launch was rejected.
+    pub job: Option<JobLink>,
+    /// The targets that the submitter's key allows it. If empty, it inherits them.
+    pub targets: Vec<Box<str>>,
+}
+
+/// Stored by position: only append variants.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum StepState {
+    #[default]
+    Pending,
+    /// Its job is unfinished.
+    Submitted,
+    /// Its job is delayed until the workflow is resumed.
+    Paused,
+    Ended(StepEnd),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StepEnd {
+    /// `None` if it succeeded.
+    pub error: Option<Box<str>>,
+    pub is_cancelled: bool,
+    /// When its last attempt was confirmed.
+    pub started_at: Option<Instant>,
+    pub ended_at: Instant,
+}
+
+/// One step of one run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StepId {
+    pub run: JobNumber,
+    /// The position of its node.
+    pub node: u16,
+}
+
+/// Launches the job of a step that is due, or admits again one that a pause has delayed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StepLaunch {
+    pub step: StepId,
+    /// The ID for the job.
+    pub job: Box<str>,
+    /// The merged parameters as raw JSON, or `None` for those of the step's event.
+    #[serde(with = "serde_bytes")]
+    pub params: Option<Box<[u8]>>,
+}
+
+impl StepId {
+    pub(crate) fn new(run: JobNumber, node: usize) -> StepId {
+        // A workflow has at most 256 nodes.
+        let node = node as u16;
+        StepId { run, node }
+    }
+
+    #[must_use]
+    pub fn position(self) -> usize {
+        self.node.into()
+    }
+}
+
+impl StepEnd {
+    pub(crate) fn of_job(end: &End) -> StepEnd {
+        StepEnd {
+            error: (end.result != Ok(0)).then(|| error_line(end.result, &end.description).into()),
+            is_cancelled: end.result == Err(Reason::Cancelled),
+            started_at: end.last.as_ref().and_then(|last| last.confirmed_at),
+            ended_at: end.at,
+        }
+    }
+
+    /// Stores a code, because a message may differ between the nodes' versions.
+    pub(crate) fn of_refusal(refusal: &Refusal, now: Instant) -> StepEnd {
+        let error = match refusal {
+            Refusal::Invalid(fault) if fault.field == "params" => "params_too_large".into(),
+            Refusal::Invalid(fault) => format!("invalid_{}", fault.field).into(),
+            other => other.code().into(),
+        };
+        StepEnd {
+            error: Some(error),
+            ended_at: now,
+            ..StepEnd::default()
+        }
+    }
+}
+
+impl Step {
+    #[must_use]
+    pub fn end(&self) -> Option<&StepEnd> {
+        match &self.state {
+            StepState::Ended(end) => Some(end),
+            _ => None,
+        }
+    }
+
+    #[must_use]
+    pub fn has_succeeded(&self) -> bool {
+        self.end().is_some_and(|end| end.error.is_none())
+    }
+}
+
+impl Run {
+    pub(crate) fn new(graph: &Graph) -> Run {
+        let steps = graph.nodes.iter().map(|_| Step::default()).collect();
+        Run { steps }
+    }
+
+    /// Whether a step needs a [`StepLaunch`], provided that the run is active.
+    pub(crate) fn is_due(&self, graph: &Graph, node: usize) -> bool {
+        let has_succeeded = |at: usize| self.steps[at].has_succeeded();
+        match self.steps.get(node).map(|step| &step.state) {
+            Some(StepState::Pending) => graph.nodes[node].predecessors().all(has_succeeded),
+            state => state == Some(&StepState::Paused),
+        }
+    }
+
+    pub(crate) fn unfinished_jobs(&self) -> impl Iterator<Item = JobNumber> {
+        let unfinished = self.steps.iter().filter(|step| step.end().is_none());
+        unfinished.filter_map(|step| Some(step.job.as_ref()?.number))
+    }
+
+    /// Names the step that failed first, and its error. `None` if none has. Part of the format.
+    pub(crate) fn failure(&self, nodes: &[Node]) -> Option<String> {
+        let ends = self.steps.iter().zip(nodes);
+        let ends = ends.filter_map(|(step, node)| Some((step.end()?, node)));
+        let failed = ends.filter_map(|(end, node)| Some((end, end.error.as_ref()?, &node.id)));
+        let (end, error, id) = failed.min_by_key(|(end, ..)| end.ended_at)?;
+        Some(if end.is_cancelled {
+            format!("step {id} was cancelled")
+        } else {
+            format!("step {id} failed: {error}")
+        })
+    }
+
+    pub(crate) fn rewind(&mut self, rewind: Rewind) {
+        for step in &mut self.steps {
+            if let StepState::Ended(end) = &mut step.state {
+                rewind.shift(end.started_at.iter_mut().chain([&mut end.ended_at]));
+            }
+        }
+    }
+}

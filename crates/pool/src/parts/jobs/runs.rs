@@ -1,0 +1,225 @@
+//! Stores the steps of each run, and indexes the runs that have one to submit (S207–S210).
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::collections::sorted::SortedSet;
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::job::{JobNumber, State};
+use crate::model::rerun::JobLink;
+use crate::model::workflow::{Graph, Run, Step, StepEnd, StepId, StepState};
+use crate::parts::jobs::Jobs;
+
+#[derive(Debug, Default)]
+pub(super) struct RunIndex {
+    /// The runs with a step that is due, by their event, so that those of a paused one can be skipped.
+    due: SortedSet<(Arc<str>, JobNumber)>,
+    /// The runs that the engine has yet to look at. Empty between commands.
+    changed: Vec<JobNumber>,
+}
+
+impl Jobs {
+    /// `None` unless the job is a run.
+    pub(crate) fn run(&self, number: JobNumber) -> Option<&Run> {
+        let is_used = self.tables.runs.len() > 0;
+        is_used.then(|| self.tables.runs.get(&number))?
+    }
+
+    pub(crate) fn graph(&self, run: JobNumber) -> Option<&Graph> {
+        find_attribute!(self.attributes(run), Graph).map(|graph| &**graph)
+    }
+
+    /// `None` unless the job is a step of a run.
+    pub(crate) fn step_id(&self, job: JobNumber) -> Option<StepId> {
+        find_attribute!(self.attributes(job), Step).copied()
+    }
+
+    pub(crate) fn step(&self, id: StepId) -> Option<&Step> {
+        self.run(id.run)?.steps.get(id.position())
+    }
+
+    /// The steps that need a launch. A run has none unless it is active and was not told to stop.
+    pub(crate) fn due_steps(&self, number: JobNumber) -> impl Iterator<Item = StepId> {
+        let state = self.get(number).map(|job| &job.state);
+        let continues = matches!(state, Some(State::Active(attempt)) if attempt.stop.is_none());
+        let found = self.run(number).zip(self.graph(number));
+        found
+            .filter(|_| continues)
+            .into_iter()
+            .flat_map(move |(run, graph)| {
+                let due = (0..run.steps.len()).filter(|node| run.is_due(graph, *node));
+                due.map(move |node| StepId::new(number, node))
+            })
+    }
+
+    /// The events that have a run with a due step.
+    pub(crate) fn events_with_due_steps(&self) -> impl Iterator<Item = &Arc<str>> {
+        let next = |event: &&Arc<str>| {
+            let after = (Arc::clone(event), JobNumber(u64::MAX));
+            Some(&self.runs.due.range(after..).next()?.0)
+        };
+        core::iter::successors(self.runs.due.first().map(|(event, _)| event), next)
+    }
+
+    /// Those runs of one event, oldest first.
+    pub(crate) fn runs_with_due_steps(&self, event: &Arc<str>) -> impl Iterator<Item = JobNumber> {
+        let runs = self.runs.due.range((Arc::clone(event), JobNumber(0))..);
+        runs.map_while(move |(of, run)| (of == event).then_some(*run))
+    }
+
+    pub(crate) fn has_changed_runs(&self) -> bool {
+        !self.runs.changed.is_empty()
+    }
+
+    /// A run that has begun, was told to stop, or has a step in a new state. This also indexes it.
+    pub(crate) fn next_changed_run(&mut self) -> Option<JobNumber> {
+        let number = self.runs.changed.pop()?;
+        if let Some((key, is_due)) = self.due_entry(number) {
+            if is_due {
+                self.runs.due.insert(key);
+            } else {
+                self.runs.due.remove(&key);
+            }
+        }
+        Some(number)
+    }
+
+    fn due_entry(&self, run: JobNumber) -> Option<((Arc<str>, JobNumber), bool)> {
+        let event = self.interned(self.get(run)?).event.clone()?;
+        Some(((event, run), self.due_steps(run).next().is_some()))
+    }
+
+    pub(super) fn mark_run_changed(&mut self, number: JobNumber) {
+        if self.run(number).is_some() {
+            self.runs.changed.push(number);
+        }
+    }
+
+    /// Creates the record of a new run, or enters a new step's job in its run's.
+    pub(super) fn record_new_job(&mut self, number: JobNumber, attributes: &[Attribute]) {
+        if let Some(graph) = find_attribute!(attributes, Graph) {
+            self.tables.runs.insert(number, Run::new(graph));
+        } else if let Some(id) = find_attribute!(attributes, Step) {
+            let link = self.link_to(number);
+            self.change_step(*id, |step| {
+                (step.state, step.job) = (StepState::Submitted, link);
+            });
+        }
+    }
+
+    pub(super) fn record_end_of_step(&mut self, job: JobNumber) {
+        if let Some(id) = self.step_id(job)
+            && let Some(State::Ended(end)) = self.get(job).map(|job| &job.state)
+        {
+            self.set_step_state(id, StepState::Ended(StepEnd::of_job(end)));
+        }
+    }
+
+    pub(crate) fn set_step_state(&mut self, id: StepId, state: StepState) {
+        self.change_step(id, |step| step.state = state);
+    }
+
+    /// The copy of a dry run may lack the run.
+    fn change_step(&mut self, id: StepId, change: impl FnOnce(&mut Step)) {
+        let steps = |run: &mut Run| run.steps.get_mut(id.position()).map(change);
+        self.tables.runs.change(&id.run, steps);
+        self.mark_run_changed(id.run);
+    }
+
+    /// Changes a run's record in a way that may change its size.
+    fn resize_run(&mut self, number: JobNumber, change: impl FnOnce(&mut Run)) {
+        self.uncount_and_unlist(number);
+        self.tables.runs.change(&number, change);
+        self.count_and_list(number);
+        self.mark_run_changed(number);
+    }
+
+    pub(crate) fn set_step_targets(&mut self, number: JobNumber, targets: Vec<Vec<Box<str>>>) {
+        self.resize_run(number, |run| {
+            for (step, targets) in run.steps.iter_mut().zip(targets) {
+                step.targets = targets;
+            }
+        });
+    }
+
+    /// Lets a run's new attempt repeat the steps that did not succeed.
+    pub(super) fn begin_attempt_of_run(&mut self, number: JobNumber) {
+        if self.run(number).is_none() {
+            return;
+        }
+        self.link_failed_steps(number, number);
+        self.resize_run(number, |run| {
+            for step in run.steps.iter_mut().filter(|step| !step.has_succeeded()) {
+                (step.state, step.job) = (StepState::Pending, None);
+            }
+        });
+    }
+
+    /// Gives a rerun the successes and targets of the original's steps that have the same ID and event.
+    pub(super) fn inherit_steps(&mut self, original: JobNumber, rerun: JobNumber) {
+        let spec = |number| Some(Arc::clone(self.spec(self.get(number)?.terms)?));
+        let (Some(old), Some(old_spec), Some(spec)) =
+            (self.run(original).cloned(), spec(original), spec(rerun))
+        else {
+            return;
+        };
+        self.link_failed_steps(original, rerun);
+        self.resize_run(rerun, |run| {
+            for (old, old_node) in old.steps.into_iter().zip(&old_spec.nodes) {
+                let mut steps = run.steps.iter_mut().zip(&spec.nodes);
+                let same = steps.find(|(_, it)| it.id == old_node.id && it.event == old_node.event);
+                match same {
+                    Some((step, _)) if old.has_succeeded() => *step = old,
+                    Some((step, _)) if step.targets.is_empty() => step.targets = old.targets,
+                    _ => {}
+                }
+            }
+        });
+    }
+
+    /// Marks the steps that did not succeed as rerun, so that they leave the lists of open failures.
+    fn link_failed_steps(&mut self, run: JobNumber, rerun: JobNumber) {
+        let steps = self.run(run).into_iter().flat_map(|run| &run.steps);
+        let failed = steps.filter(|step| !step.has_succeeded());
+        let jobs = failed.filter_map(|step| Some(step.job.as_ref()?.number));
+        for job in Vec::from_iter(jobs.filter(|job| self.get(*job).is_some())) {
+            if let Some(link) = self.link_to(rerun) {
+                self.add_attribute(job, Attribute::RetriedAs(link));
+            }
+        }
+    }
+
+    pub(super) fn link_to(&self, number: JobNumber) -> Option<JobLink> {
+        Some(JobLink::new(number, Arc::clone(&self.get(number)?.id)))
+    }
+
+    pub(super) fn derive_runs(&self) -> RunIndex {
+        let mut index = RunIndex::default();
+        let entries = self
+            .tables
+            .runs
+            .iter()
+            .filter_map(|(run, _)| self.due_entry(*run));
+        (index.due).extend(entries.filter_map(|(key, is_due)| is_due.then_some(key)));
+        index
+    }
+
+    pub(super) fn check_runs(&self) -> Result<(), String> {
+        if self.has_changed_runs() || self.runs.due != self.derive_runs().due {
+            return Err("the due steps do not match their index".into());
+        }
+        for (number, run) in self.tables.runs.iter() {
+            let is_active = self.get(*number).is_some_and(|job| job.current().is_some());
+            let has_jobs = run.unfinished_jobs().next().is_some();
+            if is_active != (has_jobs || self.due_steps(*number).next().is_some()) {
+                return Err("a run is not active exactly while it has steps to run".into());
+            }
+            if !run.unfinished_jobs().all(|job| self.is_unfinished(job)) {
+                return Err("a run waits for a job that has ended".into());
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! Pins the command, attributes and row of workflows that the cluster runs (S206–S210).
+
+use std::sync::Arc;
+
+use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Claim, Command, Entry, Event, EventKind, Launch, Node};
+use fermata_pool::job::JobNumber;
+use fermata_pool::time::{Instant, Stamp};
+use fermata_pool::workflow::{Graph, GraphNode, StepLaunch, StepState};
+use fermata_replica::format::{decode_entry, encode_entry};
+
+use super::encoding::{fixture_of, restored_fixture};
+
+fn put(id: &str, kind: EventKind, nodes: Vec<Node>) -> Command {
+    let event = Box::new(Event {
+        id: id.into(),
+        enabled: true,
+        kind,
+        nodes,
+        ..Event::default()
+    });
+    let if_revision = None;
+    Command::PutEvent { event, if_revision }
+}
+
+fn step(node: u16) -> Command {
+    let mut launch = StepLaunch::default();
+    (launch.step.run, launch.step.node) = (JobNumber(1), node);
+    (launch.job, launch.params) = (format!("s{node}").into(), Some(Box::from(*b"{}")));
+    Command::Step(Box::new(launch))
+}
+
+#[test]
+fn steps_in_every_state_are_restored() {
+    let nodes = ["gone", "e", "e", "e"]
+        .into_iter()
+        .zip(["a", "b", "c", "d"]);
+    let nodes = nodes.map(|(event, id)| Node {
+        id: id.into(),
+        event: Some(event.into()),
+        ..Node::default()
+    });
+    let mut graph = Graph::default();
+    graph.nodes = vec![GraphNode::default(); 4];
+    (graph.nodes[3].after, graph.nodes[3].params) = (vec![1, 2], Some(Box::from(*b"[1]")));
+    let workflow = put("w", EventKind::Workflow, nodes.collect());
+    let run = Launch {
+        id: "run".into(),
+        event: Some("w".into()),
+        ..Launch::default()
+    };
+    let (scope, note) = ("event:w".into(), "".into());
+    let commands = vec![
+        Command::Takeover,
+        Command::RaiseFormat { to: 7 },
+        put("e", EventKind::Event, Vec::new()),
+        workflow.with(vec![Attribute::Graph(Arc::new(graph))]),
+        Command::Launch(Box::new(run)),
+        step(0),
+        step(1),
+        step(2),
+        Command::Pause {
+            scope,
+            for_s: None,
+            note,
+        },
+        // A head is looked at again after this.
+        Command::Promote {
+            job: "s2".into(),
+            priority: Some(1),
+        },
+    ];
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
+        commands,
+    };
+    let bytes = fixture_of(7, "entry-workflows", &encode_entry(&entry).unwrap());
+    let mut pool = Pool::new();
+    pool.apply(1, &decode_entry(&bytes).unwrap());
+
+    let pool = restored_fixture(7, "snapshot-workflows", pool);
+    let (graph, run) = pool.workflow_run(JobNumber(1)).unwrap();
+    assert_eq!(graph.nodes[3].after, [1, 2]);
+    assert_eq!(
+        run.steps[0].end().unwrap().error.as_deref(),
+        Some("event_missing")
+    );
+    let states = Vec::from_iter(run.steps[1..].iter().map(|step| step.state.clone()));
+    assert_eq!(
+        states,
+        [StepState::Submitted, StepState::Paused, StepState::Pending]
+    );
+}

@@ -1,0 +1,216 @@
+//! Shows the steps of a run, and what each waits for (S207).
+
+use fermata_api::jobs::Job;
+use fermata_api::problem::ProblemDetails;
+use fermata_api::why::{Explanation, GateDetail};
+use fermata_api::workflows::{Runner, Step, StepState};
+use fermata_pool::Pool;
+use fermata_pool::attribute::find_attribute;
+use fermata_pool::command::Executor;
+use fermata_pool::job::{JobNumber, State};
+use fermata_pool::outcome::Refusal;
+use fermata_pool::query::JobView;
+use fermata_pool::time::{Calendar, Instant};
+use fermata_pool::workflow;
+
+use super::submission::NewJob;
+use super::to_api::{text, time};
+use super::visibility::Visibility;
+use super::{pauses, rejections, why};
+
+/// How many waiting steps of one run get an exact cause, since each costs as much as a `why`.
+const EXPLAINED_MAX: usize = 16;
+
+pub(crate) fn runner(view: &JobView<'_>) -> Option<Runner> {
+    match view.terms.executor {
+        Executor::Cluster => Some(Runner::Cluster),
+        _ => (!view.terms.nodes.is_empty()).then_some(Runner::Caller),
+    }
+}
+
+fn job_by_number(pool: &Pool, number: JobNumber) -> Option<JobView<'_>> {
+    pool.job(pool.job_id(number)?)
+}
+
+fn awaits_rerun(pool: &Pool, view: &JobView<'_>) -> bool {
+    matches!(&view.job.state, State::Ended(end) if end.result != Ok(0))
+        && find_attribute!(pool.job_attributes(view.number), RetriedAs).is_none()
+}
+
+/// The job whose rerun repeats this one: the run of a step that did not succeed, or else itself.
+pub(crate) fn job_to_rerun<'a>(pool: &'a Pool, view: &JobView<'a>) -> JobView<'a> {
+    let step = pool
+        .step_id(view.number)
+        .filter(|_| awaits_rerun(pool, view));
+    let run = step.and_then(|step| job_by_number(pool, step.run));
+    run.unwrap_or(*view)
+}
+
+/// Whether it is a step of a script's workflow that has ended, and whose pool has therefore gone.
+pub(crate) fn is_step_of_ended_script(pool: &Pool, view: &JobView<'_>) -> bool {
+    let has_ended = |id| pool.standing(id).is_none_or(|status| status.is_final());
+    let parent = view.job.parent.as_deref();
+    parent.is_some_and(|it| pool.step_id(view.number).is_none() && has_ended(&it.job))
+}
+
+/// Says why, where the refusal of a launch would name only the missing parent.
+pub(crate) fn rerun_refusal(refusal: Refusal) -> ProblemDetails {
+    let is_orphan = matches!(refusal, Refusal::UnknownParent { .. });
+    let mut problem = rejections::refusal(refusal);
+    if is_orphan {
+        "a script drove this step's workflow, which has ended; run the script again, or give the workflow \
+         `run: cluster`"
+            .clone_into(&mut problem.detail);
+    }
+    problem
+}
+
+pub(super) fn rerun_error(pool: &Pool, view: &JobView<'_>) -> Option<String> {
+    let is_in_workflow = view.job.parent.is_some() || runner(view).is_some();
+    if !is_in_workflow || !awaits_rerun(pool, view) {
+        return None;
+    }
+    let refusal = NewJob::rerun(pool, job_to_rerun(pool, view).number, "").err()?;
+    Some(rerun_refusal(refusal).detail)
+}
+
+/// Empty unless the job is a run.
+pub(super) fn of_run(pool: &Pool, view: &JobView<'_>, visibility: &Visibility) -> Vec<Step> {
+    let Some((graph, run)) = pool.workflow_run(view.number) else {
+        return Vec::new();
+    };
+    let nodes = &view.terms.nodes;
+    let mut steps = vec![Step::default(); nodes.len()];
+    let order = graph.order();
+    for &at in &order {
+        let mut shown = of_record(pool, view.number, &run.steps[at]);
+        (shown.node, shown.title) = (nodes[at].id.to_string(), text(&nodes[at].title));
+        shown.event = nodes[at].event.as_deref().unwrap_or_default().to_owned();
+        shown.job.take_if(|job| !visibility.sees_job_id(pool, job));
+        let after = Vec::from_iter(graph.nodes[at].predecessors().map(|it| &steps[it]));
+        shown.after = after.iter().map(|it| it.node.clone()).collect();
+        if shown.state == StepState::Pending {
+            let (state, cause) = of_pending(pool, view, &after);
+            (shown.state, shown.cause) = (state, Some(cause));
+        } else if run.steps[at].state == workflow::StepState::Paused {
+            shown.cause = pause_cause(pool, view);
+        }
+        steps[at] = shown;
+    }
+    order
+        .into_iter()
+        .map(|at| std::mem::take(&mut steps[at]))
+        .collect()
+}
+
+fn of_record(pool: &Pool, run: JobNumber, step: &workflow::Step) -> Step {
+    let mut shown = Step::default();
+    let job = step
+        .job
+        .as_ref()
+        .and_then(|link| job_by_number(pool, link.number));
+    shown.job = job.map(|view| view.job.id.to_string());
+    if let Some(end) = step.end() {
+        shown.state = match &end.error {
+            None => StepState::Succeeded,
+            Some(_) if end.is_cancelled => StepState::Cancelled,
+            Some(_) => StepState::Failed,
+        };
+        shown.error = end
+            .error
+            .as_deref()
+            .filter(|_| !end.is_cancelled)
+            .map(Into::into);
+        (shown.started_at, shown.ended_at) = (end.started_at.map(time), Some(time(end.ended_at)));
+        shown.reused = step.job.as_ref().is_some_and(|link| link.number < run);
+    } else if let Some(view) = job {
+        let attempt = view.job.current();
+        shown.state = attempt.map_or(StepState::Waiting, |_| StepState::Running);
+        shown.started_at = attempt.and_then(|it| it.confirmed_at).map(time);
+    }
+    shown
+}
+
+/// The state of a step without a job, and its cause.
+fn of_pending(pool: &Pool, run: &JobView<'_>, after: &[&Step]) -> (StepState, String) {
+    let names = |is_named: fn(StepState) -> bool| {
+        let named = after.iter().filter(|it| is_named(it.state));
+        text(&Vec::from_iter(named.map(|it| &*it.node)).join(", "))
+    };
+    let unsuccessful = |it| {
+        matches!(
+            it,
+            StepState::Failed | StepState::Cancelled | StepState::Skipped
+        )
+    };
+    if let Some(names) = names(unsuccessful) {
+        return (StepState::Skipped, format!("{names} did not succeed"));
+    }
+    let attempt = run.job.current();
+    if matches!(run.job.state, State::Ended(_)) || attempt.is_some_and(|it| it.stop.is_some()) {
+        return (StepState::Skipped, "the workflow was stopped".to_owned());
+    }
+    let cause = match names(|it| it != StepState::Succeeded) {
+        Some(names) => format!("waiting for {names}"),
+        None if attempt.is_none() => "waiting for the workflow to start".to_owned(),
+        None => pause_cause(pool, run)
+            .unwrap_or_else(|| "it is submitted as soon as the cluster has room".to_owned()),
+    };
+    (StepState::Pending, cause)
+}
+
+fn pause_cause(pool: &Pool, run: &JobView<'_>) -> Option<String> {
+    Some(pauses::of_workflow(pool, run.number)?.message)
+}
+
+/// Gives the first waiting steps the cause that their `why` has.
+pub(crate) fn explain_waits(
+    pool: &Pool,
+    job: &mut Job,
+    visibility: &Visibility,
+    at: Instant,
+    calendar: Calendar<'_>,
+) {
+    let waiting = job
+        .steps
+        .iter_mut()
+        .filter(|it| it.state == StepState::Waiting);
+    for step in waiting.filter(|it| it.cause.is_none()).take(EXPLAINED_MAX) {
+        step.cause = step.job.as_deref().and_then(|id| {
+            let view = pool.job(id)?;
+            let found = why::of_job(pool, &view, &pool.why(id, at, calendar)?, at, calendar);
+            Some(cause_of_wait(&view, visibility.redact_why(pool, found)))
+        });
+    }
+}
+
+fn cause_of_wait(view: &JobView<'_>, why: Explanation) -> String {
+    let closed = why.gates.iter().find(|gate| !gate.open);
+    match (why.cause, &view.job.state, closed.map(|gate| &gate.what)) {
+        (Some(cause), ..) => cause.message,
+        (None, State::Delayed { due }, _) => format!("its retry is due at {}", time(*due)),
+        (None, _, Some(GateDetail::Slot { .. })) => "waiting for a free slot".to_owned(),
+        (None, _, Some(GateDetail::Server { .. })) => "waiting for a worker with room".to_owned(),
+        (None, ..) => "waiting behind earlier jobs".to_owned(),
+    }
+}
+
+/// The step that `why` leads to.
+pub(crate) fn current(pool: &Pool, view: &JobView<'_>, visibility: &Visibility) -> Option<Step> {
+    let steps = of_run(pool, view, visibility);
+    let is_ready = |step: &Step| {
+        let mut before = steps.iter().filter(|it| step.after.contains(&it.node));
+        view.job.current().is_some() && before.all(|it| it.state == StepState::Succeeded)
+    };
+    let rank = |step: &Step| match step.state {
+        StepState::Waiting => Some(0),
+        StepState::Pending if is_ready(step) => Some(0),
+        StepState::Running => Some(1),
+        StepState::Failed | StepState::Cancelled => Some(2),
+        _ => None,
+    };
+    let ranked = steps.iter().filter_map(|step| Some((rank(step)?, step)));
+    ranked
+        .min_by_key(|(rank, _)| *rank)
+        .map(|(_, step)| step.clone())
+}

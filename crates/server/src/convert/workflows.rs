@@ -1,0 +1,82 @@
+//! Converts the graph of a workflow, and merges the params of its steps (S206, S207).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use fermata_api::events::{EventDefinition, NodeDefinition};
+use fermata_api::workflows::Runner;
+use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::limits::InvalidField;
+use fermata_pool::workflow::{Graph, GraphNode, StepId};
+use serde_json::value::RawValue;
+
+use super::to_api;
+
+/// The attribute of an event with `run: cluster`.
+pub(super) fn graph(body: &EventDefinition) -> Result<Option<Attribute>, InvalidField> {
+    let is_cluster = body.run == Some(Runner::Cluster);
+    let mut graph = Graph::default();
+    for (at, node) in body.nodes.iter().enumerate() {
+        let converted = graph_node(node, &body.nodes, is_cluster);
+        (graph.nodes).push(converted.map_err(|error| error.under(&format!("nodes[{at}]")))?);
+    }
+    Ok(is_cluster.then(|| Attribute::Graph(Arc::new(graph))))
+}
+
+fn graph_node(
+    node: &NodeDefinition,
+    nodes: &[NodeDefinition],
+    is_cluster: bool,
+) -> Result<GraphNode, InvalidField> {
+    let fields = [
+        ("after", !node.after.is_empty()),
+        ("params", node.params.is_some()),
+    ];
+    if let Some((field, _)) = fields
+        .into_iter()
+        .find(|(_, is_set)| *is_set && !is_cluster)
+    {
+        let allowed = "no value unless the workflow has `run: cluster`";
+        return Err(InvalidField::new(field, "a value", allowed));
+    }
+    let mut converted = GraphNode::default();
+    for id in &node.after {
+        let position = (0..).zip(nodes).find(|(_, it)| it.id == *id);
+        let (position, _) = position.ok_or_else(|| {
+            let given = format!("the unknown node {:?}", fermata_api::excerpt::excerpt(id));
+            InvalidField::new("after", given, "IDs of this workflow's nodes")
+        })?;
+        converted.after.push(position);
+    }
+    converted.params = (node.params.as_ref()).map(|it| it.as_json().as_bytes().into());
+    Ok(converted)
+}
+
+/// Released clients reject these fields, so they appear only while they are in use.
+pub(super) fn show(graph: &Graph, shown: &mut EventDefinition) {
+    let ids = Vec::from_iter(shown.nodes.iter().map(|node| node.id.clone()));
+    shown.run = Some(Runner::Cluster);
+    for (shown, node) in shown.nodes.iter_mut().zip(&graph.nodes) {
+        shown.after = node.predecessors().map(|at| ids[at].clone()).collect();
+        shown.params = node.params.as_deref().and_then(to_api::params);
+    }
+}
+
+/// `None` if the step's event is the only source, so that its jobs share one copy.
+pub(crate) fn step_params(pool: &Pool, step: StepId) -> Option<Box<[u8]>> {
+    let [event, workflow, node] = pool.step_params(step);
+    workflow.or(node)?;
+    let sources = [event, workflow, node].into_iter().flatten();
+    sources
+        .map(Box::from)
+        .reduce(|earlier, later| merge(&earlier, &later).unwrap_or(later))
+}
+
+/// The fields of both, if both are objects. Raw values keep the digits of numbers.
+fn merge(earlier: &[u8], later: &[u8]) -> Option<Box<[u8]>> {
+    let fields = |json| serde_json::from_slice::<BTreeMap<String, &RawValue>>(json).ok();
+    let mut merged = fields(earlier)?;
+    merged.extend(fields(later)?);
+    Some(serde_json::to_vec(&merged).ok()?.into())
+}

@@ -1,0 +1,121 @@
+//! Workflows whose steps the leader's task submits, and their worker (S206–S210).
+
+use std::sync::Arc;
+
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::{Command, Event, EventKind, Holder, Launch, Node, ServerDefinition};
+use fermata_pool::format::TRIGGERS;
+use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
+use fermata_pool::workflow::{Graph, GraphNode};
+
+use super::client::Client;
+use super::events::work;
+
+/// The predecessors of each node.
+pub(crate) const AFTER: [&[u16]; 4] = [&[], &[], &[0, 1], &[2]];
+const WORKFLOW: &str = "workflow";
+const STEP: &str = "step";
+const SERVER: &str = "steps";
+
+pub(super) async fn run(client: Client) {
+    if client.wait_for_format(TRIGGERS).await.is_err() {
+        return;
+    }
+    define(&client).await;
+    let worker = Holder {
+        server: SERVER.into(),
+        incarnation: "1".into(),
+    };
+    let mut runs: Vec<Box<str>> = Vec::new();
+    while client.continues() {
+        let id = client.new_id();
+        let ended = |run: &mut Box<str>| {
+            client.read(|pool| pool.standing(run).is_none_or(|it| it.is_final()))
+        };
+        let last_ended = runs.extract_if(.., ended).last();
+        let rerun = client.read(|pool| pool.rerun_of(pool.job(&last_ended?)?.number, &id).ok());
+        if rerun.is_some() || runs.len() < 2 {
+            let (launch, attributes) = rerun.unwrap_or_else(|| (launch(&id), Vec::new()));
+            client
+                .try_commit(Command::Launch(Box::new(launch)).with(attributes))
+                .await;
+            runs.push(id.into());
+        } else if client.one_in(6) {
+            client
+                .commit(Command::Cancel {
+                    job: runs[0].clone(),
+                })
+                .await;
+        }
+        work(&client, &worker, &[0, 0, 0, 0, 1]).await;
+        client.pause(300..3_000).await;
+    }
+}
+
+fn launch(id: &str) -> Launch {
+    Launch {
+        id: id.into(),
+        event: Some(WORKFLOW.into()),
+        ..Launch::default()
+    }
+}
+
+async fn define(client: &Client) {
+    let server = ServerDefinition {
+        id: SERVER.into(),
+        enabled: true,
+        ..ServerDefinition::default()
+    };
+    let if_revision = None;
+    let put = Command::PutServer {
+        server,
+        if_revision,
+    };
+    client
+        .commit(put.with(vec![Attribute::Events(vec![STEP.into()])]))
+        .await;
+    client
+        .commit(put_event(STEP, EventKind::Event, Vec::new()))
+        .await;
+    let (mut nodes, mut graph) = (Vec::new(), Graph::default());
+    for (at, after) in AFTER.into_iter().enumerate() {
+        nodes.push(Node {
+            id: at.to_string().into(),
+            event: Some(STEP.into()),
+            ..Node::default()
+        });
+        let mut node = GraphNode::default();
+        node.after = after.to_vec();
+        graph.nodes.push(node);
+    }
+    let put = put_event(WORKFLOW, EventKind::Workflow, nodes);
+    client
+        .commit(put.with(vec![Attribute::Graph(Arc::new(graph))]))
+        .await;
+}
+
+/// Two runs hold every slot of the pool that they share with their steps.
+fn put_event(id: &str, kind: EventKind, nodes: Vec<Node>) -> Command {
+    let slots = LimitKind::Job(JobLimit {
+        amount: 2,
+        cap_key: Some(WORKFLOW.into()),
+        ..JobLimit::default()
+    });
+    let limits = [slots, LimitKind::Queue(QueueLimit { amount: 100 })];
+    let event = Box::new(Event {
+        id: id.into(),
+        enabled: true,
+        kind,
+        nodes,
+        limits: limits
+            .map(|kind| Limit {
+                enabled: true,
+                kind,
+            })
+            .into(),
+        targets: vec![SERVER.into()],
+        ..Event::default()
+    });
+    let if_revision = None;
+    Command::PutEvent { event, if_revision }
+}
