@@ -87,10 +87,11 @@ pub(super) fn of_run(pool: &Pool, view: &JobView<'_>, visibility: &Visibility) -
         (shown.node, shown.title) = (nodes[at].id.to_string(), text(&nodes[at].title));
         shown.event = nodes[at].event.as_deref().unwrap_or_default().to_owned();
         shown.job.take_if(|job| !visibility.sees_job_id(pool, job));
-        let after = Vec::from_iter(graph.nodes[at].predecessors().map(|it| &steps[it]));
-        shown.after = after.iter().map(|it| it.node.clone()).collect();
+        let after = graph.nodes[at].predecessors();
+        shown.after = after.map(|it| nodes[it].id.to_string()).collect();
         if shown.state == StepState::Pending {
-            let (state, cause) = of_pending(pool, view, &after);
+            let awaited = Vec::from_iter(run.awaited(graph, at).map(|it| &steps[it]));
+            let (state, cause) = of_pending(pool, view, &awaited);
             (shown.state, shown.cause) = (state, Some(cause));
         } else if run.steps[at].state == workflow::StepState::Paused {
             shown.cause = pause_cause(pool, view);
@@ -132,9 +133,9 @@ fn of_record(pool: &Pool, run: JobNumber, step: &workflow::Step) -> Step {
 }
 
 /// The state of a step without a job, and its cause.
-fn of_pending(pool: &Pool, run: &JobView<'_>, after: &[&Step]) -> (StepState, String) {
+fn of_pending(pool: &Pool, run: &JobView<'_>, awaited: &[&Step]) -> (StepState, String) {
     let names = |is_named: fn(StepState) -> bool| {
-        let named = after.iter().filter(|it| is_named(it.state));
+        let named = awaited.iter().filter(|it| is_named(it.state));
         text(&Vec::from_iter(named.map(|it| &*it.node)).join(", "))
     };
     let unsuccessful = |it| {
@@ -150,7 +151,7 @@ fn of_pending(pool: &Pool, run: &JobView<'_>, after: &[&Step]) -> (StepState, St
     if matches!(run.job.state, State::Ended(_)) || attempt.is_some_and(|it| it.stop.is_some()) {
         return (StepState::Skipped, "the workflow was stopped".to_owned());
     }
-    let cause = match names(|it| it != StepState::Succeeded) {
+    let cause = match names(|_| true) {
         Some(names) => format!("waiting for {names}"),
         None if attempt.is_none() => "waiting for the workflow to start".to_owned(),
         None => pause_cause(pool, run)
@@ -197,20 +198,13 @@ fn cause_of_wait(view: &JobView<'_>, why: Explanation) -> String {
 
 /// The step that `why` leads to.
 pub(crate) fn current(pool: &Pool, view: &JobView<'_>, visibility: &Visibility) -> Option<Step> {
-    let steps = of_run(pool, view, visibility);
-    let is_ready = |step: &Step| {
-        let mut before = steps.iter().filter(|it| step.after.contains(&it.node));
-        view.job.current().is_some() && before.all(|it| it.state == StepState::Succeeded)
-    };
     let rank = |step: &Step| match step.state {
         StepState::Waiting => Some(0),
-        StepState::Pending if is_ready(step) => Some(0),
         StepState::Running => Some(1),
-        StepState::Failed | StepState::Cancelled => Some(2),
+        StepState::Pending if view.job.current().is_some() => Some(2),
+        StepState::Failed | StepState::Cancelled => Some(3),
         _ => None,
     };
-    let ranked = steps.iter().filter_map(|step| Some((rank(step)?, step)));
-    ranked
-        .min_by_key(|(rank, _)| *rank)
-        .map(|(_, step)| step.clone())
+    let steps = of_run(pool, view, visibility).into_iter();
+    steps.filter(|step| rank(step).is_some()).min_by_key(rank)
 }

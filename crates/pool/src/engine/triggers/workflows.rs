@@ -131,6 +131,10 @@ impl Pool {
                     (None, Some(failure)) => (Ok(CODE_STEP_FAILED), failure.into()),
                     (None, None) => (Ok(0), "".into()),
                 };
+            // Whoever cancels a step does not want a retry of the workflow to start it again.
+            if stop.is_none() && run.has_cancelled_step() {
+                self.jobs.add_attribute(number, Attribute::NoRetry);
+            }
             self.end(number, result, description, context);
         }
     }
@@ -146,12 +150,8 @@ impl Pool {
     }
 
     fn cancel_steps(&mut self, run: JobNumber, is_forced: bool, context: &mut ApplyContext) {
-        for job in Vec::from_iter(
-            self.jobs
-                .run(run)
-                .into_iter()
-                .flat_map(Run::unfinished_jobs),
-        ) {
+        let record = self.jobs.run(run).into_iter();
+        for job in Vec::from_iter(record.flat_map(Run::unfinished_jobs)) {
             // The copy of a dry run may lack the job.
             let _ = self.cancel_job(job, is_forced, context);
         }

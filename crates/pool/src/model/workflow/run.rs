@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::Graph;
-use crate::model::definitions::Node;
+use super::{Graph, GraphNode};
+use crate::model::definitions::{NODES_MAX, Node};
 use crate::model::failure::error_line;
 use crate::model::job::{End, JobNumber};
 use crate::model::outcome::{Reason, Refusal};
@@ -137,13 +137,49 @@ impl Run {
         Run { steps }
     }
 
+    /// Whether every position in the graph is that of a step, which the other methods rely on.
+    pub(crate) fn fits(&self, graph: &Graph) -> bool {
+        let count = self.steps.len();
+        let mut positions = graph.nodes.iter().flat_map(GraphNode::predecessors);
+        count == graph.nodes.len() && count <= NODES_MAX && positions.all(|at| at < count)
+    }
+
     /// Whether a step needs a [`StepLaunch`], provided that the run is active.
     pub(crate) fn is_due(&self, graph: &Graph, node: usize) -> bool {
-        let has_succeeded = |at: usize| self.steps[at].has_succeeded();
-        match self.steps.get(node).map(|step| &step.state) {
-            Some(StepState::Pending) => graph.nodes[node].predecessors().all(has_succeeded),
-            state => state == Some(&StepState::Paused),
+        match self.steps[node].state {
+            StepState::Pending => self.awaited(graph, node).next().is_none(),
+            StepState::Paused => true,
+            StepState::Submitted | StepState::Ended(_) => false,
         }
+    }
+
+    /// The nearest steps before this one that have not succeeded. The search goes on through those that have,
+    /// because an edit may have put a new step before one that a rerun reuses.
+    pub fn awaited(&self, graph: &Graph, node: usize) -> impl Iterator<Item = usize> {
+        let mut is_seen = [false; NODES_MAX];
+        let (mut before, mut passed) = (graph.nodes[node].after.iter(), Vec::<usize>::new());
+        core::iter::from_fn(move || {
+            loop {
+                let Some(at) = before.next().map(|at| usize::from(*at)) else {
+                    before = graph.nodes[passed.pop()?].after.iter();
+                    continue;
+                };
+                if core::mem::replace(&mut is_seen[at], true) {
+                    continue;
+                }
+                if !self.steps[at].has_succeeded() {
+                    return Some(at);
+                }
+                passed.push(at);
+            }
+        })
+    }
+
+    pub(crate) fn has_cancelled_step(&self) -> bool {
+        self.steps
+            .iter()
+            .filter_map(Step::end)
+            .any(|end| end.is_cancelled)
     }
 
     pub(crate) fn unfinished_jobs(&self) -> impl Iterator<Item = JobNumber> {

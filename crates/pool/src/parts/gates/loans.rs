@@ -27,6 +27,14 @@ impl Gates<'_> {
         self.features().orders_holds() && (job.is_take() || job.borrowed.is_some() || job.is_step)
     }
 
+    /// Whether the job is a step that uses a slot of its run (S209).
+    pub(crate) fn shares_slot_with_run(self, job: &Applicant) -> bool {
+        let has_loans = |nesting: &Nesting| !nesting.loans.is_empty();
+        job.is_step
+            && self.jobs.step_id(job.number()).is_some()
+            && self.jobs.nesting(job.number()).is_some_and(has_loans)
+    }
+
     /// Adds a nested permit's loans. Without `nesting`, it is a borrower of format 4 and needs no slot.
     pub(super) fn with_nesting(self, mut job: Applicant, nesting: Option<&Nesting>) -> Applicant {
         job.needs_slot &= nesting.is_some();

@@ -89,7 +89,8 @@ impl WaitersView<'_> {
                 Decision::TimeOut(reason)
             };
         }
-        if self.full_queue(job).is_some() {
+        // The runs that wait for this step's run may be what fills the queue.
+        if self.full_queue(job).is_some() && !self.gates.shares_slot_with_run(job) {
             Decision::Abort(Reason::QueueFull)
         } else {
             Decision::Queue(blocked)

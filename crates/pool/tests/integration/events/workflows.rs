@@ -168,12 +168,42 @@ fn failed_step_skips_its_dependants_and_a_rerun_repeats_only_those() {
 #[test]
 fn retry_of_the_workflow_repeats_only_what_did_not_succeed() {
     let mut cluster = running(with_retries(), Vec::new());
-    cluster.apply(cancel("w1.1"));
+    cluster.exit_with("w1.1", 1, Vec::new());
     assert_eq!(cluster.run_steps(), ["w1.0"]);
     assert_eq!(cluster.status("w1"), JobStatus::Delayed);
     cluster.wait(600);
     assert_eq!(cluster.run_steps(), ["w1.1_", "w1.2_"]);
     assert_eq!(cluster.status("w1"), SUCCEEDED);
+}
+
+#[test]
+fn cancelled_step_is_not_retried_by_its_workflow() {
+    let mut cluster = running(with_retries(), Vec::new());
+    cluster.apply(cancel("w1.1"));
+    assert_eq!(cluster.run_steps(), ["w1.0"]);
+    assert_eq!(cluster.description("w1"), "step 1 was cancelled");
+}
+
+#[test]
+fn rerun_keeps_the_order_through_a_reused_step() {
+    let mut cluster = running(Vec::new(), Vec::new());
+    cluster.exit_with("w1.1", 1, Vec::new());
+    cluster.run_steps();
+    let edited: [NodeSpec<'_>; 3] = [("a", &[2]), ("b", &[0]), ("b", &[])];
+    cluster.apply(put_workflow("w", &edited, Vec::new(), Vec::new()));
+    cluster.rerun_as("w1", "w2");
+    assert_eq!(cluster.run_steps(), ["w2.2", "w2.1"]);
+}
+
+#[test]
+fn waiting_runs_leave_room_in_the_queue_for_the_steps_of_a_running_one() {
+    let mut cluster = cluster(1);
+    let mut quota = Quota::new("vendor");
+    (quota.max, quota.queue) = (Some(1), 2);
+    cluster.apply(put(&quota));
+    cluster.apply(put_workflow("w", &JOIN, in_vendor(), Vec::new()));
+    cluster.launch_all(&["w1", "w2", "w3"]);
+    assert_eq!(cluster.run_steps().len(), 9);
 }
 
 #[test]
