@@ -48,7 +48,7 @@ pub(super) async fn run(client: Client) {
                 .await;
         }
         work(&client, &worker, &[0, 0, 0, 0, 1]).await;
-        client.pause(300..3_000).await;
+        client.pause(1_000..6_000).await;
     }
 }
 

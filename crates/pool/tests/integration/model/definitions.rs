@@ -66,7 +66,14 @@ impl Model {
                 if_revision,
             } => {
                 let revision = self.server_definition(&server.id).map_or(0, |(_, it)| it);
-                self.store(command, *if_revision, revision)
+                let keeps_drain = self.has_format(7)
+                    && attributes.contains(&Attribute::SelfRegistered)
+                    && (self.server(&server.id)).is_some_and(|it| it.draining && it.online);
+                let response = self.store(command, *if_revision, revision);
+                if keeps_drain && matches!(response, Response::Stored(_)) {
+                    self.push(Fact::Draining(Box::from(&*server.id)));
+                }
+                response
             }
             Command::PutSettings { if_revision, .. } => {
                 let (_, revision) = self.stored_settings();

@@ -136,12 +136,8 @@ impl Model {
         attributes: &[Attribute],
     ) -> Response {
         let may_expire = self.server(id).is_none() || self.is_self_registered(id);
-        let is_draining = self.server(id).is_some_and(|it| it.draining && it.online);
         let response = self.non_job_command(put, attributes);
         if matches!(response, Response::Stored(_)) {
-            if is_draining && self.has_format(7) {
-                self.push(Fact::Draining(id.into()));
-            }
             self.push(Fact::SelfRegistered(id.into(), may_expire));
         }
         response
