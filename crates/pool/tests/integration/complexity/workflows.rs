@@ -32,7 +32,8 @@ fn cost_with_open_runs(runs: u64) -> u64 {
     }
     let before = steps::taken();
     for _ in 0..20 {
-        let step = cluster.starts.pop().expect("a step");
+        let step = cluster.pool.held_by("any").next().expect("a step");
+        let step = step.job.id.to_string();
         cluster.finish(&step, Report::default());
         assert_eq!(cluster.submit_steps(), 1);
     }
