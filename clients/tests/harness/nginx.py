@@ -57,4 +57,5 @@ def limited_nginx(per_minute: int, status: int, burst: int = 10) -> Iterator[Ngi
                 wait_for((root / "pid").exists, "nginx to listen")
                 yield Nginx(f"http://127.0.0.1:{port}/", root / "access.log")
             finally:
-                process.terminate()
+                # nginx misses a SIGTERM that arrives just before it waits for events.
+                process.kill()
