@@ -64,17 +64,7 @@ impl Model {
             Command::PutServer {
                 server,
                 if_revision,
-            } => {
-                let revision = self.server_definition(&server.id).map_or(0, |(_, it)| it);
-                let keeps_drain = self.has_format(7)
-                    && attributes.contains(&Attribute::SelfRegistered)
-                    && (self.server(&server.id)).is_some_and(|it| it.draining && it.online);
-                let response = self.store(command, *if_revision, revision);
-                if keeps_drain && matches!(response, Response::Stored(_)) {
-                    self.push(Fact::Draining(Box::from(&*server.id)));
-                }
-                response
-            }
+            } => self.put_server(&server.id, command, *if_revision, attributes),
             Command::PutSettings { if_revision, .. } => {
                 let (_, revision) = self.stored_settings();
                 let response = self.store(command, *if_revision, revision);
@@ -123,6 +113,24 @@ impl Model {
             self.store_controls(command, attributes);
         }
         self.schedule();
+        response
+    }
+
+    fn put_server(
+        &mut self,
+        id: &str,
+        command: &Command,
+        if_revision: Option<u64>,
+        attributes: &[Attribute],
+    ) -> Response {
+        let revision = self.server_definition(id).map_or(0, |(_, it)| it);
+        let keeps_drain = self.has_format(7)
+            && attributes.contains(&Attribute::SelfRegistered)
+            && self.server(id).is_some_and(|it| it.draining && it.online);
+        let response = self.store(command, if_revision, revision);
+        if keeps_drain && matches!(response, Response::Stored(_)) {
+            self.push(Fact::Draining(id.into()));
+        }
         response
     }
 
