@@ -177,7 +177,7 @@ pub(crate) fn now_us() -> i64 {
     jiff::Timestamp::now().as_microsecond()
 }
 
-fn now() -> Timestamp {
+pub(crate) fn now() -> Timestamp {
     Timestamp::from_unix_ms(jiff::Timestamp::now().as_millisecond())
 }
 

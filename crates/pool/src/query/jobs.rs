@@ -115,6 +115,13 @@ impl Pool {
         self.query_view().job(id)
     }
 
+    /// The job with this number, if it is retained.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn job_by_number(&self, number: JobNumber) -> Option<JobView<'_>> {
+        self.query_view().job_view(number)
+    }
+
     /// The status of a job.
     #[must_use]
     pub fn standing(&self, id: &str) -> Option<JobStatus> {

@@ -30,13 +30,6 @@ impl Pool {
         self.jobs.step_id(job)
     }
 
-    /// The current ID of a job, if it is retained.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn job_id(&self, job: JobNumber) -> Option<&str> {
-        Some(&self.jobs.get(job)?.id)
-    }
-
     /// The pause of a run's workflow.
     #[doc(hidden)]
     #[must_use]
@@ -63,7 +56,7 @@ impl Pool {
 
     fn unpaused_workflows(&self) -> impl Iterator<Item = &Arc<str>> {
         let events = self.jobs.events_with_due_steps();
-        events.filter(|event| self.gates().pause_of_event(event).is_none())
+        events.filter(|event| self.gates().pause_of_event(event, self.now()).is_none())
     }
 
     /// The parameters of a step's event, its run and its node.

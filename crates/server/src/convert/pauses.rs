@@ -55,7 +55,7 @@ pub(crate) fn reason(pool: &Pool, id: &str, pause: &Pause, names_author: bool) -
 /// The pause of a run's workflow, without its author.
 pub(super) fn of_workflow(pool: &Pool, run: JobNumber) -> Option<Reason> {
     let pause = pool.pause_of_run(run)?;
-    let event = pool.job(pool.job_id(run)?)?.terms.event.as_deref()?;
+    let event = pool.job_by_number(run)?.terms.event.as_deref()?;
     Some(reason(pool, &ScopeId::Event(event).name(), pause, false))
 }
 

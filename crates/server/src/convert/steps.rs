@@ -6,7 +6,7 @@ use fermata_api::why::{Explanation, GateDetail};
 use fermata_api::workflows::{Runner, Step, StepState};
 use fermata_pool::Pool;
 use fermata_pool::attribute::find_attribute;
-use fermata_pool::command::Executor;
+use fermata_pool::command::{Event, Executor};
 use fermata_pool::job::{JobNumber, State};
 use fermata_pool::outcome::Refusal;
 use fermata_pool::query::JobView;
@@ -28,8 +28,12 @@ pub(crate) fn runner(view: &JobView<'_>) -> Option<Runner> {
     }
 }
 
-fn job_by_number(pool: &Pool, number: JobNumber) -> Option<JobView<'_>> {
-    pool.job(pool.job_id(number)?)
+/// The runner that a new job of this event would have.
+pub(super) fn runner_of_event(pool: &Pool, event: &Event) -> Option<Runner> {
+    match pool.event_graph(&event.id) {
+        Some(_) => Some(Runner::Cluster),
+        None => (!event.nodes.is_empty()).then_some(Runner::Caller),
+    }
 }
 
 fn awaits_rerun(pool: &Pool, view: &JobView<'_>) -> bool {
@@ -42,15 +46,16 @@ pub(crate) fn job_to_rerun<'a>(pool: &'a Pool, view: &JobView<'a>) -> JobView<'a
     let step = pool
         .step_id(view.number)
         .filter(|_| awaits_rerun(pool, view));
-    let run = step.and_then(|step| job_by_number(pool, step.run));
+    let run = step.and_then(|step| pool.job_by_number(step.run));
     run.unwrap_or(*view)
 }
 
-/// Whether it is a step of a script's workflow that has ended, and whose pool has therefore gone.
+/// Whether it is a worker's job that cannot be rerun, because the script's workflow that gave it its pool has ended.
 pub(crate) fn is_step_of_ended_script(pool: &Pool, view: &JobView<'_>) -> bool {
     let has_ended = |id| pool.standing(id).is_none_or(|status| status.is_final());
     let parent = view.job.parent.as_deref();
-    parent.is_some_and(|it| pool.step_id(view.number).is_none() && has_ended(&it.job))
+    view.terms.executor == Executor::Server
+        && parent.is_some_and(|it| pool.step_id(view.number).is_none() && has_ended(&it.job))
 }
 
 /// Says why, where the refusal of a launch would name only the missing parent.
@@ -109,7 +114,7 @@ fn of_record(pool: &Pool, run: JobNumber, step: &workflow::Step) -> Step {
     let job = step
         .job
         .as_ref()
-        .and_then(|link| job_by_number(pool, link.number));
+        .and_then(|link| pool.job_by_number(link.number));
     shown.job = job.map(|view| view.job.id.to_string());
     if let Some(end) = step.end() {
         shown.state = match &end.error {
@@ -196,8 +201,12 @@ fn cause_of_wait(view: &JobView<'_>, why: Explanation) -> String {
     }
 }
 
-/// The step that `why` leads to.
-pub(crate) fn current(pool: &Pool, view: &JobView<'_>, visibility: &Visibility) -> Option<Step> {
+/// The step that `why` leads to. A pending step's state depends on its predecessors, so this needs the whole list.
+pub(crate) fn step_to_explain(
+    pool: &Pool,
+    view: &JobView<'_>,
+    visibility: &Visibility,
+) -> Option<Step> {
     let rank = |step: &Step| match step.state {
         StepState::Waiting => Some(0),
         StepState::Running => Some(1),

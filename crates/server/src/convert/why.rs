@@ -3,7 +3,6 @@
 use fermata_api::condition::{ConditionState, Reason, Severity};
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom, Turn};
-use fermata_api::workflows::Runner;
 use fermata_pool::Pool;
 use fermata_pool::command::Submission;
 use fermata_pool::named_quota::pool_of;
@@ -111,11 +110,7 @@ pub(crate) fn of_dry_run(
         }),
     };
     let mut shown = explain(pool, &subject, why, at, calendar);
-    let workflow = event.filter(|it| !it.nodes.is_empty());
-    shown.run = workflow.map(|it| {
-        pool.event_graph(&it.id)
-            .map_or(Runner::Caller, |_| Runner::Cluster)
-    });
+    shown.run = event.and_then(|it| steps::runner_of_event(pool, it));
     shown
 }
 

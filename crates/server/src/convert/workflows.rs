@@ -18,28 +18,29 @@ pub(super) fn graph(body: &EventDefinition) -> Result<Option<Attribute>, Invalid
     let is_cluster = body.run == Some(Runner::Cluster);
     let mut graph = Graph::default();
     for (at, node) in body.nodes.iter().enumerate() {
-        let converted = graph_node(node, &body.nodes, is_cluster);
-        (graph.nodes).push(converted.map_err(|error| error.under(&format!("nodes[{at}]")))?);
+        let in_node = |error: InvalidField| error.under(&format!("nodes[{at}]"));
+        if is_cluster {
+            (graph.nodes).push(graph_node(node, &body.nodes).map_err(in_node)?);
+        } else {
+            check_script_node(node).map_err(in_node)?;
+        }
     }
     Ok(is_cluster.then(|| Attribute::Graph(Arc::new(graph))))
 }
 
-fn graph_node(
-    node: &NodeDefinition,
-    nodes: &[NodeDefinition],
-    is_cluster: bool,
-) -> Result<GraphNode, InvalidField> {
+fn check_script_node(node: &NodeDefinition) -> Result<(), InvalidField> {
     let fields = [
         ("after", !node.after.is_empty()),
         ("params", node.params.is_some()),
     ];
-    if let Some((field, _)) = fields
-        .into_iter()
-        .find(|(_, is_set)| *is_set && !is_cluster)
-    {
+    if let Some((field, _)) = fields.into_iter().find(|(_, is_set)| *is_set) {
         let allowed = "no value unless the workflow has `run: cluster`";
         return Err(InvalidField::new(field, "a value", allowed));
     }
+    Ok(())
+}
+
+fn graph_node(node: &NodeDefinition, nodes: &[NodeDefinition]) -> Result<GraphNode, InvalidField> {
     let mut converted = GraphNode::default();
     for id in &node.after {
         let position = (0..).zip(nodes).find(|(_, it)| it.id == *id);

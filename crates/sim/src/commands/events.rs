@@ -19,10 +19,7 @@ pub(super) async fn run(client: Client) {
     if client.wait_for_format(EVENT_CONTROLS).await.is_err() {
         return;
     }
-    let worker = Holder {
-        server: SERVER.into(),
-        incarnation: "1".into(),
-    };
+    let worker = holder(SERVER);
     while client.continues() {
         define(&client).await;
         client.user.send(Request::Poll(worker.clone())).await;
@@ -71,17 +68,8 @@ async fn define(client: &Client) {
         let put = Command::PutEvent { event, if_revision };
         client.commit(put.with(vec![Attribute::Max(1)])).await;
     }
-    let server = ServerDefinition {
-        id: SERVER.into(),
-        enabled: true,
-        ..ServerDefinition::default()
-    };
-    let put = Command::PutServer {
-        server,
-        if_revision,
-    };
     let filter = Attribute::Events(vec![EVENTS[0].into()]);
-    client.commit(put.with(vec![filter])).await;
+    client.commit(put_server(SERVER).with(vec![filter])).await;
 }
 
 async fn submit(client: &Client, event: &str, key: &str) -> String {
@@ -131,6 +119,25 @@ async fn debounce(client: &Client, replaced: &str) {
         attributes.push(Attribute::UnlessSuperseded);
         let command = Command::Launch(Box::new(launch)).with(attributes);
         client.try_commit(command).await;
+    }
+}
+
+pub(super) fn holder(server: &str) -> Holder {
+    Holder {
+        server: server.into(),
+        incarnation: "1".into(),
+    }
+}
+
+pub(super) fn put_server(id: &str) -> Command {
+    let server = ServerDefinition {
+        id: id.into(),
+        enabled: true,
+        ..ServerDefinition::default()
+    };
+    Command::PutServer {
+        server,
+        if_revision: None,
     }
 }
 

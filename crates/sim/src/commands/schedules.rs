@@ -4,14 +4,14 @@
 
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Event, Holder, ServerDefinition};
+use fermata_pool::command::{Command, Event};
 use fermata_pool::format::TRIGGERS;
 use fermata_pool::server::EventFilters;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::Firing;
 
 use super::client::Client;
-use super::events::work;
+use super::events::{holder, put_server, work};
 use crate::protocol::Request;
 
 /// The events that the leader's task fires, every minute.
@@ -28,10 +28,7 @@ pub(super) async fn run(client: Client) {
         return;
     }
     define(&client).await;
-    let worker = Holder {
-        server: SERVER.into(),
-        incarnation: "1".into(),
-    };
+    let worker = holder(SERVER);
     while client.continues() {
         client.user.send(Request::Poll(worker.clone())).await;
         // A deposed leader's firing may arrive after its successor's, with another job ID.
@@ -50,16 +47,8 @@ pub(super) async fn run(client: Client) {
 }
 
 async fn define(client: &Client) {
-    let server = ServerDefinition {
-        id: SERVER.into(),
-        enabled: true,
-        ..ServerDefinition::default()
-    };
     let events = Vec::from_iter(MINUTELY.into_iter().chain([RAPID, ALERT]).map(Box::from));
-    let put = Command::PutServer {
-        server,
-        if_revision: None,
-    };
+    let put = put_server(SERVER);
     let filters = EventFilters {
         admin: events.clone(),
         worker: events,

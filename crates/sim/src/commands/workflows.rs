@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Event, EventKind, Holder, Launch, Node, ServerDefinition};
+use fermata_pool::command::{Command, Event, EventKind, Launch, Node};
 use fermata_pool::format::TRIGGERS;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::workflow::{Graph, GraphNode};
 
 use super::client::Client;
-use super::events::work;
+use super::events::{holder, put_server, work};
 
 /// The predecessors of each node.
 pub(crate) const AFTER: [&[u16]; 4] = [&[], &[], &[0, 1], &[2]];
@@ -22,10 +22,7 @@ pub(super) async fn run(client: Client) {
         return;
     }
     define(&client).await;
-    let worker = Holder {
-        server: SERVER.into(),
-        incarnation: "1".into(),
-    };
+    let worker = holder(SERVER);
     let mut runs: Vec<Box<str>> = Vec::new();
     while client.continues() {
         let id = client.new_id();
@@ -61,16 +58,7 @@ fn launch(id: &str) -> Launch {
 }
 
 async fn define(client: &Client) {
-    let server = ServerDefinition {
-        id: SERVER.into(),
-        enabled: true,
-        ..ServerDefinition::default()
-    };
-    let if_revision = None;
-    let put = Command::PutServer {
-        server,
-        if_revision,
-    };
+    let put = put_server(SERVER);
     client
         .commit(put.with(vec![Attribute::Events(vec![STEP.into()])]))
         .await;

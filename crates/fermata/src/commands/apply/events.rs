@@ -15,7 +15,7 @@ use crate::output::logging::warn;
 use crate::output::printer::Format;
 
 /// The first field of an event that needs [`TRIGGERS`].
-pub(super) fn trigger_field(event: &EventDefinition) -> Option<&'static str> {
+pub(super) fn field_needing_newer_format(event: &EventDefinition) -> Option<&'static str> {
     let fields = [
         ("run", event.run.is_some()),
         ("schedule", event.schedule.is_some()),
@@ -101,7 +101,7 @@ impl<'a> EventWriter<'a> {
             event.remove_absent_fields();
         }
         let stored = self.client.save_event(id, &event).await?;
-        if !stored.warnings.is_empty() && trigger_field(&stored).is_some() {
+        if !stored.warnings.is_empty() && field_needing_newer_format(&stored).is_some() {
             self.deferred.borrow_mut().push(id.to_owned());
         } else {
             self.print(id, &stored.warnings);

@@ -9,7 +9,7 @@ use fermata_client::{Client, ClientError};
 use fermata_server::normalize::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS, large_count};
 use serde::Serialize;
 
-use super::events::{check_steps, trigger_field, workflows_among_steps};
+use super::events::{check_steps, field_needing_newer_format, workflows_among_steps};
 use super::stored::Stored;
 use crate::commands::export::LEDGER_FORMAT;
 use crate::config::definitions::{Definition, Entry, Kind, all_valid};
@@ -278,7 +278,7 @@ fn check_event(
         let detail = format!("max needs format {EVENT_MAX_FORMAT}; see `fermata cluster status`");
         return Err(invalid("max", detail));
     }
-    if let Some(field) = trigger_field(event).filter(|_| state_format < TRIGGERS) {
+    if let Some(field) = field_needing_newer_format(event).filter(|_| state_format < TRIGGERS) {
         let detail = format!("{field} needs format {TRIGGERS}; see `fermata cluster status`");
         return Err(invalid(field, detail));
     }

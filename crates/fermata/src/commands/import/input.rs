@@ -90,8 +90,7 @@ impl Input {
             of_nodes.chain(item.fields.get("category"))
         });
         for id in BTreeSet::from_iter(named.filter_map(|id| Some(id.as_str()?.to_owned()))) {
-            let is_event =
-                |item: &Item| EVENT_FIELDS.iter().any(|it| item.fields.contains_key(*it));
+            let is_event = |item: &Item| has_any(&item.fields, &EVENT_FIELDS);
             if !self.categories.contains_key(&id) && !self.events.get(&id).is_none_or(is_event) {
                 self.categories.extend(self.events.remove_entry(&id));
             }
@@ -175,11 +174,15 @@ fn id_of(value: &Value) -> Option<String> {
     (!words.is_empty()).then(|| words.join("-"))
 }
 
+fn has_any(object: &Object, fields: &[&str]) -> bool {
+    fields.iter().any(|field| object.contains_key(*field))
+}
+
 /// The objects in a document, each with its kind.
 fn contents(document: &Value) -> Vec<(&str, &Value)> {
     let kind_of = |value: &Value| {
-        let has_any = |names: &[&str]| names.iter().any(|name| value.get(name).is_some());
-        let is_category = has_any(&CATEGORY_FIELDS) && !has_any(&EVENT_FIELDS);
+        let is_category = (value.as_object())
+            .is_some_and(|it| has_any(it, &CATEGORY_FIELDS) && !has_any(it, &EVENT_FIELDS));
         if is_category { "category" } else { "event" }
     };
     if document["type"] == "xypdf" {

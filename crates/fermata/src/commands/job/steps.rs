@@ -2,7 +2,7 @@
 
 use fermata_api::workflows::{Step, StepState};
 
-use crate::config::time::after_s;
+use crate::config::time::now;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, maybe, table};
 use crate::text::{json_name, printable};
@@ -39,7 +39,7 @@ fn details(step: &Step) -> Option<&str> {
 }
 
 fn duration(step: &Step) -> Option<String> {
-    let end = step.ended_at.unwrap_or_else(|| after_s(0));
+    let end = step.ended_at.unwrap_or_else(now);
     let ms = (end.unix_ms() - step.started_at?.unix_ms()).max(0);
     let seconds = ms / 1_000;
     Some(match seconds {

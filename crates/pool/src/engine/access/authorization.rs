@@ -4,6 +4,7 @@
 //! because a concurrent command may have taken the id.
 
 use super::Authorizer;
+use super::steps::Targets;
 use crate::engine::resolver::PendingSpecs;
 use crate::model::access::{ApiKey, Role};
 use crate::model::attribute::find_attribute;
@@ -14,6 +15,25 @@ use crate::model::submission::Submission;
 use crate::parts::access::leaves_limits;
 use alloc::format;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// What a new job takes from the key that sent its launch.
+#[derive(Default)]
+pub(crate) struct Sender {
+    pub(crate) owner: Option<Arc<str>>,
+    /// Empty unless the job is a run and the key is limited.
+    pub(crate) step_targets: Vec<Targets>,
+}
+
+impl Sender {
+    /// For a job that the cluster submits, without a key.
+    pub(crate) fn for_owner(owner: Option<Arc<str>>) -> Sender {
+        Sender {
+            owner,
+            ..Sender::default()
+        }
+    }
+}
 
 impl Authorizer<'_> {
     /// Checks that a submitter key may make these launches, in order.
@@ -120,21 +140,22 @@ impl Authorizer<'_> {
         Ok(())
     }
 
-    /// Checks the key that sent a launch, if any, and returns its owner.
-    pub(crate) fn authorize_sender(
-        self,
-        submission: &Submission<'_>,
-    ) -> Result<Option<Arc<str>>, Refusal> {
+    /// Checks the key that sent a launch, if any.
+    pub(crate) fn authorize_sender(self, submission: &Submission<'_>) -> Result<Sender, Refusal> {
+        let mut sender = Sender::default();
+        let Some(id) = find_attribute!(submission.attributes, Key) else {
+            return Ok(sender);
+        };
         let check = |key: &ApiKey| {
             self.authorize_launch(key, submission, None)?;
             if self.gates.features().isolates_keys() {
                 self.authorize_isolation(key, submission, None)?;
             }
-            self.authorize_steps(key, submission, None).map(drop)
+            sender.step_targets = self.authorize_steps(key, submission, None)?;
+            Ok(())
         };
-        let key = find_attribute!(submission.attributes, Key);
-        key.map(|id| self.access.authorized_owner(id, check))
-            .transpose()
+        sender.owner = Some(self.access.authorized_owner(id, check)?);
+        Ok(sender)
     }
 
     /// Checks the key that sent a take or charge for this tenant, if any, and returns its owner (S86).

@@ -8,6 +8,7 @@ mod restrictions;
 mod servers;
 mod steps;
 
+pub(crate) use self::authorization::Sender;
 use crate::engine::quotas::QuotaView;
 use crate::engine::resolver::Resolver;
 use crate::parts::access::Access;

@@ -220,16 +220,15 @@ fn authorize_targets(
     launch: &Launch,
     definition: &Definition<'_>,
 ) -> Result<(), InvalidField> {
-    let targets = match definition.executor(launch) != Executor::Server {
-        true => launch.targets.as_deref().unwrap_or_default(),
-        false if allowed.is_empty() => {
-            let allowed = "a permit (executor `caller`), because the key's `targets` are empty";
-            return Err(InvalidField::new("executor", "a job for a worker", allowed));
-        }
-        false => match definition.targets(launch) {
-            [] => return Err(InvalidField::new("targets", "any server", one_of(allowed))),
-            targets => targets,
-        },
+    let targets = if definition.executor(launch) != Executor::Server {
+        launch.targets.as_deref().unwrap_or_default()
+    } else if allowed.is_empty() {
+        let allowed = "a permit (executor `caller`), because the key's `targets` are empty";
+        return Err(InvalidField::new("executor", "a job for a worker", allowed));
+    } else if definition.targets(launch).is_empty() {
+        return Err(InvalidField::new("targets", "any server", one_of(allowed)));
+    } else {
+        definition.targets(launch)
     };
     let is_inherited = launch.targets.as_ref().is_none_or(Vec::is_empty);
     let check = |target: &str| {

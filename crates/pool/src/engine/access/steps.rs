@@ -8,14 +8,14 @@ use alloc::vec::Vec;
 use super::Authorizer;
 use crate::engine::resolver::PendingSpecs;
 use crate::model::access::{ApiKey, Role};
-use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::attribute::Attribute;
 use crate::model::command::{Launch, Parent};
 use crate::model::definitions::Node;
 use crate::model::limits::InvalidField;
 use crate::model::submission::Submission;
 
 /// The targets of one step, if its key restricts them.
-type Targets = Vec<Box<str>>;
+pub(super) type Targets = Vec<Box<str>>;
 
 impl Authorizer<'_> {
     /// If the launch creates a run, checks each step as if the key had submitted it, and returns their targets.
@@ -87,12 +87,5 @@ impl Authorizer<'_> {
         self.authorize_isolation(key, &step, Some(pending))?;
         let targets = has_targets.then(|| definition.targets(&launch).to_vec());
         Ok(targets.unwrap_or_default())
-    }
-
-    /// The targets of the steps of an authorized run. Empty unless its sender's key is limited.
-    pub(crate) fn step_targets(self, submission: &Submission<'_>) -> Vec<Targets> {
-        let key = find_attribute!(submission.attributes, Key).and_then(|id| self.access.key(id));
-        let targets = key.and_then(|it| self.authorize_steps(&it.key, submission, None).ok());
-        targets.unwrap_or_default()
     }
 }

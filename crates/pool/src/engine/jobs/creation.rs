@@ -2,6 +2,7 @@
 
 use crate::collections::violations::Required;
 use crate::engine::Pool;
+use crate::engine::access::Sender;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
@@ -28,7 +29,7 @@ impl Pool {
         &mut self,
         submission: &Submission<'_>,
         fingerprint: u64,
-        owner: Option<Arc<str>>,
+        sender: Sender,
         context: &mut ApplyContext,
     ) -> Result<JobNumber, Refusal> {
         let launch = submission.launch;
@@ -54,11 +55,7 @@ impl Pool {
         let priority = definition.priority(launch);
         let timeout_s = resolver.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(launch);
-        let run = definition.graph.map(|graph| {
-            let graph = Attribute::Graph(Arc::clone(graph));
-            let attributes = [submission.attributes, &[graph]].concat();
-            (attributes, self.authorizer().step_targets(submission))
-        });
+        let graph = definition.graph.cloned().map(Attribute::Graph);
         let inherits_all = definition
             .event
             .filter(|event| inherits_everything(submission, event));
@@ -86,12 +83,14 @@ impl Pool {
         let mut job = Job::new(&launch.id, spec, fingerprint, self.now());
         (job.priority, job.unresolved) = (priority, unresolved);
         let options = resolved.and_then(|resolved| resolved.options);
-        let Some((attributes, targets)) = run else {
+        let owner = sender.owner;
+        let Some(graph) = graph else {
             return Ok(self.insert_and_admit(submission, job, owner, options, timeout_s, context));
         };
+        let attributes = [submission.attributes, &[graph]].concat();
         let submission = Submission::new(launch, &attributes);
         let number = self.insert_and_admit(&submission, job, owner, options, timeout_s, context);
-        self.jobs.set_step_targets(number, targets);
+        self.jobs.set_step_targets(number, sender.step_targets);
         Ok(number)
     }
 

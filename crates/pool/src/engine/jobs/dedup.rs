@@ -5,6 +5,7 @@
 
 use crate::collections::violations::Required;
 use crate::engine::Pool;
+use crate::engine::access::Sender;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
 use crate::model::command::Launch;
@@ -65,7 +66,7 @@ impl Pool {
         &mut self,
         submission: &Submission<'_>,
         fingerprint: u64,
-        owner: Option<Arc<str>>,
+        sender: Sender,
         actor: &str,
         context: &mut ApplyContext,
     ) -> Result<JobNumber, Refusal> {
@@ -79,13 +80,10 @@ impl Pool {
             bounded.as_ref().unwrap_or(submission.launch),
             submission.attributes,
         );
-        let new = self.create_job(&submission, fingerprint, owner, context)?;
+        let new = self.create_job(&submission, fingerprint, sender, context)?;
         // If admission has aborted the new job, the old ones are all that is left of the work.
-        let admitted = self
-            .jobs
-            .get(new)
-            .filter(|job| !matches!(job.state, State::Ended(_)));
-        let Some(link) = admitted.map(|job| JobLink::new(new, Arc::clone(&job.id))) else {
+        let is_admitted = self.jobs.is_unfinished(new);
+        let Some(link) = self.jobs.link_to(new).filter(|_| is_admitted) else {
             return Ok(new);
         };
         if let Some(since) = since.filter(|_| self.jobs.is_waiting(new)) {

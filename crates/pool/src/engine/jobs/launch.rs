@@ -15,7 +15,7 @@ impl Pool {
         actor: &str,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let owner = self.authorizer().authorize_sender(submission)?;
+        let sender = self.authorizer().authorize_sender(submission)?;
         let fingerprint = fingerprint(submission);
         if let Some(row) = self.jobs.holder_of_id(&submission.launch.id, &self.header) {
             return self
@@ -25,17 +25,18 @@ impl Pool {
         }
         self.check_no_receipt(submission, self.now())?;
         if let Some(original) = find_attribute!(submission.attributes, RetryOf) {
-            return self.rerun(submission, original.number, fingerprint, owner, context);
+            return self.rerun(submission, original.number, fingerprint, sender, context);
         }
-        if let Some(joined) = self.resolver().job_to_join(submission, owner.as_deref())? {
-            self.store_duplicate(submission, fingerprint, owner, joined);
+        let owner = sender.owner.as_deref();
+        if let Some(joined) = self.resolver().job_to_join(submission, owner)? {
+            self.store_duplicate(submission, fingerprint, sender.owner, joined);
             self.expedite(joined, submission.launch, context);
             return Ok(PendingOutcome::first(joined));
         }
         let number = if submission.replaces() {
-            self.replace(submission, fingerprint, owner, actor, context)?
+            self.replace(submission, fingerprint, sender, actor, context)?
         } else {
-            self.create_job(submission, fingerprint, owner, context)?
+            self.create_job(submission, fingerprint, sender, context)?
         };
         Ok(PendingOutcome::first(number))
     }

@@ -4,10 +4,10 @@
 //! makes a repeated request harmless for as long as the original is retained.
 
 use alloc::boxed::Box;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
+use crate::engine::access::Sender;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::access::Role;
 use crate::model::attribute::{Attribute, find_attribute};
@@ -62,8 +62,8 @@ impl Pool {
             None => Err(not_retryable("an unfinished job", allowed)),
             Some(JobResult::Succeeded) => Err(not_retryable("a job that succeeded", allowed)),
             _ if self.jobs.step_id(number).is_some() => {
-                let given = "a step whose workflow's job is no longer retained";
-                Err(not_retryable(given, "one whose workflow's job is"))
+                let allowed = "a step of a workflow run that is still retained";
+                Err(not_retryable("a step of a deleted run", allowed))
             }
             _ if !is_run && !self.jobs.interned(job).spec.nodes.is_empty() => {
                 let allowed = "a worker's job or a workflow with `run: cluster`";
@@ -149,10 +149,7 @@ impl Pool {
                 .drops_inherited_rates
                 .then_some(Attribute::NoInheritedRates),
         );
-        attributes.push(Attribute::RetryOf(JobLink::new(
-            number,
-            Arc::clone(&job.id),
-        )));
+        attributes.extend(self.jobs.link_to(number).map(Attribute::RetryOf));
         Ok((launch, attributes))
     }
 
@@ -161,7 +158,7 @@ impl Pool {
         submission: &Submission<'_>,
         original: JobNumber,
         fingerprint: u64,
-        sender: Option<Arc<str>>,
+        mut sender: Sender,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let key = find_attribute!(submission.attributes, Key).and_then(|id| self.access.key(id));
@@ -170,7 +167,7 @@ impl Pool {
             return Err(Refusal::UnknownJob);
         }
         let owner = self.jobs.owner(original).cloned();
-        let owner = owner.or(sender.filter(|_| submitter.is_some()));
+        sender.owner = owner.or(sender.owner.filter(|_| submitter.is_some()));
         self.retryable(original)?;
         if let Some(earlier) = find_attribute!(self.jobs.attributes(original), RetriedAs) {
             let retained = self.jobs.get(earlier.number).ok_or(Refusal::Final);
@@ -181,7 +178,7 @@ impl Pool {
         }
         // It joins no job with its dedup key, since that one may have other params or another tenant.
         self.check_admission(submission, context)?;
-        let number = self.create_job(submission, fingerprint, owner, context)?;
+        let number = self.create_job(submission, fingerprint, sender, context)?;
         self.jobs.link_to_rerun(original, number);
         Ok(PendingOutcome::first(number))
     }

@@ -11,7 +11,7 @@ impl Pool {
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
         // A pass may abort a run's last step, and the end of the run frees its slots for another pass.
         loop {
-            self.settle_runs(context);
+            self.advance_runs(context);
             self.schedule_once(context);
             if !self.jobs.has_changed_runs() {
                 break;

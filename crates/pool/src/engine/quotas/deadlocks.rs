@@ -167,7 +167,8 @@ impl Search<'_> {
     }
 
     /// Whether this many holders of an event's slot cannot finish. An event's running jobs have no index, but
-    /// only one that encloses a permit can be stuck. No nested work needs the slot of a run's event.
+    /// only one that encloses a permit can be stuck.
+    /// A run is never such a holder, because its event is a workflow, which no permit or step can have.
     fn has_stuck_holders(&mut self, event: &Arc<str>, mut needed: u64, depth: usize) -> bool {
         let slot = Slot::of_event(event);
         for other in self.gates.jobs.all_enclosing() {

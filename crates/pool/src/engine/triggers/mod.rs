@@ -7,6 +7,7 @@ mod workflows;
 use alloc::sync::Arc;
 
 use crate::engine::Pool;
+use crate::engine::access::Sender;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
 use crate::model::command::{Executor, Launch};
@@ -79,6 +80,7 @@ impl Pool {
         let event = launch.event.as_deref().unwrap_or_default();
         let (owner, attributes) = self.definitions.event_triggers(event).for_launch(trigger);
         let submission = Submission::new(&launch, &attributes);
-        self.create_job(&submission, fingerprint(&submission), owner, context)
+        let sender = Sender::for_owner(owner);
+        self.create_job(&submission, fingerprint(&submission), sender, context)
     }
 }

@@ -48,8 +48,7 @@ impl Pool {
     /// Whether the job is a step whose run will report the failure to the same target.
     fn is_reported_by_run(&self, number: JobNumber, event: &str) -> bool {
         let target = |event| self.definitions.event_triggers(event).notify;
-        let run = (self.jobs.step_id(number)).and_then(|step| self.jobs.get(step.run));
-        let workflow = run.and_then(|run| self.jobs.spec(run.terms)?.event.as_deref());
+        let workflow = (self.jobs.step_id(number)).and_then(|step| self.jobs.event_of(step.run));
         workflow.is_some_and(|workflow| target(workflow) == target(event))
     }
 

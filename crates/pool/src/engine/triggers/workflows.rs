@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
 use crate::engine::Pool;
+use crate::engine::access::Sender;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::Attribute;
 use crate::model::command::{Launch, Parent};
@@ -49,7 +50,8 @@ impl Pool {
         let (launch, attributes) = found.ok_or(Refusal::UnknownJob)?;
         let submission = Submission::new(&launch, &attributes);
         let owner = self.jobs.owner(id.run).cloned();
-        match self.create_job(&submission, fingerprint(&submission), owner, context) {
+        let sender = Sender::for_owner(owner);
+        match self.create_job(&submission, fingerprint(&submission), sender, context) {
             Ok(number) => Ok(PendingOutcome::first(number)),
             Err(Refusal::ClusterFull) => Err(Refusal::ClusterFull),
             Err(refusal) => {
@@ -108,7 +110,7 @@ impl Pool {
     /// Cancels the steps of the runs that were told to stop, and ends the runs that have none left.
     ///
     /// The commands only record these changes, because they may be in the middle of a list of jobs.
-    pub(in crate::engine) fn settle_runs(&mut self, context: &mut ApplyContext) {
+    pub(in crate::engine) fn advance_runs(&mut self, context: &mut ApplyContext) {
         while let Some(number) = self.jobs.next_changed_run() {
             let Some(State::Active(attempt)) = self.jobs.get(number).map(|job| &job.state) else {
                 continue;

@@ -138,7 +138,7 @@ impl Run {
     }
 
     /// Whether every position in the graph is that of a step, which the other methods rely on.
-    pub(crate) fn fits(&self, graph: &Graph) -> bool {
+    pub(crate) fn matches_graph(&self, graph: &Graph) -> bool {
         let count = self.steps.len();
         let mut positions = graph.nodes.iter().flat_map(GraphNode::predecessors);
         count == graph.nodes.len() && count <= NODES_MAX && positions.all(|at| at < count)

@@ -39,16 +39,15 @@ impl<'a> Gates<'a> {
     }
 
     pub(crate) fn event_pause(self, job: &Applicant, at: Instant) -> Option<&'a Pause> {
-        self.windows.pause_of(self.paused_event_of(job)?, at)
+        self.pause_of_event(job.interned.event.as_ref()?, at)
     }
 
-    pub(crate) fn pause_of_event(self, event: &str) -> Option<&'a Pause> {
-        let scope = self.windows.paused_event(event)?;
-        self.windows.pause_of(scope, self.now())
+    pub(crate) fn pause_of_event(self, event: &str, at: Instant) -> Option<&'a Pause> {
+        self.windows.pause_of(self.windows.paused_event(event)?, at)
     }
 
     pub(crate) fn pause_of_run(self, run: JobNumber) -> Option<&'a Pause> {
-        self.pause_of_event(self.jobs.spec(self.jobs.get(run)?.terms)?.event.as_ref()?)
+        self.pause_of_event(self.jobs.event_of(run)?, self.now())
     }
 
     /// When the pause of a step's workflow ends, if it has one (S209).

@@ -22,7 +22,7 @@ struct Listed {
     summary: Summary,
     /// Set for an open failure, with its pool if that is shared.
     open_failure: Option<Option<Box<str>>>,
-    is_for_worker: bool,
+    is_permit: bool,
 }
 
 /// The time by which a job is filtered: its end, or its launch while it is unfinished.
@@ -96,7 +96,7 @@ impl Jobs {
                 bits: labels.bits(end),
             },
             open_failure: is_open.then(|| pool.map(Box::from)),
-            is_for_worker: interned.spec.executor != Executor::Caller,
+            is_permit: interned.spec.executor == Executor::Caller,
         })
     }
 
@@ -110,7 +110,7 @@ impl Jobs {
         if let Some(pool) = listed.open_failure {
             self.open_failures
                 .insert(pool.as_deref(), listed.summary.latest, number);
-            if listed.is_for_worker {
+            if !listed.is_permit {
                 self.worker_failures
                     .insert(pool.as_deref(), listed.summary.latest, number);
             }
@@ -126,7 +126,7 @@ impl Jobs {
         if let Some(pool) = listed.open_failure {
             self.open_failures
                 .remove(pool.as_deref(), listed.summary.latest, number);
-            if listed.is_for_worker {
+            if !listed.is_permit {
                 self.worker_failures
                     .remove(pool.as_deref(), listed.summary.latest, number);
             }

@@ -8,6 +8,7 @@ use crate::model::job::State;
 use crate::model::job::{Job, JobNumber, Note, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
+use crate::model::rerun::JobLink;
 use crate::model::retention::Tier;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
@@ -81,6 +82,14 @@ impl Jobs {
             // Every job holds a reference to its spec; see `check_invariants`.
             None => unreachable!("a job's spec is missing"),
         }
+    }
+
+    pub(crate) fn event_of(&self, job: JobNumber) -> Option<&Arc<str>> {
+        self.interner.get(self.get(job)?.terms)?.event.as_ref()
+    }
+
+    pub(crate) fn link_to(&self, job: JobNumber) -> Option<JobLink> {
+        Some(JobLink::new(job, Arc::clone(&self.get(job)?.id)))
     }
 
     pub(super) fn tier_of(&self, job: &Job) -> Tier {

@@ -128,7 +128,9 @@ impl Jobs {
             Row::ParamsKey(_, key) if self.tables.shared_params.get(key).is_none() => {
                 Err("a job's parameters are missing")
             }
-            Row::WorkflowRun(job, run) if !self.graph(*job).is_some_and(|it| run.fits(it)) => {
+            Row::WorkflowRun(job, run)
+                if !self.graph(*job).is_some_and(|it| run.matches_graph(it)) =>
+            {
                 Err("a run's graph is missing or has other steps")
             }
             _ => Ok(()),

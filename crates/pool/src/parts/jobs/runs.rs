@@ -8,7 +8,6 @@ use alloc::vec::Vec;
 use crate::collections::sorted::SortedSet;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::{JobNumber, State};
-use crate::model::rerun::JobLink;
 use crate::model::workflow::{Graph, Run, Step, StepEnd, StepId, StepState};
 use crate::parts::jobs::Jobs;
 
@@ -77,17 +76,13 @@ impl Jobs {
     pub(crate) fn next_changed_run(&mut self) -> Option<JobNumber> {
         let number = self.runs.changed.pop()?;
         if let Some((key, is_due)) = self.due_entry(number) {
-            if is_due {
-                self.runs.due.insert(key);
-            } else {
-                self.runs.due.remove(&key);
-            }
+            self.runs.due.toggle(key, is_due);
         }
         Some(number)
     }
 
     fn due_entry(&self, run: JobNumber) -> Option<((Arc<str>, JobNumber), bool)> {
-        let event = self.interned(self.get(run)?).event.clone()?;
+        let event = Arc::clone(self.event_of(run)?);
         Some(((event, run), self.due_steps(run).next().is_some()))
     }
 
@@ -137,6 +132,9 @@ impl Jobs {
     }
 
     pub(crate) fn set_step_targets(&mut self, number: JobNumber, targets: Vec<Vec<Box<str>>>) {
+        if targets.iter().all(Vec::is_empty) {
+            return;
+        }
         self.resize_run(number, |run| {
             for (step, targets) in run.steps.iter_mut().zip(targets) {
                 step.targets = targets;
@@ -146,8 +144,9 @@ impl Jobs {
 
     /// Lets a run's new attempt repeat the steps that did not succeed.
     pub(super) fn begin_attempt_of_run(&mut self, number: JobNumber) {
-        if self.run(number).is_none() {
-            return;
+        let needs_reset = |step: &Step| step.state != StepState::Pending && !step.has_succeeded();
+        if !(self.run(number)).is_some_and(|run| run.steps.iter().any(needs_reset)) {
+            return self.mark_run_changed(number);
         }
         self.link_failed_steps(number, number);
         self.resize_run(number, |run| {
@@ -189,10 +188,6 @@ impl Jobs {
                 self.add_attribute(job, Attribute::RetriedAs(link));
             }
         }
-    }
-
-    pub(super) fn link_to(&self, number: JobNumber) -> Option<JobLink> {
-        Some(JobLink::new(number, Arc::clone(&self.get(number)?.id)))
     }
 
     pub(super) fn derive_runs(&self) -> RunIndex {

@@ -125,7 +125,8 @@ impl World {
             unreachable!("only steps are submitted here");
         };
         let (id, node) = (self.new_id("step"), launch.step.node);
-        let run = self.cluster.pool.job_id(launch.step.run).map(str::to_owned);
+        let run = self.cluster.pool.job_by_number(launch.step.run);
+        let run = run.map(|view| view.job.id.to_string());
         launch.job = id.as_str().into();
         self.cluster.apply(command);
         let Some(run) = run.filter(|_| self.cluster.pool.job(&id).is_some()) else {

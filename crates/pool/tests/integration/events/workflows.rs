@@ -52,8 +52,8 @@ pub(super) fn limit(kind: LimitKind) -> Limit {
 impl Cluster {
     /// The launch of a step as the job `RUN.NODE`, with a `_` for each earlier attempt of the run.
     pub(super) fn step_launch(&self, step: StepId) -> Command {
-        let run = self.pool.job_id(step.run).expect("a run");
-        let retries = self.pool.job(run).expect("a run").job.retries;
+        let run = self.pool.job_by_number(step.run).expect("a run").job;
+        let (run, retries) = (&run.id, run.retries);
         let mut launch = StepLaunch::default();
         launch.step = step;
         launch.job = format!("{run}.{}{}", step.node, "_".repeat(retries as usize)).into();

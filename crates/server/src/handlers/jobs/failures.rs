@@ -96,9 +96,7 @@ fn count(pool: &Pool, view: &JobView<'_>, groups: &mut BTreeMap<u32, FailureGrou
     }
     group.jobs += 1;
     group.permits += u64::from(view.terms.executor == Executor::Caller);
-    group.script_steps += u64::from(
-        view.terms.executor == Executor::Server && steps::is_step_of_ended_script(pool, view),
-    );
+    group.script_steps += u64::from(steps::is_step_of_ended_script(pool, view));
     (group.first_at, group.last_at) = (group.first_at.min(at), group.last_at.max(at));
 }
 

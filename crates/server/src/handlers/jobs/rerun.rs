@@ -232,8 +232,7 @@ fn plan(
                 Err(refusal) => {
                     let is_script = steps::runner(view) == Some(workflows::Runner::Caller);
                     progress.script_workflows += u64::from(is_script);
-                    progress.script_steps +=
-                        u64::from(matches!(refusal, Refusal::UnknownParent { .. }));
+                    progress.script_steps += u64::from(steps::is_step_of_ended_script(pool, view));
                     count_refusal(&mut progress, original, refusal, steps::rerun_refusal);
                 }
             }

@@ -24,7 +24,7 @@ pub(crate) async fn get(
         let calendar = app.calendar();
         let found = pool.why(&id, at, &calendar)?;
         let mut view = why::of_job(pool, &job, &found, at, &calendar);
-        view.step = steps::current(pool, &job, &visibility);
+        view.step = steps::step_to_explain(pool, &job, &visibility);
         Some(visibility.redact_why(pool, view))
     });
     let view = view.ok_or_else(|| unknown_job(&id))?;
