@@ -50,6 +50,7 @@ impl Pool {
             self.scheduler().reindex_event(&event.into());
         }
         self.usage.remove_event_results(event);
+        self.jobs.forget_results(event);
         Ok(outcome)
     }
 

@@ -73,6 +73,8 @@ macro_rules! unshifted_row {
             | Row::RowPlan(..)
             | Row::TimeChanges(..)
             | Row::Nesting(..)
+            | Row::ResultJobs(..)
+            | Row::KeptJob(..)
             | Row::HeadAccount(..)
             | Row::BatchPace(..)
             | Row::DormantQueue(..)

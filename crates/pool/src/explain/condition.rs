@@ -58,6 +58,7 @@ impl<'a> Conditions<'a> {
             None => self.stalls().first_stall(id, at),
         });
         if tenant.is_none() {
+            self.stalls().add_first_without_server(id, &mut reasons);
             self.stalls().add_lanes_without_server(id, &mut reasons);
         }
         if let Some(quota) = self.gates.definitions.quota_of_pool(id) {
@@ -209,7 +210,7 @@ impl<'a> Conditions<'a> {
             points.for_each(|point| recent.merge(&point.counts));
         }
         let are_many = recent.failures.min(open) >= FAILED_PERMITS_MIN.max(recent.starts / 5);
-        // A permit's caller sees its error, but a worker's job waits for somebody to rerun it.
+        // A permit's caller sees its error, but a job of a worker or an event waits for somebody to rerun it.
         let cause = if are_many || self.query.has_failed_worker_jobs(id, at) {
             Cause::Failing(open)
         } else {

@@ -11,7 +11,7 @@
 //! | `Estimator` | Drain times and likely starts | [`estimate`], [`outlook`] |
 //! | `Backlog` | The work that precedes a job | [`backlog`], [`workload`], [`supply`] |
 //! | `RetryAdvisor` | Denials, `Retry-After` and `RateLimit` | [`retry_after`], [`scarcest_rate`] |
-//! | `Conditions` | All reasons why work is held up or at risk | [`condition`], [`reason`] |
+//! | `Conditions` | All reasons why work is held up or at risk | [`condition`], [`events`], [`reason`] |
 //! | `LimitReader` | The limits in effect, and possible refunds | [`limits`], [`settlements`] |
 //! | `Stalls` | What holds up the next job | [`stall`], [`holdup`] |
 //! | `Forecaster` | When each gate of a job is open | [`openings`], [`forecast`] |
@@ -28,6 +28,7 @@ mod contention;
 mod dry_run;
 mod edits;
 mod estimate;
+mod events;
 mod forecast;
 mod gate_views;
 pub(crate) mod holdup;

@@ -160,7 +160,7 @@ impl<'a> Stalls<'a> {
         Some(Cause::Stalled(stall).of(&scope, until))
     }
 
-    fn server_stall(self, head: &Applicant, scope: &str) -> Option<Reason> {
+    pub(super) fn server_stall(self, head: &Applicant, scope: &str) -> Option<Reason> {
         let stall = self.server_shortage(head).unwrap_or(Stall::BusyServers);
         Some(Reason {
             job: Some(Arc::clone(&self.gates.jobs.get(head.number())?.id)),
@@ -173,6 +173,18 @@ impl<'a> Stalls<'a> {
     pub(super) fn server_reason(self, job: &str) -> Option<Reason> {
         let job = self.gates.applicant(self.gates.jobs.number_of_job(job)?)?;
         self.server_stall(&job, self.query.scope_name(job.pool)?)
+    }
+
+    /// A job waits at one gate at a time, so a pause or a rate would hide that no server can run it.
+    pub(super) fn add_first_without_server(self, name: &str, reasons: &mut Vec<Reason>) {
+        let first = || {
+            let (job, _) =
+                (self.query.waiters_view()).first_head(self.gates.windows.number(name)?)?;
+            let head = self.gates.applicant(job)?;
+            self.server_shortage(&head)?;
+            self.server_stall(&head, name)
+        };
+        reasons.extend(first().filter(|reason| !reasons.contains(reason)));
     }
 
     /// Adds the heads of a pool with several lanes that lack a server, one for each set of targets. The pool's

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::job::JobNumber;
 use crate::model::outcome::Reason;
 use crate::model::time::Instant;
 use crate::model::time_change::Rewind;
@@ -36,6 +37,31 @@ pub struct EventResults {
     pub recent: Vec<EventResult>,
     /// The last job that exited with 0, however long ago.
     pub last_success: Option<EventResult>,
+}
+
+/// The jobs of an event's results, whose IDs later jobs may take. It lacks those that ended before format 7,
+/// from which it is stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ResultJobs {
+    /// Those at the end of [`EventResults::recent`].
+    pub recent: Vec<JobNumber>,
+    /// That of [`EventResults::last_success`].
+    pub last_success: Option<JobNumber>,
+}
+
+impl ResultJobs {
+    /// Returns the jobs whose places the new one takes.
+    pub(crate) fn push(&mut self, job: JobNumber, has_succeeded: bool) -> [Option<JobNumber>; 2] {
+        let oldest = (self.recent.len() == RESULTS_MAX).then(|| self.recent.remove(0));
+        self.recent.push(job);
+        let success = has_succeeded.then(|| self.last_success.replace(job));
+        [oldest, success.flatten()]
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = JobNumber> {
+        self.recent.iter().copied().chain(self.last_success)
+    }
 }
 
 impl EventResults {

@@ -11,7 +11,7 @@ use crate::model::memory::spec_bytes;
 use crate::model::rate::{Rate, saturate};
 use crate::model::resource::Resource;
 use crate::model::retention::RetentionGroup;
-use crate::model::server::{event_target, job_targets};
+use crate::model::server::event_targets;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -78,7 +78,10 @@ impl InternedSpec {
             .then(|| Resource::Servers(Arc::clone(&targets), rules.weight));
         InternedSpec {
             event: spec.event.as_deref().map(Arc::from),
-            event_targets: event_targets(&spec).unwrap_or_else(|| Arc::clone(&targets)),
+            event_targets: (spec.event.as_ref()).map_or_else(
+                || Arc::clone(&targets),
+                |event| event_targets(event, &spec.targets).into(),
+            ),
             targets,
             bytes: spec_bytes(&spec),
             group: RetentionGroup::of(&spec),
@@ -161,16 +164,6 @@ impl InternedSpec {
     pub(crate) fn rate_at(&self, scope: &str) -> Option<Rate> {
         self.bucket_rate(scope).or(self.pool_rate)
     }
-}
-
-fn event_targets(spec: &JobSpec) -> Option<Arc<[Box<str>]>> {
-    let event = spec.event.as_ref()?;
-    let dedicated = job_targets(&spec.targets).map(|target| event_target(event, target));
-    Some(
-        dedicated
-            .chain(job_targets(&spec.targets).map(Box::from))
-            .collect(),
-    )
 }
 
 /// Hashes the gates of a spec. The order of its keys and targets does not matter. The event counts

@@ -17,6 +17,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use crate::model::event_results::ResultJobs;
 pub use crate::model::event_results::{EventResult, EventResults};
 pub use crate::model::queue_order::Promotion;
 
@@ -157,6 +159,13 @@ impl Job {
             self.meta.reserve_exact(if waits { 1 } else { 3 });
         }
         self.meta.push(MetaLine { at, note });
+    }
+
+    /// Whether an attempt was ever confirmed.
+    pub(crate) fn has_run(&self) -> bool {
+        // The log drops lines only after many attempts.
+        let mut lines = self.meta.iter();
+        lines.any(|it| matches!(it.note, Note::Confirmed { .. } | Note::LinesLeftOut))
     }
 
     /// The meta log without the lines that a user can cause between two steps of the job.

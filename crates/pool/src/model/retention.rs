@@ -81,26 +81,29 @@ impl RetentionGroup {
 /// Decides how long a finished job is kept, and when it is evicted to make room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tier {
-    /// Successes and the jobs of callers, which are kept for `retention_s`.
+    /// Most successes and jobs of callers, which are kept for `retention_s`.
     Ordinary,
     /// Worker jobs that were cancelled, rejected or skipped. They can come in floods.
     Dropped,
-    /// The other worker jobs that did not succeed.
+    /// The other worker jobs that did not succeed, and the failed permits of events.
     Failure,
+    /// The successes among an event's last results and their steps, which last as long as failures (S212).
+    Result,
 }
 
 impl Tier {
-    pub(crate) const ALL: [Tier; 3] = [Tier::Ordinary, Tier::Dropped, Tier::Failure];
+    pub(crate) const ALL: [Tier; 4] = [Tier::Ordinary, Tier::Dropped, Tier::Failure, Tier::Result];
 
-    pub(crate) fn of(job: &Job, spec: &JobSpec) -> Tier {
+    pub(crate) fn of(job: &Job, spec: &JobSpec, is_kept: bool) -> Tier {
         let is_skipped = || {
             matches!(&job.state, State::Ended(end) if end.result == Err(Reason::RateLimited))
                 && job.attempt == 0
                 && !has_note(job, |it| matches!(it, Note::QueueTimeout { .. }))
         };
-        match JobResult::of(job).filter(|_| spec.executor != Executor::Caller) {
-            None | Some(JobResult::Succeeded) => Tier::Ordinary,
+        match JobResult::of(job).filter(|_| is_kept || spec.executor != Executor::Caller) {
             Some(JobResult::Failed) if !is_skipped() => Tier::Failure,
+            Some(JobResult::Succeeded) if is_kept => Tier::Result,
+            None | Some(JobResult::Succeeded) => Tier::Ordinary,
             Some(_) => Tier::Dropped,
         }
     }

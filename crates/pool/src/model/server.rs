@@ -103,6 +103,14 @@ pub(crate) fn event_target(event: &str, target: &str) -> Box<str> {
     [event, "/", target].concat().into()
 }
 
+/// The targets of an event's job, in both forms.
+pub(crate) fn event_targets(event: &str, targets: &[Box<str>]) -> Vec<Box<str>> {
+    let dedicated = job_targets(targets).map(|target| event_target(event, target));
+    dedicated
+        .chain(job_targets(targets).map(Box::from))
+        .collect()
+}
+
 pub(crate) fn is_event_target(target: &str) -> bool {
     target.contains('/')
 }

@@ -4,10 +4,11 @@ use alloc::boxed::Box;
 
 use crate::engine::Pool;
 use crate::model::definitions::Event;
-use crate::model::event_results::EventResults;
+use crate::model::event_results::{EventResults, ResultJobs};
 use crate::model::job::JobNumber;
 use crate::model::server::{EventFilters, is_targeted};
 use crate::model::time::Instant;
+use crate::query::JobView;
 
 /// How many lanes a job's position counts besides its own.
 const LANES_COUNTED_MAX: usize = 16;
@@ -17,7 +18,7 @@ impl Pool {
     #[doc(hidden)]
     #[must_use]
     pub fn event_queued(&self, event: &str) -> u64 {
-        self.waiters.queued_of_event(&event.into())
+        self.waiters.queued_of_event(&event.into(), |_| true)
     }
 
     /// How many jobs of other events go before a queued job in its pool, and the first of them. They are
@@ -58,6 +59,27 @@ impl Pool {
     #[must_use]
     pub fn event_results(&self, event: &str) -> Option<&EventResults> {
         self.usage.event_results(event)
+    }
+
+    /// `None` until a job of the event has ended on format 7.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn result_jobs(&self, event: &str) -> Option<&ResultJobs> {
+        self.jobs.result_jobs(event)
+    }
+
+    /// Whether a job has failed, and was neither rerun nor dismissed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_open_failure(&self, view: &JobView<'_>) -> bool {
+        self.jobs.is_open_failure(view.number, view.job)
+    }
+
+    /// Whether a server that may run a job of this event with these targets is online and enabled.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_server_for(&self, event: &str, targets: &[Box<str>]) -> bool {
+        self.fleet.has_server_for(event, targets)
     }
 
     /// An enabled server without an event filter that the event's targets allow.

@@ -9,6 +9,7 @@ mod cluster;
 mod controls;
 mod definitions;
 mod events;
+mod full_queues;
 mod jobs;
 mod launches;
 mod ledger;
@@ -28,6 +29,8 @@ mod view;
 mod windows;
 mod workflows;
 
+#[doc(hidden)]
+pub use self::full_queues::QueueShares;
 pub use crate::model::failure::JobError;
 pub use crate::model::retention::{FAILED_RETENTION_S_DEFAULT, JobResult, RECENT_FAILURES_S};
 pub use crate::model::stats::Stats;

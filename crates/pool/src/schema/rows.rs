@@ -13,15 +13,15 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, CLUSTER_WORKFLOWS, COMPACT_TENANTS,
-    EVENT_CONTROLS, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, LANES, LEDGER,
-    LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS, PAUSES,
-    QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
+    EVENT_CONTROLS, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, KEPT_RESULTS,
+    LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
+    PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
     SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS,
     WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
-    ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ScopeNumber,
-    ServerNumber, SpecNumber,
+    ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ResultJobs,
+    ScopeNumber, ServerNumber, SpecNumber,
 };
 use crate::model::job_spec::JobSpec;
 use crate::model::ledger::{
@@ -290,4 +290,8 @@ rows! {
     EventFilters(ServerNumber, Cow<'a, EventFilters>) since WORKER_SAFEGUARDS;
     /// The steps of a job of a workflow that the cluster runs (S207).
     WorkflowRun(JobNumber, Cow<'a, Run>) since CLUSTER_WORKFLOWS;
+    /// The jobs of an event's last results (S212).
+    ResultJobs(Arc<str>, Cow<'a, ResultJobs>) since KEPT_RESULTS;
+    /// The number of references that keep a finished job as long as a failure (S212).
+    KeptJob(JobNumber, u32) since KEPT_RESULTS;
 }

@@ -97,7 +97,10 @@ impl Pool {
             self.scheduler().drop_unused_scope(pool);
         }
         if let Some(event) = &interned.event {
-            self.recorder().record_event_result(number, event);
+            let is_result = self.recorder().record_event_result(number, event);
+            if self.features().keeps_result_jobs() {
+                self.jobs.keep_if_needed(number, event, is_result);
+            }
             self.end_triggered(number, event);
         }
         let stats = &mut self.header.stats;

@@ -5,15 +5,19 @@ use alloc::sync::Arc;
 use super::Recorder;
 use crate::model::event_results::EventResult;
 use crate::model::job::{JobNumber, State};
+use crate::model::outcome::Reason;
 
 impl Recorder<'_> {
-    pub(crate) fn record_event_result(&mut self, number: JobNumber, event: &Arc<str>) {
-        if self.header.features().has_event_controls()
+    /// Returns whether the job is one of the results now.
+    pub(crate) fn record_event_result(&mut self, number: JobNumber, event: &Arc<str>) -> bool {
+        let features = self.header.features();
+        if features.has_event_controls()
             && self.definitions.event(event).is_some()
             && let Some(job) = self.jobs.get(number)
             && let State::Ended(end) = &job.state
-            // A debounce would otherwise push out the results of all jobs that ran.
+            // A debounce, or cancelling a backlog, would otherwise push out the results of all jobs that ran.
             && !(job.attempt == 0 && self.jobs.is_replaced(number))
+            && !(features.keeps_result_jobs() && end.result == Err(Reason::Cancelled) && !job.has_run())
         {
             let result = EventResult {
                 job: Arc::clone(&job.id),
@@ -23,6 +27,8 @@ impl Recorder<'_> {
                 retries: job.retries,
             };
             self.usage.add_event_result(event, result);
+            return true;
         }
+        false
     }
 }

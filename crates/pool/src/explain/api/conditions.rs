@@ -4,11 +4,13 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::explain::condition::Conditions;
+use crate::explain::events::event_reasons;
 use crate::explain::holdup::{Holdup, holdup};
 use crate::explain::limits::{LimitReader, LimitView};
 use crate::explain::outlook::Stall;
 use crate::explain::reason::Reason;
 use crate::explain::stall::Stalls;
+use crate::model::definitions::Event;
 use crate::model::time::Instant;
 
 impl Pool {
@@ -17,6 +19,15 @@ impl Pool {
     #[must_use]
     pub fn reasons(&self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<Reason> {
         Conditions::new(self.query_view()).reasons(id, tenant, at)
+    }
+
+    /// The pauses, backoffs and overrides that stop an event's jobs, and what its first queued jobs wait for.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn event_reasons(&self, event: &Event, at: Instant) -> Vec<Reason> {
+        let scopes = self.scopes_of_event(event);
+        let scopes = scopes.iter().map(|(id, _)| id.as_str());
+        event_reasons(self.query_view(), &event.id, scopes, at.max(self.now()))
     }
 
     /// What holds up a pool's first head, or the first job that waits for a bucket. A pause or backoff

@@ -8,8 +8,8 @@ use super::{
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
-    CLOSED_LEAKS, COUNTS_PER_JOB, EVENT_CONTROLS, INHERITED_PLACES, LEDGER_ISOLATION, NESTED_WORK,
-    ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, WORKER_SAFEGUARDS,
+    CLOSED_LEAKS, COUNTS_PER_JOB, EVENT_CONTROLS, INHERITED_PLACES, KEPT_RESULTS, LEDGER_ISOLATION,
+    NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, WORKER_SAFEGUARDS,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -461,6 +461,11 @@ impl Features {
     /// A new worker's registration does not cancel the drain of the previous one (S42).
     pub(crate) fn registration_keeps_drain(self) -> bool {
         self.format >= WORKER_SAFEGUARDS
+    }
+
+    /// An event keeps the jobs of its last results, and leaves out those cancelled before they ran (S212, S213).
+    pub(crate) fn keeps_result_jobs(self) -> bool {
+        self.format >= KEPT_RESULTS
     }
 
     /// A server keeps the event filters of its admin and its worker apart (S205).

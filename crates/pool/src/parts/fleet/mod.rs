@@ -18,7 +18,7 @@ use crate::model::definitions::{Algo, ServerDefinition};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ServerNumber;
 use crate::model::outcome::Refusal;
-use crate::model::server::Server;
+use crate::model::server::{Server, event_targets};
 use crate::model::time::Instant;
 use crate::parts::fleet::capacity::CapacityIndex;
 use crate::parts::fleet::tables::FleetTables;
@@ -153,6 +153,14 @@ impl Fleet {
     /// Whether an available server could run these jobs once it has room. Assumes so if they target many.
     pub(crate) fn could_run(&self, interned: &InternedSpec) -> bool {
         self.could_run_except(interned, &[])
+    }
+
+    /// Like [`Self::could_run`], for a job that does not exist yet.
+    pub(crate) fn has_server_for(&self, event: &str, targets: &[Box<str>]) -> bool {
+        let targets = event_targets(event, targets);
+        let mut targeted = self.capacity.targeted(&targets).enumerate();
+        targeted
+            .any(|(seen, it)| seen >= SCANNED_MAX || self.get(it).is_some_and(Server::is_available))
     }
 
     pub(crate) fn could_run_except(&self, interned: &InternedSpec, excluded: &[Arc<str>]) -> bool {

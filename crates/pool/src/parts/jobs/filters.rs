@@ -22,7 +22,8 @@ struct Listed {
     summary: Summary,
     /// Set for an open failure, with its pool if that is shared.
     open_failure: Option<Option<Box<str>>>,
-    is_permit: bool,
+    /// Whether it is a permit without an event, whose caller has seen how it ended.
+    is_plain_permit: bool,
 }
 
 /// The time by which a job is filtered: its end, or its launch while it is unfinished.
@@ -96,7 +97,7 @@ impl Jobs {
                 bits: labels.bits(end),
             },
             open_failure: is_open.then(|| pool.map(Box::from)),
-            is_permit: interned.spec.executor == Executor::Caller,
+            is_plain_permit: interned.spec.executor == Executor::Caller && interned.event.is_none(),
         })
     }
 
@@ -110,7 +111,7 @@ impl Jobs {
         if let Some(pool) = listed.open_failure {
             self.open_failures
                 .insert(pool.as_deref(), listed.summary.latest, number);
-            if !listed.is_permit {
+            if !listed.is_plain_permit {
                 self.worker_failures
                     .insert(pool.as_deref(), listed.summary.latest, number);
             }
@@ -126,7 +127,7 @@ impl Jobs {
         if let Some(pool) = listed.open_failure {
             self.open_failures
                 .remove(pool.as_deref(), listed.summary.latest, number);
-            if !listed.is_permit {
+            if !listed.is_plain_permit {
                 self.worker_failures
                     .remove(pool.as_deref(), listed.summary.latest, number);
             }

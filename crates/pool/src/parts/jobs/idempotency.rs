@@ -53,7 +53,7 @@ impl Jobs {
             .filter(|row| self.holds_id(*row, header.now(), header))
     }
 
-    /// Whether the row still reserves its id. A worker's job that did not succeed may be kept beyond
+    /// Whether the row still reserves its id. A failure or a result of an event may be kept beyond
     /// `retention_s`, but its id is free from then on (S98).
     pub(crate) fn holds_id(&self, row: JobNumber, at: Instant, header: &Header) -> bool {
         let Some(job) = self.job_behind(row).and(self.get(row)) else {
@@ -61,7 +61,9 @@ impl Jobs {
         };
         let retention_s = u64::from(header.settings.retention_s);
         let is_old = matches!(&job.state, State::Ended(end) if end.at.plus_s(retention_s) <= at);
-        !(is_old && header.features().retains_failures() && self.tier_of(job) != Tier::Ordinary)
+        !(is_old
+            && header.features().retains_failures()
+            && self.tier_of(row, job) != Tier::Ordinary)
     }
 
     /// The job to report for a launch whose id this row holds.
@@ -74,7 +76,7 @@ impl Jobs {
         same.and(self.job_behind(row)).ok_or(Refusal::IdConflict)
     }
 
-    /// Takes an id from a row that no longer holds it. A failed job is renamed and not evicted,
+    /// Takes an id from a row that no longer holds it. A job is renamed and not evicted,
     /// because nobody may have seen it yet, and the new job may be another owner's (S98).
     pub(super) fn free_id(&mut self, id: &str) {
         let Some(row) = self.row_with_id(id) else {

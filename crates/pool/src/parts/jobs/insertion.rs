@@ -98,12 +98,6 @@ impl Jobs {
         let tenant = job.current().and_then(|_| self.slot_tenant(number));
         self.states
             .update(number, Placement::default(), Placement::of(job), tenant);
-        if let State::Ended(end) = &job.state {
-            let tier = self.tier_of(job);
-            self.finished.insert(tier, (end.at, number));
-            self.finished_groups
-                .insert(&self.interned(job).group, tier, (end.at, number));
-        }
         if let Some(pool) = job.pool
             && let Some(spec) = self.interner.get(job.terms).required()
         {
@@ -112,6 +106,7 @@ impl Jobs {
         if job.current().is_some() {
             self.count_for_event(number, true);
         }
+        self.index_finished(number, true);
         self.count_and_list(number);
     }
 

@@ -5,7 +5,7 @@ use crate::collections::violations::Required;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::State;
-use crate::model::job::{Job, JobNumber, Note, SpecNumber};
+use crate::model::job::{Job, JobNumber, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
 use crate::model::rerun::JobLink;
@@ -92,11 +92,12 @@ impl Jobs {
         Some(JobLink::new(job, Arc::clone(&self.get(job)?.id)))
     }
 
-    pub(super) fn tier_of(&self, job: &Job) -> Tier {
+    pub(super) fn tier_of(&self, number: JobNumber, job: &Job) -> Tier {
+        let is_kept = self.references_to(number) > 0;
         let interned = self.interner.get(job.terms);
-        interned
-            .required()
-            .map_or(Tier::Ordinary, |interned| Tier::of(job, &interned.spec))
+        interned.required().map_or(Tier::Ordinary, |interned| {
+            Tier::of(job, &interned.spec, is_kept)
+        })
     }
 
     /// The costs and tenant that a job was launched with.
@@ -130,10 +131,7 @@ impl Jobs {
     /// When the queue timeout of a job ends, unless the job has been active (S88).
     pub(crate) fn queue_deadline(&self, number: JobNumber) -> Option<Instant> {
         let deadline = *find_attribute!(self.attributes(number), QueueDeadline)?;
-        let mut meta = self.get(number)?.meta.iter();
-        // The log drops lines only after many attempts.
-        let has_run = meta.any(|it| matches!(it.note, Note::Confirmed { .. } | Note::LinesLeftOut));
-        (!has_run).then_some(deadline)
+        (!self.get(number)?.has_run()).then_some(deadline)
     }
 
     pub(crate) fn is_unfinished(&self, number: JobNumber) -> bool {

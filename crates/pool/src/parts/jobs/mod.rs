@@ -27,6 +27,7 @@ mod nesting;
 mod params;
 mod past_attempts;
 mod places;
+mod results;
 mod retention;
 mod runs;
 mod server_waits;
@@ -85,7 +86,7 @@ pub(crate) struct Jobs {
     finished_groups: FinishedGroups,
     listing: Listing,
     open_failures: OpenFailures,
-    /// The open failures of jobs that workers execute.
+    /// The open failures of events, and of other jobs that workers execute.
     worker_failures: OpenFailures,
     /// Waiting jobs by the hash of their owner, event and `dedup_key`.
     dedup_keys: SortedSet<(u64, JobNumber)>,
@@ -155,6 +156,7 @@ impl Jobs {
                 .map(|it| Row::Ticket(number, it)),
             self.nesting(number)
                 .map(|it| Row::Nesting(number, Cow::Borrowed(it))),
+            (self.tables.kept.get(&number)).map(|it| Row::KeptJob(number, *it)),
             self.run(number)
                 .map(|it| Row::WorkflowRun(number, Cow::Borrowed(it))),
         ];
@@ -173,7 +175,7 @@ impl Jobs {
             if let State::Ended(end) = &job.state {
                 let is_listed = self
                     .finished
-                    .tier(self.tier_of(job))
+                    .tier(self.tier_of(number, job))
                     .contains(&(end.at, number));
                 if !is_listed || job.pool.is_some() {
                     return Err(format!("{} is not indexed as finished", job.id));
@@ -200,6 +202,7 @@ impl Jobs {
         self.check_running_by_event()?;
         self.check_nestings()?;
         self.check_runs()?;
+        self.check_references_to_jobs()?;
         self.check_sizes()?;
         self.check_listing()
     }

@@ -72,20 +72,29 @@ impl Jobs {
         } else {
             self.finished_groups.get(self.sizes.finished.largest()?)?
         };
-        let failure = finished.oldest(&[Tier::Failure]);
-        let Some(failure) = failure.filter(|_| header.features().retains_failures()) else {
+        if !header.features().retains_failures() {
+            return finished.oldest(&Tier::ALL);
+        }
+        let count = |tier: Tier| finished.tier(tier).len();
+        let is_majority = |tier: Tier| count(tier) * 2 > finished.len();
+        let mut order = [&[Tier::Ordinary, Tier::Dropped][..], &[Tier::Result]];
+        // The results of thousands of events would otherwise cut every other job's retention to a minute.
+        if is_majority(Tier::Result) {
+            order.reverse();
+        }
+        let mut others = order.into_iter().filter_map(|tiers| finished.oldest(tiers));
+        if let Some(other) = others.find(|it| is_past_grace(*it, header)) {
+            return Some(other);
+        }
+        let Some(failure) = finished.oldest(&[Tier::Failure]) else {
             return finished.oldest(&Tier::ALL);
         };
-        let other = finished.oldest(&[Tier::Ordinary, Tier::Dropped]);
-        let count = |tier: Tier| finished.tier(tier).len();
-        if other.is_some_and(|it| is_past_grace(it, header)) {
-            other
-        } else if count(Tier::Dropped) > finished.len() / DROPPED_SHARE + 1 {
+        if count(Tier::Dropped) > finished.len() / DROPPED_SHARE + 1 {
             finished.oldest(&[Tier::Dropped])
-        } else if is_past_grace(failure, header) || count(Tier::Failure) * 2 > finished.len() {
+        } else if is_past_grace(failure, header) || is_majority(Tier::Failure) {
             Some(failure)
         } else {
-            other
+            finished.oldest(&[Tier::Ordinary, Tier::Dropped, Tier::Result])
         }
     }
 
@@ -105,8 +114,29 @@ impl Jobs {
         }
     }
 
+    /// Adds a job to the indexes of finished jobs, or removes it. An unfinished one is ignored.
+    pub(super) fn index_finished(&mut self, number: JobNumber, is_listed: bool) {
+        if let Some(job) = self.tables.jobs.get(&number)
+            && let State::Ended(end) = &job.state
+            && let Some(interned) = self.interner.get(job.terms).required()
+        {
+            let (tier, ending) = (self.tier_of(number, job), (end.at, number));
+            if is_listed {
+                self.finished.insert(tier, ending);
+                self.finished_groups.insert(&interned.group, tier, ending);
+            } else {
+                self.finished.remove(tier, ending);
+                self.finished_groups.remove(&interned.group, tier, ending);
+            }
+        }
+    }
+
     /// Removes a finished job.
     pub(crate) fn evict(&mut self, number: JobNumber) {
+        self.index_finished(number, false);
+        if self.tables.kept.remove(&number).is_some() {
+            self.release_steps(number);
+        }
         self.uncount_and_unlist(number);
         self.forget_last_replacement(number);
         self.remove_params(number);
@@ -118,12 +148,6 @@ impl Jobs {
         let Some(job) = self.tables.jobs.remove(&number).required() else {
             return;
         };
-        if let State::Ended(end) = &job.state {
-            let tier = self.tier_of(&job);
-            self.finished.remove(tier, (end.at, number));
-            self.finished_groups
-                .remove(&self.interned(&job).group, tier, (end.at, number));
-        }
         self.job_ids.remove(hash_of(&*job.id), number.0);
         self.release_spec(job.terms);
     }

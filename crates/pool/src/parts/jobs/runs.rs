@@ -109,6 +109,9 @@ impl Jobs {
             && let Some(State::Ended(end)) = self.get(job).map(|job| &job.state)
         {
             self.set_step_state(id, StepState::Ended(StepEnd::of_job(end)));
+            if self.step(id).is_some_and(Step::has_succeeded) {
+                self.keep(job);
+            }
         }
     }
 
@@ -176,6 +179,9 @@ impl Jobs {
                 }
             }
         });
+        for job in self.succeeded_steps(rerun) {
+            self.keep(job);
+        }
     }
 
     /// Marks the steps that did not succeed as rerun, so that they leave the lists of open failures.

@@ -3,7 +3,7 @@
 use crate::collections::table::{PagedTable, Table};
 use crate::model::access::JobOrigin;
 use crate::model::attribute::Attribute;
-use crate::model::job::{Job, JobNumber, Params, PastAttempts, SpecNumber};
+use crate::model::job::{Job, JobNumber, Params, PastAttempts, ResultJobs, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::nesting::Nesting;
 use crate::model::queue::LaneMigration;
@@ -91,6 +91,14 @@ tables! {
     runs: Table<JobNumber, Run> as WorkflowRun(job, run),
         write |job, run| (*job, Cow::Borrowed(run)),
         read (job, run.into_owned());
+
+    result_jobs: Table<Arc<str>, ResultJobs> as ResultJobs(event, jobs),
+        write |event, row| (Arc::clone(event), Cow::Borrowed(row)),
+        read (event, jobs.into_owned());
+
+    kept: Table<JobNumber, u32> as KeptJob(job, references),
+        write |job, references| (*job, *references),
+        read (job, references);
 
     last_replacements: Table<ReplacedKey, JobLink> as LastReplacement(key, job),
         write |key, job| (key.clone(), job.clone()),

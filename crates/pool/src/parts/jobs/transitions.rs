@@ -8,7 +8,6 @@ use crate::model::job::{
 };
 use crate::model::outcome::{JobStatus, Move, Reason};
 use crate::model::queue::LaneMigration;
-use crate::model::retention::Tier;
 use crate::model::time::Instant;
 use crate::model::workflow::StepState;
 use crate::parts::jobs::Jobs;
@@ -277,21 +276,19 @@ impl Jobs {
     ) -> Option<ScopeNumber> {
         let now = end.at;
         self.uncount_and_unlist(number);
-        let (pool, spec, tier) = self.transition(number, |job| {
+        let (pool, spec) = self.transition(number, |job| {
             job.state = State::Ended(Box::new(end));
             job.lease = None;
             job.unresolved = None;
             job.log(now, Note::Ended);
-            (job.pool.take(), job.terms, Tier::of(job, &interned.spec))
+            (job.pool.take(), job.terms)
         })?;
         self.count_and_list(number);
         self.forget_server_wait(number);
         self.forget_past_attempts(number);
         self.forget_place(number);
+        self.index_finished(number, true);
         self.record_end_of_step(number);
-        self.finished.insert(tier, (now, number));
-        self.finished_groups
-            .insert(&interned.group, tier, (now, number));
         header.unfinished = header.unfinished.checked_sub(1).required().unwrap_or(0);
         self.members.leave(pool?, spec, interned, number);
         pool

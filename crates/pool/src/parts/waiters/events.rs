@@ -14,14 +14,21 @@ use crate::parts::waiters::{Scheduler, Waiters};
 const QUEUES_COUNTED_MAX: usize = 1_000;
 
 impl Waiters {
-    pub(crate) fn queued_of_event(&self, event: &Arc<str>) -> u64 {
+    pub(crate) fn queued_of_event(
+        &self,
+        event: &Arc<str>,
+        in_pool: impl Fn(ScopeNumber) -> bool,
+    ) -> u64 {
         let count = |queue: &QueueKey| match queue.owner.predates_lanes() {
             true => (self.event_queues.get(&(Arc::clone(event), queue.clone())))
                 .map_or(0, |count| *count),
             false => self.jobs_in(queue).map_or(0, |jobs| jobs.len() as u64),
         };
         let queues = self.queues_of_event(event).take(QUEUES_COUNTED_MAX);
-        queues.map(count).sum()
+        queues
+            .filter(|queue| queue.owner.pool().is_none_or(&in_pool))
+            .map(count)
+            .sum()
     }
 
     /// The queues that have jobs of an event.

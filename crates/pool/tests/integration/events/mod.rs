@@ -1,9 +1,10 @@
 //! The gate, workers and results of events, pauses, changes to single jobs, schedules,
-//! notifications and workflows (S182–S211).
+//! notifications and workflows (S182–S213).
 
 mod counts;
 mod gates;
 mod holds;
+mod kept_jobs;
 mod last_attempts;
 mod laws;
 mod nesting;

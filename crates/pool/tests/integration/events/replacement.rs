@@ -319,7 +319,9 @@ fn replacement_supersedes_the_earlier_failures_of_its_key_and_tenant() {
     cluster.finish_ok("a3");
     cluster.apply(keyed(request("a4"), &[]));
     cluster.exit_with("a4", 1, Vec::new());
-    // The failures outlive the job that succeeded.
+    // The failures outlive the job that succeeded, once that is no result of an event.
+    let (event, if_revision) = ("a".into(), None);
+    cluster.apply(Command::DeleteEvent { event, if_revision });
     cluster.wait(86_400);
     cluster.restart();
     assert_eq!(cluster.pool.standing("a3"), None);

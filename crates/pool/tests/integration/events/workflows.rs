@@ -14,7 +14,7 @@ use super::*;
 pub(crate) type NodeSpec<'a> = (&'a str, &'a [u16]);
 
 /// `a` and `b`, and then `a` again.
-const JOIN: [NodeSpec<'_>; 3] = [("a", &[]), ("b", &[]), ("a", &[0, 1])];
+pub(super) const JOIN: [NodeSpec<'_>; 3] = [("a", &[]), ("b", &[]), ("a", &[0, 1])];
 
 /// Defines a workflow whose nodes are named by their positions.
 pub(crate) fn put_workflow(
@@ -77,7 +77,7 @@ impl Cluster {
     }
 
     /// Lets every step succeed, and returns them in the order of their starts.
-    fn run_steps(&mut self) -> Vec<String> {
+    pub(super) fn run_steps(&mut self) -> Vec<String> {
         let mut steps = Vec::new();
         while self.submit_steps() > 0 || !self.starts.is_empty() {
             let started = std::mem::take(&mut self.starts).into_iter();
@@ -118,6 +118,7 @@ fn step_waits_for_all_predecessors_even_after_they_are_forgotten() {
     let mut cluster = running(Vec::new(), Vec::new());
     cluster.finish_ok("w1.0");
     assert_eq!(cluster.submit_steps(), 0);
+    cluster.apply(Command::SetFailedRetention { seconds: 0 });
     cluster.wait(2 * 3_600);
     cluster.restart();
     cluster.apply(Command::Takeover);

@@ -49,7 +49,7 @@ fn id_of_a_joined_launch_stands_for_the_job() {
         cluster.apply(launch("twin", "e")),
         Outcome::Refused(Refusal::IdConflict)
     );
-    cluster.pass(3_600);
+    cluster.pass(7 * 86_400);
     assert_eq!(cluster.pool.memory().used_bytes, 0);
 }
 

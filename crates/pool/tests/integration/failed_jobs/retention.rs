@@ -30,7 +30,8 @@ fn failures(cluster: &Cluster) -> usize {
 #[test]
 fn failed_worker_jobs_outlast_successes_and_permits() {
     let mut cluster = cluster();
-    cluster.run_job("good", 0);
+    let good = crate::quotas::harness::job("good").on_server().launch();
+    cluster.apply_all([vec![good], exit("good", 0)].concat());
     cluster.run_job("bad", 1);
     let permit = crate::quotas::harness::job("permit").launch();
     cluster.apply_all([vec![permit], exit("permit", 1)].concat());

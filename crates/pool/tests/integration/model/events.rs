@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::{Command, ServerDefinition};
+use fermata_pool::command::{Command, Executor, ServerDefinition};
 use fermata_pool::outcome::Reason;
 use fermata_pool::time::Instant;
 
 use super::commands::Response;
 use super::coverage::Case;
 use super::gates::gates_of;
-use super::history::{Fact, Gate, Job, Model, Scope};
+use super::history::{Fact, Gate, Job, Model, Number, Scope};
 use super::named_quotas::is_tenant_backoff;
 
 const RESULTS_MAX: usize = 20;
@@ -244,31 +244,91 @@ impl Model {
 
     /// An event's last results, oldest first, and its last success.
     pub(crate) fn results_of(&self, id: &str) -> (Vec<EventResult<'_>>, Option<EventResult<'_>>) {
-        let (jobs, mut results, mut active) = (self.jobs(), Vec::new(), BTreeSet::new());
-        let (mut exists, mut has_results) = (false, false);
+        let jobs = self.jobs();
+        let shown = |ending: &Ending| {
+            let job = &jobs[ending.job];
+            let started_at = ending.was_active.then_some(job.confirmed_at);
+            (
+                &*job.request.id,
+                ending.result,
+                started_at,
+                job.ended_at,
+                job.retries,
+            )
+        };
+        let (results, _) = self.endings(&jobs);
+        let (recent, success) = last_of(results.get(id).map_or(&[], |it| it));
+        (recent.iter().map(shown).collect(), success.map(shown))
+    }
+
+    /// The jobs that are kept as long as failures, whatever their result (S212).
+    pub(crate) fn kept_jobs(&self, jobs: &[Job<'_>]) -> BTreeSet<Number> {
+        let (results, mut kept) = self.endings(jobs);
+        for (recent, success) in results.values().map(|all| last_of(all)) {
+            let last = recent.iter().chain(success);
+            kept.extend(last.filter(|it| it.format >= 7).map(|it| it.job));
+        }
+        kept
+    }
+
+    /// All results of each existing event, and the permits of events that failed after they had started.
+    fn endings(&self, jobs: &[Job<'_>]) -> (BTreeMap<&str, Vec<Ending>>, BTreeSet<Number>) {
+        let (mut results, mut permits) = (BTreeMap::<&str, Vec<_>>::new(), BTreeSet::new());
+        let (mut started, mut active, mut ran) =
+            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut format = 0;
         for fact in &self.facts {
             match fact {
-                Fact::Configured(Command::RaiseFormat { to: 6.. }) => has_results = true,
-                Fact::Configured(Command::PutEvent { event, .. }) => exists |= *event.id == *id,
-                Fact::Configured(Command::DeleteEvent { event, .. }) if **event == *id => {
-                    (exists, results) = (false, Vec::new());
+                Fact::Configured(Command::RaiseFormat { to }) => format = format.max(*to),
+                Fact::Configured(Command::PutEvent { event, .. }) => {
+                    _ = results.entry(&event.id).or_default()
                 }
-                Fact::Confirmed(job) => _ = active.insert(*job),
-                Fact::Requeued { job, .. } | Fact::Retried { job, .. } => _ = active.remove(job),
-                Fact::Ended { job, result, .. } if exists && has_results => {
-                    let job = &jobs[*job];
-                    let is_left_out = job.is_replaced && job.attempt == 0;
-                    if job.plan.event.as_deref() == Some(id) && !is_left_out {
-                        let started_at = active.contains(&job.number).then_some(job.confirmed_at);
-                        let id = &*job.request.id;
-                        results.push((id, *result, started_at, job.ended_at, job.retries));
+                Fact::Configured(Command::DeleteEvent { event, .. }) => {
+                    _ = results.remove(&**event)
+                }
+                Fact::Started(start) => _ = started.insert(start.job),
+                Fact::Confirmed(job) => _ = (active.insert(*job), ran.insert(*job)),
+                Fact::Requeued { job, .. } | Fact::Retried { job, .. } => {
+                    _ = (started.remove(job), active.remove(job));
+                }
+                Fact::Ended { job, result, .. } if format >= 6 => {
+                    let (number, job) = (*job, &jobs[*job]);
+                    let Some(event) = job.plan.event.as_deref() else {
+                        continue;
+                    };
+                    let is_cancelled = *result == Err(Reason::Cancelled);
+                    let is_left_out = (job.is_replaced && job.attempt == 0)
+                        || (format >= 7 && is_cancelled && !ran.contains(&number));
+                    if let Some(all) = results.get_mut(event).filter(|_| !is_left_out) {
+                        all.push(Ending {
+                            job: number,
+                            result: *result,
+                            was_active: active.contains(&number),
+                            format,
+                        });
+                    }
+                    let is_permit = job.plan.executor == Executor::Caller;
+                    let has_failed = !is_cancelled && !matches!(result, Ok(0 | 75));
+                    if format >= 7 && is_permit && has_failed && started.contains(&number) {
+                        permits.insert(number);
                     }
                 }
                 _ => {}
             }
         }
-        let success = results.iter().rfind(|it| it.1 == Ok(0)).copied();
-        results.drain(..results.len().saturating_sub(RESULTS_MAX));
-        (results, success)
+        (results, permits)
     }
+}
+
+struct Ending {
+    job: Number,
+    result: Result<i32, Reason>,
+    was_active: bool,
+    format: u32,
+}
+
+/// The last 20 results and the last success.
+fn last_of(all: &[Ending]) -> (&[Ending], Option<&Ending>) {
+    let success = all.iter().rfind(|it| it.result == Ok(0));
+    (&all[all.len().saturating_sub(RESULTS_MAX)..], success)
 }

@@ -1,6 +1,8 @@
-//! Which finished jobs are kept, and when their ids are free (S47, S98).
+//! Which finished jobs are kept, and when their ids are free (S47, S98, S212).
 
-use super::history::{Fact, Job, Model, Phase};
+use std::collections::BTreeSet;
+
+use super::history::{Fact, Job, Model, Number, Phase};
 use super::job_spec;
 use fermata_pool::command::Executor;
 use fermata_pool::outcome::Reason;
@@ -14,6 +16,7 @@ enum Tier {
     Ordinary,
     Dropped,
     Failure,
+    Result,
 }
 
 impl Model {
@@ -40,8 +43,9 @@ impl Model {
         })
     }
 
-    fn tier(&self, job: &Job<'_>) -> Tier {
-        if job.plan.executor == Executor::Caller || !self.has_format(3) {
+    fn tier(&self, job: &Job<'_>, kept: &BTreeSet<Number>) -> Tier {
+        let is_kept = kept.contains(&job.number);
+        if (job.plan.executor == Executor::Caller && !is_kept) || !self.has_format(3) {
             return Tier::Ordinary;
         }
         let timed_out = |fact: &Fact| matches!(fact, Fact::TimedOut(it) if *it == job.number);
@@ -49,8 +53,9 @@ impl Model {
             && job.attempt == 0
             && !self.facts.iter().any(timed_out);
         match self.result_of(job) {
-            None | Some(JobResult::Succeeded) => Tier::Ordinary,
             Some(JobResult::Failed) if !is_skipped => Tier::Failure,
+            Some(JobResult::Succeeded) if is_kept => Tier::Result,
+            None | Some(JobResult::Succeeded) => Tier::Ordinary,
             _ => Tier::Dropped,
         }
     }
@@ -63,9 +68,10 @@ impl Model {
         self.evict_receipts();
         let (settings, jobs) = (self.settings(), self.jobs());
         let retention_s = u64::from(settings.retention_s);
+        let referenced = self.kept_jobs(&jobs);
         let finished = jobs.iter().filter(|job| job.is_final() && !job.evicted);
         let (mut gone, mut kept): (Vec<_>, Vec<_>) = finished
-            .map(|job| (job, self.tier(job)))
+            .map(|job| (job, self.tier(job, &referenced)))
             .partition(|(job, tier)| {
                 self.is_older_than(job, retention_s)
                     && (*tier == Tier::Ordinary || self.is_older_than(job, FAILED_RETENTION_S))
@@ -95,10 +101,13 @@ impl Model {
             let count = |tier: Tier| kept.iter().filter(|it| it.1 == tier).count();
             let past_grace = |at: &usize| self.is_older_than(kept[*at].0, GRACE_S);
             let other = kept.iter().position(|it| it.1 != Tier::Failure);
+            let is_plain = |it: &(_, Tier)| matches!(it.1, Tier::Ordinary | Tier::Dropped);
             let is_flooded =
                 first(Tier::Failure).is_some() && count(Tier::Dropped) > kept.len() / 10 + 1;
-            let victim = other
-                .filter(past_grace)
+            let victim = first(Tier::Result)
+                .filter(|at| past_grace(at) && count(Tier::Result) * 2 > kept.len())
+                .or(kept.iter().position(is_plain).filter(past_grace))
+                .or(other.filter(past_grace))
                 .or(first(Tier::Dropped).filter(|_| is_flooded))
                 .or(first(Tier::Failure)
                     .filter(|at| past_grace(at) || count(Tier::Failure) * 2 > kept.len()))
@@ -116,8 +125,10 @@ impl Model {
     /// The job that a launch with this id would repeat or conflict with.
     pub(crate) fn holder_of(&self, id: &str) -> Option<Job<'_>> {
         let retention_s = self.settings().retention_s.into();
-        self.job_named(id)
-            .filter(|job| !self.is_older_than(job, retention_s) || self.tier(job) == Tier::Ordinary)
+        self.job_named(id).filter(|job| {
+            !self.is_older_than(job, retention_s)
+                || self.tier(job, &self.kept_jobs(&self.jobs())) == Tier::Ordinary
+        })
     }
 
     /// Renames the retained job whose id a new job takes.

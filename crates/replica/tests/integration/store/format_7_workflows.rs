@@ -1,10 +1,10 @@
-//! Pins the command, attributes and row of workflows that the cluster runs (S206–S210).
+//! Pins the command, attributes and rows of workflows that the cluster runs, and of kept results (S206–S212).
 
 use std::sync::Arc;
 
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Event, EventKind, Launch, Node};
+use fermata_pool::command::{Claim, Command, Entry, Event, EventKind, Executor, Launch, Node};
 use fermata_pool::job::JobNumber;
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::workflow::{Graph, GraphNode, StepLaunch, StepState};
@@ -92,4 +92,40 @@ fn steps_in_every_state_are_restored() {
         states,
         [StepState::Submitted, StepState::Paused, StepState::Pending]
     );
+}
+
+#[test]
+fn jobs_of_results_are_restored() {
+    let permit = Launch {
+        id: "last-night".into(),
+        event: Some("e".into()),
+        executor: Some(Executor::Caller),
+        ..Launch::default()
+    };
+    let at = Instant::from_ms(1_780_000_000_123);
+    let entry = |at, commands| Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(at),
+        commands,
+    };
+    let commands = vec![
+        Command::Takeover,
+        Command::RaiseFormat { to: 7 },
+        put("e", EventKind::Event, Vec::new()),
+        Command::Launch(Box::new(permit)).with(vec![Attribute::Confirm]),
+        Command::Completed {
+            job: "last-night".into(),
+            attempt: 1,
+            code: 0,
+            description: "".into(),
+            from: None,
+        },
+    ];
+    let mut pool = Pool::new();
+    pool.apply(1, &entry(at, commands));
+
+    let mut pool = restored_fixture(7, "snapshot-results", pool);
+    assert_eq!(pool.result_jobs("e").unwrap().recent, [JobNumber(1)]);
+    pool.apply(2, &entry(at.plus_s(86_400), Vec::new()));
+    assert!(pool.job("last-night").is_some());
 }
