@@ -14,6 +14,8 @@ use crate::object::Object;
 pub const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum jobs in one `POST /v1/jobs`.
 pub const BATCH_JOBS_MAX: usize = 1_000;
+/// Maximum number of jobs that a bulk cancellation leaves out. They must fit its audit record.
+pub const EXCEPTED_JOBS_MAX: usize = 100;
 /// Maximum bytes of the id of an event, category, node, job or server (S11).
 pub const ID_BYTES_MAX: usize = 64;
 /// Maximum bytes of a capacity key, rate key or idempotency key (S11).

@@ -7,7 +7,7 @@ use crate::named_quotas::{QuotaRate, RateUsage};
 use crate::quota_controls::LimitOverride;
 use crate::time::Timestamp;
 
-/// The status of a pool, bucket, quota or tenant, as the CLI and the dashboard show it.
+/// The status of a pool, bucket, quota, tenant or event, as the CLI and the dashboard show it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Condition {
@@ -75,7 +75,8 @@ pub enum Severity {
 #[non_exhaustive]
 pub struct Reason {
     /// `pause`, `event_max`, `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
-    /// `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
+    /// `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory`, `mixed_limits` or `queue_full`,
+    /// and for an event also `disabled`, `last_failed` or `step_unavailable`. More may follow.
     pub code: String,
     /// The state that it alone would give.
     pub state: ConditionState,
@@ -83,6 +84,13 @@ pub struct Reason {
     pub severity: Severity,
     /// For humans. The wording may change.
     pub message: String,
+    /// For humans: what the status shows for it, such as `no_worker`. A condition has one on its first reason,
+    /// and on each different one that deserves attention.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// The ID that has the pause, backoff or override.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
     /// The quota that it concerns, which may be an ancestor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<String>,
@@ -98,7 +106,7 @@ pub struct Reason {
     /// The number of failures or denials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
-    /// The job that lacks a worker, or that has reserved a gate.
+    /// The job that lacks a worker, has reserved a gate or has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// That job's targets, if it has any.

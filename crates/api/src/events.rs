@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::bounds::{self, LIMITS_MAX, NODES_MAX, TARGETS_MAX};
+use crate::condition::Condition;
 use crate::integer;
 use crate::jobs::{AbortReason, JobState, Priority};
 use crate::limits::Limit;
@@ -165,6 +166,10 @@ pub struct EventDefinition {
     /// How many cases its `notify` target has yet to report, from any event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreported: Option<u64>,
+    /// What holds up its jobs, and whether the last one failed (S214). Returned only with `condition=true`, and
+    /// ignored in a `PUT`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Condition>,
     /// Its likely mistakes, in the response to a `PUT` or to a `GET` of one event with `status=true`.
     /// Ignored in a request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -214,6 +219,9 @@ pub struct EventQuery {
     /// Adds the event's status, such as `running`, `last_result` and `schedule_status`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<bool>,
+    /// Adds the event's `condition`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<bool>,
     /// The read consistency. Applies to reads only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consistency: Option<Consistency>,
@@ -246,6 +254,9 @@ pub struct EventsQuery {
     /// Adds the event's status, such as `running`, `last_result` and `schedule_status`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<bool>,
+    /// Adds the event's `condition`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<bool>,
 }
 
 impl From<PageQuery> for EventsQuery {
@@ -256,6 +267,7 @@ impl From<PageQuery> for EventsQuery {
             consistency: page.consistency,
             redirect: page.redirect,
             status: None,
+            condition: None,
         }
     }
 }
@@ -264,8 +276,11 @@ impl From<PageQuery> for EventsQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct EventResult {
-    /// The job's id.
+    /// The job's id. It changes if a later job takes it.
     pub job: String,
+    /// Whether the job is no longer retained. Its id may then be another job's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expired: bool,
     /// `complete` or `aborted`.
     pub state: JobState,
     /// The exit code of a `complete` job; 0 is success.

@@ -109,7 +109,7 @@ impl MemoryBudget {
 #[serde(deny_unknown_fields, expecting = "an object with `failed_retention_s`")]
 #[non_exhaustive]
 pub struct Retention {
-    /// How long worker jobs that did not succeed are kept, in seconds, if that exceeds `retention_s`.
+    /// How long failed jobs, and the jobs among each event's last results, are kept, in seconds, if that exceeds `retention_s`.
     #[serde(deserialize_with = "integer::number::<_, _, 0, { bounds::DURATION_S_MAX }>")]
     pub failed_retention_s: u64,
 }

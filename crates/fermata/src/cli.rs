@@ -8,7 +8,7 @@ use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand, ValueEnum as
 use crate::commands::{
     apply, audit, backoff, backup, category, certs, cluster, completions, demo, dev, event, exec,
     export, inspect, internal, job, key, man, overrides, pause, pool, quota, report, restore,
-    serve, server, settings, stats, take, usage, worker,
+    serve, settings, stats, take, usage, worker, workers,
 };
 use crate::config::count::take_ambiguities;
 use crate::error::CommandError;
@@ -78,8 +78,9 @@ enum Command {
     Override(overrides::OverrideArgs),
     /// Hold back a pool, quota or tenant for a while, for example after a 429
     Backoff(backoff::BackoffArgs),
-    /// Manage servers: the names under which workers register
-    Server(server::ServerArgs),
+    /// List, drain, disable and delete workers
+    #[command(visible_alias = "server")]
+    Workers(workers::WorkersArgs),
     /// Show the conductors and recent failovers, and manage membership
     Cluster(cluster::ClusterArgs),
     /// Create a CA and TLS certificates for nodes
@@ -117,7 +118,7 @@ const GROUPS: [(&str, &str); 7] = [
         "Jobs, events and pools",
         "job event pool pause resume override backoff category stats",
     ),
-    ("Running work", "worker server exec report take"),
+    ("Running work", "worker workers exec report take"),
     ("Running the conductors", "demo dev serve cluster certs"),
     ("Quotas and budgets", "quota usage"),
     (
@@ -249,7 +250,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         | Command::Backoff(_)
         | Command::Take(_)
         | Command::Quota(_)
-        | Command::Server(_)
+        | Command::Workers(_)
         | Command::Cluster(_)
         | Command::Category(_)
         | Command::Settings(_)
@@ -277,7 +278,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Take(args) => take::run(&args, printer),
         Command::Quota(args) => quota::run(&args, printer),
         Command::Report(args) => report::run(args),
-        Command::Server(args) => server::run(&args, printer),
+        Command::Workers(args) => workers::run(&args, printer),
         Command::Cluster(args) => cluster::run(&args, printer),
         Command::Certs(args) => certs::run(&args, printer),
         Command::Category(args) => category::run(&args, printer),

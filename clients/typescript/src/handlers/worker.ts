@@ -37,7 +37,7 @@ export class Worker {
   }
 
   /**
-   * Works until it has drained, after SIGTERM, Ctrl-C or `fermata server drain`. Rejects if it had to
+   * Works until it has drained, after SIGTERM, Ctrl-C or `fermata workers drain`. Rejects if it had to
    * stop jobs, or the cluster rejects it. If a handler does not stop when it must, the process exits.
    */
   run(): Promise<void>;

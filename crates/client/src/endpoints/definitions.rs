@@ -53,11 +53,15 @@ impl Client {
     /// # Errors
     /// Codes include `event_missing`.
     pub async fn get_event_with_status(&self, id: &str) -> Result<EventDefinition, ClientError> {
-        let target = format!("{}?status=true", routes::path(routes::EVENT, id));
-        match self.get(target).await {
-            Err(error) if error.code() == Some(ErrorCode::UnknownField) => self.get_event(id).await,
-            response => response,
+        // Older nodes reject the parameters that they do not know.
+        for query in ["status=true&condition=true", "status=true"] {
+            let target = format!("{}?{query}", routes::path(routes::EVENT, id));
+            match self.get(target).await {
+                Err(error) if error.code() == Some(ErrorCode::UnknownField) => {}
+                response => return response,
+            }
         }
+        self.get_event(id).await
     }
 
     /// Like [`Client::list_events`], with the fields of [`Client::get_event_with_status`].
@@ -69,13 +73,14 @@ impl Client {
         query: &PageQuery,
     ) -> Result<Page<EventDefinition>, ClientError> {
         let mut with_status = EventsQuery::from(query.clone());
-        with_status.status = Some(true);
-        match self.page(routes::EVENTS, &with_status).await {
-            Err(error) if error.code() == Some(ErrorCode::UnknownField) => {
-                self.list_events(query).await
+        for condition in [Some(true), None] {
+            (with_status.status, with_status.condition) = (Some(true), condition);
+            match self.page(routes::EVENTS, &with_status).await {
+                Err(error) if error.code() == Some(ErrorCode::UnknownField) => {}
+                response => return response,
             }
-            response => response,
         }
+        self.list_events(query).await
     }
 
     /// Returns the last 20 results of an event's jobs, and its last success (S185).

@@ -1,4 +1,4 @@
-//! `fermata server`: lists, shows, enables, disables, drains and deletes servers.
+//! `fermata workers`: lists, shows, enables, disables, drains and deletes workers, which the API calls servers.
 
 use std::time::Duration;
 
@@ -20,57 +20,57 @@ use crate::output::table::{Cell, cell, enabled, fields, maybe, table};
 use crate::process::runtime::block_on;
 
 const HEADING: [&str; 9] = [
-    "SERVER", "ONLINE", "ENABLED", "GROUPS", "STARTING", "ACTIVE", "CAPACITY", "SEEN", "EVENTS",
+    "WORKER", "ONLINE", "ENABLED", "GROUPS", "STARTING", "ACTIVE", "CAPACITY", "SEEN", "EVENTS",
 ];
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  fermata server list
-  fermata server disable w1        # finish running jobs, but accept no new ones
-  fermata server drain w1 --wait   # also stop the worker, and wait for it to exit
-  fermata server enable w1         # accept jobs again")]
-pub(crate) struct ServerArgs {
+  fermata workers list
+  fermata workers disable w1        # finish running jobs, but accept no new ones
+  fermata workers drain w1 --wait   # also stop the worker, and wait for it to exit
+  fermata workers enable w1         # accept jobs again")]
+pub(crate) struct WorkersArgs {
     #[command(flatten)]
     remote: RemoteArgs,
     #[command(subcommand)]
-    action: ServerAction,
+    action: WorkersAction,
 }
 
 #[derive(Debug, Subcommand)]
-enum ServerAction {
-    /// List servers
+enum WorkersAction {
+    /// List workers
     List(ListArgs),
-    /// Show a server
+    /// Show a worker
     #[command(visible_alias = "get")]
     Show {
-        /// Server id
+        /// Worker id
         #[arg(value_parser = id)]
         id: String,
     },
-    /// Delete servers that have no running jobs; their workers exit
+    /// Delete workers that have no running jobs; their processes exit
     Delete {
-        /// Server ids
+        /// Worker ids
         #[arg(required = true, value_parser = id)]
         id: Vec<String>,
     },
-    /// Allow servers to accept new jobs
+    /// Allow workers to accept new jobs
     Enable {
-        /// Server ids
+        /// Worker ids
         #[arg(required = true, value_parser = id)]
         id: Vec<String>,
     },
-    /// Disable servers and have their workers exit after finishing running jobs
+    /// Disable workers and have them exit after finishing their running jobs
     ///
     /// Returns immediately unless --wait is given. Jobs that a worker has not confirmed are
-    /// requeued. Jobs still running after the worker's --drain-timeout-s are stopped. The server
-    /// stays disabled until `fermata server enable`, even if its worker restarts.
+    /// requeued. Jobs still running after the worker's --drain-timeout-s are stopped. The worker
+    /// stays disabled until `fermata workers enable`, even if it restarts.
     Drain {
-        /// Server ids
+        /// Worker ids
         #[arg(required = true, value_parser = id)]
         id: Vec<String>,
-        /// Wait until the servers have no jobs and their workers have exited
+        /// Wait until the workers have no jobs and have exited
         #[arg(long)]
         wait: bool,
         /// Stop waiting after this time and exit with 7
@@ -82,20 +82,20 @@ enum ServerAction {
         )]
         timeout: Option<u64>,
     },
-    /// Stop assigning jobs to servers; running jobs continue
+    /// Stop assigning jobs to workers; running jobs continue
     Disable {
-        /// Server ids
+        /// Worker ids
         #[arg(required = true, value_parser = id)]
         id: Vec<String>,
     },
 }
 
-pub(crate) fn run(args: &ServerArgs, printer: Printer) -> Result<(), CommandError> {
+pub(crate) fn run(args: &WorkersArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client()?;
     block_on(async {
         match &args.action {
-            ServerAction::List(list) => show_list(&client, list, printer).await,
-            ServerAction::Show { id } => {
+            WorkersAction::List(list) => show_list(&client, list, printer).await,
+            WorkersAction::Show { id } => {
                 let server = client.get_server(id).await?;
                 printer.show(&server, |printer| {
                     let names = HEADING.map(str::to_lowercase);
@@ -105,21 +105,21 @@ pub(crate) fn run(args: &ServerArgs, printer: Printer) -> Result<(), CommandErro
                     )
                 })
             }
-            ServerAction::Delete { id } => {
+            WorkersAction::Delete { id } => {
                 for_each(id, printer.format, async |id| {
                     let deleted = client.delete_server(id).await;
-                    deleted.map_err(|error| CommandError::for_item("server", id, error))?;
+                    deleted.map_err(|error| CommandError::for_item("worker", id, error))?;
                     let response = serde_json::json!({ "deleted": id });
                     printer.show_next(&response, |_| format!("{id} deleted\n"))
                 })
                 .await
             }
-            ServerAction::Enable { id } => set_enabled(&client, id, true, printer).await,
-            ServerAction::Drain { id, wait, timeout } => {
+            WorkersAction::Enable { id } => set_enabled(&client, id, true, printer).await,
+            WorkersAction::Drain { id, wait, timeout } => {
                 let mut asked = Vec::new();
                 for id in id {
                     let server = client.drain_server(id).await;
-                    asked.push(server.map_err(|error| CommandError::for_item("server", id, error)));
+                    asked.push(server.map_err(|error| CommandError::for_item("worker", id, error)));
                 }
                 // Report failures before waiting for the other servers.
                 asked.sort_by_key(Result::is_ok);
@@ -130,7 +130,7 @@ pub(crate) fn run(args: &ServerArgs, printer: Printer) -> Result<(), CommandErro
                 let show = async |server| show_drained(&client, server?, end, printer).await;
                 for_each(asked, printer.format, show).await
             }
-            ServerAction::Disable { id } => set_enabled(&client, id, false, printer).await,
+            WorkersAction::Disable { id } => set_enabled(&client, id, false, printer).await,
         }
     })
 }
@@ -141,7 +141,7 @@ async fn set_enabled(
     is_enabled: bool,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let for_item = |id, error| CommandError::for_item("server", id, error);
+    let for_item = |id, error| CommandError::for_item("worker", id, error);
     for_each(ids, printer.format, async |id: &String| {
         let server = loop {
             let server = client

@@ -16,7 +16,7 @@ Exit codes:
   0  success
   1  failure of the awaited job, this node or a local operation; drift in `apply --check`
   2  usage error: invalid argument, setting, file, port or data directory
-  3  job, event, quota, server, pool, override, key or node not found
+  3  job, event, quota, worker, pool, override, key or node not found
   4  rejected by the cluster because of a limit, a conflict, a rule or the API key
   5  unavailable: no node could handle the request, or its certificate is not trusted
   6  outcome unknown: a submission with an id is safe to retry; otherwise check first

@@ -108,7 +108,7 @@ pub(crate) enum CommandError {
     #[error(transparent)]
     Worker(Box<WorkerError>),
     #[error(
-        "server {} is not drained after {timeout_s} s (unfinished jobs: {}, worker {})",
+        "worker {} is not drained after {timeout_s} s (unfinished jobs: {}, {})",
         server.id,
         server.starting + server.active,
         if server.online { "online" } else { "offline" }

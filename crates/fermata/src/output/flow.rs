@@ -11,16 +11,29 @@ use crate::text::json_name;
 /// Nodes before 0.5.0 have only the `released` status.
 pub(crate) fn status(condition: Option<&Condition>, released: Option<PoolStatus>) -> Cell {
     match condition {
-        Some(it) => Cell::new(tone(it.severity), json_name(&it.state)),
+        Some(it) => {
+            let labels = Vec::from_iter(it.reasons.iter().filter_map(|it| it.label.as_deref()));
+            match labels[..] {
+                [] => Cell::new(tone(it.severity), json_name(&it.state)),
+                _ => Cell::new(tone_of_reason(it.severity), labels.join(", ")),
+            }
+        }
         None => maybe(released.as_ref().map(json_name)),
     }
 }
 
 fn tone(severity: Severity) -> Tone {
     match severity {
+        Severity::Ok => Tone::Good,
+        _ => tone_of_reason(severity),
+    }
+}
+
+/// A reason is never good news.
+fn tone_of_reason(severity: Severity) -> Tone {
+    match severity {
         Severity::Critical => Tone::Bad,
         Severity::Warning => Tone::Busy,
-        Severity::Ok => Tone::Good,
         _ => Tone::Plain,
     }
 }
@@ -32,15 +45,13 @@ pub(crate) fn status_lines(
     now: Timestamp,
 ) -> Vec<Line> {
     let reasons = condition.iter().flat_map(|it| &it.reasons).enumerate();
-    let mut lines = Vec::from_iter(reasons.map(|(position, it)| match position {
-        0 => (
-            "status",
-            Some(Cell::new(
-                tone(it.severity),
-                format!("{}: {}", json_name(&it.state), reason(it, now)),
-            )),
-        ),
-        _ => ("also", Some(cell(reason(it, now)))),
+    let mut lines = Vec::from_iter(reasons.map(|(position, it)| {
+        if position > 0 {
+            return ("also", Some(cell(reason(it, now))));
+        }
+        let label = it.label.clone().unwrap_or_else(|| json_name(&it.state));
+        let text = format!("{label}: {}", reason(it, now));
+        ("status", Some(Cell::new(tone_of_reason(it.severity), text)))
     }));
     if lines.is_empty() {
         lines.push(("status", Some(status(condition, released))));

@@ -66,10 +66,10 @@ fn a_finished_job_shows_in_logs_stats_and_its_server() {
     assert_eq!(cluster.json(&["stats"])["failed"], 0);
     cluster.run_line("server get w").assert_exit(0, "eu");
     cluster
-        .run_line("server delete w")
+        .run_line("workers delete w")
         .assert_exit(0, "w deleted");
     cluster
-        .run_line("server show w")
+        .run_line("workers show w")
         .assert_exit(3, "unknown_server");
     worker.assert_exit(4);
 }

@@ -44,7 +44,7 @@ fn every_duration_flag_takes_units() {
         .run_line("job watch later --timeout 1s")
         .assert_exit(7, "after 1 s");
     cluster
-        .run_line("server drain w --wait --timeout 1m")
+        .run_line("workers drain w --wait --timeout 1m")
         .assert_exit(3, "unknown_server");
     cluster
         .run_line("worker --server w --drain-timeout 1h -- ./missing")

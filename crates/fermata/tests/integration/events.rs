@@ -93,10 +93,10 @@ fn workers_take_only_their_events_and_results_are_kept() {
 
     let server = cluster.json(&words("job show good"))["server"].take();
     let server = server.as_str().expect("a server");
-    ok(&cluster, &format!("server disable {server}"), "");
+    ok(&cluster, &format!("workers disable {server}"), "");
     let stored = cluster.json(&["server", "show", server]);
     assert_eq!(stored["events"], json!(["stock"]));
-    ok(&cluster, "server list", "  invoices\n");
+    ok(&cluster, "workers list", "  invoices\n");
 
     ok(&cluster, "event list", "failed (code 3) at ");
     ok(&cluster, "event show stock", ", job good\n").assert_exit(0, "good  succeeded");
@@ -114,7 +114,7 @@ fn restarted_worker_replaces_its_own_filter() {
     ] {
         let _worker = cluster.worker("w", &words(options), "true");
         wait_for("the filter", || {
-            (cluster.json(&words("server show w"))["events"] == filter).then_some(())
+            (cluster.json(&words("workers show w"))["events"] == filter).then_some(())
         });
     }
 }

@@ -1,4 +1,4 @@
-//! `job list --failed`, `job retry`, `--dedup-key` and `failed_retention_s`.
+//! `job list --failed`, `job rerun`, `--dedup-key` and `failed_retention_s`.
 
 use crate::harness::{Cluster, wait_for, words};
 
@@ -23,18 +23,18 @@ fn retry_reports_a_full_queue_and_waits_for_room() {
     let failed = cluster.json(&words("job list --failed --since 1h"));
     assert_eq!(failed["items"].as_array().map(Vec::len), Some(4));
     cluster
-        .run_line("job retry --failed --event e --dry-run")
+        .run_line("job rerun --failed --event e --dry-run")
         .assert_exit(0, "4 jobs would be rerun");
     cluster
         .run_line("override set event:e --amount 0")
         .assert_exit(0, "");
     cluster
-        .run_line("job retry --failed --since 1h")
+        .run_line("job rerun --failed --since 1h")
         .assert_exit(4, "1 job rerun\n3 jobs not rerun for lack of room\n");
     cluster
         .run_line("override clear event:e")
         .assert_exit(0, "");
-    let total = cluster.json(&words("job retry --failed --wait"));
+    let total = cluster.json(&words("job rerun --failed --wait"));
     assert_eq!(
         [
             &total["retried"],
@@ -43,7 +43,7 @@ fn retry_reports_a_full_queue_and_waits_for_room() {
         ],
         [3, 1, 0]
     );
-    cluster.run_line("job retry --failed").assert_exit(
+    cluster.run_line("job rerun --failed").assert_exit(
         0,
         "0 jobs rerun\n4 jobs skipped, because a rerun already exists\n",
     );
@@ -69,7 +69,7 @@ fn failed_filter_points_out_rejected_jobs_and_typos() {
     cluster.run_line("job submit e").assert_exit(0, "queued");
     assert_eq!(stderr("job list --failed --event e"), "");
     assert_ne!(cluster.run_line("job submit e").code, Some(0));
-    for command in ["job list --failed", "job retry --failed"] {
+    for command in ["job list --failed", "job rerun --failed"] {
         assert!(stderr(command).contains("--result rejected"), "{command}");
         assert_eq!(stderr(&format!("{command} --tenant other")), "");
         for typo in ["--event snyc", "--pool event:snyc"] {
@@ -90,7 +90,7 @@ fn retry_warns_of_queued_reruns_with_a_queue_timeout() {
     }
     for flags in [" --dry-run", " --wait"] {
         cluster
-            .run_line(&format!("job retry --result cancelled{flags}"))
+            .run_line(&format!("job rerun --result cancelled{flags}"))
             .assert_exit(0, "warning: a queue timeout may abort 1 rerun");
     }
 }
@@ -102,15 +102,17 @@ fn retry_names_a_rerun_that_has_expired() {
     for line in ["job submit e --id j --delay 1h", "job cancel j"] {
         cluster.run_line(line).assert_exit(0, "");
     }
-    let rerun = cluster.json(&words("job retry j"));
+    let rerun = cluster.json(&words("job rerun j"));
     let rerun = rerun["id"].as_str().expect("an id");
     cluster.run(&["job", "watch", rerun]).assert_exit(0, "");
+    // The event would keep it among its results.
+    cluster.run_line("event delete e").assert_exit(0, "");
     let gone = wait_for("the rerun to expire", || {
         // Only a write evicts a small job.
         cluster
             .run_line("settings set retention_s=1")
             .assert_exit(0, "");
-        Some(cluster.run_line("job retry j")).filter(|it| it.code != Some(0))
+        Some(cluster.run_line("job rerun j")).filter(|it| it.code != Some(0))
     });
     assert!(
         gone.stderr
@@ -127,7 +129,7 @@ fn retry_needs_ids_or_a_result() {
         ("--reason slow", "time_limit"),
         ("--failed --since 12", "12h"),
     ] {
-        crate::harness::run(&words(&format!("job retry {wrong}"))).assert_exit(2, hint);
+        crate::harness::run(&words(&format!("job rerun {wrong}"))).assert_exit(2, hint);
     }
 }
 

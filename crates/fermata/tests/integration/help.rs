@@ -122,7 +122,7 @@ fn help_groups_every_command_with_jobs_first() {
     let names = completions
         .lines()
         .filter_map(|line| line.trim().strip_prefix("fermata,")?.strip_suffix(')'));
-    let names = Vec::from_iter(names.filter(|name| *name != "help"));
+    let names = Vec::from_iter(names.filter(|name| !["help", "server"].contains(name)));
     assert!(names.contains(&"quota"));
     for name in names {
         assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "{name}");

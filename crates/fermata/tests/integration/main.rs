@@ -18,6 +18,7 @@ mod credentials;
 mod credits;
 mod declared_units;
 mod definitions;
+mod event_status;
 mod events;
 mod exec;
 mod exec_nesting;

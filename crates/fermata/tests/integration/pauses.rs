@@ -129,7 +129,7 @@ fn override_that_misses_a_workflows_steps_warns_and_is_no_pause() {
     ok(
         &cluster,
         "event show fetch",
-        "still runs as a step of workflow nightly",
+        "still runs as a step of workflow \"nightly\"",
     );
 
     assert!(
@@ -160,7 +160,7 @@ fn event_shows_an_override_that_stops_its_jobs() {
     let cluster = cluster();
     ok(&cluster, "event set alone", "");
     for (event, target, pool) in [
-        ("stock", "vendor", "cap:vendor"),
+        ("stock", "vendor", "quota \"vendor\""),
         ("alone", "event:alone", "event:alone"),
     ] {
         ok(

@@ -330,7 +330,7 @@ fn failures_are_grouped_rerun_and_dismissed() {
     cluster.file("fixed", "");
     ok(
         &cluster,
-        &format!("job retry --group {database}"),
+        &format!("job rerun --group {database}"),
         "2 jobs rerun",
     );
     ok(&cluster, "quota show q", "1 job failed");
@@ -340,7 +340,7 @@ fn failures_are_grouped_rerun_and_dismissed() {
         "1 failure dismissed",
     );
     ok(&cluster, "audit", "failures dismissed");
-    ok(&cluster, "job retry --failed", "0 jobs rerun");
+    ok(&cluster, "job rerun --failed", "0 jobs rerun");
     assert_eq!(groups(), json!([]));
     cluster
         .run_line("job dismiss --group database")
@@ -349,6 +349,6 @@ fn failures_are_grouped_rerun_and_dismissed() {
     cluster
         .run_line("exec --quota q -- false")
         .assert_exit(1, "");
-    ok(&cluster, "quota show q", "ok: 1 job failed");
+    ok(&cluster, "quota show q", "failed_permits: 1 permit failed");
     assert_eq!(groups()[0]["permits"], 1);
 }

@@ -308,5 +308,5 @@ fn failures_do_not_hide_a_spent_budget() {
         .run_line("exec --quota org --cost 500usd -- false")
         .assert_exit(1, "");
     ok(&cluster, "quota show org", "is spent: $500 of $500");
-    ok(&cluster, "quota show org", "1 job failed");
+    ok(&cluster, "quota show org", "1 permit failed");
 }

@@ -201,7 +201,7 @@ fn server_drain_stops_a_remote_worker() {
         .run(&["server", "drain", "w1", "--wait", "--timeout", "1"])
         .assert_exit(
             7,
-            "server w1 is not drained after 1 s (unfinished jobs: 1, worker online)",
+            "worker w1 is not drained after 1 s (unfinished jobs: 1, online)",
         )
         .assert_exit(7, "w1 draining, unfinished jobs: 1");
     cluster.run(&["server", "list"]).assert_exit(0, "draining");

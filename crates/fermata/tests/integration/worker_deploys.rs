@@ -106,7 +106,7 @@ fn server_list_shows_a_failing_worker_until_it_succeeds() {
     ok(&cluster, "event set e", "");
     ok(&cluster, "job submit e --id bad --count 5", "");
     wait_for("five failures", || {
-        let list = ok(&cluster, "server list", "w1");
+        let list = ok(&cluster, "workers list", "w1");
         list.stdout.contains("failing (5 in a row)").then_some(())
     });
     ok(&cluster, "job submit e --id good --wait end", "");

@@ -93,7 +93,7 @@ fn invalid_ids_and_numbers_are_rejected_by_name() {
         ),
         (
             &["job", "submit", "--target", ""],
-            "'--target <SERVER|GROUP>'",
+            "'--target <WORKER|GROUP>'",
         ),
         (&["server", "enable", ""], "1 to 64 letters"),
         (&["job", "cancel", "a/b"], "1 to 64 letters"),

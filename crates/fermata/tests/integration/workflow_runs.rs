@@ -63,7 +63,7 @@ fn failed_step_is_named_and_its_rerun_repeats_only_the_rest() {
     fs::write(fixed, "").unwrap();
     ok(
         &cluster,
-        "job retry --failed --dry-run",
+        "job rerun --failed --dry-run",
         "1 job would be rerun",
     );
     let rerun = cluster.json(&["job", "retry", run["steps"][0]["job"].as_str().unwrap()]);

@@ -91,14 +91,14 @@ fn step_inherits_its_workflows_tenant() {
 fn retry_says_why_a_step_of_an_ended_script_cannot_be_rerun() {
     let cluster = cluster();
     cluster
-        .run_line("job retry --failed")
+        .run_line("job rerun --failed")
         .assert_exit(0, "0 jobs");
     let _worker = cluster.worker("w", &[], "false");
     let mut exec = cluster.client();
     exec.args(words("exec --event import -- sh -c"));
     let script = r#""$0" job submit --id step --node fetch --wait end"#;
     capture(exec.args([script, env!("CARGO_BIN_EXE_fermata")])).assert_exit(1, "");
-    for line in ["job retry step", "job retry --failed"] {
+    for line in ["job rerun step", "job rerun --failed"] {
         cluster
             .run_line(line)
             .assert_exit(4, "run the script again");

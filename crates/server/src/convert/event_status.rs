@@ -6,6 +6,8 @@ use fermata_api::jobs::JobState;
 use fermata_api::why::{GateDetail, GateStatus};
 use fermata_ids::amount::plural;
 use fermata_pool::id::ScopeId;
+use fermata_pool::job::{JobNumber, State};
+use fermata_pool::query::JobView;
 use fermata_pool::time::Instant;
 use fermata_pool::{Pool, job};
 
@@ -26,20 +28,64 @@ pub(crate) fn add_status(
     shown.running = Some(pool.event_running(id).into());
     shown.queued = Some(pool.event_queued(id));
     shown.pause = pauses::of_scope(pool, &ScopeId::Event(id).name(), visibility, at);
-    if let Some(stored) = visible_results(pool, id, visibility) {
-        shown.last_result = stored.recent.last().map(result);
-        shown.last_success = stored.last_success.as_ref().map(result);
-    }
+    shown.last_result = recent(pool, id, visibility).next().map(result);
+    shown.last_success = last_success(pool, id, visibility).map(result);
     triggers::add_status(pool, id, visibility, shown);
 }
 
 pub(crate) fn results(pool: &Pool, id: &str, visibility: &Visibility) -> EventResults {
     let mut shown = EventResults::default();
-    if let Some(stored) = visible_results(pool, id, visibility) {
-        shown.items = stored.recent.iter().rev().map(result).collect();
-        shown.last_success = stored.last_success.as_ref().map(result);
-    }
+    shown.items = recent(pool, id, visibility).map(result).collect();
+    shown.last_success = last_success(pool, id, visibility).map(result);
     shown
+}
+
+pub(super) fn last_job<'a>(
+    pool: &'a Pool,
+    id: &str,
+    visibility: &Visibility,
+) -> Option<JobView<'a>> {
+    recent(pool, id, visibility).next()?.1
+}
+
+/// A result, and its job if that is retained.
+type Found<'a> = (&'a job::EventResult, Option<JobView<'a>>);
+
+/// Newest first.
+fn recent<'a>(
+    pool: &'a Pool,
+    id: &str,
+    visibility: &Visibility,
+) -> impl Iterator<Item = Found<'a>> + use<'a> {
+    let results = visible_results(pool, id, visibility).into_iter();
+    let jobs = pool.result_jobs(id).into_iter();
+    let mut numbers = jobs.flat_map(|it| it.recent.iter().rev().copied());
+    let newest_first = results.flat_map(|it| it.recent.iter().rev());
+    newest_first.map(move |stored| with_job(pool, stored, numbers.next()))
+}
+
+fn last_success<'a>(pool: &'a Pool, id: &str, visibility: &Visibility) -> Option<Found<'a>> {
+    let stored = visible_results(pool, id, visibility)?
+        .last_success
+        .as_ref()?;
+    let number = pool.result_jobs(id).and_then(|it| it.last_success);
+    Some(with_job(pool, stored, number))
+}
+
+fn with_job<'a>(
+    pool: &'a Pool,
+    stored: &'a job::EventResult,
+    number: Option<JobNumber>,
+) -> Found<'a> {
+    // A result from before format 7 has only the ID, which a later job may have taken.
+    let by_id = || {
+        let view = pool.job(&stored.job)?;
+        matches!(&view.job.state, State::Ended(end) if end.at == stored.ended_at).then_some(view)
+    };
+    (
+        stored,
+        number.map_or_else(by_id, |it| pool.job_by_number(it)),
+    )
 }
 
 /// A result does not record its job's owner, so a key with `read: "own"` sees none.
@@ -51,9 +97,10 @@ fn visible_results<'a>(
     pool.event_results(id).filter(|_| visibility.is_all())
 }
 
-fn result(stored: &job::EventResult) -> EventResult {
+fn result((stored, view): Found<'_>) -> EventResult {
     let mut shown = EventResult::default();
-    shown.job = stored.job.to_string();
+    shown.job = view.map_or(&stored.job, |it| &it.job.id).to_string();
+    shown.expired = view.is_none();
     (shown.state, shown.code, shown.reason) = match stored.result {
         Ok(code) => (JobState::Complete, Some(code), None),
         Err(why) => (JobState::Aborted, None, Some(rejections::reason(why))),

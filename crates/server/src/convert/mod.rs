@@ -6,8 +6,10 @@
 pub(crate) mod audit;
 pub(crate) mod costs;
 pub(crate) mod credits;
+pub(crate) mod event_condition;
 pub(crate) mod event_status;
 pub(crate) mod from_api;
+pub(crate) mod full_queue;
 mod holdups;
 pub(crate) mod keys;
 pub(crate) mod limits;
@@ -34,7 +36,7 @@ pub(crate) mod usage;
 pub(crate) mod visibility;
 pub(crate) mod why;
 pub(crate) mod window_labels;
+pub(crate) mod workflows;
 
 #[cfg(test)]
 mod tests;
-pub(crate) mod workflows;

@@ -47,7 +47,7 @@ pub(crate) fn reason(pool: &Pool, id: &str, pause: &Pause, names_author: bool) -
         None => Severity::Critical,
     };
     (shown.quota, shown.tenant) = (label.quota, label.tenant);
-    shown.at = pause.until.map(time);
+    (shown.scope, shown.at) = (Some(id.to_owned()), pause.until.map(time));
     shown.message = message(pool, id, pause, names_author);
     shown
 }

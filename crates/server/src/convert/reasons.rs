@@ -5,7 +5,7 @@
 
 use fermata_api::condition::{self, ConditionState as State, Severity};
 use fermata_api::flow::PoolStatus;
-use fermata_ids::amount::{number, part, with_unit};
+use fermata_ids::amount::{number, part, plural, with_unit};
 use fermata_pool::Pool;
 use fermata_pool::condition::{Cause, Reason};
 use fermata_pool::limits::Style;
@@ -20,6 +20,9 @@ use super::window_labels::WindowLabel;
 use super::{event_status, holdups, names, pauses};
 
 const SERVERS_SEARCHED_MAX: usize = 64;
+
+/// The code of a reason that is the lack of a worker.
+pub(super) const NO_SERVER: &str = "no_server";
 
 /// The reason's code, state, severity and released status.
 fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {
@@ -41,7 +44,7 @@ fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity,
                 ("oversized", State::Blocked, Critical, Blocked)
             }
             Stall::TooHeavy { .. } => ("oversized", State::Blocked, Critical, Blocked),
-            Stall::NoServer => ("no_server", State::Blocked, Critical, NoServer),
+            Stall::NoServer => (NO_SERVER, State::Blocked, Critical, NoServer),
             Stall::Rate { .. } if is_budget => ("rate", State::Waiting, Warning, Throttled),
             Stall::Rate { .. } => ("rate", State::Waiting, Info, Throttled),
             Stall::Slowed { .. } => ("slowed", State::Waiting, Info, Throttled),
@@ -91,6 +94,9 @@ pub(crate) fn convert(
     }
     if let Some((id, pause)) = pause_of(pool, reason) {
         return (status, pauses::reason(pool, id, pause, visibility.is_all()));
+    }
+    if state == State::Paused {
+        shown.scope = Some(reason.scope.clone());
     }
     shown.limit = match &reason.cause {
         Cause::Stalled(
@@ -150,13 +156,17 @@ fn pause_of<'a>(pool: &'a Pool, reason: &'a Reason) -> Option<(&'a str, &'a Paus
     Some((by, pool.pause(by, pool.stamp().at)?))
 }
 
-fn lacks_worker(reason: &Reason, job: &str, targets: &[String]) -> String {
+/// Such as ` in "eu" or "us"`, and empty without targets.
+pub(super) fn in_targets(targets: &[String]) -> String {
     let names = Vec::from_iter(targets.iter().map(|target| format!("{target:?}")));
-    let place = if names.is_empty() {
-        String::new()
-    } else {
-        format!(" in {}", names.join(" or "))
-    };
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(" in {}", names.join(" or "))
+}
+
+fn lacks_worker(reason: &Reason, job: &str, targets: &[String]) -> String {
+    let place = in_targets(targets);
     let lack = match reason.cause {
         Cause::Stalled(Stall::TooHeavy { weight }) => {
             format!("none is large enough for its weight of {weight}")
@@ -210,12 +220,8 @@ pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
         Cause::RunningOut(it) => format!("{} is at {}", limit(), part(unit, it.used, it.limit)),
         Cause::UsedUp if rate.is_none() => "the rate is used up".to_owned(),
         Cause::UsedUp => limit() + " is used up",
-        Cause::Failing(1) | Cause::FailedPermits(1) => {
-            "1 job failed in the last 24 hours".to_owned()
-        }
-        Cause::Failing(jobs) | Cause::FailedPermits(jobs) => {
-            format!("{jobs} jobs failed in the last 24 hours")
-        }
+        Cause::Failing(jobs) => plural(*jobs, "job") + " failed in the last 24 hours",
+        Cause::FailedPermits(jobs) => plural(*jobs, "permit") + " failed in the last 24 hours",
         Cause::Denials(1) => "1 request was denied in the last minute".to_owned(),
         Cause::Denials(count) => format!("{count} requests were denied in the last minute"),
         Cause::TenantMemoryFull => {

@@ -1,5 +1,7 @@
 //! Sums up the status and flow of a pool (S105, S163).
 
+use std::collections::BTreeSet;
+
 use fermata_api::condition::{Condition, ConditionState, Reason, Severity};
 use fermata_api::flow::{Drain, Flow, PoolStatus};
 use fermata_api::pools;
@@ -12,7 +14,7 @@ use fermata_pool::time::{Calendar, Instant};
 
 use super::to_api::time;
 use super::visibility::Visibility;
-use super::{pauses, reasons};
+use super::{full_queue, pauses, reasons};
 
 /// The events that a pool names.
 const EVENTS_MAX: usize = 16;
@@ -28,8 +30,7 @@ pub(crate) fn status(
     visibility: &Visibility,
     at: Instant,
 ) -> Status {
-    let (mut status, mut details, mut condition) =
-        (PoolStatus::Ok, Vec::new(), Condition::default());
+    let (mut status, mut details, mut found) = (PoolStatus::Ok, Vec::new(), Vec::new());
     for (position, reason) in pool.reasons(id, tenant, at).iter().enumerate() {
         let (mut released, mut shown) = reasons::convert(pool, reason, visibility);
 
@@ -62,25 +63,59 @@ pub(crate) fn status(
             status = status.min(released);
         }
         details.extend((released != PoolStatus::Ok).then(|| shown.message.clone()));
-        condition.reasons.push(shown);
+        found.push(shown);
     }
-    condition
-        .reasons
-        .sort_by_key(|reason| (reason.severity, reason.state));
-    if let Some(first) = condition.reasons.first() {
-        (condition.state, condition.severity) = (first.state, first.severity);
-    }
-    // An operator must see that work is stopped on purpose, whatever else is wrong.
-    let is_stopped = |it: &Reason| it.state == ConditionState::Paused && it.code != "backoff";
-    if let Some(position) = condition.reasons.iter().position(is_stopped) {
-        condition.reasons[..=position].rotate_right(1);
-        (condition.state, status) = (ConditionState::Paused, PoolStatus::Paused);
+    found.extend(full_queue::reason(pool, id, visibility));
+    if found.iter().any(is_stopped) {
+        status = PoolStatus::Paused;
     }
     (
         Some(status),
         (!details.is_empty()).then(|| details.join("; ")),
-        Some(condition),
+        Some(summarize(found)),
     )
+}
+
+fn is_stopped(reason: &Reason) -> bool {
+    reason.state == ConditionState::Paused && reason.code != "backoff"
+}
+
+/// Orders the reasons, and labels those that a status must show, so that none hides another.
+pub(super) fn summarize(mut reasons: Vec<Reason>) -> Condition {
+    let mut condition = Condition::default();
+    reasons.sort_by_key(|reason| (reason.severity, reason.state));
+    if let Some(first) = reasons.first() {
+        (condition.state, condition.severity) = (first.state, first.severity);
+    }
+    // An operator must see that work is stopped on purpose, whatever else is wrong.
+    if let Some(position) = reasons.iter().position(is_stopped) {
+        reasons[..=position].rotate_right(1);
+        condition.state = ConditionState::Paused;
+    }
+    let mut labels = BTreeSet::new();
+    for reason in &mut reasons {
+        let label = reason.label.take().unwrap_or_else(|| label(reason));
+        let is_notable = labels.is_empty()
+            || reason.severity < Severity::Info
+            || reason.state == ConditionState::Paused;
+        reason.label = (is_notable && labels.insert(label.clone())).then_some(label);
+    }
+    condition.reasons = reasons;
+    condition
+}
+
+/// The state, unless a more exact word exists.
+fn label(reason: &Reason) -> String {
+    match (reason.code.as_str(), reason.state) {
+        ("backoff", ConditionState::Paused) => "backing_off".to_owned(),
+        (reasons::NO_SERVER, _) => "no_worker".to_owned(),
+        ("failures", ConditionState::Ok) => "failed_permits".to_owned(),
+        (code @ (full_queue::CODE | "disabled"), _) => code.to_owned(),
+        (_, state) => {
+            let name = serde_json::json!(state);
+            name.as_str().unwrap_or_default().to_owned()
+        }
+    }
 }
 
 /// Adds the status, the recent failures and the events.

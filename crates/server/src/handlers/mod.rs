@@ -22,7 +22,6 @@ pub(crate) mod access;
 pub(crate) mod batch;
 pub(crate) mod cluster;
 pub(crate) mod definitions;
-mod full_queue;
 mod idempotency_keys;
 pub(crate) mod jobs;
 mod operation;

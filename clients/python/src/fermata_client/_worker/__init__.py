@@ -100,7 +100,7 @@ class Worker(_Worker):
     """Runs each job's function on a thread."""
 
     def run(self) -> None:
-        """Works until it has drained, after SIGTERM, Ctrl-C or `fermata server drain`.
+        """Works until it has drained, after SIGTERM, Ctrl-C or `fermata workers drain`.
 
         Raises `FermataError` if it had to stop jobs, or the cluster rejects it. If a handler does not stop
         when it must, the process exits.

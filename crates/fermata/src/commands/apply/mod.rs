@@ -21,7 +21,7 @@ use self::warnings::{Warnings, warn_about_reassignments};
 
 pub(super) use self::events::EventWriter;
 pub(super) use self::plan::{Outcome, found};
-pub(super) use self::stored::warn_about;
+pub(super) use self::stored::{KnownTargets, warn_about};
 pub(super) use self::write::{WRITES_MAX, progress};
 use super::export::REDACTED;
 use crate::config::count::format_money;

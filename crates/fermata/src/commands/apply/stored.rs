@@ -22,8 +22,8 @@ pub(super) struct Stored {
     pub(super) quotas: BTreeSet<String>,
     pub(super) params_bytes_max: u64,
     keys: Keys,
-    /// The IDs and groups of all workers. `None` if they were not read.
-    targets: Option<BTreeSet<String>>,
+    /// `None` if they were not read.
+    targets: Option<KnownTargets>,
     pub(super) parents: Parents,
     pub(super) assignments: Assignments,
 }
@@ -74,12 +74,7 @@ impl Stored {
             .iter()
             .any(|it| !targets_of(&it.definition).is_empty())
         {
-            let targets = stored.targets.insert(BTreeSet::new());
-            let servers = async |page: PageQuery| client.servers(&page).await;
-            for_each_item(servers, |it| {
-                targets.extend(it.groups.into_iter().chain([it.id]));
-            })
-            .await?;
+            stored.targets = Some(KnownTargets::read(client).await?);
         }
         stored.assignments.read(client, entries).await?;
         Ok(stored)
@@ -101,17 +96,37 @@ impl Stored {
                 );
                 warn(format, &message);
             }
-            let is_unknown =
-                |it: &&String| self.targets.as_ref().is_some_and(|all| !all.contains(*it));
-            for target in targets_of(definition).iter().filter(is_unknown) {
-                let message = format!(
-                    "{}: {name} targets {target:?}, but no worker has that ID or group; check its \
-                     spelling, or start one with `fermata worker --group`",
-                    origin.place
-                );
-                warn(format, &message);
+            for warning in (self.targets.iter()).flat_map(|it| it.warnings(targets_of(definition)))
+            {
+                warn(format, &format!("{}: {name} {warning}", origin.place));
             }
         }
+    }
+}
+
+/// The IDs and groups of all workers.
+pub(crate) struct KnownTargets(BTreeSet<String>);
+
+impl KnownTargets {
+    pub(crate) async fn read(client: &Client) -> Result<Self, ClientError> {
+        let mut targets = BTreeSet::new();
+        let servers = async |page: PageQuery| client.servers(&page).await;
+        for_each_item(servers, |it| {
+            targets.extend(it.groups.into_iter().chain([it.id]))
+        })
+        .await?;
+        Ok(Self(targets))
+    }
+
+    /// Each follows the name of the event.
+    pub(crate) fn warnings(&self, targets: &[String]) -> impl Iterator<Item = String> {
+        let unknown = targets.iter().filter(|it| !self.0.contains(*it));
+        unknown.map(|target| {
+            format!(
+                "targets {target:?}, but no worker has that ID or group; check its spelling, or \
+                 start one with `fermata worker --group`"
+            )
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! `fermata event`: manages event definitions.
 
+mod quotas;
 mod schedule;
-mod scopes;
 mod set;
 mod view;
 
@@ -10,13 +10,16 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use fermata_api::events::EventDefinition;
+use fermata_api::incidents::CancelRequest;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
+use fermata_ids::amount::plural;
 use futures_util::{StreamExt, stream};
 
 use super::apply::{EventWriter, WRITES_MAX, found, progress, warn_about};
 use super::batch::for_each;
 use super::import::{self, ImportArgs};
+use super::job::cancel_all;
 use super::pagination::ListArgs;
 use crate::config::arguments::id;
 use crate::config::definitions::{self, Definition, ERRORS_MAX, Entry};
@@ -61,7 +64,7 @@ In TOML:
 Each event replaces the stored one entirely, so omitted fields get their defaults. Other events are
 unchanged. All files are read and validated before the first event is sent.
 
-`targets` lists servers or groups (`fermata worker --group main`). Without it, any server may run
+`targets` lists workers or groups (`fermata worker --group main`). Without it, any worker may run
 the jobs. With `revision`, a stored event is replaced only if its revision matches.
 `fermata apply` also takes quotas, categories and settings, and has a dry run.
 
@@ -76,7 +79,7 @@ Examples:
     },
     /// Convert events from another system into a file for `fermata apply`
     Import(ImportArgs),
-    /// List events with their pauses, last results and next runs
+    /// List events with their status, backlog, last results and next runs
     List(ListArgs),
     /// Show an event and its last 20 results
     #[command(visible_alias = "get")]
@@ -97,7 +100,7 @@ Examples:
         #[arg(required = true, value_parser = id)]
         id: Vec<String>,
     },
-    /// Delete events; their queued jobs are aborted when they reach the head of the queue
+    /// Delete events and abort their waiting jobs; running jobs continue
     Delete {
         /// Event ids
         #[arg(required = true, value_parser = id)]
@@ -118,14 +121,33 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
             EventAction::Disable { id } => set_enabled(&client, id, false, printer).await,
             EventAction::Delete { id } => {
                 for_each(id, printer.format, async |id| {
-                    let deleted = client.delete_event(id).await;
-                    deleted.map_err(|error| CommandError::for_item("event", id, error))?;
-                    let response = serde_json::json!({ "deleted": id });
-                    printer.show_next(&response, |_| format!("{id} deleted\n"))
+                    delete(&client, id, printer).await
                 })
                 .await
             }
         }
+    })
+}
+
+async fn delete(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
+    let failed = |error| CommandError::for_item("event", id, error);
+    let mut backlog = CancelRequest::default();
+    (backlog.event, backlog.dry_run) = (Some(id.to_owned()), true);
+    // The deletion itself aborts the jobs that could start, so they are counted first.
+    let waiting = cancel_all(client, backlog.clone(), |_| {})
+        .await
+        .map_err(failed)?;
+    client.delete_event(id).await.map_err(failed)?;
+    // The others would stay in their queues until their turn comes.
+    backlog.dry_run = false;
+    let aborted = waiting.max(cancel_all(client, backlog, |_| {}).await.map_err(failed)?);
+    let response = serde_json::json!({ "deleted": id, "aborted": aborted });
+    printer.show_next(&response, |_| match aborted {
+        0 => format!("{id} deleted\n"),
+        _ => format!(
+            "{id} deleted, and {} aborted\n",
+            plural(aborted, "waiting job")
+        ),
     })
 }
 

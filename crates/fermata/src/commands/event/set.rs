@@ -11,6 +11,7 @@ use fermata_server::normalize::cron_expression;
 use serde::Serialize;
 
 use super::schedule;
+use crate::commands::apply::KnownTargets;
 use crate::commands::apply::{Outcome, found};
 use crate::config::arguments::{Clearable, id, key, number, or_none, priority};
 use crate::config::definitions::read_params;
@@ -62,7 +63,7 @@ pub(super) struct SetArgs {
     /// Abort a job that has not started after this time; 0 means now or never
     #[arg(long, value_name = "DURATION|none", value_parser = or_none(seconds(0..=DURATION_S_MAX)))]
     queue_timeout: Option<Clearable<u64>>,
-    /// Servers and groups that may run its jobs, replacing the earlier ones; may be repeated
+    /// Workers and groups that may run its jobs, replacing the earlier ones; may be repeated
     #[arg(long, alias = "target", value_name = "ID,…|none", value_delimiter = ',', value_parser = id)]
     targets: Vec<String>,
     /// Default priority of its jobs, from -100 to 100
@@ -135,7 +136,14 @@ pub(super) async fn run(
             stored => break (old, stored?),
         }
     };
-    let warnings = std::mem::take(&mut event.warnings);
+    let mut warnings = std::mem::take(&mut event.warnings);
+    // The event is saved, so a failed lookup must not fail the command.
+    if !args.targets.is_empty()
+        && let Ok(known) = KnownTargets::read(client).await
+    {
+        let unknown = known.warnings(&event.targets);
+        warnings.extend(unknown.map(|it| format!("event {:?} {it}", args.id)));
+    }
     for warning in &warnings {
         warn(printer.format, warning);
     }

@@ -1,19 +1,20 @@
-//! `fermata event list` and `show`: definitions with their pauses and last results.
+//! `fermata event list` and `show`: definitions with their status and last results.
 
 use fermata_api::events::{EventDefinition, EventResult, StartAction};
 use fermata_api::jobs::JobState;
 use fermata_api::limits::{JobLimit, Limit};
-use fermata_client::{Client, ClientError};
+use fermata_client::Client;
 
+use super::quotas::Quotas;
 use super::schedule;
-use super::scopes::Scopes;
 use crate::commands::impact::unless_refused;
 use crate::commands::pagination::{ListArgs, show_page};
+use crate::config::time::now;
 use crate::error::CommandError;
 use crate::output::limits::limit;
-use crate::output::pauses;
 use crate::output::printer::{Format, Printer, Tone};
 use crate::output::table::{Cell, Line, cell, enabled, fields, maybe, of, table};
+use crate::output::{flow, pauses};
 use crate::text::json_name;
 
 pub(super) async fn list(
@@ -24,9 +25,9 @@ pub(super) async fn list(
     let page = list
         .fetch_unfiltered(async |query| client.list_events_with_status(&query).await)
         .await?;
-    let scopes = scopes_for_text(client, printer).await?;
+    let quotas = Quotas::read(client, printer.format).await?;
     show_page(printer, &page, |printer| {
-        let rows = Vec::from_iter(page.items.iter().map(|event| row(event, &scopes)));
+        let rows = Vec::from_iter(page.items.iter().map(|event| row(event, &quotas)));
         let heading = [
             "EVENT",
             "ENABLED",
@@ -49,13 +50,13 @@ pub(super) async fn list(
 /// JSON output has no list of results, so that it remains a valid file for `apply`.
 pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
     let event = client.get_event_with_status(id).await?;
-    let scopes = scopes_for_text(client, printer).await?;
+    let quotas = Quotas::read(client, printer.format).await?;
     let mut results = None;
     if printer.format == Format::Text && event.last_result.is_some() {
         results = unless_refused(client.event_results(id).await)?;
     }
     printer.show(&event, |printer| {
-        let mut text = details(&event, &scopes, printer);
+        let mut text = details(&event, &quotas, printer);
         text += &schedule::not_run_table(&event, printer);
         if let Some(results) = results {
             let rows = Vec::from_iter(results.items.iter().map(result_row));
@@ -66,28 +67,18 @@ pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<
     })
 }
 
-async fn scopes_for_text(client: &Client, printer: Printer) -> Result<Scopes, ClientError> {
-    match printer.format {
-        Format::Text => Scopes::read(client).await,
-        Format::Json => Ok(Scopes::default()),
-    }
-}
-
-fn row(event: &EventDefinition, scopes: &Scopes) -> [Cell; 13] {
-    let quota = scopes.quota(event.quota.as_deref(), &event.limits);
+fn row(event: &EventDefinition, quotas: &Quotas) -> [Cell; 13] {
+    let quota = quotas.of(event.quota.as_deref(), &event.limits);
     let max = event.max.map(|max| format!("max {max}"));
     let limits = Vec::from_iter(max.into_iter().chain(summary(quota, &event.limits)));
     let last_result = event.last_result.as_ref().map(|it| {
         let (tone, text) = outcome(it);
         Cell::new(tone, format!("{text} at {}", it.ended_at))
     });
-    let holds = scopes.holds(event);
-    let status = if holds.is_empty() {
-        Cell::default()
-    } else if holds.iter().all(|hold| hold.spares_steps) {
-        Cell::new(Tone::Busy, "runs only as a step")
-    } else {
-        pauses::paused()
+    let status = match (&event.condition, &event.pause) {
+        // Nodes before 0.7.0 report only the event's own pause.
+        (None, Some(_)) => pauses::paused(),
+        (condition, _) => flow::status(condition.as_ref(), None),
     };
     [
         maybe(event.id.as_ref()),
@@ -119,10 +110,15 @@ fn outcome(result: &EventResult) -> (Tone, String) {
     }
 }
 
+fn job(result: &EventResult) -> String {
+    let note = if result.expired { " (expired)" } else { "" };
+    format!("{}{note}", result.job)
+}
+
 fn result_row(result: &EventResult) -> [Cell; 5] {
     let (tone, text) = outcome(result);
     [
-        cell(&result.job),
+        cell(job(result)),
         Cell::new(tone, text),
         maybe(result.started_at),
         cell(result.ended_at),
@@ -159,8 +155,8 @@ fn summary(quota: Option<&str>, own: &[Limit]) -> Vec<String> {
     Vec::from_iter(name.into_iter().chain(limits_in_effect(quota, own)))
 }
 
-fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String {
-    let quota = scopes.quota(event.quota.as_deref(), &event.limits);
+fn details(event: &EventDefinition, quotas: &Quotas, printer: Printer) -> String {
+    let quota = quotas.of(event.quota.as_deref(), &event.limits);
     let mut lines = vec![
         ("event", Some(maybe(event.id.as_ref()))),
         ("title", event.title.as_ref().map(cell)),
@@ -168,7 +164,7 @@ fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String
         ("run", event.run.map(|run| cell(json_name(&run)))),
         ("enabled", Some(enabled(event.enabled))),
     ];
-    lines.extend(status_lines(event, scopes));
+    lines.extend(status_lines(event));
     lines.extend(schedule::lines(event));
     lines.extend([
         ("revision", event.revision.map(cell)),
@@ -201,7 +197,7 @@ fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String
         Some(("replaced", Some(Cell::new(Tone::Faint, text))))
     }));
     lines.extend(event.nodes.iter().map(|node| {
-        let quota = scopes.quota(node.quota.as_deref(), &node.limits);
+        let quota = quotas.of(node.quota.as_deref(), &node.limits);
         let after = (!node.after.is_empty()).then(|| format!("after {}", node.after.join(", ")));
         let params = node
             .params
@@ -222,16 +218,20 @@ fn details(event: &EventDefinition, scopes: &Scopes, printer: Printer) -> String
     fields(printer, lines)
 }
 
-fn status_lines(event: &EventDefinition, scopes: &Scopes) -> Vec<Line> {
-    let held = scopes.holds(event).into_iter();
-    let mut lines =
-        Vec::from_iter(held.map(|it| ("status", Some(Cell::new(Tone::Busy, it.sentence)))));
+fn status_lines(event: &EventDefinition) -> Vec<Line> {
+    let mut lines = match &event.condition {
+        Some(condition) => flow::status_lines(Some(condition), None, now()),
+        None => vec![(
+            "status",
+            event.pause.as_ref().map(|it| cell(pauses::sentence(it))),
+        )],
+    };
     let last_result = event.last_result.as_ref().map(|it| {
         let (tone, text) = outcome(it);
-        Cell::new(tone, format!("{text} at {}, job {}", it.ended_at, it.job))
+        Cell::new(tone, format!("{text} at {}, job {}", it.ended_at, job(it)))
     });
     let last_success = match &event.last_success {
-        Some(it) => Some(cell(format!("{}, job {}", it.ended_at, it.job))),
+        Some(it) => Some(cell(format!("{}, job {}", it.ended_at, job(it)))),
         None => last_result.as_ref().map(|_| cell("none")),
     };
     let warnings = event.warnings.iter();

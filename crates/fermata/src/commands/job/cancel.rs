@@ -5,7 +5,7 @@ use std::time::Instant;
 use clap::ArgGroup;
 use fermata_api::incidents::CancelRequest;
 use fermata_api::jobs::JobState;
-use fermata_client::Client;
+use fermata_client::{Client, ClientError};
 use fermata_ids::amount::plural;
 
 use super::filters::{CommonFilters, warn_of_unknown};
@@ -30,11 +30,12 @@ Examples:
   fermata job cancel import-7 import-8
   fermata job cancel --force import-9   # its holder is gone, but its lease is long
   fermata job cancel --pool cap:salesforce --state queued
+  fermata job cancel --event stock --except stock-7
   fermata job cancel --tenant acme --dry-run"
 )]
 pub(super) struct CancelArgs {
     /// Job ids
-    #[arg(value_parser = id, conflicts_with_all = ["pool", "event", "state", "tenant", "since", "until", "dry_run"])]
+    #[arg(value_parser = id, conflicts_with_all = ["pool", "event", "state", "tenant", "since", "until", "except", "dry_run"])]
     id: Vec<String>,
     /// End running jobs and free their slots at once, although their work may go on; needs the admin
     /// role
@@ -51,6 +52,9 @@ pub(super) struct CancelArgs {
     state: Option<StateFilter>,
     #[command(flatten)]
     filters: CommonFilters,
+    /// Leave these jobs alone, up to 100; may be repeated
+    #[arg(long, value_name = "ID,…", value_delimiter = ',', value_parser = id)]
+    except: Vec<String>,
     /// Only count the jobs that would be cancelled
     #[arg(long)]
     dry_run: bool,
@@ -88,6 +92,7 @@ async fn cancel_matching(
     request.state = args.state.map(Into::into);
     request.tenant.clone_from(&args.filters.tenant);
     (request.since, request.until) = (args.filters.since, args.filters.until);
+    request.except.clone_from(&args.except);
     request.dry_run = args.dry_run;
     let verb = if args.dry_run {
         "would be cancelled"
@@ -95,23 +100,7 @@ async fn cancel_matching(
         "cancelled"
     };
     let report = |jobs| printer.aside(&format!("{} {verb} so far\n", plural(jobs, "job")));
-    let (mut cancelled, mut next_report) = (0, Instant::now());
-    loop {
-        let step = client.cancel_matching(&request).await;
-        if step.is_err() && cancelled > 0 {
-            report(cancelled);
-        }
-        let step = step?;
-        cancelled += step.cancelled;
-        request.before = step.before;
-        if step.before.is_none() {
-            break;
-        }
-        if Instant::now() >= next_report {
-            report(cancelled);
-            next_report = Instant::now() + PROGRESS_INTERVAL;
-        }
-    }
+    let cancelled = cancel_all(client, request.clone(), report).await?;
     if cancelled == 0 {
         warn_of_unknown(client, pool.as_deref(), args.event.as_deref(), printer).await?;
     }
@@ -124,12 +113,37 @@ async fn cancel_matching(
     })
 }
 
+/// Sends every step of a request, and returns the number of jobs. `report` gets the number so far.
+pub(crate) async fn cancel_all(
+    client: &Client,
+    mut request: CancelRequest,
+    report: impl Fn(u64),
+) -> Result<u64, ClientError> {
+    let (mut cancelled, mut next_report) = (0, Instant::now());
+    loop {
+        let step = client.cancel_matching(&request).await;
+        if step.is_err() && cancelled > 0 {
+            report(cancelled);
+        }
+        let step = step?;
+        cancelled += step.cancelled;
+        request.before = step.before;
+        if step.before.is_none() {
+            return Ok(cancelled);
+        }
+        if Instant::now() >= next_report {
+            report(cancelled);
+            next_report = Instant::now() + PROGRESS_INTERVAL;
+        }
+    }
+}
+
 /// Points out the running jobs, which a cancellation without --state leaves alone.
 async fn hint_at_running(client: &Client, mut request: CancelRequest, printer: Printer) {
     if printer.format != Format::Text {
         return;
     }
-    (request.state, request.before, request.dry_run) = (Some(JobState::Active), None, true);
+    (request.state, request.dry_run) = (Some(JobState::Active), true);
     // A hint is no reason to fail the command.
     if client
         .cancel_matching(&request)

@@ -18,7 +18,7 @@ form one group. Permits cannot be rerun.
 Examples:
   fermata job failures --quota openai
   fermata job list --quota openai --group 5c1e09ab
-  fermata job retry --quota openai --group 5c1e09ab
+  fermata job rerun --quota openai --group 5c1e09ab
   fermata job dismiss --quota openai --group 5c1e09ab";
 
 #[derive(Debug, clap::Args)]

@@ -1,4 +1,4 @@
-//! The filter flags of `job list`, `job retry` and `job cancel`.
+//! The filter flags of `job list`, `job rerun` and `job cancel`.
 
 use clap::ValueEnum;
 use fermata_api::jobs::{AbortReason, JobResult, JobSearch};

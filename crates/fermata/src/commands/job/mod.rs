@@ -4,7 +4,7 @@ mod cancel;
 mod failures;
 mod filters;
 mod logs;
-mod retry;
+mod rerun;
 mod steps;
 mod submit;
 mod view;
@@ -17,6 +17,7 @@ use clap::{Subcommand, ValueEnum};
 use fermata_api::jobs::{JobSearch, JobState, Priority};
 use fermata_client::Client;
 
+pub(super) use self::cancel::cancel_all;
 use self::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unknown};
 use super::pagination::{ListArgs, show_page};
 use crate::commands::names::pool_filter;
@@ -100,7 +101,8 @@ enum JobAction {
     #[command(after_help = failures::HELP)]
     Failures(failures::Filters),
     /// Rerun jobs that failed or were aborted
-    Retry(retry::RetryArgs),
+    #[command(visible_alias = "retry")]
+    Rerun(rerun::RerunArgs),
     /// Stop counting failures in the status, without rerunning them
     Dismiss(failures::DismissArgs),
 }
@@ -117,8 +119,8 @@ struct JobListArgs {
     /// Only jobs of this event
     #[arg(long)]
     event: Option<String>,
-    /// Only jobs whose current attempt is on this server
-    #[arg(long)]
+    /// Only jobs whose current attempt is on this worker
+    #[arg(long, value_name = "WORKER")]
     server: Option<String>,
     /// Only jobs that the API keys of this owner submitted
     #[arg(long, value_parser = id)]
@@ -138,9 +140,9 @@ struct JobListArgs {
 enum StateFilter {
     /// Not due yet
     Delayed,
-    /// Waiting for a slot, a rate limit or a server
+    /// Waiting for a slot, a rate limit or a worker
     Queued,
-    /// Assigned to a server, but not yet confirmed
+    /// Assigned to a worker, but not yet confirmed
     Starting,
     /// Running
     Active,
@@ -182,7 +184,7 @@ pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> 
             }
             JobAction::Failures(filters) => failures::list(&client, filters, printer).await,
             JobAction::Dismiss(dismiss) => failures::dismiss(&client, dismiss, printer).await,
-            JobAction::Retry(retry) => retry::run(&client, retry, printer).await,
+            JobAction::Rerun(rerun) => rerun::run(&client, rerun, printer).await,
             JobAction::Cancel(cancel) => cancel::run(&client, cancel, printer).await,
         }
     })

@@ -1,4 +1,4 @@
-//! `fermata job retry`: reruns jobs by id or by filter.
+//! `fermata job rerun`: reruns jobs by id or by filter.
 
 use std::time::{Duration, Instant};
 
@@ -26,8 +26,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug, clap::Args)]
 #[command(
     group = ArgGroup::new("which").required(true).multiple(true).args(["id", "failed", "result", "reason", "group"]),
-    override_usage = "fermata job retry [OPTIONS] <ID>...
-       fermata job retry [OPTIONS] <--failed|--group <ID>|--result <RESULT>|--reason <REASON>>",
+    override_usage = "fermata job rerun [OPTIONS] <ID>...
+       fermata job rerun [OPTIONS] <--failed|--group <ID>|--result <RESULT>|--reason <REASON>>",
     after_help = "\
 A rerun is a new job with the same params, tenant, cost, priority and owner, and it obeys all
 limits. Each job is rerun at most once, so the command is safe to repeat. A submitter reruns only
@@ -39,12 +39,12 @@ later, or use --wait. It is also 4 if every match is a step that a script submit
 that has ended, since those cannot be rerun.
 
 Examples:
-  fermata job retry import-7
-  fermata job retry --quota openai --group 5c1e09ab
-  fermata job retry --event sync --failed --since 12h --dry-run
-  fermata job retry --event sync --failed --since 12h --wait"
+  fermata job rerun import-7
+  fermata job rerun --quota openai --group 5c1e09ab
+  fermata job rerun --event sync --failed --since 12h --dry-run
+  fermata job rerun --event sync --failed --since 12h --wait"
 )]
-pub(super) struct RetryArgs {
+pub(super) struct RerunArgs {
     /// Job ids
     #[arg(value_parser = id, conflicts_with_all = [
         "pool", "event", "tenant", "since", "until", "failed", "result", "reason", "group", "again", "dry_run", "wait",
@@ -73,7 +73,7 @@ pub(super) struct RetryArgs {
 
 pub(super) async fn run(
     client: &Client,
-    args: &RetryArgs,
+    args: &RerunArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
     if args.id.is_empty() {
@@ -97,7 +97,7 @@ pub(super) async fn run(
 
 async fn retry_matching(
     client: &Client,
-    args: &RetryArgs,
+    args: &RerunArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
     let mut request = RetryRequest::default();

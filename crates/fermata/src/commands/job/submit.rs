@@ -58,8 +58,8 @@ pub(super) struct SubmitArgs {
     limits: Option<String>,
     #[command(flatten)]
     launch: LaunchArgs,
-    /// Server or group that may run the job, replacing the event's targets; may be repeated
-    #[arg(long = "target", value_name = "SERVER|GROUP", value_parser = id)]
+    /// Worker or group that may run the job, replacing the event's targets; may be repeated
+    #[arg(long = "target", value_name = "WORKER|GROUP", value_parser = id)]
     targets: Vec<String>,
     /// If a job of the event with this key is waiting, return it instead of submitting another
     #[arg(long, value_name = "KEY", value_parser = key, requires = "event")]
@@ -93,7 +93,7 @@ pub(super) struct SubmitArgs {
         requires_all = ["replace", "delay_s"]
     )]
     delay_max: Option<u64>,
-    /// Run the job on a server (the default) or in the caller. A caller must send heartbeats, which
+    /// Run the job on a worker (`server`, the default) or in the caller. A caller must send heartbeats, which
     /// this command does not do
     #[arg(long, value_enum, value_name = "EXECUTOR")]
     executor: Option<ExecutorArg>,

@@ -25,7 +25,7 @@ Only the secret goes to stdout, so it can be redirected to a key file. Run `umas
 Roles:
   viewer     reads everything except keys, backups and the audit log
   submitter  also submits jobs, and cancels or executes its own
-  worker     also registers servers and executes their jobs
+  worker     also registers workers and executes their jobs
   billing    only assigns plans, grants credits and reads tenants, in each --quota
   admin      has no restrictions
 
@@ -52,7 +52,7 @@ pub(super) struct CreateArgs {
     /// Set safe restrictions for a cluster that several teams share
     #[arg(long)]
     isolated: bool,
-    /// Share jobs and servers with the other keys of this owner [default: the key's id]
+    /// Share jobs and workers with the other keys of this owner [default: the key's id]
     #[arg(long, value_name = "ID", value_parser = arguments::id)]
     owner: Option<String>,
     /// Let a submitter set limits on a job, bypassing the event's
@@ -67,7 +67,7 @@ pub(super) struct CreateArgs {
     /// Restrict a submitter or billing key to this quota; may be repeated
     #[arg(long = "quota", value_name = "NAME", value_parser = arguments::key)]
     quotas: Vec<String>,
-    /// Restrict a worker to this server
+    /// Restrict a worker key to this worker id
     #[arg(long, value_name = "ID", value_parser = arguments::id)]
     server: Option<String>,
     #[command(flatten)]
@@ -81,7 +81,7 @@ struct RestrictionArgs {
     /// all, or own: only the owner's jobs, and the key's events, quotas and pools
     #[arg(long, value_name = "SCOPE", value_parser = read_scope)]
     read: Option<ReadScope>,
-    /// Run a submitter's jobs only on this server or group; may be repeated
+    /// Run a submitter's jobs only on this worker or group; may be repeated
     #[arg(long = "target", value_name = "ID", value_parser = arguments::id)]
     targets: Vec<String>,
     /// Allow a submitter only permits, and no jobs on workers

@@ -78,7 +78,7 @@ Stopping jobs:
   the job's description, unless the cluster has already aborted the job as server_lost.
 
 Shutdown:
-  SIGTERM, SIGINT and `fermata server drain` drain the worker: it accepts no new jobs, finishes the
+  SIGTERM, SIGINT and `fermata workers drain` drain the worker: it accepts no new jobs, finishes the
   running ones and exits. Unconfirmed jobs are requeued. After the drain timeout, remaining jobs get
   SIGTERM, then SIGKILL, and are reported. If the cluster is unreachable, the worker retries its
   reports until the drain timeout. A second signal kills and reports running jobs, then exits. A
@@ -98,7 +98,7 @@ Shutdown:
 Exit codes:
   0         drained: all jobs finished and were reported
   1         jobs were stopped, results were not reported, or the worker failed
-  4         superseded by a newer worker for the same server, or rejected by the cluster; running
+  4         superseded by a newer worker with the same id, or rejected by the cluster; running
             jobs were killed. Do not restart it (systemd: RestartPreventExitStatus=4), or the two
             workers will keep superseding each other
   5         the nodes' certificates could not be verified at startup
@@ -112,8 +112,8 @@ Examples:
 pub(crate) struct WorkerArgs {
     #[command(flatten)]
     remote: RemoteArgs,
-    /// Server id to register as. A newer worker with the same id waits if this one is draining, and
-    /// otherwise supersedes it, which kills its jobs [default with --event: the API key's server, or an id unique to this process]
+    /// Id to register as. A newer worker with the same id waits if this one is draining, and
+    /// otherwise supersedes it, which kills its jobs [default with --event: the API key's worker, or an id unique to this process]
     #[arg(
         long,
         env = "FERMATA_SERVER",
@@ -122,7 +122,7 @@ pub(crate) struct WorkerArgs {
         required_unless_present = "events"
     )]
     server: Option<String>,
-    /// Take only the jobs of this event, if its targets allow this server; may be repeated
+    /// Take only the jobs of this event, if its targets allow this worker; may be repeated
     #[arg(
         long = "event",
         env = "FERMATA_EVENTS",

@@ -38,14 +38,7 @@ fn populate(nodes: &Nodes) -> String {
 
 fn state(nodes: &Nodes) -> [Value; 5] {
     let queue = "job list --pool event:queued --state queued";
-    [
-        "event list",
-        queue,
-        "pool windows",
-        "override list",
-        "key list",
-    ]
-    .map(|command| {
+    ["export", queue, "pool windows", "override list", "key list"].map(|command| {
         let mut page = nodes.json(0, &command.split(' ').collect::<Vec<_>>());
         let first = page["items"][0].as_object_mut().expect(command);
         // The window's fields depend on the time of the request, and the event's on the load.

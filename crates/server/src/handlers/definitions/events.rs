@@ -15,7 +15,7 @@ use fermata_pool::triggers::EventTriggers;
 use http::{HeaderMap, StatusCode};
 
 use crate::convert::visibility::{Visibility, select};
-use crate::convert::{event_status, from_api, rejections, to_api, triggers};
+use crate::convert::{event_condition, event_status, from_api, rejections, to_api, triggers};
 use crate::handlers::revisions::{Resource, with_etag};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -143,12 +143,12 @@ pub(crate) async fn list(
     principal: Principal,
     Query(query): Query<EventsQuery>,
 ) -> Response {
-    let status_at = (query.status == Some(true)).then(|| app.replica.now());
+    let extras = Extras::new(&app, query.status, query.condition);
     let events = |pool: &Pool, after: &str, most| {
         let names = principal.visibility().events(pool);
         select(names, after, pool.events(after), |id| pool.event(id))
             .take(most)
-            .map(|stored| view(pool, &stored, &principal, status_at))
+            .map(|stored| view(pool, &stored, &principal, extras))
             .collect()
     };
     let query = PageQuery {
@@ -169,27 +169,46 @@ fn read(
     id: &str,
     query: EventQuery,
 ) -> Result<EventDefinition, ApiError> {
-    let status_at = (query.status == Some(true)).then(|| app.replica.now());
+    let extras = Extras::new(app, query.status, query.condition);
     let event = app.replica.read(|pool| {
         pool.event(id)
             .filter(|_| principal.visibility().sees_event(pool, id))
-            .map(|stored| view(pool, &stored, principal, status_at))
+            .map(|stored| view(pool, &stored, principal, extras))
     });
     let mut event = event.ok_or_else(|| missing(id))?;
     triggers::add_next_runs(&app.replica, &mut event);
     Ok(event)
 }
 
-/// Released clients reject unknown fields of an event, so its status is added only on request.
+/// Released clients reject unknown fields of an event, so these are added only on request.
+#[derive(Clone, Copy)]
+struct Extras {
+    status_at: Option<Instant>,
+    condition_at: Option<Instant>,
+}
+
+impl Extras {
+    fn new(app: &AppState, status: Option<bool>, condition: Option<bool>) -> Self {
+        let now_if = |flag| (flag == Some(true)).then(|| app.replica.now());
+        Self {
+            status_at: now_if(status),
+            condition_at: now_if(condition),
+        }
+    }
+}
+
 fn view(
     pool: &Pool,
     stored: &Stored<'_, Event>,
     principal: &Principal,
-    status_at: Option<Instant>,
+    extras: Extras,
 ) -> EventDefinition {
     let mut event = principal.redact(to_api::event(pool, stored));
     principal.visibility().redact_event(pool, &mut event);
-    if let Some(at) = status_at {
+    let condition =
+        |at| event_condition::condition(pool, stored.definition, &principal.visibility(), at);
+    event.condition = extras.condition_at.map(condition);
+    if let Some(at) = extras.status_at {
         let id = &stored.definition.id;
         event_status::add_status(pool, id, &principal.visibility(), at, &mut event);
     }

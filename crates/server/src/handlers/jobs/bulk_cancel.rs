@@ -6,10 +6,12 @@
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
+use fermata_api::excerpt::excerpt;
 use fermata_api::incidents::{CancelProgress, CancelRequest};
 use fermata_api::jobs::{JobSearch, JobState};
-use fermata_api::problem::ProblemDetails;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
+use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::Outcome;
@@ -37,17 +39,19 @@ pub(crate) async fn step(
     app.confirm(deadline).await?;
     let mut progress = CancelProgress::default();
     let commands: Vec<Command> = app.replica.read(|pool| {
+        let spared = spared(pool, &body.except, before.is_none())?;
         let page = pool.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
         progress.before = page.next.map(|number| number.0);
         let jobs = page
             .jobs
             .iter()
-            .filter(|it| filter.state.is_some() || is_waiting(it));
-        jobs.map(|it| Command::Cancel {
+            .filter(|it| filter.state.is_some() || is_waiting(it))
+            .filter(|it| !spared.contains(&it.number));
+        let commands = jobs.map(|it| Command::Cancel {
             job: Box::from(&*it.job.id),
-        })
-        .collect()
-    });
+        });
+        Ok::<_, ProblemDetails>(commands.collect())
+    })?;
     if body.dry_run {
         progress.cancelled = commands.len() as u64;
         return Ok(json(StatusCode::OK, &progress));
@@ -64,6 +68,27 @@ pub(crate) async fn step(
         tracing::info!(jobs = progress.cancelled, ?filter, %actor, "jobs cancelled");
     }
     Ok(json(StatusCode::OK, &progress))
+}
+
+/// A misspelt ID would cancel the job that it was meant to spare. Later steps may find that job evicted.
+fn spared(
+    pool: &Pool,
+    ids: &[String],
+    is_first_step: bool,
+) -> Result<Vec<JobNumber>, ProblemDetails> {
+    let unknown = ids.iter().position(|id| pool.job(id).is_none());
+    if let Some(at) = unknown.filter(|_| is_first_step) {
+        let detail = format!(
+            "job {:?} not found, so nothing was cancelled",
+            excerpt(&ids[at])
+        );
+        let problem = ProblemDetails::new(ErrorCode::UnknownJob, detail);
+        return Err(problem.with_field(format!("except[{at}]")));
+    }
+    Ok(ids
+        .iter()
+        .filter_map(|id| Some(pool.job(id)?.number))
+        .collect())
 }
 
 pub(in crate::handlers) fn is_waiting(view: &JobView<'_>) -> bool {

@@ -11,9 +11,9 @@ use fermata_pool::time::Instant;
 use http::StatusCode;
 
 use super::rate::retry_delay_ms;
+use crate::convert::full_queue;
 use crate::convert::visibility::Visibility;
 use crate::convert::{named_quotas, pools, reasons, takes, to_api};
-use crate::handlers::full_queue;
 use crate::handlers::rate_headers::{self, Rate, with_rate};
 use crate::protocol::response::{self, json};
 use crate::state::AppState;

@@ -43,9 +43,10 @@ async fn own_reader_sees_its_pauses_without_authors_and_no_results() {
         node.expect(200, ROOT, &format!("PUT /v1/events/{event}"), json!({}))
             .await;
     }
-    let launch = json!({"id": "secret", "event": "mine", "delay_s": 600});
+    let launch = json!({"id": "secret", "event": "mine", "executor": "caller", "confirm": true});
     node.expect(201, ROOT, "POST /v1/jobs", launch).await;
-    node.expect(200, ROOT, "POST /v1/jobs/secret/cancel", json!({}))
+    let failure = json!({"attempt": 1, "code": 1, "description": "no password"});
+    node.expect(200, ROOT, "POST /v1/jobs/secret/completed", failure)
         .await;
     for event in ["mine", "theirs"] {
         node.expect(200, ROOT, &format!("PUT /v1/pauses/{event}"), json!({}))
@@ -63,6 +64,9 @@ async fn own_reader_sees_its_pauses_without_authors_and_no_results() {
         ("events/mine?status=true", "author"),
         ("events?status=true", "secret"),
         ("events/mine/results", "secret"),
+        ("events?condition=true", "secret"),
+        ("events?condition=true", "password"),
+        ("events?condition=true", "bootstrap"),
     ] {
         for (key, is_shown) in [(&*key, false), (ROOT, true)] {
             let body = node

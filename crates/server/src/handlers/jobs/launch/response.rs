@@ -15,9 +15,9 @@ use http::{HeaderValue, StatusCode};
 use serde::{Serialize, Serializer};
 
 use super::list::in_batch;
+use crate::convert::full_queue::{self, Cause};
 use crate::convert::visibility::Visibility;
 use crate::convert::{meta_log, pools, reasons, summary, to_api};
-use crate::handlers::full_queue::{self, Cause};
 use crate::handlers::operation::Launched;
 use crate::handlers::rate_headers::{self, Rate, with_rate};
 use crate::protocol::response::{self, json, large_json};

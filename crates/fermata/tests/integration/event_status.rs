@@ -1,0 +1,198 @@
+//! What the status of events, pools and queues says, and the commands that clear a backlog (S214, S215).
+
+use serde_json::json;
+
+use crate::harness::{Cluster, ok, wait_for, words};
+
+/// The labels of an event's status.
+fn labels(cluster: &Cluster, event: &str) -> Vec<String> {
+    let shown = cluster.json(&["event", "show", event]);
+    let reasons = shown["condition"]["reasons"].as_array().cloned();
+    let labels = reasons.into_iter().flatten();
+    labels
+        .filter_map(|it| Some(it["label"].as_str()?.to_owned()))
+        .collect()
+}
+
+#[test]
+fn pause_of_a_categorys_quota_hides_no_missing_worker() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml(
+        "quotas: [{name: vendor, max: 5}]
+categories: [{id: crm, limits: [{type: job, cap_key: vendor}]}]
+events: [{id: stock, category: crm}]",
+    );
+    assert_eq!(labels(&cluster, "stock"), [""; 0]);
+    ok(&cluster, "pause vendor", "");
+    assert_eq!(labels(&cluster, "stock"), ["paused"]);
+    ok(&cluster, "job submit stock --count 37", "");
+    ok(&cluster, "event list", "paused, no_worker  0        37");
+    ok(
+        &cluster,
+        "event show stock",
+        "paused: quota \"vendor\" is paused",
+    );
+    let event = cluster.json(&words("event show stock"));
+    assert_eq!(event["condition"]["reasons"][0]["scope"], "cap:vendor");
+}
+
+#[test]
+fn scheduled_workflow_says_what_would_stop_its_steps() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml(
+        "events:
+  - {id: stock}
+  - {id: report}
+  - id: nightly
+    type: workflow
+    run: cluster
+    schedule: 0 0 29 2 *
+    nodes: [{id: first, event: stock}, {id: last, event: report, after: [first]}]",
+    );
+    assert_eq!(labels(&cluster, "stock"), [""; 0]);
+    assert_eq!(labels(&cluster, "nightly"), ["no_worker"]);
+    let _stock = cluster.worker("w1", &words("--event stock"), "true");
+    wait_for("the first step's worker", || {
+        let shown = ok(&cluster, "event show nightly", "").stdout;
+        shown
+            .contains("step \"last\": its next run needs a worker")
+            .then_some(())
+    });
+    let _report = cluster.worker("w2", &words("--event report"), "echo no rows >&2; exit 3");
+    wait_for("both workers", || {
+        labels(&cluster, "nightly").is_empty().then_some(())
+    });
+
+    cluster
+        .run_line("job submit nightly --id night --wait end")
+        .assert_exit(1, "");
+    ok(
+        &cluster,
+        "event show nightly",
+        "failing: its last job failed",
+    );
+    ok(&cluster, "pause event:stock", "");
+    assert_eq!(labels(&cluster, "nightly"), ["paused", "failing"]);
+    ok(&cluster, "job rerun night", "");
+    ok(&cluster, "event disable report", "");
+    ok(&cluster, "event show nightly", "step \"last\" will fail");
+    assert!(labels(&cluster, "report").contains(&"disabled".to_owned()));
+}
+
+#[test]
+fn failures_and_a_backoff_show_together() {
+    let cluster = Cluster::start();
+    ok(&cluster, "quota set vendor --max 5", "");
+    ok(&cluster, "event set stock --quota vendor", "");
+    cluster
+        .run_line("exec --quota vendor -- false")
+        .assert_exit(1, "");
+    ok(&cluster, "quota list", "failed_permits");
+    cluster
+        .run_line("exec --event stock -- false")
+        .assert_exit(1, "");
+    ok(&cluster, "backoff set vendor --for 1h", "");
+    ok(&cluster, "quota list", "failing, backing_off");
+}
+
+#[test]
+fn result_says_when_its_job_is_gone() {
+    let cluster = Cluster::start();
+    ok(&cluster, "event set stock", "");
+    ok(&cluster, "settings set retention_s=1", "");
+    let _worker = cluster.worker("w1", &[], "true");
+    wait_for("a job that takes the ID", || {
+        ok(&cluster, "job submit stock --id nightly --wait end", "");
+        let shown = ok(&cluster, "event show stock", "").stdout;
+        shown.contains("nightly:1  succeeded").then_some(())
+    });
+    ok(&cluster, "settings set failed_retention_s=0", "");
+    wait_for("the eviction", || {
+        // Only an entry evicts jobs.
+        ok(&cluster, "take clock --rate 1000/1", "");
+        let event = cluster.json(&words("event show stock"));
+        (event["last_result"]["expired"] == true).then_some(())
+    });
+    ok(&cluster, "event show stock", "job nightly (expired)");
+}
+
+#[test]
+fn full_queue_names_who_fills_it() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml(
+        "quotas:
+  - {name: vendor, max: 5, queue: 4}
+  - {name: org, queue: 4}
+  - {name: big, parents: [org]}
+  - {name: small, parents: [org]}
+events:
+  - {id: stock, quota: vendor}
+  - {id: invoices, quota: vendor}
+  - {id: import, quota: big}
+  - {id: mail, quota: small}",
+    );
+    let is_named = |event: &str, quota: &str, filler: &str| {
+        cluster
+            .run_line(&format!("job submit {event}"))
+            .assert_exit(4, filler);
+        ok(&cluster, &format!("quota show {quota}"), filler);
+        ok(&cluster, &format!("event show {event}"), filler);
+        ok(&cluster, "quota list", "queue_full");
+    };
+    ok(&cluster, "job submit stock --tenant acme --count 4", "");
+    is_named(
+        "invoices",
+        "vendor",
+        "tenant \"acme\" has 4 of the 4 queued; set per_tenant.queue",
+    );
+    ok(&cluster, "pause event:stock", "");
+    is_named(
+        "invoices",
+        "vendor",
+        "the paused event \"stock\" has 4 of the 4 queued; to leave room",
+    );
+    ok(&cluster, "job submit import --count 3", "");
+    ok(&cluster, "job submit mail", "");
+    is_named(
+        "mail",
+        "org",
+        "quota \"big\" has 3 of the 4 queued; lower its queue",
+    );
+}
+
+#[test]
+fn backlog_is_cancelled_except_the_named_jobs() {
+    let cluster = Cluster::start();
+    ok(&cluster, "event set stock", "");
+    ok(&cluster, "job submit stock --id stock --count 9", "");
+    cluster
+        .run_line("job cancel --event stock --except stock-7,stok-8")
+        .assert_exit(3, "\"stok-8\" not found, so nothing was cancelled");
+    ok(
+        &cluster,
+        "job cancel --event stock --except stock-7 --except stock-8",
+        "7 jobs cancelled",
+    );
+    assert_eq!(cluster.json(&words("job show stock-7"))["state"], "queued");
+
+    ok(&cluster, "job submit stock --id later --delay 1h", "");
+    let deleted = cluster.json(&words("event delete stock"));
+    assert_eq!(deleted, json!({"deleted": "stock", "aborted": 3}));
+    for id in ["stock-7", "stock-8", "later"] {
+        assert_eq!(cluster.json(&["job", "show", id])["state"], "aborted");
+    }
+}
+
+#[test]
+fn set_warns_of_an_unknown_target() {
+    let cluster = Cluster::start();
+    let _worker = cluster.worker("w1", &words("--group eu"), "true");
+    ok(&cluster, "event set stock", "");
+    ok(&cluster, "job submit stock --wait end", "");
+    let warnings = ok(&cluster, "event set stock --targets eu,typo", "").stderr;
+    assert!(
+        warnings.contains("targets \"typo\", but no worker has that ID"),
+        "{warnings}"
+    );
+    assert!(!warnings.contains("\"eu\""), "{warnings}");
+}

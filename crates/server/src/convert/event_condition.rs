@@ -1,0 +1,161 @@
+//! Sums up what holds up an event's jobs, or went wrong with the last one (S214).
+
+use std::collections::BTreeSet;
+
+use fermata_api::condition::{Condition, ConditionState as State, Reason, Severity};
+use fermata_pool::Pool;
+use fermata_pool::command::{Event, EventKind};
+use fermata_pool::id::ScopeId;
+use fermata_pool::query::JobError;
+use fermata_pool::time::Instant;
+
+use super::visibility::Visibility;
+use super::{event_status, full_queue, pools, reasons, status};
+
+/// Bound the time for which a list of events holds the read lock.
+const STEP_EVENTS_MAX: usize = 32;
+const WORKFLOWS_SEARCHED_MAX: usize = 10_000;
+
+pub(crate) fn condition(
+    pool: &Pool,
+    event: &Event,
+    visibility: &Visibility,
+    at: Instant,
+) -> Condition {
+    let reader = Reader {
+        pool,
+        visibility,
+        at,
+    };
+    let is_scheduled = event.enabled && pool.schedule_state(&event.id).is_some();
+    let mut found = reader.holds(event, is_scheduled.then_some(&event.targets));
+    for reason in &mut found {
+        reader.note_spared_steps(event, reason);
+    }
+    found.extend(reader.of_steps(event, is_scheduled));
+    found.extend(reader.last_failure(event));
+    if !event.enabled {
+        let mut disabled = reason("disabled", State::Paused, Severity::Info);
+        "new jobs are rejected".clone_into(&mut disabled.message);
+        found.push(disabled);
+    }
+    // Several queues, or several steps, often wait for the same thing.
+    let mut seen = BTreeSet::new();
+    found.retain(|it| {
+        let targets = (it.code == reasons::NO_SERVER).then(|| it.targets.clone());
+        seen.insert(targets.ok_or_else(|| it.message.clone()))
+    });
+    status::summarize(found)
+}
+
+fn reason(code: &str, state: State, severity: Severity) -> Reason {
+    let mut shown = Reason::default();
+    (shown.code, shown.state, shown.severity) = (code.to_owned(), state, severity);
+    shown
+}
+
+/// Whether a reason concerns the event's own pool, which its steps do not use (S9).
+fn spares_steps(event: &Event, reason: &Reason) -> bool {
+    reason.code != "pause" && reason.scope == Some(ScopeId::Event(&event.id).name())
+}
+
+#[derive(Clone, Copy)]
+struct Reader<'a> {
+    pool: &'a Pool,
+    visibility: &'a Visibility,
+    at: Instant,
+}
+
+impl Reader<'_> {
+    /// `scheduled_on` has the targets of the event's next scheduled job, if it has one.
+    fn holds(self, event: &Event, scheduled_on: Option<&Vec<Box<str>>>) -> Vec<Reason> {
+        let Self {
+            pool, visibility, ..
+        } = self;
+        let stalls = pool.event_reasons(event, self.at).into_iter();
+        let mut found = Vec::from_iter(stalls.map(|it| reasons::convert(pool, &it, visibility).1));
+        // A pool's status stands beside its override, but an event's does not.
+        for reason in found.iter_mut().filter(|it| it.code == "override") {
+            let id = reason.scope.as_deref().unwrap_or_default();
+            let no_slots = pool.override_of_max(id).filter(|it| it.amount == Some(0));
+            if let Some(stored) = no_slots.or_else(|| pool.override_of_rate(id)) {
+                reason.message += &format!(" {}", pools::overridden(pool, id, stored).standing());
+            }
+        }
+        let own_pool = pool.scopes_of_event(event).into_iter().next();
+        found.extend(own_pool.and_then(|(id, _)| full_queue::reason(pool, &id, visibility)));
+        // Without a schedule, an idle event may be meant for `exec`, which needs no worker.
+        if let Some(targets) = scheduled_on.filter(|_| event.kind == EventKind::Event)
+            && visibility.is_all()
+            && !pool.has_server_for(&event.id, targets)
+            && found.iter().all(|it| it.code != reasons::NO_SERVER)
+        {
+            let mut lack = reason(reasons::NO_SERVER, State::Blocked, Severity::Warning);
+            lack.targets = Vec::from_iter(targets.iter().map(ToString::to_string));
+            lack.message = format!(
+                "its next run needs a worker{}, and none is available",
+                reasons::in_targets(&lack.targets)
+            );
+            found.push(lack);
+        }
+        found
+    }
+
+    fn note_spared_steps(self, event: &Event, reason: &mut Reason) {
+        let has_step = |it: &&Event| {
+            it.nodes
+                .iter()
+                .any(|it| it.event.as_ref() == Some(&event.id))
+        };
+        let events = self.pool.events("").take(WORKFLOWS_SEARCHED_MAX);
+        if reason.code == "override"
+            && spares_steps(event, reason)
+            && let Some(workflow) = events.map(|it| it.definition).find(has_step)
+            && self.visibility.sees_event(self.pool, &workflow.id)
+        {
+            let id = &workflow.id;
+            reason.message += &format!(", but the event still runs as a step of workflow \"{id}\"");
+            reason.label = Some("runs only as a step".to_owned());
+        }
+    }
+
+    /// What would stop the steps of a workflow that the cluster runs.
+    fn of_steps(self, workflow: &Event, is_scheduled: bool) -> Vec<Reason> {
+        let pool = self.pool;
+        let nodes = pool.event_graph(&workflow.id).map(|_| &workflow.nodes);
+        let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
+        let steps = nodes.into_iter().flatten().filter_map(|node| {
+            let id = node.event.as_deref().filter(|id| seen.insert(*id))?;
+            let is_visible = self.visibility.sees_event(pool, id);
+            is_visible.then(|| (&node.id, id, pool.event(id).map(|it| it.definition)))
+        });
+        for (node, id, event) in steps.take(STEP_EVENTS_MAX) {
+            let Some(event) = event.filter(|it| it.enabled) else {
+                let mut broken = reason("step_unavailable", State::Blocked, Severity::Warning);
+                broken.message = format!(
+                    "step \"{node}\" will fail, because event \"{id}\" is missing or disabled"
+                );
+                found.push(broken);
+                continue;
+            };
+            let inherits_targets = event.targets.is_empty();
+            let targets = &if inherits_targets { workflow } else { event }.targets;
+            let mut holds = self.holds(event, is_scheduled.then_some(targets));
+            holds.retain(|it| it.severity < Severity::Info && !spares_steps(event, it));
+            for hold in holds.iter_mut().filter(|it| it.code == reasons::NO_SERVER) {
+                hold.message = format!("step \"{node}\": {}", hold.message);
+            }
+            found.extend(holds);
+        }
+        found
+    }
+
+    fn last_failure(self, event: &Event) -> Option<Reason> {
+        let view = event_status::last_job(self.pool, &event.id, self.visibility)?;
+        let error = JobError::of(view.job).filter(|_| self.pool.is_open_failure(&view))?;
+        let mut shown = reason("last_failed", State::Failing, Severity::Critical);
+        shown.message = format!("its last job failed: {}", error.line);
+        shown.job = Some(view.job.id.to_string());
+        Some(shown)
+    }
+}
