@@ -1,4 +1,4 @@
-// The README's picture: the first page, with limits on events and one small quota.
+// The README's picture: the pools, with limits on events and one small quota.
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { button, cells, logIn, newPage, row, see } from "../tests/harness/browser.js";
@@ -43,7 +43,7 @@ export async function writeReadmeImage(browser) {
     await cluster.start({ env: pastClock((Date.now() / 1000 - 1200) % 3600) });
     await seed(cluster);
     const { page, errors } = await newPage(browser, { colorScheme: "dark" });
-    await page.goto(cluster.nodes[0].url);
+    await page.goto(`${cluster.nodes[0].url}/#/pools`);
     await see(page, "API key");
     await logIn(page, await cluster.key("oncall", "admin"));
     await see(cells(row(page, "cap:salesforce"), "Usage"), "100 / 100");

@@ -3,6 +3,7 @@ import "./styles/theme.css";
 import "./styles/layout.css";
 import "./styles/controls.css";
 import "./styles/data.css";
+import "./styles/events.css";
 import "./styles/workflow.css";
 import { render } from "preact";
 import { useErrorBoundary } from "preact/hooks";
@@ -14,6 +15,7 @@ import { refreshSession, session } from "./state/session";
 import { Heartbeat } from "./state/stream";
 import { ClusterView } from "./views/cluster";
 import { EventView } from "./views/event";
+import { EventEditorView } from "./views/event-editor";
 import { EventsView } from "./views/events";
 import { JobView } from "./views/job";
 import { JobsView } from "./views/jobs";
@@ -27,7 +29,7 @@ import { QuotasView } from "./views/quotas";
 import { SystemView } from "./views/system";
 import { TenantView } from "./views/tenant";
 
-function View({ section, id, tenant }: { section: string; id: string; tenant: string }) {
+function View({ section, id, view, tenant }: Record<"section" | "id" | "view" | "tenant", string>) {
   const failure: unknown = useErrorBoundary((error) => console.error(error))[0];
   if (failure) return <PageHeader title="This page failed" subtitle="Reload it to try again." />;
   switch (section) {
@@ -43,6 +45,7 @@ function View({ section, id, tenant }: { section: string; id: string; tenant: st
     case "jobs":
       return id ? <JobView id={id} /> : <JobsView />;
     case "events":
+      if (view === "edit") return <EventEditorView id={id} />;
       return id ? <EventView id={id} /> : <EventsView />;
     case "cluster":
       return <ClusterView />;
@@ -63,7 +66,7 @@ function Connecting() {
 
 function App() {
   const current = session.use();
-  const { section, id, tenant, path } = route.use();
+  const { section, id, view, tenant, path } = route.use();
   if (!current) return <Connecting />;
   if (!current.role || current.role === "billing" || section === "login") return <LoginView />;
   const streams = id
@@ -72,7 +75,7 @@ function App() {
   return (
     <Shell>
       {(tenant || !streams.includes(section)) && <Heartbeat />}
-      <View key={path} section={section} id={id} tenant={tenant} />
+      <View key={path} section={section} id={id} view={view} tenant={tenant} />
     </Shell>
   );
 }

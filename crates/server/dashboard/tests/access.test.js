@@ -70,7 +70,8 @@ pageTest(
       system: "Job outcomes",
       "system/keys": "Not available",
       "system/settings": "Timeouts",
-      "events/viewed": "Max jobs",
+      "events/viewed": "Last results",
+      "events/viewed/edit": "Max jobs",
     })) {
       await visit(page, path);
       await see(page, text);
@@ -80,7 +81,7 @@ pageTest(
     for (const filter of ["state=queued", "result=failed"]) {
       await visit(page, `jobs?event=viewed&${filter}`);
       await see(page, filter === "state=queued" ? "waiting" : "No jobs match");
-      await hasTexts(page.locator("main button"), ["Open"]);
+      await hasTexts(page.locator("main button"), ["Open", "More filters"]);
     }
     assert.equal(await send(page, "DELETE", "windows/event:viewed"), 403);
     assert.equal(await send(page, "PUT", "overrides/event:viewed", { count: 9 }), 403);
@@ -250,7 +251,8 @@ pageTest(
       jobs: "green",
       [job]: "Why it waits",
       "jobs?state=queued": /^shared$/,
-      "events/report": "Definition",
+      "events/report": "Last results",
+      "events/report/edit": "Revision",
       cluster: "Follower",
       system: "Timeouts",
     })) {
@@ -380,7 +382,7 @@ pageTest(
     await single.start({ size: 1, auth: false });
     await open("", { url: single.nodes[0].url, key: null });
     for (const [path, text] of Object.entries({
-      overview: "No active pools",
+      overview: "No events yet",
       "pools?sort=x&page=-1": "fermata exec",
       quotas: "Select New quota",
       overrides: "No overrides",

@@ -41,7 +41,7 @@ pageTest("the form sets targets and max, and shows warnings", {}, async (page, o
     { quota: "vendor", targets: ["eu"], params: { n: 1 } },
   );
   await cluster.api("PUT", "pauses/event:stock", {});
-  await open("events/stock");
+  await open("events/stock/edit");
   await field(page, "Targets").press("End");
   await field(page, "Targets").pressSequentially(", echo,");
   await field(page, "Max running jobs").fill("2");
@@ -59,7 +59,8 @@ pageTest("the form sets targets and max, and shows warnings", {}, async (page, o
     ["max", "warnings", "pause", "running"].filter((name) => name in body),
     [],
   );
-  await see(page, "Paused by bootstrap");
+  await link(page, "Status and results").click();
+  await see(page, "is paused by bootstrap");
   await visit(page, "events");
   await hasTexts(cells(row(page, "stock"), "Limits"), ["Quota vendor"]);
 });
@@ -74,7 +75,6 @@ pageTest("an event shows its last results and its last success", {}, async (page
   await see(cells(row(page, "nightly"), "Last result"), "Succeeded");
   await cluster.api("POST", "jobs/tuesday/completed", { attempt: 1, code: 7 });
   await see(cells(row(page, "nightly"), "Last result"), "Failed (7)");
-  await see(cells(row(page, "nightly"), "Last success"), "ago");
   await capture(page, "events");
   await link(page, "nightly").click();
   await hasTexts(cells(card(page, "Last results"), "Job"), ["tuesday", "monday"]);
@@ -91,7 +91,7 @@ pageTest("a paused event shows its note, and holds its jobs", {}, async (page, o
   await button(page, "Pause").click();
   await field(page, "Note").fill(note);
   await confirm(page, "Pause");
-  await see(page, `until resumed · ${note}`);
+  await see(page, `until it is resumed (note: "${note}")`);
   await cluster.launch("invoices", 1, { id: "held" });
   await visit(page, "jobs/held");
   await see(page.locator(".gate", { hasText: "Event invoices" }), note);
@@ -105,7 +105,7 @@ pageTest("a paused event shows its note, and holds its jobs", {}, async (page, o
   await button(row(page, "invoices"), "Resume").click();
   await button(page.getByRole("dialog"), "Resume").click();
   await see(page.getByRole("dialog"), /bank.*audit/);
-  await link(page, "Open bank").click();
+  await link(page.getByRole("dialog"), "Open bank").click();
   await button(page.locator(".page-header"), "Resume").click();
   await confirm(page, "Resume");
   await hasState("held", "complete");
@@ -164,7 +164,7 @@ pageTest("a waiting job is promoted, and a replaced one links on", {}, async (pa
   await see(row(page, "Replace job"), /^old$/);
 });
 
-pageTest("enabling a server keeps its event filter", {}, async (page, open) => {
+pageTest("enabling a worker keeps its event filter", {}, async (page, open) => {
   const events = ["invoices", "stock"];
   await cluster.api("PUT", "servers/narrow", { events, enabled: false });
   await open("cluster");
@@ -176,7 +176,7 @@ pageTest("enabling a server keeps its event filter", {}, async (page, open) => {
 
 pageTest("the form edits a schedule, and the pages show its runs", {}, async (page, open) => {
   await cluster.api("PUT", "events/nightly", { notify: "alert" });
-  await open("events/nightly");
+  await open("events/nightly/edit");
   await field(page, "Schedule").fill("0 2 * * *; 0,30 3 * * sun");
   await field(page, "Time zone").fill("Asia/Tokyo");
   await field(page, "Notify").fill("");
@@ -184,6 +184,7 @@ pageTest("the form edits a schedule, and the pages show its runs", {}, async (pa
   const stored = await cluster.api("GET", "events/nightly");
   assert.deepEqual(stored.schedule, ["0 2 * * *", "0,30 3 * * sun"]);
   assert.equal(stored.notify, undefined);
+  await visit(page, "events/nightly");
   await see(page, /0[23]:00 Asia\/Tokyo/);
 
   // A skipped run takes two real minutes, so the response gets one.
@@ -207,7 +208,7 @@ pageTest("the form edits a schedule, and the pages show its runs", {}, async (pa
   await capture(page, "events-schedule");
   await page.unrouteAll({ behavior: "ignoreErrors" });
 
-  await open("events/nightly", { key: null });
+  await open("events/nightly/edit", { key: null });
   await field(page, "Schedule").fill("");
   await save(page);
   assert.equal((await cluster.api("GET", "events/nightly")).schedule, undefined);

@@ -1,6 +1,17 @@
 // Failures, grouped by their error.
 import assert from "node:assert/strict";
-import { button, card, cells, confirm, gone, link, row, see, visit } from "./harness/browser.js";
+import {
+  button,
+  card,
+  cells,
+  confirm,
+  gone,
+  link,
+  row,
+  see,
+  tile,
+  visit,
+} from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
 import { define, showsNoIds, tokens } from "./harness/quotas.js";
@@ -62,7 +73,7 @@ pageTest("one group is rerun and the other dismissed", {}, async (page, open) =>
   await gone(groups);
   await see(page.locator(".quota-status"), /^OK$/);
   await visit(page, "");
-  await link(page, "Show failed jobs").click();
+  await tile(page, "Failed").getByRole("link").click();
   await hasTexts(cells(page, "Quota"), ["erp"]);
   await visit(page, "system/audit");
   await see(page, "Dismiss jobs");

@@ -13,6 +13,7 @@ import {
   row,
   see,
   stateTab,
+  tile,
   visit,
 } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
@@ -33,7 +34,7 @@ async function runBulk(page, action, result) {
   await see(page.getByRole("dialog"), result);
 }
 
-pageTest("failed jobs are found and retried once", {}, async (page, open) => {
+pageTest("failed jobs are found and rerun once", {}, async (page, open) => {
   await cluster.event("audit", hourly(50));
   await cluster.launch("audit");
   await cluster.worker("broken", "echo database is down; exit 3", ["--max-jobs=8", "--group=db"]);
@@ -44,7 +45,7 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await cluster.api("POST", "servers/broken/drain");
   await cluster.worker("repaired", "true", ["--max-jobs=8", "--group=db"]);
 
-  await open("");
+  await open("pools");
   await hasTexts(firstPool(page), ["event:invoice"]);
   await see(row(page, "event:invoice"), "Failing");
   await see(page, "12 jobs failed in the last 24 hours");
@@ -57,32 +58,30 @@ pageTest("failed jobs are found and retried once", {}, async (page, open) => {
   await link(page, "first").click();
   await see(card(page, "Output"), "database is down");
   await see(card(page, "Submission"), "order-1001");
-  await button(page, "Retry").click();
-  await confirm(page, "Retry");
+  await button(page, "Rerun").click();
+  await confirm(page, "Rerun");
   await see(page, "Succeeded");
   await link(page.locator(".notice", { hasText: "is a rerun of" }), "first").click();
-  await see(page, "was retried as");
+  await see(page, "was rerun as");
   await hasTexts(page.locator("main button"), []);
   await capture(page, "1-failed-job");
 
   await visit(page, "");
-  await link(page, "Show failed jobs").click();
-  await button(page, "Retry all").click();
-  await see(page, "11 jobs will be retried");
+  await link(tile(page, "Failed"), "11").click();
+  await button(page, "Rerun all").click();
+  await see(page, "11 jobs will be rerun");
   await hasJobs("event=invoice", 13);
   await capture(page, "1-failed-preview");
-  await runBulk(page, "Retry 11 jobs", "11 jobs retried.");
+  await runBulk(page, "Rerun 11 jobs", "11 jobs rerun.");
   await capture(page, "1-failed-done");
   await confirm(page, "Close");
   await see(page, "No jobs match");
   await hasJobs("event=invoice&result=succeeded", 12);
-  await button(page, "Retry all").click();
-  await see(page, "0 jobs will be retried");
-  await see(page, "Already retried: 12");
+  await gone(button(page, "Rerun all"));
   await visit(page, "pools/event:invoice?range=1h");
   await hasTexts(cells(card(page, "Usage by tenant"), "Failures"), ["11", "1"]);
   await visit(page, "system/audit");
-  await row(page, "Retry jobs").first().waitFor();
+  await row(page, "Rerun jobs").first().waitFor();
 });
 
 pageTest(
@@ -242,20 +241,21 @@ pageTest("a bulk retry follows the filters, and takes several steps", {}, async 
   await see(page, "No jobs match");
   await capture(page, "1-failed-range");
   await field(page, "Time").selectOption("Last hour");
+  await button(page, "More filters").click();
   await field(page, "Reason").selectOption("Server lost");
   await see(page, "No jobs match");
   await field(page, "Reason").selectOption("");
   // The route cannot filter by state, so it would retry more than the list shows.
   await stateTab(page, "Complete").click();
-  await gone(button(page, "Retry all"));
-  await stateTab(page, "All").click();
-  await button(page, "Retry all").click();
-  await runBulk(page, "Retry 5 jobs", "5 jobs retried.");
-  await see(page, "Cannot be retried: 1,000");
+  await gone(button(page, "Rerun all"));
+  await stateTab(page, "Failed").click();
+  await button(page, "Rerun all").click();
+  await runBulk(page, "Rerun 5 jobs", "5 jobs rerun.");
+  await see(page, "Cannot be rerun: 1,000");
   await cluster.api("DELETE", "overrides/event:late");
 });
 
-pageTest("a rerun that failed too is retried only on request", {}, async (page, open) => {
+pageTest("a rerun that failed too is rerun only on request", {}, async (page, open) => {
   await cluster.worker("faulty", "exit 3");
   await cluster.event("stubborn", {}, { targets: ["faulty"] });
   await cluster.launch("stubborn", 1, { id: "once" });
@@ -263,10 +263,10 @@ pageTest("a rerun that failed too is retried only on request", {}, async (page, 
   await cluster.api("POST", "jobs/once/retry");
   await hasJobs("event=stubborn&result=failed", 2);
   await open("jobs?event=stubborn&result=failed");
-  await button(page, "Retry all").click();
-  await see(page, "0 jobs will be retried");
+  await button(page, "Rerun all").click();
+  await see(page, "0 jobs will be rerun");
   await field(page, "Include reruns that failed too").check();
-  await runBulk(page, "Retry 1 job", "1 job retried.");
+  await runBulk(page, "Rerun 1 job", "1 job rerun.");
 });
 
 // This kills a node, so it runs last.

@@ -31,9 +31,15 @@ pageTest("tabs count the jobs that match the filters", {}, async (page, open) =>
   await cluster.event("other", {});
   await cluster.launch("other", 1, { id: "done" });
   await open("jobs");
-  await hasTabs(page, "All 4, Delayed 0, Queued 2, Starting 0, Active 1, Complete 1, Aborted 0");
+  await hasTabs(
+    page,
+    "All 4, Failed 0, Delayed 0, Queued 2, Starting 0, Active 1, Complete 1, Aborted 0",
+  );
   await field(page, "Event").fill("line");
-  await hasTabs(page, "All 3, Delayed 0, Queued 2, Starting 0, Active 1, Complete 0, Aborted 0");
+  await hasTabs(
+    page,
+    "All 3, Failed 0, Delayed 0, Queued 2, Starting 0, Active 1, Complete 0, Aborted 0",
+  );
   await stateTab(page, "Active").click();
   await page.waitForURL(/#\/jobs\?event=line&state=active$/);
   await hasTexts(cells(page, "Job"), ["holder"]);
@@ -68,11 +74,14 @@ pageTest("IDs with the same beginning can be told apart", {}, async (page, open)
 pageTest("counts that are not known are left out", {}, async (page, open) => {
   await cluster.launch("line", 300, HELD);
   await open("jobs");
-  await hasTabs(page, "All 318, Delayed 0, Queued 302, Starting 0, Active 1, Complete, Aborted");
+  await hasTabs(
+    page,
+    "All 318, Failed, Delayed 0, Queued 302, Starting 0, Active 1, Complete, Aborted",
+  );
   await visit(page, "jobs?event=other");
   await see(stateTab(page, "All"), "1");
   const counted = page.waitForResponse(/v1\/jobs\?event=line/);
   await visit(page, "jobs?event=line");
   await counted;
-  await hasTabs(page, "All, Delayed, Queued, Starting, Active, Complete, Aborted");
+  await hasTabs(page, "All, Failed, Delayed, Queued, Starting, Active, Complete, Aborted");
 });

@@ -201,8 +201,8 @@ pageTest(
     await open("events");
     await see(row(page, "flow"), "Quota first");
     await see(row(page, "flow"), "Queue timeout: now or never");
-    await link(page, "flow").click();
-    const node = card(page, "Node fetch");
+    await link(row(page, "flow"), "Edit").click();
+    const node = card(page, "Step fetch");
     await field(page, "Title").fill("Nightly");
     await button(node, "Add retry").click();
     await saves(["first", 0, "first"]);

@@ -127,7 +127,7 @@ pageTest(
       "events/edit",
       `{"params":${PARAMS},${definition.slice(1)}`,
     );
-    await open("events/edit");
+    await open("events/edit/edit");
     await field(page, "Rate").fill("1000000000001");
     await button(page, "Save").click();
     await see(page.locator(".field", { has: field(page, "Rate") }), "0 to 1000000000000");
@@ -157,8 +157,8 @@ pageTest(
 
 pageTest("the editor sets every limit field of a workflow node", {}, async (page, open) => {
   await cluster.api("PUT", "events/flow", { type: "workflow", nodes: [{ id: "a" }, { id: "b" }] });
-  await open("events/flow");
-  const node = card(page, "Node b");
+  await open("events/flow/edit");
+  const node = card(page, "Step b");
   await button(node, "Add job limit").click();
   await button(node, "Add queue").click();
   for (const [label, value] of Object.entries({
@@ -208,6 +208,7 @@ pageTest("a new event is previewed and launched with exact parameters", {}, asyn
   await field(page, "ID").fill("fresh");
   await confirm(page, "Create");
   await card(page, "Definition").waitFor();
+  await page.getByRole("link", { name: "Status and results" }).click();
   await button(page, "Submit job").click();
   await field(page, "Parameters (JSON)").fill("{");
   await see(page, "Not valid JSON");

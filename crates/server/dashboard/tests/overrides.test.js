@@ -87,7 +87,7 @@ pageTest("an event's limits take any length", { failures: /status of 400/ }, asy
       { type: "rate", key: "paced", count: 5, per_seconds: 60 },
     ],
   });
-  await open("events/paced");
+  await open("events/paced/edit");
   const [job, rate] = ["Job limit", "Shared rate"].map((name) => page.getByRole("group", { name }));
   await enterLength(job, "10 s");
   await enterLength(rate, "soon");

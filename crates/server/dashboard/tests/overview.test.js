@@ -6,43 +6,39 @@ import { charge, define, monthly, tokens } from "./harness/quotas.js";
 
 const names = (page) => cells(page, "Pool or key").getByRole("link");
 
-pageTest(
-  "without quotas, the first page shows pools with their windows",
-  {},
-  async (page, open) => {
-    await open("");
-    await see(page, "No active pools");
-    const tabs = page.getByRole("navigation", { name: "Main" }).getByRole("link");
-    const first = (await tabs.allTextContents()).slice(0, 5);
-    assert.deepEqual(first, ["Overview", "Jobs", "Events", "Pools", "Quotas"]);
-    await cluster.event("calm", hourly(5));
-    await cluster.launch("calm", 2);
-    const pool = row(page, "event:calm");
-    await hasTexts(cells(pool, "Usage"), ["2 / 5"]);
-    await see(cells(pool, "Window"), "Per hour");
-    await see(cells(pool, "Expires in"), /^59m/);
-    await card(page, "Rate limit pools").waitFor();
-    assert.doesNotMatch(await page.locator("main").innerText(), /quota/i);
-  },
-);
+pageTest("a pool with room is under Pools, and not on the first page", {}, async (page, open) => {
+  await open("");
+  await see(page, "No events yet");
+  const tabs = page.getByRole("navigation", { name: "Main" }).getByRole("link");
+  const first = (await tabs.allTextContents()).slice(0, 5);
+  assert.deepEqual(first, ["Overview", "Jobs", "Events", "Pools", "Quotas"]);
+  await cluster.event("calm", hourly(5));
+  await cluster.launch("calm", 2);
+  await see(row(page, "calm"), "Succeeded");
+  await see(card(page, "Limits that hold up work"), "None.");
+  assert.doesNotMatch(await page.locator("main").innerText(), /quota/i);
+  await link(page, "All pools").click();
+  const pool = row(page, "event:calm");
+  await hasTexts(cells(pool, "Usage"), ["2 / 5"]);
+  await see(cells(pool, "Window"), "Per hour");
+  await see(cells(pool, "Expires in"), /^59m/);
+});
 
-pageTest("quotas and pools share one table, ordered by attention", {}, async (page, open) => {
+pageTest("quotas and pools that hold up work share one table", {}, async (page, open) => {
   await define("unrelated", { rates: [tokens(1000)] });
   await cluster.event("sync", { ...hourly(2), cap_key: "crm" });
   await cluster.launch("sync", 5);
   await open("");
-  await hasTexts(names(page), ["cap:crm", "event:calm", "unrelated"]);
-  await hasTexts(cells(page, "Usage"), ["2 / 2", "2 / 5", "0 / 1,000 tokens"]);
-  await hasTexts(cells(page, "Queued"), ["3", "0", "0"]);
+  await hasTexts(names(page), ["cap:crm"]);
+  await hasTexts(cells(page, "Usage"), ["2 / 2"]);
 
   await define("spent", { rates: [{ count: 50, per_seconds: 3600 }, monthly(900)] });
   await charge("spent", undefined, 900);
   await cluster.api("POST", "quotas/spent/overrides", {
     rates: [{ count: 40, per_seconds: 3600 }],
   });
-  await hasTexts(names(page), ["spent", "cap:crm", "event:calm", "unrelated"]);
+  await hasTexts(names(page), ["spent", "cap:crm"]);
   await hasTexts(cells(row(page, "spent"), "Usage"), ["900 / 900 tokens"]);
-  await hasTexts(cells(row(page, "spent"), "Window"), ["Per calendar month"]);
   await see(row(page, "spent"), "Override: 40 requests per hour instead of 50");
   await capture(page, "overview");
 
@@ -73,10 +69,10 @@ pageTest(
 
 pageTest("many quotas hide neither pools nor a quota in trouble", {}, async (page, open) => {
   await Promise.all(Array.from({ length: 60 }, (_, n) => define(`q${100 + n}`, { max: 1 })));
-  await cluster.api("POST", "quotas/q159/backoff", { for_s: 600 });
+  for (let n = 130; n < 160; n++) await cluster.api("POST", `quotas/q${n}/backoff`, { for_s: 600 });
   await open("");
-  await see(row(page, "q159"), /^Paused$/);
+  await see(row(page, "q130"), /^Backing off$/);
   await see(row(page, "spent"), /^Spent$/);
-  await row(page, "event:calm").waitFor();
-  await see(page, "The rest are under");
+  await row(page, "cap:crm").waitFor();
+  await see(page, "These rows need the most attention");
 });

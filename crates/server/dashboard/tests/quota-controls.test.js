@@ -31,7 +31,7 @@ pageTest(
   { failures: /status of 400/ },
   async (page, open) => {
     await define("openai", LLM);
-    await open("", { key: await cluster.key("oncall", "admin") });
+    await open("quotas", { key: await cluster.key("oncall", "admin") });
     await link(page, "openai").click();
     await button(page, "Override").click();
     const dialog = page.getByRole("dialog");
@@ -84,7 +84,7 @@ pageTest("pausing one tenant lets the others run", {}, async (page, open) => {
   const [name, tenant] = ["eu/50%", "acme/50%"];
   await define(name, { rates: [tokens(1000), monthly(9000)] });
   await charge(name, tenant, 10);
-  await open("");
+  await open("quotas");
   await link(page, name).click();
   await button(row(page, tenant), "Pause").click();
   await field(page, "Note").fill("<u>unpaid</u>");
@@ -281,6 +281,7 @@ pageTest("jobs, pools and the audit log call a quota by its name", {}, async (pa
   await cluster.api("POST", "quotas/named/overrides", { rates: [tokens(990)] });
   await cluster.api("POST", "quotas/named/backoff", { tenant: "acme", for_s: 600 });
   await open("jobs");
+  await button(page, "More filters").click();
   await field(page, "Quota").fill("named");
   await stateTab(page, "Queued").click();
   await hasTexts(cells(page, "Job"), ["late"]);

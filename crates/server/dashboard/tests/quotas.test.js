@@ -24,11 +24,11 @@ pageTest("a backoff is set, explained and cleared", {}, async (page, open) => {
   await see(card(page, "Why it waits"), "no limit in event:calm");
   await see(card(page, "Why it waits"), /Backoff ends in 29m/);
   await visit(page, "pools");
-  await see(row(page, "event:calm"), /^Paused$/);
+  await see(row(page, "event:calm"), /^Backing off$/);
   await visit(page, "pools/event:calm");
   await button(page, "Clear backoff").click();
   await confirm(page, "Clear backoff");
-  await gone(page.getByText(/^Paused$/));
+  await gone(page.getByText(/^Backing off$/));
   await visit(page, "jobs/held");
   await see(page, "Succeeded");
 });
@@ -36,7 +36,7 @@ pageTest("a backoff is set, explained and cleared", {}, async (page, open) => {
 pageTest("a bucket is listed only until its backoff ends", {}, async (page, open) => {
   await open("pools");
   await cluster.api("POST", "windows/rate:idle/backoff", { for_s: 5 });
-  await see(row(page, "rate:idle"), /^Paused$/);
+  await see(row(page, "rate:idle"), /^Backing off$/);
   await see(row(page, "rate:idle"), "No open window");
   await gone(row(page, "rate:idle"));
 });
@@ -46,7 +46,7 @@ pageTest("a submitter backs off only its own keys, and clears none", {}, async (
   await open("pools/rate:own", { key });
   await button(page, "Back off").click();
   await confirm(page, "Set backoff");
-  await see(page, /^Paused$/);
+  await see(page, /^Backing off$/);
   await hasTexts(page.locator("main button"), ["Back off"]);
   await visit(page, "pools/quota:own%2Ftokens%2Fmonth");
   await see(page, "This pool has no window");
@@ -164,7 +164,7 @@ pageTest("the editor keeps and changes inherit_rates, and saves 10^12", {}, asyn
       assert.deepEqual([event.inherit_rates, event.limits[0].rate], [inherits, 1e12]);
     });
   }
-  await open("events/own");
+  await open("events/own/edit");
   await field(page, "Rate").fill("1000000000000");
   await see(page, "1,000,000,000,000");
   await save(false);

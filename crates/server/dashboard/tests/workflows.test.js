@@ -55,7 +55,7 @@ pageTest("a submitted run shows its steps as they progress", {}, async (page, op
   await see(steps(page, "Details").nth(1), "worker");
   await see(steps(page, "Details").nth(2), "waiting for invoices");
   assert.equal(await steps(page, "Step").getByRole("link").count(), 2);
-  await hasTexts(fact(page, "Executor"), ["Cluster"]);
+  await hasTexts(fact(page, "Worker"), ["Cluster"]);
   await hasTexts(actions(page), ["Cancel job"]);
   assert.deepEqual(await violations(page, "run"), []);
   await capture(page, "run-waiting");
@@ -69,7 +69,7 @@ pageTest("a submitted run shows its steps as they progress", {}, async (page, op
   await link(page, run).click();
   await card(page, "Steps").waitFor();
   await visit(page, "jobs?event=nightly");
-  await hasTexts(cells(page, "Server"), ["Cluster"]);
+  await hasTexts(cells(page, "Worker"), ["Cluster"]);
 });
 
 pageTest("a rerun of a run or its step leads to the new run", {}, async (page, open) => {
@@ -87,12 +87,12 @@ pageTest("a rerun of a run or its step leads to the new run", {}, async (page, o
   assert.deepEqual(await violations(page, "failed run"), []);
   await capture(page, "run-failed");
   async function rerun(original) {
-    await button(page, "Retry").click();
+    await button(page, "Rerun").click();
     await see(page, "repeats only the steps that did not succeed");
-    await confirm(page, "Retry");
+    await confirm(page, "Rerun");
     await see(page, `This job is a rerun of ${original}.`);
     await see(steps(page, "State").first(), "In an earlier run");
-    await button(page, "Retry").waitFor();
+    await button(page, "Rerun").waitFor();
     return page.locator("h1").textContent();
   }
   const second = await rerun("close-1");
@@ -100,7 +100,7 @@ pageTest("a rerun of a run or its step leads to the new run", {}, async (page, o
   await see(page, "step check");
   const third = await rerun(second);
   await page.goBack();
-  await see(page, `This job was retried as ${third}.`);
+  await see(page, `This job was rerun as ${third}.`);
   await hasTexts(actions(page), []);
   await capture(page, "step-rerun");
 });
@@ -123,7 +123,7 @@ pageTest("a run is promoted while it waits, and cancelled", {}, async (page, ope
   await button(page, "Cancel job").click();
   await confirm(page, "Cancel job");
   await hasTexts(steps(page, "State"), ["Failed", "Cancelled", "Skipped"]);
-  await hasTexts(actions(page), ["Retry"]);
+  await hasTexts(actions(page), ["Rerun"]);
 });
 
 pageTest("a graph of 256 steps scrolls inside its box", {}, async (page, open) => {
@@ -163,10 +163,11 @@ pageTest("a script's workflow offers no submission, schedule or rerun", {}, asyn
   await capture(page, "workflow-list");
   await link(page, "scripted").click();
   await see(page, "fermata exec --event scripted");
-  await see(page, "A schedule needs");
   await hasTexts(actions(page), ["Pause"]);
   assert.deepEqual(await violations(page, "script's workflow"), []);
   await capture(page, "workflow-script");
+  await link(page, "Edit").click();
+  await see(page, "A schedule needs");
   for (const id of ["script-1", "load-1"]) {
     await visit(page, `jobs/${id}`);
     await see(page, (await ended(id)).rerun_error);
@@ -185,11 +186,12 @@ pageTest("the editor keeps the graph and the digits of its params", {}, async (p
   await cluster.api("PUT", "events/edit", `{"type":"workflow","run":"cluster","nodes":${nodes}}`);
   await open("events/edit");
   await hasTexts(graph(page).locator("b"), ["a", "b"]);
-  await see(card(page, "Node b"), "Runs ok after a.");
+  await link(page, "Edit").click();
+  await see(card(page, "Step b"), "Runs ok after a.");
   await field(page, "Schedule").fill("0 2 1 1 *");
-  await button(card(page, "Node b"), "Add queue").click();
+  await button(card(page, "Step b"), "Add queue").click();
   await button(page, "Save").click();
-  await see(page, "Next run");
+  await see(page, "Saved");
   const text = await cluster.text("GET", "events/edit");
   const {
     run,

@@ -1893,6 +1893,8 @@ export interface components {
             dry_run?: boolean;
             /** @description The event's id. */
             event?: string | null;
+            /** @description The ids of up to 100 jobs to leave alone. The first step fails with `unknown_job` unless all exist. */
+            except?: string[];
             /** @description The pool's id. */
             pool?: string | null;
             since?: components["schemas"]["Timestamp"] | null;
@@ -2092,7 +2094,7 @@ export interface components {
             retry?: boolean | null;
             throttled?: components["schemas"]["Throttled"] | null;
         };
-        /** @description The status of a pool, bucket, quota or tenant, as the CLI and the dashboard show it. */
+        /** @description The status of a pool, bucket, quota, tenant or event, as the CLI and the dashboard show it. */
         Condition: {
             /** @description The most severe first. */
             reasons?: components["schemas"]["Reason"][];
@@ -2230,6 +2232,7 @@ export interface components {
             algo?: components["schemas"]["Algorithm"];
             /** @description The category that supplies the limit types that the event does not set (S7). */
             category?: string | null;
+            condition?: components["schemas"]["Condition"] | null;
             /** @description Whether it may be launched (S10). */
             enabled?: boolean;
             /** @description The id. Optional in a `PUT`, where it must match the path. */
@@ -2329,7 +2332,9 @@ export interface components {
             code?: number | null;
             /** @description When it ended. */
             ended_at: components["schemas"]["Timestamp"];
-            /** @description The job's id. */
+            /** @description Whether the job is no longer retained. Its id may then be another job's. */
+            expired?: boolean;
+            /** @description The job's id. It changes if a later job takes it. */
             job: string;
             reason?: components["schemas"]["AbortReason"] | null;
             /**
@@ -4319,7 +4324,8 @@ export interface components {
             at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description `pause`, `event_max`, `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
-             *     `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory` or `mixed_limits`. More may follow.
+             *     `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory`, `mixed_limits` or `queue_full`,
+             *     and for an event also `disabled`, `last_failed` or `step_unavailable`. More may follow.
              */
             code: string;
             /**
@@ -4327,14 +4333,21 @@ export interface components {
              * @description The number of failures or denials.
              */
             count?: number | null;
-            /** @description The job that lacks a worker, or that has reserved a gate. */
+            /** @description The job that lacks a worker, has reserved a gate or has failed. */
             job?: string | null;
+            /**
+             * @description For humans: what the status shows for it, such as `no_worker`. A condition has one on its first reason,
+             *     and on each different one that deserves attention.
+             */
+            label?: string | null;
             /** @description The name of the limit. */
             limit?: string | null;
             /** @description For humans. The wording may change. */
             message: string;
             /** @description The quota that it concerns, which may be an ancestor. */
             quota?: string | null;
+            /** @description The ID that has the pause, backoff or override. */
+            scope?: string | null;
             /** @description The severity that it alone would give. */
             severity: components["schemas"]["Severity"];
             /** @description The state that it alone would give. */
@@ -4372,7 +4385,7 @@ export interface components {
         Retention: {
             /**
              * Format: int64
-             * @description How long worker jobs that did not succeed are kept, in seconds, if that exceeds `retention_s`.
+             * @description How long failed jobs, and the jobs among each event's last results, are kept, in seconds, if that exceeds `retention_s`.
              */
             failed_retention_s: number;
         };
@@ -6678,6 +6691,8 @@ export interface operations {
             query?: {
                 /** @description Pagination cursor from the previous page. */
                 after?: string;
+                /** @description Adds the event's `condition`. */
+                condition?: boolean;
                 /** @description The read consistency. */
                 consistency?: components["schemas"]["Consistency"];
                 /** @description The page size, 1 to 1000. */
@@ -6716,6 +6731,8 @@ export interface operations {
     get_event: {
         parameters: {
             query?: {
+                /** @description Adds the event's `condition`. */
+                condition?: boolean;
                 /** @description The read consistency. Applies to reads only. */
                 consistency?: components["schemas"]["Consistency"];
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
@@ -6756,6 +6773,8 @@ export interface operations {
     put_event: {
         parameters: {
             query?: {
+                /** @description Adds the event's `condition`. */
+                condition?: boolean;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;
                 /** @description Adds the event's status, such as `running`, `last_result` and `schedule_status`. */

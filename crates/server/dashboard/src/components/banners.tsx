@@ -1,9 +1,8 @@
 import { useMemo } from "preact/hooks";
-import { get } from "../api/http";
 import type { Cluster } from "../api/types";
 import { duration } from "../format";
 import { useNow } from "../state/clock";
-import { usePoll } from "../state/poll";
+import { route } from "../state/route";
 import { partialLogout } from "../state/session";
 import { heartbeat, rejection, visible } from "../state/stream";
 import { Badge } from "./values";
@@ -35,7 +34,28 @@ export function LiveBadge() {
   return heartbeat.get().status ? <Badge tone="good">● Live</Badge> : <Badge>Connecting</Badge>;
 }
 
-export function HealthBanner() {
+/** The same page on each other node. `cluster` is the last view that this node gave. */
+function OtherNodes({ cluster }: { cluster?: Cluster }) {
+  route.use();
+  const others = cluster?.nodes.filter(
+    ({ id, client_url }) => id !== cluster.node && /^https?:\/\//.test(client_url ?? ""),
+  );
+  return others?.length ? (
+    <>
+      {" "}
+      Open this page on{" "}
+      {others.map(({ id, client_url }, index) => (
+        <span key={id}>
+          {index > 0 && " or "}
+          <a href={`${client_url?.replace(/\/$/, "")}/${location.hash}`}>node {id}</a>
+        </span>
+      ))}
+      .
+    </>
+  ) : null;
+}
+
+export function HealthBanner({ cluster }: { cluster?: Cluster }) {
   const stale = useStaleness();
   const { degraded, problems = [] } = heartbeat.get().status ?? {};
   if (stale) {
@@ -45,6 +65,7 @@ export function HealthBanner() {
           <b>Data is stale.</b> {stale.reason}
         </span>{" "}
         Last current {duration(stale.ageMs / 1000)} ago.
+        <OtherNodes cluster={cluster} />
       </p>
     );
   }
@@ -56,8 +77,8 @@ export function HealthBanner() {
   ) : null;
 }
 
-export function SecurityWarnings() {
-  const warnings = usePoll<Cluster>("cluster", get, 60_000).data?.security_warnings ?? [];
+export function SecurityWarnings({ cluster }: { cluster?: Cluster }) {
+  const warnings = cluster?.security_warnings ?? [];
   return (
     <>
       {warnings.map(({ detail }) => (

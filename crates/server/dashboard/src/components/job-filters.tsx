@@ -1,4 +1,4 @@
-import { useMemo } from "preact/hooks";
+import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import type { Query } from "../api/http";
 import type { Schemas } from "../api/types";
 import { words } from "../format";
@@ -118,28 +118,26 @@ function periodQuery(id: string): Query {
 export function JobFilters({ filter, order }: { filter: JobFilter; order: string }) {
   const { query } = route.use();
   const custom = query.range === "custom" || Boolean(instant(query.since) ?? filter.until);
-  const select = (name: keyof JobFilter, choices: Choices) => (
+  const select = (name: keyof JobFilter, label: string, choices: Choices) => (
     <Select
-      label={words(name)}
+      label={label}
       value={filter[name]}
       choices={choices}
       query={(value) => ({ [name]: value })}
     />
   );
+  // Links to the Failed tab set the filters of the result, which alone do not unfold the rest.
+  const isFailedTab = filter.result === "failed" && !filter.state;
+  const folded = [filter.reason, filter.pool, filter.quota, filter.server, query.order];
+  const ofResult = [filter.retried, filter.dismissed];
+  const unfolds = [...folded, ...(isFailedTab ? [] : [filter.result, ...ofResult])].some(Boolean);
+  const [isOpen, setOpen] = useState(unfolds);
+  useLayoutEffect(() => setOpen((open) => open || unfolds), [unfolds]);
+  const inUse = [...folded, ...ofResult, !isFailedTab && filter.result].filter(Boolean).length;
   return (
     <div class="filters">
-      {select("result", named("Any result", RESULTS))}
-      {select("reason", named("Any reason", REASONS))}
-      {select("retried", [
-        ["", "Retried or not"],
-        ["false", "Not retried"],
-        ["true", "Retried"],
-      ])}
-      {select("dismissed", [
-        ["", "Dismissed or not"],
-        ["false", "Not dismissed"],
-        ["true", "Dismissed"],
-      ])}
+      <Filter name="event" label="Event" />
+      <Filter name="tenant" label="Tenant" />
       <Select
         label="Time"
         value={custom ? "custom" : filter.since && query.since}
@@ -150,24 +148,42 @@ export function JobFilters({ filter, order }: { filter: JobFilter; order: string
         ]}
         query={periodQuery}
       />
-      <Filter name="event" label="Event" />
-      <Filter name="pool" label="Pool" replaces="quota" />
-      <Filter name="quota" label="Quota" replaces="pool" />
-      <Filter name="tenant" label="Tenant" />
-      <Filter name="server" label="Server" />
-      <Select
-        label="Order"
-        value={order}
-        choices={[
-          ["newest", "Newest first"],
-          ["oldest", "Oldest first"],
-        ]}
-        query={(value) => ({ order: value })}
-      />
+      <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        {isOpen ? "Fewer filters" : "More filters"}
+        {!isOpen && inUse > 0 && ` (${inUse} in use)`}
+      </button>
       {custom && (
         <>
           <TimeFilter name="since" at={filter.since} />
           <TimeFilter name="until" at={filter.until} />
+        </>
+      )}
+      {isOpen && (
+        <>
+          {select("result", "Result", named("Any result", RESULTS))}
+          {select("reason", "Reason", named("Any reason", REASONS))}
+          {select("retried", "Rerun", [
+            ["", "Rerun or not"],
+            ["false", "Not rerun"],
+            ["true", "Rerun"],
+          ])}
+          {select("dismissed", "Dismissed", [
+            ["", "Dismissed or not"],
+            ["false", "Not dismissed"],
+            ["true", "Dismissed"],
+          ])}
+          <Filter name="pool" label="Pool" replaces="quota" />
+          <Filter name="quota" label="Quota" replaces="pool" />
+          <Filter name="server" label="Worker" />
+          <Select
+            label="Order"
+            value={order}
+            choices={[
+              ["newest", "Newest first"],
+              ["oldest", "Oldest first"],
+            ]}
+            query={(value) => ({ order: value })}
+          />
         </>
       )}
     </div>

@@ -5,20 +5,38 @@ import { route } from "../state/route";
 import { isReversed, type JobFilter, STATES } from "./job-filters";
 import { Count } from "./values";
 
-/** One tab per state. Each keeps the other filters, and counts the jobs that it would list. */
-export function JobTabs({ filter: { state: current, ...filter } }: { filter: JobFilter }) {
+/** The filters that leaving the Failed tab removes, since they would hide every other job. */
+const OF_FAILURES = {
+  result: undefined,
+  retried: undefined,
+  dismissed: undefined,
+  error_group: undefined,
+};
+
+/** One tab per state, and one for failures. Each keeps the other filters, and counts its jobs. */
+export function JobTabs({ filter: { state, result, ...others } }: { filter: JobFilter }) {
   const { query } = route.use();
+  const showsFailed = result === "failed" && !state;
+  const filter = { ...others, ...(showsFailed ? OF_FAILURES : { result }) };
   const counts = useJobCounts(isReversed(filter) ? undefined : filter, STATES);
+  const current = showsFailed ? "failed" : (state ?? "all");
+  // The counted list has the failures that the tab lists only without these filters.
+  const isNarrowed =
+    filter.result ?? (showsFailed && (others.retried ?? others.dismissed ?? others.error_group));
+  const countOf = (name: string) => (name === "failed" && isNarrowed ? undefined : counts?.[name]);
+  function queryOf(name: string) {
+    if (name === "failed") return { ...query, state: undefined, result: name };
+    return { ...query, ...(showsFailed && OF_FAILURES), state: STATES.find((it) => it === name) };
+  }
   return (
     <nav class="tabs" aria-label="State">
-      {[undefined, ...STATES].map((state) => {
-        const name = state ?? "all";
-        const count = counts?.[name];
+      {["all", "failed", ...STATES].map((name) => {
+        const count = countOf(name);
         return (
           <a
             key={name}
-            href={withQuery("#/jobs", { ...query, state })}
-            aria-current={state === current ? "page" : undefined}
+            href={withQuery("#/jobs", queryOf(name))}
+            aria-current={name === current ? "page" : undefined}
           >
             {words(name)}
             {count != null && (

@@ -1,16 +1,18 @@
 import type { Pool } from "../api/stream-types";
 import type { LimitOverride } from "../api/types";
 import { OverrideDialog } from "../dialogs/override";
+import { ResumeReason } from "../dialogs/pause";
 import { ResetDialog } from "../dialogs/reset";
 import { noRate, per, plural, words } from "../format";
 import { isBucket } from "../ids";
 import { href } from "../state/route";
 import { DialogButton } from "./dialog";
+import { EventName } from "./event-name";
 import { FlowLines } from "./flow";
 import { OverrideText } from "./limit-override";
 import { PoolStatus } from "./pool-status";
 import type { Column } from "./table";
-import { Countdown, Link, Ratio, Usage, WindowLink } from "./values";
+import { Countdown, Ratio, Usage, WindowLink } from "./values";
 
 const EVENTS_MAX = 3;
 
@@ -21,7 +23,7 @@ function Events({ id, quota, event, events = event ? [event] : [], more_events }
     <>
       {events.slice(0, EVENTS_MAX).map((name) => (
         <div key={name}>
-          <Link to="events" id={name} />
+          <EventName id={name} />
         </div>
       ))}
       {hidden > 0 && (
@@ -141,11 +143,16 @@ export const POOL_COLUMNS: Column<PoolRow>[] = [
   },
 ];
 
-export const POOL_ACTIONS: Column<Pool> = {
-  title: "Actions",
-  kind: "buttons",
-  cell: (pool) => (
+function Actions(pool: Pool) {
+  // The pause of one event or tenant leaves the pool in another state.
+  const holds = pool.condition.reasons?.filter(({ state }) => state === "paused");
+  const pause = holds?.find(({ code }) => code === "pause");
+  // Neither a reset nor an override lifts a pause.
+  if (pause) return <ResumeReason reason={pause} />;
+  const noSlots = pool.limits.amount === 0 && holds?.find(({ code }) => code === "override");
+  return (
     <>
+      {noSlots && <ResumeReason reason={noSlots} />}
       {pool.window && (
         <DialogButton label="Reset">
           <ResetDialog pool={pool} />
@@ -155,5 +162,11 @@ export const POOL_ACTIONS: Column<Pool> = {
         <OverrideDialog id={pool.id} current={pool.override} />
       </DialogButton>
     </>
-  ),
+  );
+}
+
+export const POOL_ACTIONS: Column<Pool> = {
+  title: "Actions",
+  kind: "buttons",
+  cell: (pool) => <Actions {...pool} />,
 };

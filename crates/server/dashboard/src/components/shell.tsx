@@ -1,11 +1,14 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { type ApiError, request, toApiError } from "../api/http";
+import { type ApiError, get, request, toApiError } from "../api/http";
+import type { Cluster } from "../api/types";
 import { words } from "../format";
+import { usePoll } from "../state/poll";
 import { route } from "../state/route";
 import { partialLogout, refreshSession, session } from "../state/session";
 import { resetHeartbeat } from "../state/stream";
 import { theme, toggleTheme } from "../state/theme";
+import { useEventTitleUpdates } from "../state/titles";
 import { HealthBanner, LiveBadge, LogoutWarning, SecurityWarnings } from "./banners";
 import { closeDialog, dialog, FormDialog, Overlays } from "./dialog";
 
@@ -66,6 +69,8 @@ function ThemeButton() {
 export function Shell({ children }: { children: ComponentChildren }) {
   const { section, path } = route.use();
   const main = useRef<HTMLElement>(null);
+  const cluster = usePoll<Cluster>("cluster", get, 60_000).data;
+  useEventTitleUpdates();
   useLayoutEffect(resetHeartbeat, []);
   useLayoutEffect(() => {
     main.current?.focus({ preventScroll: true });
@@ -93,10 +98,12 @@ export function Shell({ children }: { children: ComponentChildren }) {
             <Account />
           </div>
         </header>
-        <HealthBanner />
+        <section aria-label="Health">
+          <HealthBanner cluster={cluster} />
+        </section>
       </div>
       <main ref={main} tabIndex={-1} class="stack">
-        <SecurityWarnings />
+        <SecurityWarnings cluster={cluster} />
         <LogoutWarning />
         {children}
       </main>

@@ -52,19 +52,39 @@ function Owner({ reason, scope }: { reason: Reason; scope: JobScope }) {
 }
 
 function ReasonText({ reason, scope }: { reason: Reason; scope: JobScope }) {
-  const { code, message, at } = reason;
+  const { code, message, at, job } = reason;
+  const failedJob = code === "last_failed" && job ? href("jobs", job) : undefined;
+  const link = code === "failures" ? failuresHref(scope) : failedJob;
+  // The message may begin with an ID, which must keep its case.
+  const beginsWithId = /^\S*:/.test(message);
   return (
-    // Without a quota, the message may begin with an ID, which must keep its case.
-    <small class={reason.quota ? "sentence" : undefined}>
-      {code === "failures" ? <a href={failuresHref(scope)}>{message}</a> : message}
+    <small class={beginsWithId ? undefined : "sentence"}>
+      {link ? <a href={link}>{message}</a> : message}
       {at && (
         <>
           {" "}
           · {timeLabel(reason)} in <Countdown at={at} />
         </>
       )}
-      <Owner reason={reason} scope={scope} />
+      {code !== "no_server" && <Owner reason={reason} scope={scope} />}
     </small>
+  );
+}
+
+/** The labels that the CLI shows too. A reason is never good news, so its badge is not green. */
+function Badges({ state, severity, reasons = [] }: Condition) {
+  const labelled = reasons.filter(({ label }) => label);
+  // A row may leave out the reason that gave the state.
+  const hasState = labelled.some((reason) => reason.state === state);
+  return (
+    <div class="badges">
+      {!hasState && <Badge tone={toneOf(severity)}>{state === "ok" ? "OK" : words(state)}</Badge>}
+      {labelled.map((reason) => (
+        <Badge key={reason.label} tone={urgency(reason) ? toneOf(reason.severity) : "neutral"}>
+          {words(reason.label ?? "")}
+        </Badge>
+      ))}
+    </div>
   );
 }
 
@@ -79,10 +99,10 @@ export function Status({
   note?: string;
 }) {
   if (!condition) return null;
-  const { state, severity, reasons = [] } = condition;
+  const { reasons = [] } = condition;
   return (
     <div class="status">
-      <Badge tone={toneOf(severity)}>{state === "ok" ? "OK" : words(state)}</Badge>
+      <Badges {...condition} />
       <div>
         {note && <small>{note}</small>}
         {reasons.map((reason, index) => (

@@ -2,10 +2,11 @@
 import type { Step } from "../api/types";
 import { list, number, words } from "../format";
 import { href } from "../state/route";
+import { EventName } from "./event-name";
 import { Graph } from "./graph";
 import { Card } from "./layout";
 import { type Column, Table } from "./table";
-import { Badge, JobDuration, Link, type Tone } from "./values";
+import { Badge, JobDuration, type Tone } from "./values";
 
 const STATES: Record<Step["state"], { tone: Tone; symbol: string }> = {
   failed: { tone: "bad", symbol: "✕" },
@@ -43,7 +44,7 @@ const COLUMNS: Column<Step>[] = [
     ),
   },
   { title: "Duration", kind: "numeric", cell: (step) => <JobDuration job={step} /> },
-  { title: "Event", cell: ({ event }) => <Link to="events" id={event} /> },
+  { title: "Event", cell: ({ event }) => <EventName id={event} /> },
   {
     title: "Details",
     kind: "wide",

@@ -30,8 +30,9 @@ export function Badge({
 
 type JobOutcome = Pick<Job, "state"> & Partial<Job>;
 
-/** A permit's caller has seen its failure, so nobody else needs to act. */
-export const failureTone = (job: JobOutcome) => (job.executor === "caller" ? "warn" : "bad");
+/** The caller of a permit without an event has seen its failure, so nobody else needs to act. */
+export const failureTone = ({ executor, event }: JobOutcome) =>
+  executor === "caller" && !event ? "warn" : "bad";
 
 export function JobState({ job }: { job: JobOutcome }) {
   if (job.state === "aborted")
@@ -48,10 +49,13 @@ export function JobState({ job }: { job: JobOutcome }) {
   return <Badge tone={waits ? "warn" : "info"}>{words(job.state)}</Badge>;
 }
 
+/** A table may clip a longer ID. */
+const CLIPPED_LENGTH = 20;
+
 export function Link({ to, id }: { to: string; id?: string | null }) {
   if (id === REDACTED) return <i class="muted">hidden</i>;
   return id ? (
-    <a class="id" href={href(to, id)}>
+    <a class="id" href={href(to, id)} title={id.length > CLIPPED_LENGTH ? id : undefined}>
       {id}
     </a>
   ) : (
@@ -239,10 +243,12 @@ const dates = new Intl.DateTimeFormat("en", {
   hourCycle: "h23",
 });
 
+export const formatTime = (at: string) => dates.format(new Date(at));
+
 export function Time({ at }: At) {
   return at ? (
     <time dateTime={at} title={at}>
-      {dates.format(new Date(at))}
+      {formatTime(at)}
     </time>
   ) : (
     <>–</>

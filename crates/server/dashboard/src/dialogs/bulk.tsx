@@ -1,9 +1,9 @@
 // Bulk actions. Each is a series of requests, which a dry run previews with the same filter.
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type ApiError, request, toApiError } from "../api/http";
+import { type ApiError, request, resource, toApiError } from "../api/http";
 import type { Schemas } from "../api/types";
-import { closeDialog, Dialog } from "../components/dialog";
+import { closeDialog, Dialog, FormDialog } from "../components/dialog";
 import { Field } from "../components/form";
 import { Bar, Link, Time } from "../components/values";
 import { number, plural, words } from "../format";
@@ -171,11 +171,11 @@ export function RetryJobsDialog({ filter, errorLine }: { filter: Filter; errorLi
     const body = { ...given(filter), again, dry_run, ...previous?.cursor };
     const { data } = await request<Retried>("POST", "retry", body);
     const skipped = Object.entries({
-      "Already retried": data.already_retried,
+      "Already rerun": data.already_retried,
       [FAILED_AGAIN]: data.failed_again,
-      "Rejected by a limit; retry them later": data.rejected,
+      "Rejected by a limit; rerun them later": data.rejected,
       "Reruns that their queue timeout may abort": data.may_time_out ?? 0,
-      "Cannot be retried": data.not_retryable,
+      "Cannot be rerun": data.not_retryable,
     }).map(([why, count]) => [why, count + (previous?.skipped?.[why] ?? 0)] as const);
     return {
       count: (previous?.count ?? 0) + data.retried,
@@ -186,8 +186,8 @@ export function RetryJobsDialog({ filter, errorLine }: { filter: Filter; errorLi
   };
   return (
     <BulkDialog
-      verb={isGroup ? "Rerun" : "Retry"}
-      participle={isGroup ? "rerun" : "retried"}
+      verb="Rerun"
+      participle="rerun"
       errorLine={errorLine}
       filter={filter}
       step={step}
@@ -196,8 +196,8 @@ export function RetryJobsDialog({ filter, errorLine }: { filter: Filter; errorLi
       {({ preview, started }) => (
         <>
           <p class="muted">
-            Each rerun is a new job that obeys all limits. No job is retried twice.
-            {!admin && " Only your own jobs are retried."}
+            Each rerun is a new job that obeys all limits. No job is rerun twice.
+            {!admin && " Only your own jobs are rerun."}
           </p>
           {!started && !isGroup && (again || Boolean(preview?.skipped?.[FAILED_AGAIN])) && (
             <Field
@@ -239,10 +239,38 @@ export function DismissGroupDialog(props: { filter: Filter; errorLine: string })
   );
 }
 
-export function CancelJobsDialog({ filter }: { filter: Filter }) {
+export function CancelSelectedDialog({ ids }: { ids: string[] }) {
+  async function cancel() {
+    for (const id of ids) {
+      await request("POST", `${resource("jobs", id)}/cancel`).catch((error) => {
+        // A job that has ended meanwhile needs no cancellation.
+        if (![404, 409].includes(toApiError(error).status)) throw error;
+      });
+    }
+  }
+  const jobs = plural(ids.length, "job");
+  return (
+    <FormDialog
+      title={`Cancel ${jobs}?`}
+      submit={`Cancel ${jobs}`}
+      done="Cancellation requested"
+      onSubmit={cancel}
+      danger
+    >
+      <p>Waiting jobs are aborted. Running jobs are told to stop.</p>
+    </FormDialog>
+  );
+}
+
+export function CancelJobsDialog({ filter, except = [] }: { filter: Filter; except?: string[] }) {
   const running = filter.state === "starting" || filter.state === "active";
   const step: Step = async (dry_run, previous) => {
-    const body = { ...given(filter), dry_run, ...previous?.cursor };
+    const body = {
+      ...given(filter),
+      ...(except.length && { except }),
+      dry_run,
+      ...previous?.cursor,
+    };
     const { data } = await request<Schemas["CancelProgress"]>("POST", "cancel", body);
     return {
       count: (previous?.count ?? 0) + data.cancelled,
@@ -253,7 +281,7 @@ export function CancelJobsDialog({ filter }: { filter: Filter }) {
     <BulkDialog
       verb="Cancel"
       participle="cancelled"
-      filter={{ ...filter, state: filter.state ?? "queued or delayed" }}
+      filter={{ ...filter, state: filter.state ?? "queued or delayed", except: except.join(", ") }}
       step={step}
     >
       {() => (

@@ -37,7 +37,7 @@ interface Identity {
 
 /** An empty list allows nothing and an absent one everything, so each list has a mode. */
 const LISTS = {
-  targets: { label: "Targets", names: "Servers and groups", none: "None: only permits" },
+  targets: { label: "Targets", names: "Workers and groups", none: "None: only permits" },
   groups: { label: "Groups", names: "Group names", none: "None" },
   tenants: { label: "Tenants", names: "Tenant names", none: "None" },
 };
@@ -133,7 +133,7 @@ function identitySpecs(identity: Identity, restrictions: Restrictions): Specs {
       role === "billing"
         ? { label: "Quotas", hint: many.hint, required: true }
         : bound && { label: "Quotas and capacity keys", ...many },
-    server: role === "worker" && { label: "Server", placeholder: "Any" },
+    server: role === "worker" && { label: "Worker ID", placeholder: "Any" },
     limits: role === "submitter" && { label: "May set the limits of its jobs", kind: "checkbox" },
     isolated: isRestrictable(role) && { label: "Isolated from other teams", kind: "checkbox" },
   };

@@ -123,6 +123,14 @@ async function resume({ id, quota, tenant, hasBackoff }: PauseTarget) {
   return (await request<Schemas["ResumeView"]>("DELETE", path)).data.still;
 }
 
+/** Offers to end the pause or override that a reason names, wherever it is set. */
+export function ResumeReason({ reason }: { reason?: Reason }) {
+  const { scope, quota, tenant } = reason ?? {};
+  if (!useIsAdmin() || !scope) return null;
+  const isOfQuota = quota && (tenant || scope === quotaPool(quota));
+  return <Resume {...(isOfQuota ? quotaTarget(quota, tenant ?? undefined) : { id: scope })} />;
+}
+
 export function Resume(target: PauseTarget) {
   const scope = describe(target);
   async function submit() {

@@ -7,7 +7,7 @@ import { useReadsAll } from "./session";
 
 const LISTED_MAX = 200;
 
-/** By state, and `all`. A count that is not known is absent. */
+/** By state, and `all` and `failed`. A count that is not known is absent. */
 type Counts = Record<string, number | undefined>;
 
 /** The statistics do not split finished jobs into complete and aborted. */
@@ -21,7 +21,12 @@ async function countList(path: string, states: string[]): Promise<Counts | undef
   const { items, after } = await get<Page<Job>>(path);
   if (after) return undefined;
   const inState = (state: string) => items.filter((job) => job.state === state).length;
-  return { ...Object.fromEntries(states.map((it) => [it, inState(it)])), all: items.length };
+  const failed = items.filter(({ result }) => result === "failed").length;
+  return {
+    ...Object.fromEntries(states.map((it) => [it, inState(it)])),
+    failed,
+    all: items.length,
+  };
 }
 
 /** Counts nothing if `filter` is absent. */

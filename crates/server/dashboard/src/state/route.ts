@@ -12,11 +12,18 @@ function parse() {
   const [given, search] = location.hash.slice(2).split("?");
   const query = Object.fromEntries(new URLSearchParams(search));
   const path = given || homePath(query);
-  const [section = "", id = "", , tenant = ""] = path.split("/");
+  const [section = "", id = "", view = "", tenant = ""] = path.split("/");
   try {
-    return { path, section, id: decodeURIComponent(id), tenant: decodeURIComponent(tenant), query };
+    return {
+      path,
+      section,
+      id: decodeURIComponent(id),
+      view,
+      tenant: decodeURIComponent(tenant),
+      query,
+    };
   } catch {
-    return { path, section: "unknown", id: "", tenant: "", query };
+    return { path, section: "unknown", id: "", view: "", tenant: "", query };
   }
 }
 
@@ -24,6 +31,8 @@ export const route = createStore(parse());
 addEventListener("hashchange", () => route.set(parse()));
 
 export const href = (section: string, id: string) => `#/${resource(section, id)}`;
+
+export const editorHref = (event: string) => `${href("events", event)}/edit`;
 
 export const tenantHref = (quota: string, tenant: string) =>
   `${href("quotas", quota)}/${resource("tenants", tenant)}`;

@@ -56,10 +56,10 @@ export function useCanLaunch({ id, quota, category, limits }: EventDefinition) {
   return mayInherit || isBoundTo(id, quota ?? limit?.cap_key);
 }
 
-/** Whether the key may cancel or retry a job. */
-export function useOwnsJob(job?: Job) {
-  const { role, owner, read } = session.use() ?? {};
-  if (!job || role !== "submitter") return role === "admin";
+/** Whether the key may cancel or rerun a job. */
+export function ownsJob(job: Job) {
+  const { role, owner, read } = session.get() ?? {};
+  if (role !== "submitter") return role === "admin";
   if (read === "own") return true;
   return job.owner ? job.owner === owner : isBoundTo(job.event, keyOfPool(job.pool));
 }

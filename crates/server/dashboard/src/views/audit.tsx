@@ -8,7 +8,7 @@ import { usePoll } from "../state/poll";
 function action({ operation, action }: AuditEntry) {
   // Keys and quotas are recorded as `put_settings`, which older clients understand.
   const name = operation ?? action;
-  return <Badge>{words(name.replace(/^put_/, "save_"))}</Badge>;
+  return <Badge>{words(name.replace(/^put_/, "save_").replace(/^retry_/, "rerun_"))}</Badge>;
 }
 
 function target({ operation, target, quota, tenant }: AuditEntry) {

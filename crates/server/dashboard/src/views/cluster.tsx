@@ -103,7 +103,7 @@ function serverStatus({ id, draining, enabled, failing, online }: Server) {
 
 const SERVER_COLUMNS: Column<Server>[] = [
   {
-    title: "Server",
+    title: "Worker",
     cell: ({ id }) => (
       <a class="id" href={withQuery("#/jobs", { server: id, state: "active" })}>
         {id}
@@ -138,16 +138,16 @@ const SERVER_ACTIONS: Column<Server> = {
         done="Drain requested"
         onSubmit={() => request("POST", `${path}/drain`)}
       >
-        The server gets no new jobs. Its worker finishes the running ones and exits.
+        The worker gets no new jobs. It finishes the running ones and exits.
       </Confirm>
     ) : (
       <Confirm
         label="Enable"
         title={`Enable ${id}?`}
-        done="Server enabled"
+        done="Worker enabled"
         onSubmit={() => request("PUT", path, { groups, max_jobs, revision, enabled: true })}
       >
-        The server gets jobs again once its worker is running.
+        The worker gets jobs again once it is running.
       </Confirm>
     );
   },
@@ -187,7 +187,7 @@ export function ClusterView() {
   const cluster = usePoll<Cluster>("cluster");
   return (
     <>
-      <PageHeader title="Cluster and servers" />
+      <PageHeader title="Cluster and workers" />
       <LoadState {...cluster} />
       {cluster.data && (
         <>
@@ -202,13 +202,13 @@ export function ClusterView() {
           <LeaderChanges changes={cluster.data.leader_changes} />
         </>
       )}
-      <Card title="Servers">
+      <Card title="Workers">
         <PagedTable
           path="servers"
           rowKey={byId}
           columns={[...SERVER_COLUMNS, admin && SERVER_ACTIONS]}
           empty={
-            <Empty title="No servers yet" command="fermata worker --server worker-1 -- ./run-job">
+            <Empty title="No workers yet" command="fermata worker --server worker-1 -- ./run-job">
               Start a worker to run jobs:
             </Empty>
           }

@@ -1,179 +1,114 @@
 import { resource, withQuery } from "../api/http";
-import { fieldText } from "../api/json";
 import type { EventDefinition } from "../api/types";
-import { DocumentForm } from "../components/document-form";
-import { EventResults } from "../components/event-results";
-import { Fields, integer, ListField, QUEUE_TIMEOUT } from "../components/form";
+import { EventBacklog } from "../components/event-backlog";
+import { EventStatus, queuedHref, ResumeEvent, useStatusQuery } from "../components/event-columns";
+import { Ended, EventResults, ResultJob } from "../components/event-results";
 import { Graph } from "../components/graph";
-import { Card, PageHeader, Tile } from "../components/layout";
-import { INHERIT_RATES, LimitEditor } from "../components/limit-editor";
-import { PauseText } from "../components/pause";
-import {
-  describeNextRun,
-  describeNotRun,
-  NextRun,
-  NotRun,
-  ScheduleEditor,
-} from "../components/schedule";
-import { Ago, JobLink, JobState, Link, Ratio } from "../components/values";
+import { Card, LoadState, PageHeader, Tile } from "../components/layout";
+import { describeNextRun, describeNotRun, NextRun, NotRun } from "../components/schedule";
+import { Ago, JobState, Ratio } from "../components/values";
+import { Warnings } from "../components/warnings";
 import { LaunchButton } from "../dialogs/launch";
 import { PauseButtons } from "../dialogs/pause";
-import { useMayHavePauses } from "../dialogs/upgrade";
 import { number } from "../format";
 import { eventPool } from "../ids";
 import { usePoll } from "../state/poll";
-import { href } from "../state/route";
+import { editorHref, href } from "../state/route";
+import { useIsAdmin } from "../state/session";
 import { needsScript } from "../workflow";
 
-const QUOTA = { label: "Quota", placeholder: "None" };
+function Summary({ event }: { event: EventDefinition }) {
+  const { id, running, queued, max, last_result: last, last_success: success } = event;
+  const runs = event.schedule_status;
+  const notRun = runs && describeNotRun(runs);
+  return (
+    <div class="tiles compact">
+      <Tile label="Last result" value={last && <JobState job={last} />}>
+        {last && <Ended result={last} />}
+      </Tile>
+      <Tile label="Last success" value={success && <Ago at={success.ended_at} />}>
+        {success && <ResultJob result={success} />}
+      </Tile>
+      <Tile label="Next run" value={runs && <NextRun status={runs} />}>
+        {!runs ? "No schedule" : event.enabled ? describeNextRun(event) : "The event is disabled"}
+        {notRun && ` · ${notRun}`}
+      </Tile>
+      <Tile
+        label="Queued"
+        value={<Ratio value={queued ?? 0} href={queued ? queuedHref(id) : undefined} />}
+      >
+        {number(running)} running{max != null && `, of at most ${number(max)}`}
+      </Tile>
+    </div>
+  );
+}
 
-function editor(event: EventDefinition, onChange: (event: EventDefinition) => void, text: string) {
-  const params = fieldText(text, "params");
+function Actions({ event }: { event: EventDefinition }) {
+  const { id, quota, running } = event;
   return (
     <>
-      <Card title="Definition" aside={`Revision ${event.revision}`}>
-        <div class="body stack">
-          <Fields
-            value={event}
-            onChange={onChange}
-            specs={{
-              title: { label: "Title" },
-              category: { label: "Category", placeholder: "None" },
-              priority: integer("Priority", "0"),
-              quota: QUOTA,
-              max: integer("Max running jobs", "Unlimited", "On top of the quota and all limits"),
-              queue_timeout_s: QUEUE_TIMEOUT,
-              enabled: {
-                label: "New jobs",
-                options: [
-                  [true, "Enabled"],
-                  [false, "Disabled"],
-                ],
-              },
-              inherit_rates: {
-                ...INHERIT_RATES,
-                hint: "From the workflow node, category and settings",
-              },
-            }}
+      {quota && (
+        <a class="button" href={href("quotas", quota)}>
+          Quota
+        </a>
+      )}
+      <a class="button" href={withQuery("#/jobs", { event: id })}>
+        All jobs
+      </a>
+      <a class="button" href={editorHref(id)}>
+        {useIsAdmin() ? "Edit" : "Definition"}
+      </a>
+      <ResumeEvent event={event} />
+      {running != null && <PauseButtons id={eventPool(id)} paused={false} />}
+      <LaunchButton event={event} />
+    </>
+  );
+}
+
+function Details({ event, path }: { event: EventDefinition; path: string }) {
+  const { id, run, nodes, running, schedule_status, warnings } = event;
+  const hasStatus = running != null;
+  return (
+    <>
+      <section class="event-status" aria-label="Status">
+        <EventStatus event={event} />
+      </section>
+      <Warnings messages={warnings} />
+      {needsScript(event) && (
+        <p class="notice info">
+          A script runs this workflow: <code>fermata exec --event {id} -- COMMAND</code>
+        </p>
+      )}
+      {hasStatus && <Summary event={event} />}
+      <EventBacklog event={id} />
+      {hasStatus && <EventResults path={path} />}
+      {schedule_status && <NotRun status={schedule_status} />}
+      {run === "cluster" && nodes && (
+        <Card title="Order of steps" aside="A step runs once those before it have succeeded">
+          <Graph
+            nodes={nodes.map((node) => ({
+              ...node,
+              detail: `Event ${node.event}`,
+              href: href("events", node.event ?? ""),
+            }))}
           />
-          <ListField
-            name="targets"
-            label="Targets"
-            placeholder="Any worker"
-            hint="Workers and groups that may run its jobs, separated by commas"
-            value={event.targets}
-            onChange={(targets) => onChange({ ...event, targets })}
-          />
-        </div>
-      </Card>
-      <ScheduleEditor event={event} onChange={onChange} />
-      <LimitEditor
-        title="Limits"
-        path="limits"
-        limits={event.limits}
-        onChange={(limits) => onChange({ ...event, limits })}
-      />
-      {event.nodes?.map((node, index, nodes) => (
-        <LimitEditor
-          key={node.id}
-          title={`Node ${node.id}${node.title ? `: ${node.title}` : ""}`}
-          path={`nodes[${index}].limits`}
-          limits={node.limits}
-          onChange={(limits) =>
-            onChange({ ...event, nodes: nodes.with(index, { ...node, limits }) })
-          }
-        >
-          <div class="stack">
-            {event.run === "cluster" && (
-              <p>
-                Runs <Link to="events" id={node.event} />{" "}
-                {node.after ? `after ${node.after.join(", ")}` : "when the workflow starts"}.
-              </p>
-            )}
-            <Fields
-              prefix={`nodes[${index}].`}
-              specs={{ quota: QUOTA }}
-              value={node}
-              onChange={(next) => onChange({ ...event, nodes: nodes.with(index, next) })}
-            />
-          </div>
-        </LimitEditor>
-      ))}
-      {params && (
-        <Card title="Default parameters">
-          <pre tabIndex={0}>{params}</pre>
         </Card>
       )}
     </>
   );
 }
 
-function Summary({ event }: { event: EventDefinition }) {
-  const { running, max, last_result: last, last_success: success, schedule_status: runs } = event;
-  return (
-    <div class="tiles">
-      <Tile label="Running" value={<Ratio value={running ?? 0} max={max} />} />
-      <Tile label="Last result" value={last && <JobState job={last} />}>
-        {last && <Ago at={last.ended_at} />}
-      </Tile>
-      <Tile label="Last success" value={success && <Ago at={success.ended_at} />}>
-        {success && <JobLink id={success.job} />}
-      </Tile>
-      {runs && (
-        <>
-          <Tile label="Next run" value={<NextRun status={runs} />}>
-            {event.enabled ? describeNextRun(event) : "The event is disabled"}
-          </Tile>
-          <Tile label="Not run" value={number(runs.missed + runs.skipped + runs.rejected)}>
-            {describeNotRun(runs)}
-          </Tile>
-        </>
-      )}
-    </div>
-  );
-}
-
 export function EventView({ id }: { id: string }) {
   const path = resource("events", id);
-  const hasStatus = useMayHavePauses();
-  const stored = usePoll<EventDefinition>(hasStatus ? `${path}?status=true` : path).data;
+  const state = usePoll<EventDefinition>(withQuery(path, useStatusQuery()));
+  const event = state.data;
   return (
     <>
-      <PageHeader
-        title={id}
-        parent="events"
-        subtitle="Max running jobs applies at once, and other edits to future jobs. Queued jobs and open windows keep their limits unless the pool has an override."
-      >
-        {stored?.quota && (
-          <a class="button" href={href("quotas", stored.quota)}>
-            Quota
-          </a>
-        )}
-        <a class="button" href={withQuery("#/jobs", { event: id })}>
-          All jobs
-        </a>
-        {stored && hasStatus && <PauseButtons id={eventPool(id)} paused={Boolean(stored.pause)} />}
-        {stored && <LaunchButton event={stored} />}
+      <PageHeader title={event?.title ?? id} parent="events" subtitle={event?.title && id}>
+        {event && <Actions event={event} />}
       </PageHeader>
-      {stored?.pause && (
-        <p class="notice warn">
-          <PauseText pause={stored.pause} />
-        </p>
-      )}
-      {stored && needsScript(stored) && (
-        <p class="notice info">
-          A script runs this workflow: <code>fermata exec --event {id} -- COMMAND</code>
-        </p>
-      )}
-      {stored && hasStatus && <Summary event={stored} />}
-      {stored?.run === "cluster" && stored.nodes && (
-        <Card title="Order of nodes" aside="A node runs once those before it have succeeded">
-          <Graph nodes={stored.nodes.map((node) => ({ ...node, detail: `Event ${node.event}` }))} />
-        </Card>
-      )}
-      {stored?.schedule_status && <NotRun status={stored.schedule_status} />}
-      <DocumentForm path={path}>{editor}</DocumentForm>
-      {stored && hasStatus && <EventResults path={path} />}
+      <LoadState {...state} />
+      {event && <Details event={event} path={path} />}
     </>
   );
 }

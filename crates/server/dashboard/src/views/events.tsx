@@ -2,94 +2,29 @@ import { useState } from "preact/hooks";
 import { ApiError, request, resource, toApiError } from "../api/http";
 import type { EventDefinition, Limit } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
-import { LastResult } from "../components/event-results";
+import { EVENT_COLUMNS, ResumeEvent, useStatusQuery } from "../components/event-columns";
 import { Fields } from "../components/form";
 import { Empty, PageHeader } from "../components/layout";
-import { PauseText } from "../components/pause";
-import { describeNextRun, describeNotRun, NextRun } from "../components/schedule";
 import { byId, type Column, PagedTable } from "../components/table";
-import { Ago, Badge, Link, Ratio } from "../components/values";
+import { Link } from "../components/values";
 import { LaunchButton } from "../dialogs/launch";
-import { Resume } from "../dialogs/pause";
-import { useMayHavePauses } from "../dialogs/upgrade";
 import { describeLimit, describeQueueTimeout, number, plural } from "../format";
-import { eventPool } from "../ids";
-import { href } from "../state/route";
+import { editorHref } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { needsScript } from "../workflow";
 
 const COLUMNS: Column<EventDefinition>[] = [
+  ...EVENT_COLUMNS,
   {
-    title: "Event",
-    cell: (event) => (
-      <>
-        <Link to="events" id={event.id} />
-        <small>{event.title}</small>
-      </>
-    ),
-  },
-  {
-    title: "Type",
+    title: "Workflow",
+    optional: true,
     cell: (event) =>
-      event.type === "workflow" ? (
+      event.type === "workflow" && (
         <>
-          Workflow, {plural(event.nodes?.length ?? 0, "node")}
+          {plural(event.nodes?.length ?? 0, "step")}
           <small>{needsScript(event) ? "Run it with fermata exec" : "The cluster runs it"}</small>
         </>
-      ) : (
-        "Event"
       ),
-  },
-  {
-    title: "Status",
-    cell: ({ enabled, pause }) => (
-      <>
-        {pause && (
-          <>
-            <Badge tone="warn">Paused</Badge>{" "}
-          </>
-        )}
-        {enabled ? !pause && <Badge tone="good">Enabled</Badge> : <Badge>Disabled</Badge>}
-        {pause && (
-          <small>
-            <PauseText pause={pause} />
-          </small>
-        )}
-      </>
-    ),
-  },
-  {
-    title: "Running",
-    kind: "numeric",
-    optional: true,
-    cell: ({ running, max }) => running != null && <Ratio value={running} max={max} />,
-  },
-  {
-    title: "Last result",
-    optional: true,
-    cell: ({ last_result }) => last_result && <LastResult result={last_result} />,
-  },
-  {
-    title: "Last success",
-    optional: true,
-    cell: ({ last_result, last_success }) =>
-      last_success ? <Ago at={last_success.ended_at} /> : last_result && "None",
-  },
-  {
-    title: "Next run",
-    optional: true,
-    cell(event) {
-      const status = event.schedule_status;
-      if (!status) return null;
-      const notRun = describeNotRun(status);
-      return (
-        <>
-          <NextRun status={status} />
-          {event.enabled && <small>{describeNextRun(event)}</small>}
-          {notRun && <Badge tone="warn">{notRun}</Badge>}
-        </>
-      );
-    },
   },
   {
     title: "Limits",
@@ -129,7 +64,7 @@ function NewEventDialog() {
       if (toApiError(error).status !== 412) throw error;
       throw new ApiError("An event with this ID already exists.", 412, "id");
     }
-    location.hash = href("events", draft.id);
+    location.hash = editorHref(draft.id);
   }
   return (
     <FormDialog title="New event" submit="Create" done="Event created" onSubmit={create}>
@@ -144,33 +79,33 @@ function NewEventDialog() {
 
 export function EventsView() {
   const admin = useIsAdmin();
-  const status = useMayHavePauses() ? "true" : undefined;
+  const query = useStatusQuery();
   const actions: Column<EventDefinition> = {
     title: "Actions",
     kind: "buttons",
     cell: (event) => (
       <>
-        {admin && event.pause && <Resume id={eventPool(event.id)} />}
+        <ResumeEvent event={event} />
         <LaunchButton event={event} />
-        <a class="button" href={href("events", event.id)}>
-          {admin ? "Edit" : "View"}
+        <a class="button" href={editorHref(event.id)}>
+          {admin ? "Edit" : "Definition"}
         </a>
       </>
     ),
   };
   return (
     <>
-      <PageHeader title="Events" subtitle="Job definitions and their limits">
+      <PageHeader title="Events" subtitle="What can run, how it last went and what it waits for">
         {admin && (
           <DialogButton label="New event" primary>
             <NewEventDialog />
           </DialogButton>
         )}
       </PageHeader>
-      <div class="card">
+      <div class="card events">
         <PagedTable
           path="events"
-          query={{ status }}
+          query={query}
           columns={[...COLUMNS, actions]}
           rowKey={byId}
           empty={

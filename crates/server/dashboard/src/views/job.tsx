@@ -2,6 +2,7 @@ import { get, request, resource } from "../api/http";
 import { fieldText } from "../api/json";
 import type { Forecast, Job } from "../api/types";
 import { Confirm, DialogButton } from "../components/dialog";
+import { EventName } from "../components/event-name";
 import { ForecastView } from "../components/forecast";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Steps } from "../components/steps";
@@ -9,9 +10,10 @@ import { Table } from "../components/table";
 import { Badge, Costs, failureTone, JobState, Link, TenantLink, Time } from "../components/values";
 import { PromoteDialog } from "../dialogs/promote";
 import { describeLimit, describeQueueTimeout, words } from "../format";
+import { canRerun } from "../rerun";
 import { usePoll } from "../state/poll";
 import { href } from "../state/route";
-import { useOwnsJob } from "../state/session";
+import { ownsJob } from "../state/session";
 
 const isWaiting = ({ state }: Job) => state === "queued" || state === "delayed";
 
@@ -23,7 +25,23 @@ async function load(path: string) {
 
 function describeExecutor({ run, take, server, executor }: Job) {
   if (run === "cluster") return "Cluster";
-  return take ? "None: a take or charge" : (server ?? words(executor));
+  return take
+    ? "None: a take or charge"
+    : (server ?? (executor === "caller" ? "Caller" : "None yet"));
+}
+
+function Output({ job }: { job: Job }) {
+  return (
+    <Card title="Output">
+      {job.description ? (
+        <pre tabIndex={0}>{job.description}</pre>
+      ) : (
+        <p class="body muted">
+          {job.ended_at ? "The job reported no output." : "Output appears when the job ends."}
+        </p>
+      )}
+    </Card>
+  );
 }
 
 function Details({ job, params }: { job: Job; params?: string }) {
@@ -33,7 +51,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
         <Card title="Submission">
           <Facts
             items={{
-              Event: <Link to="events" id={job.event} />,
+              Event: <EventName id={job.event} />,
               ...(job.quota
                 ? { Quota: <Link to="quotas" id={job.quota} /> }
                 : { Pool: <Link to="pools" id={job.pool} /> }),
@@ -59,7 +77,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
           <Facts
             items={{
               "Latest attempt": job.attempt || "None yet",
-              Executor: describeExecutor(job),
+              Worker: describeExecutor(job),
               Throttles: job.throttles ?? 0,
               "Exit code": job.code,
               Started: <Time at={job.started_at} />,
@@ -89,7 +107,10 @@ function Details({ job, params }: { job: Job; params?: string }) {
             }
             columns={[
               { title: "Limit", cell: ({ limit }) => describeLimit(limit) },
-              { title: "Source", cell: ({ source }) => <Badge>{words(source)}</Badge> },
+              {
+                title: "Source",
+                cell: ({ source }) => <Badge>{words(source === "node" ? "step" : source)}</Badge>,
+              },
             ]}
           />
         </Card>
@@ -97,15 +118,6 @@ function Details({ job, params }: { job: Job; params?: string }) {
           {params ? <pre tabIndex={0}>{params}</pre> : <p class="body muted">None</p>}
         </Card>
       </div>
-      <Card title="Output">
-        {job.description ? (
-          <pre tabIndex={0}>{job.description}</pre>
-        ) : (
-          <p class="body muted">
-            {job.ended_at ? "The job reported no output." : "Output appears when the job ends."}
-          </p>
-        )}
-      </Card>
       <Card title="Meta log">
         <ol class="log">
           {job.meta?.map(({ at, text }, index) => (
@@ -119,9 +131,6 @@ function Details({ job, params }: { job: Job; params?: string }) {
     </>
   );
 }
-
-const isRetryable = ({ result, executor, retried_as, rerun_error }: Job) =>
-  Boolean(result) && result !== "succeeded" && executor !== "caller" && !retried_as && !rerun_error;
 
 function describeRerun({ run, workflow }: Job) {
   const newRun = "repeats only the steps that did not succeed.";
@@ -142,7 +151,7 @@ function Reruns({ job: { retry_of, retried_as } }: { job: Job }) {
       )}
       {retried_as && (
         <>
-          This job was retried as <Link to="jobs" id={retried_as} />.
+          This job was rerun as <Link to="jobs" id={retried_as} />.
         </>
       )}
     </p>
@@ -153,10 +162,10 @@ export function JobView({ id }: { id: string }) {
   const path = resource("jobs", id);
   const state = usePoll(path, load);
   const { job, why, params } = state.data ?? {};
-  const owned = useOwnsJob(job) && job;
+  const owned = job && ownsJob(job) && job;
   const canCancel = owned && !job.ended_at && !job.cancel;
-  const canRetry = owned && isRetryable(job);
-  async function retry() {
+  const mayRerun = owned && canRerun(job);
+  async function rerun() {
     const { data } = await request<Job>("POST", `${path}/retry`);
     location.hash = href("jobs", data.id);
   }
@@ -180,8 +189,8 @@ export function JobView({ id }: { id: string }) {
               : "A waiting job is aborted. A running job is told to stop, and keeps its slot until it does."}
           </Confirm>
         )}
-        {canRetry && (
-          <Confirm label="Retry" title={`Retry ${id}?`} done="Job retried" onSubmit={retry}>
+        {mayRerun && (
+          <Confirm label="Rerun" title={`Rerun ${id}?`} done="Rerun submitted" onSubmit={rerun}>
             {describeRerun(job)}
           </Confirm>
         )}
@@ -212,6 +221,7 @@ export function JobView({ id }: { id: string }) {
         </Card>
       )}
       {job?.steps && <Steps steps={job.steps} />}
+      {job && <Output job={job} />}
       {job && <Details job={job} params={params} />}
     </>
   );

@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { type Query, withQuery } from "../api/http";
+import { withQuery } from "../api/http";
 import type { Job } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { FailureGroups } from "../components/failures";
@@ -11,125 +11,102 @@ import {
   UNFINISHED,
   useJobFilter,
 } from "../components/job-filters";
+import { JobTable } from "../components/job-table";
 import { JobTabs } from "../components/job-tabs";
 import { Empty, LoadState, PageHeader } from "../components/layout";
-import { byId, type Column, PAGE_SIZE, PagedTable, Pager, Table } from "../components/table";
-import { Ago, Costs, JobDuration, JobLink, JobState, Link, TenantLink } from "../components/values";
+import { PAGE_SIZE, Pager, usePages } from "../components/table";
 import { CancelJobsDialog, RetryJobsDialog } from "../dialogs/bulk";
 import { byPool } from "../ids";
+import { canRerun } from "../rerun";
 import { href, route } from "../state/route";
 import { useCanRetry, useIsAdmin } from "../state/session";
 import { Heartbeat, useStream } from "../state/stream";
 
-function describeServer({ take, server, executor, run }: Job) {
-  if (run === "cluster") return "Cluster";
-  if (take) return "Take or charge";
-  return server ?? (executor === "caller" ? "Caller" : "–");
-}
-
-const COLUMNS: Column<Job>[] = [
-  { title: "Job", cell: (job) => <JobLink id={job.id} /> },
-  {
-    title: "State",
-    cell: (job) => (
-      <>
-        <JobState job={job} />
-        {job.dismissed && <small>Dismissed</small>}
-        {job.retry_of && (
-          <small>
-            <a href={href("jobs", job.retry_of)}>Original job</a>
-          </small>
-        )}
-        {job.replaced_by && (
-          <small>
-            <a href={href("jobs", job.replaced_by)}>Replacement</a>
-          </small>
-        )}
-        {job.retried_as && (
-          <small>
-            <a href={href("jobs", job.retried_as)}>Rerun</a>
-          </small>
-        )}
-      </>
-    ),
-  },
-  {
-    title: "Error",
-    kind: "wide",
-    optional: true,
-    cell: ({ error }) =>
-      error && (
-        <span class="error-line clamped" title={error}>
-          {error}
-        </span>
-      ),
-  },
-  { title: "Event", cell: (job) => <Link to="events" id={job.event} /> },
-  {
-    title: "Pool",
-    optional: true,
-    cell: ({ pool, quota }) => !quota && pool && <Link to="pools" id={pool} />,
-  },
-  { title: "Quota", optional: true, cell: ({ quota }) => quota && <Link to="quotas" id={quota} /> },
-  {
-    title: "Tenant",
-    optional: true,
-    cell: ({ quota, tenant }) => tenant && <TenantLink quota={quota} tenant={tenant} />,
-  },
-  {
-    title: "Cost",
-    optional: true,
-    cell: ({ cost, quota }) => cost && <Costs cost={cost} quota={quota} />,
-  },
-  { title: "Server", cell: describeServer },
-  { title: "Attempts", kind: "numeric", cell: (job) => job.attempt },
-  { title: "Throttles", kind: "numeric", optional: true, cell: (job) => job.throttles },
-  { title: "Duration", kind: "numeric", cell: (job) => <JobDuration job={job} /> },
-  { title: "Submitted", kind: "numeric", cell: (job) => <Ago at={job.launched_at} /> },
-  {
-    title: "Ended",
-    kind: "numeric",
-    optional: true,
-    cell: ({ ended_at }) => ended_at && <Ago at={ended_at} />,
-  },
-];
-
 interface ListProps {
-  query: Query;
+  filter: JobFilter;
   empty: VNode;
 }
 
-function NewestFirst({ query, empty }: ListProps) {
-  const [cursors, setCursors] = useState<number[]>([]);
-  const before = cursors.at(-1);
-  const { jobs } = useStream(["jobs"], { ...query, before, limit: PAGE_SIZE });
-  if (!jobs) return <LoadState />;
-  const next = jobs.before;
-  const gap = (
-    <Empty title="No matches on this page">Try another page, or list the oldest jobs first.</Empty>
-  );
+/** The filter for a bulk rerun, if that route has all the filters in use and so matches the list. */
+function rerunFilter({ state, retried, dismissed, server, ...supported }: JobFilter) {
+  const { result, reason } = supported;
+  const hasFailures = result ? result !== "succeeded" : reason;
+  const isSupported = !state && !server && retried !== "true" && dismissed !== "true";
+  return hasFailures && isSupported ? supported : undefined;
+}
+
+/** Likewise for a bulk cancellation, which also needs a scope. */
+function cancelFilter({
+  result,
+  reason,
+  retried,
+  dismissed,
+  error_group,
+  server,
+  ...supported
+}: JobFilter) {
+  const { state = "", quota, pool, event, tenant } = supported;
+  const isSupported = !(result ?? reason ?? retried ?? dismissed ?? error_group) && !server;
+  const hasScope = quota || pool || event || tenant;
+  return isSupported && hasScope && UNFINISHED.includes(state) ? supported : undefined;
+}
+
+function Listing({
+  jobs,
+  pager,
+  filter,
+  empty,
+}: ListProps & { jobs: Job[]; pager: Parameters<typeof Pager>[0] }) {
+  const [admin, mayRerun] = [useIsAdmin(), useCanRetry()];
+  const hasOtherPages = Boolean(pager.next ?? pager.previous);
+  const rerun = mayRerun && (hasOtherPages || jobs.some(canRerun)) && rerunFilter(filter);
+  const cancel = admin && (hasOtherPages || jobs.length > 0) && cancelFilter(filter);
+  function actions(selected: string[]) {
+    if (rerun) {
+      return (
+        <DialogButton label="Rerun all" primary>
+          <RetryJobsDialog filter={rerun} />
+        </DialogButton>
+      );
+    }
+    return (
+      cancel && (
+        <DialogButton label={selected.length ? "Cancel all except selected" : "Cancel all"}>
+          <CancelJobsDialog filter={cancel} except={selected} />
+        </DialogButton>
+      )
+    );
+  }
+  const gap = <Empty title="No matches on this page">Try another page, or the other order.</Empty>;
   return (
     <>
-      <Table
-        rows={jobs.items}
-        columns={COLUMNS}
-        rowKey={byId}
-        empty={next || before ? gap : empty}
-      />
-      <Pager
-        label={`Page ${cursors.length + 1}`}
-        previous={before ? () => setCursors(cursors.slice(0, -1)) : undefined}
-        next={next ? () => setCursors([...new Set([...cursors, next])]) : undefined}
-      />
+      <JobTable jobs={jobs} actions={actions} empty={hasOtherPages ? gap : empty} />
+      <Pager {...pager} />
     </>
   );
 }
 
+function NewestFirst(props: ListProps) {
+  const [cursors, setCursors] = useState<number[]>([]);
+  const before = cursors.at(-1);
+  const { jobs } = useStream(["jobs"], { ...byPool(props.filter), before, limit: PAGE_SIZE });
+  if (!jobs) return <LoadState />;
+  const next = jobs.before;
+  const pager = {
+    label: `Page ${cursors.length + 1}`,
+    previous: before ? () => setCursors(cursors.slice(0, -1)) : undefined,
+    next: next ? () => setCursors([...new Set([...cursors, next])]) : undefined,
+  };
+  return <Listing {...props} jobs={jobs.items} pager={pager} />;
+}
+
 function OldestFirst(props: ListProps) {
+  const { page, pager } = usePages<Job>("jobs", byPool(props.filter));
   return (
     <>
       <Heartbeat />
-      <PagedTable {...props} path="jobs" columns={COLUMNS} rowKey={byId} />
+      <LoadState {...page} />
+      {page.data && <Listing {...props} jobs={page.data.items} pager={pager} />}
     </>
   );
 }
@@ -140,39 +117,7 @@ function openJob(event: Event) {
   location.hash = href("jobs", id.trim());
 }
 
-/** Offers an action only if its route has all the filters in use, so that it matches the list. */
-function BulkAction({
-  state,
-  result,
-  reason,
-  retried,
-  dismissed,
-  error_group,
-  server,
-  ...shared
-}: JobFilter) {
-  const admin = useIsAdmin();
-  if (!useCanRetry() || server || dismissed === "true") return null;
-  if (!state && retried !== "true" && (result ? result !== "succeeded" : reason)) {
-    return (
-      <DialogButton label="Retry all" primary>
-        <RetryJobsDialog filter={{ ...shared, result, reason, error_group }} />
-      </DialogButton>
-    );
-  }
-  const narrowed = shared.quota || shared.pool || shared.event || shared.tenant;
-  if (!admin) return null;
-  return narrowed &&
-    state &&
-    UNFINISHED.includes(state) &&
-    !(result ?? reason ?? retried ?? error_group) ? (
-    <DialogButton label="Cancel all">
-      <CancelJobsDialog filter={{ ...shared, state }} />
-    </DialogButton>
-  ) : null;
-}
-
-/** Likewise, the groups are shown only if they can follow all the filters. */
+/** The groups are shown only if they can follow all the filters. */
 function Groups({
   state,
   result,
@@ -230,7 +175,6 @@ export function JobsView() {
           <input name="id" aria-label="Job ID" placeholder="Job ID" required />
           <button>Open</button>
         </form>
-        {!reversed && <BulkAction {...query} />}
       </PageHeader>
       <JobTabs filter={query} />
       <div class="card">
@@ -244,7 +188,7 @@ export function JobsView() {
             <Heartbeat />
           </Empty>
         ) : (
-          <List key={JSON.stringify(query)} query={byPool(query)} empty={empty} />
+          <List key={JSON.stringify(query)} filter={query} empty={empty} />
         )}
       </div>
     </>

@@ -49,7 +49,7 @@ const COLUMNS: Column<ApiKey>[] = [
       list(
         ...events.map((id) => `event ${id}`),
         ...capacity_keys.map((key) => `${role === "billing" ? "quota" : "quota or key"} ${key}`),
-        server && `server ${server}`,
+        server && `worker ${server}`,
       ) || "–",
   },
   { title: "Restrictions", kind: "wide", optional: true, cell: describeRestrictions },

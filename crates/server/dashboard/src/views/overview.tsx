@@ -1,18 +1,26 @@
-import type { Pool } from "../api/stream-types";
-import type { StoredQuota } from "../api/types";
-import { Card, LoadState, PageHeader } from "../components/layout";
+// What ran, what failed, what is next and what waits. The windows themselves are under Pools.
+import { get, withQuery } from "../api/http";
+import type { Pool, Topics } from "../api/stream-types";
+import type { EventDefinition, Page, Stats, StoredQuota } from "../api/types";
+import { EVENT_COLUMNS, ResumeEvent, useStatusQuery } from "../components/event-columns";
+import { FailedTile, QueuedTile } from "../components/flow";
+import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { POOL_ACTIONS, POOL_COLUMNS, type PoolRow, withBlockers } from "../components/pool-columns";
-import { FailuresNotice, NoPools } from "../components/pool-status";
+import { NextRun } from "../components/schedule";
 import { urgency } from "../components/status";
-import { byId, Table } from "../components/table";
-import { Totals } from "../components/totals";
+import { byId, type Column, Table } from "../components/table";
+import { Ratio } from "../components/values";
+import { number } from "../format";
 import { jobsMax, limitsOf, scarcestRate } from "../rates";
+import { usePoll } from "../state/poll";
 import { useQuotaList } from "../state/quota";
+import { href } from "../state/route";
 import { useIsAdmin, useReadsAll } from "../state/session";
 import { useStream } from "../state/stream";
 
 const STREAMED_MAX = 200;
-/** Pools and quotas each have this many rows, so that neither can crowd out the other. */
+const EVENTS_READ_MAX = 1000;
+/** Events, pools and quotas each have this many rows, so that none can crowd out the others. */
 const ROWS_PER_KIND_MAX = 25;
 
 /** Shows a quota as a pool whose window is the scarcest rate. An idle quota has no `live` row. */
@@ -51,11 +59,13 @@ function rowOfQuota(quota: StoredQuota, live?: Pool): PoolRow {
   };
 }
 
-const isNotable = ({ condition }: Pool) => Number(condition.state !== "ok");
+/** Failures hold up nothing, and have their own tile. */
+const holdsUpWork = ({ condition: { reasons = [] }, queued }: Pool) =>
+  queued > 0 || reasons.some(({ code }) => code !== "failures");
 
-/** By severity, then by backlog. A full window comes before one that has room. */
+/** By severity, then by backlog. */
 const byAttention = (a: Pool, b: Pool) =>
-  urgency(b.condition) - urgency(a.condition) || b.queued - a.queued || isNotable(b) - isNotable(a);
+  urgency(b.condition) - urgency(a.condition) || b.queued - a.queued;
 
 /** One row per quota. The stream adds the active quotas that are beyond the first page. */
 function quotaRows(quotas: StoredQuota[], streamed: PoolRow[]) {
@@ -68,53 +78,145 @@ function quotaRows(quotas: StoredQuota[], streamed: PoolRow[]) {
   return [...rows.values()].sort(byAttention);
 }
 
-/** The order is fixed, and the status needs the room of the optional columns. */
-const COLUMNS = POOL_COLUMNS.filter(({ optional }) => !optional).map((column) => ({
-  ...column,
-  sort: undefined,
-}));
+const LIMIT_COLUMNS = POOL_COLUMNS.filter(
+  ({ title }) => title !== "Window" && title !== "Drains in",
+).map((column) => ({ ...column, sort: undefined }));
+
+function Limits({ pools }: { pools?: Topics["pools"] }) {
+  const admin = useIsAdmin();
+  const quotas = useQuotaList();
+  const streamed = withBlockers(pools?.rows ?? []).sort(byAttention);
+  const kinds = [
+    streamed.filter(({ quota }) => !quota),
+    quotaRows(quotas.data?.items ?? [], streamed),
+  ].map((rows) => rows.filter(holdsUpWork));
+  const rows = kinds.flatMap((kind) => kind.slice(0, ROWS_PER_KIND_MAX));
+  const isLoaded = pools && (quotas.data ?? quotas.error);
+  const others = (
+    <>
+      <a href="#/pools">All pools</a>
+      {Boolean(quotas.data?.items.length) && <a href="#/quotas">All quotas</a>}
+    </>
+  );
+  return (
+    <div class="pools">
+      <Card title="Limits that hold up work" aside={others}>
+        <LoadState data={isLoaded} error={quotas.error} />
+        {isLoaded && (
+          <Table
+            columns={[...LIMIT_COLUMNS, admin && POOL_ACTIONS]}
+            rows={rows.sort(byAttention)}
+            rowKey={byId}
+            empty={<p class="body muted">None. No job is queued, and no limit is reached.</p>}
+          />
+        )}
+        {rows.length < kinds.flat().length && (
+          <footer>
+            <p class="muted">These rows need the most attention.</p>
+          </footer>
+        )}
+      </Card>
+    </div>
+  );
+}
+
+const endedMs = ({ last_result }: EventDefinition) =>
+  last_result ? Date.parse(last_result.ended_at) : 0;
+
+const nextMs = ({ schedule_status }: EventDefinition) =>
+  Date.parse(schedule_status?.next_runs[0] ?? "") || Infinity;
+
+const isScheduled = (event: EventDefinition) => Number(nextMs(event) < Infinity);
+
+/** By severity and backlog. Scheduled events come next, since nobody watched them run. */
+const byInterest = (a: EventDefinition, b: EventDefinition) =>
+  urgency(b.condition) - urgency(a.condition) ||
+  (b.queued ?? 0) - (a.queued ?? 0) ||
+  isScheduled(b) - isScheduled(a) ||
+  endedMs(b) - endedMs(a);
+
+const EVENT_ACTIONS: Column<EventDefinition> = {
+  title: "Actions",
+  kind: "buttons",
+  optional: true,
+  cell: (event) =>
+    event.condition?.reasons?.some(({ code }) => code === "pause") && <ResumeEvent event={event} />,
+};
+
+function Events({ items, after }: Page<EventDefinition>) {
+  const admin = useIsAdmin();
+  const rows = items.toSorted(byInterest).slice(0, ROWS_PER_KIND_MAX);
+  return (
+    <div class="events">
+      <Card title="Events" aside={<a href="#/events">All events</a>}>
+        <Table columns={[...EVENT_COLUMNS, admin && EVENT_ACTIONS]} rows={rows} rowKey={byId} />
+        {rows.length < items.length && (
+          <footer>
+            <p class="muted">
+              These rows need the most attention, of {after && "the first "}
+              {number(items.length)} events.
+            </p>
+          </footer>
+        )}
+      </Card>
+    </div>
+  );
+}
+
+function NextRunTile({ events }: { events: EventDefinition[] }) {
+  const [next] = events.filter(isScheduled).sort((a, b) => nextMs(a) - nextMs(b));
+  const status = next?.schedule_status;
+  return (
+    <Tile label="Next run" value={status && <NextRun status={status} />}>
+      {next ? (
+        <a href={href("events", next.id)}>{next.title ?? next.id}</a>
+      ) : (
+        "Nothing is scheduled"
+      )}
+    </Tile>
+  );
+}
+
+function JobTiles({ jobs }: Partial<Stats>) {
+  const running = jobs && jobs.active + jobs.starting;
+  const list = running ? withQuery("#/jobs", { state: "active" }) : undefined;
+  return (
+    <>
+      <Tile label="Running" value={jobs && <Ratio value={running ?? 0} href={list} />}>
+        {number(jobs?.starting)} starting
+      </Tile>
+      <QueuedTile scope={{}} queued={jobs?.queued}>
+        {number(jobs?.delayed)} delayed
+      </QueuedTile>
+    </>
+  );
+}
 
 export function OverviewView() {
-  const admin = useIsAdmin();
   const readsAll = useReadsAll();
   const { pools, stats } = useStream(readsAll ? ["pools", "stats"] : ["pools"], {
     sort: "status",
     limit: STREAMED_MAX,
   });
-  const quotas = useQuotaList();
-  const streamed = withBlockers(pools?.rows ?? []).sort(byAttention);
-  const ofPools = streamed.filter(({ quota }) => !quota);
-  const ofQuotas = quotaRows(quotas.data?.items ?? [], streamed);
-  const rows = [ofPools, ofQuotas].flatMap((kind) => kind.slice(0, ROWS_PER_KIND_MAX));
-  const isPartial =
-    rows.length < ofPools.length + ofQuotas.length || (pools?.total ?? 0) > streamed.length;
-  const isLoaded = pools && (quotas.data ?? quotas.error);
+  const path = withQuery("events", { ...useStatusQuery(), limit: EVENTS_READ_MAX });
+  const events = usePoll<Page<EventDefinition>>(path, get);
+  const isUnused = events.data?.items.length === 0 && pools?.total === 0;
   return (
     <>
       <PageHeader title="Overview" />
-      {readsAll && <Totals pools={pools} stats={stats} />}
-      <FailuresNotice count={pools?.recent_failures} />
-      <div class="pools">
-        <Card title={ofQuotas.length ? "Rate limit pools and quotas" : "Rate limit pools"}>
-          <LoadState data={isLoaded} error={quotas.error} />
-          {isLoaded && (
-            <Table
-              columns={[...COLUMNS, admin && POOL_ACTIONS]}
-              rows={rows.sort(byAttention)}
-              rowKey={byId}
-              empty={<NoPools />}
-            />
-          )}
-          {isPartial && (
-            <footer>
-              <p class="muted">
-                These rows need the most attention. The rest are under <a href="#/pools">Pools</a>{" "}
-                and <a href="#/quotas">Quotas</a>.
-              </p>
-            </footer>
-          )}
-        </Card>
+      <div class="tiles">
+        <FailedTile scope={{}} failures={pools?.recent_failures} />
+        {readsAll && <JobTiles {...stats} />}
+        <NextRunTile events={events.data?.items ?? []} />
       </div>
+      <LoadState {...events} />
+      {events.data?.items[0] && <Events {...events.data} />}
+      <Limits pools={pools} />
+      {isUnused && (
+        <Empty title="No events yet" command="fermata event set nightly --schedule '0 2 * * *'">
+          Their results and next runs appear here. <a href="#/events">Create one</a>, or run:
+        </Empty>
+      )}
     </>
   );
 }

@@ -156,7 +156,7 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
             { title: "Job", cell: (job) => <JobLink id={job.id} /> },
             { title: "Tenant", optional: true, cell: tenantOf },
             { title: "State", cell: (job) => <JobState job={job} /> },
-            { title: "Server", cell: (job) => job.server ?? "Caller" },
+            { title: "Worker", cell: (job) => job.server ?? "Caller" },
             { title: "Started", kind: "numeric", cell: (job) => <Ago at={job.started_at} /> },
           ]}
         />

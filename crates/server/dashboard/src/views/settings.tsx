@@ -17,7 +17,7 @@ const GROUPS = {
   Timeouts: {
     start_timeout_s: setting("Start timeout (seconds)", "Time to confirm a start"),
     max_start_attempts: setting("Start attempts", "Timeouts before a job is aborted"),
-    server_timeout_s: setting("Server timeout (seconds)", "Silence before a worker is offline"),
+    server_timeout_s: setting("Worker timeout (seconds)", "Silence before a worker is offline"),
     job_timeout_s: setting("Job timeout (seconds)", "Further silence before its jobs are lost"),
     lease_s: setting("Lease (seconds)", "Default for callers"),
     max_clock_step_s: setting("Max clock step (seconds)", "Larger jumps need a majority"),
@@ -149,8 +149,9 @@ function FailedRetention() {
       }
     >
       <p class="body">
-        Failed and aborted worker jobs are kept for <b>{duration(data.failed_retention_s)}</b>, so
-        that they can be retried. When space runs out, successes are removed first.
+        Failed and aborted jobs, and the last 20 results of each event, are kept for{" "}
+        <b>{duration(data.failed_retention_s)}</b>. When space runs out, other jobs are removed
+        first.
       </p>
     </Card>
   );
