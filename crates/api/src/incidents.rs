@@ -106,7 +106,8 @@ pub struct CancelRequest {
     /// The jobs were launched before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
-    /// The ids of up to 100 jobs to leave alone. The first step fails with `unknown_job` unless all exist.
+    /// The ids of up to 100 jobs to leave alone. The first step fails unless all are unfinished, and have the
+    /// filter's event and tenant.
     #[serde(
         skip_serializing_if = "Vec::is_empty",
         deserialize_with = "crate::bounds::list::<_, _, { crate::bounds::EXCEPTED_JOBS_MAX }>"

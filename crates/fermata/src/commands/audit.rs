@@ -13,7 +13,7 @@ use crate::text::printable;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The audit log records every change to a quota, event, category, server or setting, and every
+The audit log records every change to a quota, event, category, worker or setting, and every
 override, credit, assignment, pause, backoff, reset, promoted or replaced job and membership change.
 The newest come first. The cluster keeps the last 10000 records, and as many again each of
 assignments, credits and backoffs.

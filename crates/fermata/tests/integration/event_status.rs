@@ -173,6 +173,12 @@ fn backlog_is_cancelled_except_the_named_jobs() {
         "job cancel --event stock --except stock-7 --except stock-8",
         "7 jobs cancelled",
     );
+    cluster
+        .run_line("job cancel --event stock --except stock-1")
+        .assert_exit(2, "has ended");
+    cluster
+        .run_line("job cancel --tenant acme --except stock-7")
+        .assert_exit(2, "another event or tenant");
     assert_eq!(cluster.json(&words("job show stock-7"))["state"], "queued");
 
     ok(&cluster, "job submit stock --id later --delay 1h", "");

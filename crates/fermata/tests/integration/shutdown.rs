@@ -225,7 +225,7 @@ fn server_drain_stops_a_remote_worker() {
     cluster.run(&["job", "watch", "k"]).assert_exit(0, "code 0");
     cluster
         .run(&["server", "drain", "w9"])
-        .assert_exit(3, "server \"w9\" not found");
+        .assert_exit(3, "worker \"w9\" not found");
     cluster
         .run(&["job", "cancel", "j9"])
         .assert_exit(3, "job \"j9\" not found");

@@ -74,11 +74,11 @@ pageTest("an event shows its last results and its last success", {}, async (page
   await hasTexts(cells(row(page, "nightly"), "Running"), ["1 / 3"]);
   await see(cells(row(page, "nightly"), "Last result"), "Succeeded");
   await cluster.api("POST", "jobs/tuesday/completed", { attempt: 1, code: 7 });
-  await see(cells(row(page, "nightly"), "Last result"), "Failed (7)");
+  await see(cells(row(page, "nightly"), "Last result"), "Failed (code 7)");
   await capture(page, "events");
   await link(page, "nightly").click();
   await hasTexts(cells(card(page, "Last results"), "Job"), ["tuesday", "monday"]);
-  await hasTexts(tile(page, "Last result"), ["Failed (7)"]);
+  await hasTexts(tile(page, "Last result"), ["Failed (code 7)"]);
   await see(page.locator(".tile", { hasText: "Last success" }), "monday");
   await capture(page, "event-results");
 });

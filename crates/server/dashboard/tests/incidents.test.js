@@ -51,7 +51,7 @@ pageTest("failed jobs are found and rerun once", {}, async (page, open) => {
   await see(page, "12 jobs failed in the last 24 hours");
   await capture(page, "1-failed-home");
   await link(page, "12 jobs failed in the last 24 hours").click();
-  await hasTexts(cells(page, "State"), Array(12).fill("Failed (3)"));
+  await hasTexts(cells(page, "State"), Array(12).fill("Failed (code 3)"));
   await capture(page, "1-failed-list");
   await field(page, "Tenant").fill("globex");
   await hasTexts(cells(page, "Job"), ["first"]);

@@ -65,7 +65,7 @@ pageTest("IDs with the same beginning can be told apart", {}, async (page, open)
   for (const region of ["eu", "us"])
     await cluster.launch("twins", 1, { id: `nightly-import-of-${region}-customer-accounts-2027` });
   await open("jobs?event=twins");
-  await hasTexts(cells(page, "State"), Array(14).fill("Failed (1)"));
+  await hasTexts(cells(page, "State"), Array(14).fill("Failed (code 1)"));
   const shown = await visibleTexts(cells(page, "Job").getByRole("link"));
   assert.equal(new Set(shown).size, 14, shown.join());
   await capture(page, "job-ids");

@@ -81,7 +81,7 @@ pageTest("the first page says what ran, what is next and what waits", {}, async 
   await open("");
   const event = (id) =>
     card(page, "Events").locator("tr", { has: page.getByText(id, { exact: true }) });
-  await see(cells(event("nightly"), "Last result"), "Failed (1)");
+  await see(cells(event("nightly"), "Last result"), "Failed (code 1)");
   await see(cells(event("nightly"), "Last result"), /Ended 9h/);
   await see(cells(event("nightly"), "Status"), "invoices");
   await see(cells(event("nightly"), "Next run"), "-02-29 00:00 UTC");
@@ -130,7 +130,8 @@ pageTest("the failed step and its output are two clicks away", {}, async (page, 
   await see(card(page, "Output"), "emiaprh3uqd: 3 rows");
 
   await visit(page, "jobs");
-  await hasTexts(page.locator(".filters :is(input, select)"), ["", "", /Any time/]);
+  await button(page, "More filters").waitFor();
+  assert.equal(await page.locator(".filters :is(input, select)").count(), 3);
   await stateTab(page, "Failed").click();
   await hasTexts(cells(page, "Event").getByRole("link"), ["invoices", "nightly"]);
   await check(page, "failed");

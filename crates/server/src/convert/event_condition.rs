@@ -12,7 +12,7 @@ use fermata_pool::time::Instant;
 use super::visibility::Visibility;
 use super::{event_status, full_queue, pools, reasons, status};
 
-/// Bound the time for which a list of events holds the read lock.
+/// These bound the time for which the read lock is held.
 const STEP_EVENTS_MAX: usize = 32;
 const WORKFLOWS_SEARCHED_MAX: usize = 10_000;
 

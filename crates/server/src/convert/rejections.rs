@@ -100,7 +100,7 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
             format!("category \"{category}\" not found"),
         ),
         Refusal::UnknownQuota { quota } => (Some("quota"), format!("quota \"{quota}\" not found")),
-        Refusal::UnknownServer { server } => (None, format!("server \"{server}\" not found")),
+        Refusal::UnknownServer { server } => (None, format!("worker \"{server}\" not found")),
         Refusal::RevisionConflict { revision: 0 } => (
             None,
             "the definition does not exist or was never edited".to_owned(),

@@ -68,7 +68,7 @@ pub(super) struct SubmitArgs {
     /// one's place. Running ones continue, but are not retried
     #[arg(long, requires = "dedup_key", conflicts_with = "count")]
     replace: bool,
-    /// Submit a step of a running workflow, under the limits of this node. With --wait, interrupting
+    /// Submit this step of a running workflow, under the limits that it has there. With --wait, interrupting
     /// this command cancels the step
     #[arg(long, value_name = "ID", value_parser = id)]
     node: Option<String>,

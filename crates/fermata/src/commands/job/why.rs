@@ -311,7 +311,7 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             } else {
                 format!("needs capacity {weight}: {}", rooms.join(", "))
             };
-            ("server".to_owned(), details)
+            ("worker".to_owned(), details)
         }
         _ => ("unknown".to_owned(), String::new()),
     };

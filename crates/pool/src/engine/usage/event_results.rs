@@ -4,8 +4,8 @@ use alloc::sync::Arc;
 
 use super::Recorder;
 use crate::model::event_results::EventResult;
-use crate::model::job::{JobNumber, State};
-use crate::model::outcome::Reason;
+use crate::model::job::{Job, JobNumber, State};
+use crate::model::retention::JobResult;
 
 impl Recorder<'_> {
     /// Returns whether the job is one of the results now.
@@ -15,9 +15,9 @@ impl Recorder<'_> {
             && self.definitions.event(event).is_some()
             && let Some(job) = self.jobs.get(number)
             && let State::Ended(end) = &job.state
-            // A debounce, or cancelling a backlog, would otherwise push out the results of all jobs that ran.
+            // A debounce would otherwise push out the results of all jobs that ran.
             && !(job.attempt == 0 && self.jobs.is_replaced(number))
-            && !(features.keeps_result_jobs() && end.result == Err(Reason::Cancelled) && !job.has_run())
+            && !(features.keeps_result_jobs() && is_dropped_unrun(job))
         {
             let result = EventResult {
                 job: Arc::clone(&job.id),
@@ -31,4 +31,10 @@ impl Recorder<'_> {
         }
         false
     }
+}
+
+/// A cancelled backlog or a full queue would likewise push out the jobs that ran.
+fn is_dropped_unrun(job: &Job) -> bool {
+    let result = JobResult::of(job);
+    matches!(result, Some(JobResult::Cancelled | JobResult::Rejected)) && !job.has_run()
 }

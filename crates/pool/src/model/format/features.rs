@@ -463,7 +463,7 @@ impl Features {
         self.format >= WORKER_SAFEGUARDS
     }
 
-    /// An event keeps the jobs of its last results, and leaves out those cancelled before they ran (S212, S213).
+    /// An event keeps the jobs of its last results, and leaves out those cancelled or rejected before they ran (S212, S213).
     pub(crate) fn keeps_result_jobs(self) -> bool {
         self.format >= KEPT_RESULTS
     }

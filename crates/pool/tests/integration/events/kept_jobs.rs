@@ -126,13 +126,15 @@ fn failed_permit_of_an_event_is_kept_like_a_workers_job() {
 }
 
 #[test]
-fn cancelled_backlog_is_no_result() {
+fn cancelled_and_rejected_jobs_are_no_results() {
     let mut cluster = cluster(1);
     cluster.run_to_success(["a".into()]);
     cluster.apply(pause("event:a", None));
     for id in numbered("a", 25) {
         cluster.apply_all(vec![launch(&id), cancel(&id)]);
     }
+    cluster.apply(launch("ax").with(vec![Attribute::QueueTimeout(0)]));
+    assert!(cluster.status("ax").is_final());
     let results = &cluster.pool.event_results("a").unwrap().recent;
     assert_eq!(Vec::from_iter(results.iter().map(|it| &*it.job)), ["a"]);
 }

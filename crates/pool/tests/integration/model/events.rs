@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, Executor, ServerDefinition};
 use fermata_pool::outcome::Reason;
+use fermata_pool::query::JobResult;
 use fermata_pool::time::Instant;
 
 use super::commands::Response;
@@ -298,7 +299,8 @@ impl Model {
                     };
                     let is_cancelled = *result == Err(Reason::Cancelled);
                     let is_left_out = (job.is_replaced && job.attempt == 0)
-                        || (format >= 7 && is_cancelled && !ran.contains(&number));
+                        || (format >= 7 && is_cancelled && !ran.contains(&number))
+                        || (format >= 7 && self.result_of(job) == Some(JobResult::Rejected));
                     if let Some(all) = results.get_mut(event).filter(|_| !is_left_out) {
                         all.push(Ending {
                             job: number,

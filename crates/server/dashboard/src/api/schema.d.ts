@@ -1893,7 +1893,10 @@ export interface components {
             dry_run?: boolean;
             /** @description The event's id. */
             event?: string | null;
-            /** @description The ids of up to 100 jobs to leave alone. The first step fails with `unknown_job` unless all exist. */
+            /**
+             * @description The ids of up to 100 jobs to leave alone. The first step fails unless all are unfinished, and have the
+             *     filter's event and tenant.
+             */
             except?: string[];
             /** @description The pool's id. */
             pool?: string | null;

@@ -39,7 +39,7 @@ export function JobState({ job }: { job: JobOutcome }) {
     return <Badge tone={failureTone(job)}>{words(job.reason ?? "aborted")}</Badge>;
   if (job.state === "complete") {
     return job.code ? (
-      <Badge tone={failureTone(job)}>Failed ({job.code})</Badge>
+      <Badge tone={failureTone(job)}>Failed (code {job.code})</Badge>
     ) : (
       <Badge tone="good">Succeeded</Badge>
     );

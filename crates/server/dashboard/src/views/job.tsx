@@ -30,15 +30,18 @@ function describeExecutor({ run, take, server, executor }: Job) {
     : (server ?? (executor === "caller" ? "Caller" : "None yet"));
 }
 
+function describeNoOutput({ executor, ended_at }: Job) {
+  if (executor === "caller") return "The output of exec and of a permit stays with its caller.";
+  return ended_at ? "The job reported no output." : "Output appears when the job ends.";
+}
+
 function Output({ job }: { job: Job }) {
   return (
     <Card title="Output">
       {job.description ? (
         <pre tabIndex={0}>{job.description}</pre>
       ) : (
-        <p class="body muted">
-          {job.ended_at ? "The job reported no output." : "Output appears when the job ends."}
-        </p>
+        <p class="body muted">{describeNoOutput(job)}</p>
       )}
     </Card>
   );

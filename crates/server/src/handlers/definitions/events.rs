@@ -143,12 +143,13 @@ pub(crate) async fn list(
     principal: Principal,
     Query(query): Query<EventsQuery>,
 ) -> Response {
-    let extras = Extras::new(&app, query.status, query.condition);
+    let status_at = (query.status == Some(true)).then(|| app.replica.now());
+    let has_condition = query.condition == Some(true);
     let events = |pool: &Pool, after: &str, most| {
         let names = principal.visibility().events(pool);
         select(names, after, pool.events(after), |id| pool.event(id))
             .take(most)
-            .map(|stored| view(pool, &stored, &principal, extras))
+            .map(|stored| view(pool, &stored, &principal, status_at))
             .collect()
     };
     let query = PageQuery {
@@ -159,6 +160,9 @@ pub(crate) async fn list(
     let mut page = app.page(&query, events, |event| event.id.clone().unwrap_or_default());
     for event in &mut page.items {
         triggers::add_next_runs(&app.replica, event);
+        if has_condition {
+            add_condition(&app, &principal, event);
+        }
     }
     json(StatusCode::OK, &page)
 }
@@ -169,46 +173,39 @@ fn read(
     id: &str,
     query: EventQuery,
 ) -> Result<EventDefinition, ApiError> {
-    let extras = Extras::new(app, query.status, query.condition);
+    let status_at = (query.status == Some(true)).then(|| app.replica.now());
     let event = app.replica.read(|pool| {
         pool.event(id)
             .filter(|_| principal.visibility().sees_event(pool, id))
-            .map(|stored| view(pool, &stored, principal, extras))
+            .map(|stored| view(pool, &stored, principal, status_at))
     });
     let mut event = event.ok_or_else(|| missing(id))?;
     triggers::add_next_runs(&app.replica, &mut event);
+    if query.condition == Some(true) {
+        add_condition(app, principal, &mut event);
+    }
     Ok(event)
 }
 
-/// Released clients reject unknown fields of an event, so these are added only on request.
-#[derive(Clone, Copy)]
-struct Extras {
-    status_at: Option<Instant>,
-    condition_at: Option<Instant>,
+/// Takes the read lock for each event, so that a long page does not hold up the log.
+fn add_condition(app: &AppState, principal: &Principal, event: &mut EventDefinition) {
+    let (visibility, at) = (principal.visibility(), app.replica.now());
+    event.condition = app.replica.read(|pool| {
+        let stored = pool.event(event.id.as_ref()?)?.definition;
+        Some(event_condition::condition(pool, stored, &visibility, at))
+    });
 }
 
-impl Extras {
-    fn new(app: &AppState, status: Option<bool>, condition: Option<bool>) -> Self {
-        let now_if = |flag| (flag == Some(true)).then(|| app.replica.now());
-        Self {
-            status_at: now_if(status),
-            condition_at: now_if(condition),
-        }
-    }
-}
-
+/// Released clients reject unknown fields of an event, so its status is added only on request.
 fn view(
     pool: &Pool,
     stored: &Stored<'_, Event>,
     principal: &Principal,
-    extras: Extras,
+    status_at: Option<Instant>,
 ) -> EventDefinition {
     let mut event = principal.redact(to_api::event(pool, stored));
     principal.visibility().redact_event(pool, &mut event);
-    let condition =
-        |at| event_condition::condition(pool, stored.definition, &principal.visibility(), at);
-    event.condition = extras.condition_at.map(condition);
-    if let Some(at) = extras.status_at {
+    if let Some(at) = status_at {
         let id = &stored.definition.id;
         event_status::add_status(pool, id, &principal.visibility(), at, &mut event);
     }

@@ -13,7 +13,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
-use fermata_pool::job::JobNumber;
+use fermata_pool::job::{self, JobNumber};
 use fermata_pool::outcome::Outcome;
 use fermata_pool::query::{JobSelector, JobView, StateKind};
 use fermata_pool::rerun::BulkKind;
@@ -39,7 +39,15 @@ pub(crate) async fn step(
     app.confirm(deadline).await?;
     let mut progress = CancelProgress::default();
     let commands: Vec<Command> = app.replica.read(|pool| {
-        let spared = spared(pool, &body.except, before.is_none())?;
+        // By a later step, a spared job may have ended.
+        if before.is_none() {
+            check_exceptions(pool, &body)?;
+        }
+        let spared = Vec::from_iter(
+            body.except
+                .iter()
+                .filter_map(|id| Some(pool.job(id)?.number)),
+        );
         let page = pool.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
         progress.before = page.next.map(|number| number.0);
         let jobs = page
@@ -70,25 +78,30 @@ pub(crate) async fn step(
     Ok(json(StatusCode::OK, &progress))
 }
 
-/// A misspelt ID would cancel the job that it was meant to spare. Later steps may find that job evicted.
-fn spared(
-    pool: &Pool,
-    ids: &[String],
-    is_first_step: bool,
-) -> Result<Vec<JobNumber>, ProblemDetails> {
-    let unknown = ids.iter().position(|id| pool.job(id).is_none());
-    if let Some(at) = unknown.filter(|_| is_first_step) {
-        let detail = format!(
-            "job {:?} not found, so nothing was cancelled",
-            excerpt(&ids[at])
-        );
-        let problem = ProblemDetails::new(ErrorCode::UnknownJob, detail);
-        return Err(problem.with_field(format!("except[{at}]")));
+/// A mistaken ID would cancel the job that it was meant to spare.
+fn check_exceptions(pool: &Pool, body: &CancelRequest) -> Result<(), ProblemDetails> {
+    let differs = |wanted: &Option<String>, own| wanted.is_some() && wanted.as_deref() != own;
+    for (at, id) in body.except.iter().enumerate() {
+        let (code, fault) = match pool.job(id) {
+            None => (ErrorCode::UnknownJob, "not found"),
+            Some(view) if matches!(view.job.state, job::State::Ended(_)) => {
+                (ErrorCode::InvalidRequest, "has ended")
+            }
+            Some(view)
+                if differs(&body.event, view.terms.event.as_deref())
+                    || differs(
+                        &body.tenant,
+                        pool.launch_options(view.number).tenant.as_deref(),
+                    ) =>
+            {
+                (ErrorCode::InvalidRequest, "has another event or tenant")
+            }
+            Some(_) => continue,
+        };
+        let detail = format!("job {:?} {fault}, so nothing was cancelled", excerpt(id));
+        return Err(ProblemDetails::new(code, detail).with_field(format!("except[{at}]")));
     }
-    Ok(ids
-        .iter()
-        .filter_map(|id| Some(pool.job(id)?.number))
-        .collect())
+    Ok(())
 }
 
 pub(in crate::handlers) fn is_waiting(view: &JobView<'_>) -> bool {
