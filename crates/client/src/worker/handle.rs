@@ -83,7 +83,7 @@ pub enum WorkerError {
     Invalid(ClientError),
     /// The worker has drained, because it was offered this job of an event that it did not register for.
     #[error(
-        "job {0} belongs to an event that this worker does not run; check the server's event filter with `fermata workers show`"
+        "job {0} belongs to an event that this worker does not run; check its event filter with `fermata workers show`"
     )]
     ForeignJob(String),
 }

@@ -51,13 +51,11 @@ fn scheduled_workflow_says_what_would_stop_its_steps() {
     );
     assert_eq!(labels(&cluster, "stock"), [""; 0]);
     assert_eq!(labels(&cluster, "nightly"), ["no_worker"]);
+    for step in ["first", "last"] {
+        let lack = format!("step \"{step}\": its next run needs a worker");
+        ok(&cluster, "event show nightly", &lack);
+    }
     let _stock = cluster.worker("w1", &words("--event stock"), "true");
-    wait_for("the first step's worker", || {
-        let shown = ok(&cluster, "event show nightly", "").stdout;
-        shown
-            .contains("step \"last\": its next run needs a worker")
-            .then_some(())
-    });
     let _report = cluster.worker("w2", &words("--event report"), "echo no rows >&2; exit 3");
     wait_for("both workers", || {
         labels(&cluster, "nightly").is_empty().then_some(())
@@ -175,10 +173,10 @@ fn backlog_is_cancelled_except_the_named_jobs() {
     );
     cluster
         .run_line("job cancel --event stock --except stock-1")
-        .assert_exit(2, "has ended");
+        .assert_exit(4, "has ended");
     cluster
         .run_line("job cancel --tenant acme --except stock-7")
-        .assert_exit(2, "another event or tenant");
+        .assert_exit(4, "another event or tenant");
     assert_eq!(cluster.json(&words("job show stock-7"))["state"], "queued");
 
     ok(&cluster, "job submit stock --id later --delay 1h", "");

@@ -41,10 +41,7 @@ pub(crate) fn condition(
     }
     // Several queues, or several steps, often wait for the same thing.
     let mut seen = BTreeSet::new();
-    found.retain(|it| {
-        let targets = (it.code == reasons::NO_SERVER).then(|| it.targets.clone());
-        seen.insert(targets.ok_or_else(|| it.message.clone()))
-    });
+    found.retain(|it| seen.insert(it.message.clone()));
     status::summarize(found)
 }
 
@@ -74,7 +71,9 @@ impl Reader<'_> {
         } = self;
         let stalls = pool.event_reasons(event, self.at).into_iter();
         let mut found = Vec::from_iter(stalls.map(|it| reasons::convert(pool, &it, visibility).1));
-        // A pool's status stands beside its override, but an event's does not.
+        let mut lacking = BTreeSet::new();
+        found.retain(|it| it.code != reasons::NO_SERVER || lacking.insert(it.targets.clone()));
+        // Pages show a pool's override beside its status, but not beside an event's.
         for reason in found.iter_mut().filter(|it| it.code == "override") {
             let id = reason.scope.as_deref().unwrap_or_default();
             let no_slots = pool.override_of_max(id).filter(|it| it.amount == Some(0));
@@ -88,7 +87,7 @@ impl Reader<'_> {
         if let Some(targets) = scheduled_on.filter(|_| event.kind == EventKind::Event)
             && visibility.is_all()
             && !pool.has_server_for(&event.id, targets)
-            && found.iter().all(|it| it.code != reasons::NO_SERVER)
+            && lacking.is_empty()
         {
             let mut lack = reason(reasons::NO_SERVER, State::Blocked, Severity::Warning);
             lack.targets = Vec::from_iter(targets.iter().map(ToString::to_string));

@@ -51,7 +51,7 @@ async def _define(sender: Sender, settings: Settings, server: str) -> bool:
     if status >= 300:
         raise error_of(status, stored)
     if not stored["enabled"]:
-        log.warning("worker %s is disabled, and gets no jobs until `fermata workers enable`", server)
+        log.warning("worker %s is disabled and gets no jobs until `fermata workers enable`", server)
     for field in ("events", "groups"):
         if set(stored.get(field, ())) != set(body[field]):
             log.warning("an admin has set the %s of worker %s; it has %s", field, server, stored.get(field))

@@ -57,7 +57,7 @@ async function define(send: Send, settings: WorkerSettings, server: string, warn
   if (pick(written.body, "code") === "revision_conflict") return false;
   const stored = bodyOf<Server>(written);
   if (!stored.enabled) {
-    warn(`worker ${server} is disabled, and gets no jobs until \`fermata workers enable\``);
+    warn(`worker ${server} is disabled and gets no jobs until \`fermata workers enable\``);
   }
   const listed = (names: string[] = []) => [...new Set(names)].sort().join(", ");
   for (const field of ["events", "groups"] as const) {

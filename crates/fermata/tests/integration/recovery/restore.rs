@@ -38,11 +38,19 @@ fn populate(nodes: &Nodes) -> String {
 
 fn state(nodes: &Nodes) -> [Value; 5] {
     let queue = "job list --pool event:queued --state queued";
-    ["export", queue, "pool windows", "override list", "key list"].map(|command| {
+    [
+        "event list",
+        queue,
+        "pool windows",
+        "override list",
+        "key list",
+    ]
+    .map(|command| {
         let mut page = nodes.json(0, &command.split(' ').collect::<Vec<_>>());
         let first = page["items"][0].as_object_mut().expect(command);
         // The window's fields depend on the time of the request, and the event's on the load.
-        first.retain(|name, _| !["expires_in_ms", "next_at", "queued"].contains(&name.as_str()));
+        let varying = ["expires_in_ms", "next_at", "queued", "condition"];
+        first.retain(|name, _| !varying.contains(&name.as_str()));
         page
     })
 }
