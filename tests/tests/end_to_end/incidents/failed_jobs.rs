@@ -38,7 +38,7 @@ async fn failed_jobs_are_found_and_rerun_once() {
     text(&cluster, RETRY).await;
     wait_until_idle(&cluster).await;
 
-    // The reruns have expired, and another node leads.
+    // Most reruns have expired, and another node leads.
     cluster.kill(cluster.leader().await).await;
     let repeated = json(&cluster, RETRY).await;
     assert_eq!(repeated["retried"], 0, "{repeated}");
@@ -74,7 +74,7 @@ async fn fail_overnight(cluster: &Cluster) {
     wait_until_idle(cluster).await;
 }
 
-/// Waits until only failed jobs are left.
+/// Waits until only failed jobs and the events' last results are left.
 async fn wait_until_idle(cluster: &Cluster) {
     let client = cluster.client();
     wait_for("all jobs have ended", 2 * DEADLINE, async || {
@@ -86,7 +86,8 @@ async fn wait_until_idle(cluster: &Cluster) {
         // Only a write evicts so few jobs, even a rejected one.
         let _ = client.cancel_job("no-such-job").await;
         let page = client.list_jobs().result(JobResult::Succeeded).send().await;
-        page.ok()?.items.is_empty().then_some(())
+        // The last 20 results of `sync`, and one each of the other events.
+        (page.ok()?.items.len() <= 22).then_some(())
     })
     .await;
 }

@@ -112,7 +112,7 @@ impl KnownTargets {
         let mut targets = BTreeSet::new();
         let servers = async |page: PageQuery| client.servers(&page).await;
         for_each_item(servers, |it| {
-            targets.extend(it.groups.into_iter().chain([it.id]))
+            targets.extend(it.groups.into_iter().chain([it.id]));
         })
         .await?;
         Ok(Self(targets))
