@@ -18,7 +18,7 @@ impl Cluster {
     /// The retained jobs among these, after a restore.
     fn retained<'a>(&mut self, ids: &[&'a str]) -> Vec<&'a str> {
         self.restart();
-        self.pool.check_invariants().unwrap();
+        self.pool.check_invariants().expect("a consistent state");
         Vec::from_iter(ids.iter().copied().filter(|id| self.pool.job(id).is_some()))
     }
 

@@ -282,10 +282,10 @@ impl Model {
             match fact {
                 Fact::Configured(Command::RaiseFormat { to }) => format = format.max(*to),
                 Fact::Configured(Command::PutEvent { event, .. }) => {
-                    _ = results.entry(&event.id).or_default()
+                    _ = results.entry(&event.id).or_default();
                 }
                 Fact::Configured(Command::DeleteEvent { event, .. }) => {
-                    _ = results.remove(&**event)
+                    _ = results.remove(&**event);
                 }
                 Fact::Started(start) => _ = started.insert(start.job),
                 Fact::Confirmed(job) => _ = (active.insert(*job), ran.insert(*job)),
