@@ -103,7 +103,7 @@ impl Fleet {
         for (server, worker) in self.workers {
             journals.push(worker.journal().to_owned());
             let exit = worker.stop(deadline).await;
-            assert!(exit.status.success(), "{server}: {}", exit.status);
+            assert!(exit.status.success(), "{server}: {exit}");
         }
         let begins = begins(&journals);
         FleetReport {

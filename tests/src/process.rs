@@ -1,5 +1,6 @@
 //! A child process that logs to a file and is killed on drop.
 
+use std::fmt;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -48,6 +49,19 @@ pub struct Exit {
     pub status: ExitStatus,
     /// Its stdout and stderr.
     pub output: String,
+}
+
+impl fmt::Display for Exit {
+    /// Includes the end of the output, because CI does not keep the log files.
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let log = tail(self.output.as_bytes());
+        write!(formatter, "{}; its log:\n{log}", self.status)
+    }
+}
+
+fn tail(bytes: &[u8]) -> String {
+    let tail = &bytes[bytes.len().saturating_sub(LOG_TAIL_BYTES)..];
+    String::from_utf8_lossy(tail).into_owned()
 }
 
 /// A running process, killed on drop.
@@ -142,9 +156,7 @@ impl Process {
     /// The end of the output, for failure messages.
     #[must_use]
     pub fn log_tail(&self) -> String {
-        let bytes = fs::read(&self.log).unwrap_or_default();
-        let tail = &bytes[bytes.len().saturating_sub(LOG_TAIL_BYTES)..];
-        String::from_utf8_lossy(tail).into_owned()
+        tail(&fs::read(&self.log).unwrap_or_default())
     }
 
     fn signal(&self, signal: Signal) {

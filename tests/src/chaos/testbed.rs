@@ -223,7 +223,7 @@ impl Testbed {
         for node in nodes {
             let exit = self.cluster.stop(node).await;
             if !exit.status.success() {
-                failures.push(format!("node {node} exited with {}", exit.status));
+                failures.push(format!("node {node}: {exit}"));
             }
         }
         let recorder = &self.load.recorder;
