@@ -144,6 +144,19 @@ pageTest("below format 6, Pause sets a backoff", {}, async (page, open) => {
   await gone(button(page, "Resume"));
 });
 
+pageTest("under a leader of 0.6.0, a paused event offers Resume", {}, async (page, open) => {
+  await cluster.event("legacy", {}, { max: 1 });
+  await cluster.api("PUT", "pauses/event:legacy", {});
+  const json = { ...(await cluster.api("GET", "cluster")), format: 6 };
+  await page.route("**/v1/cluster", (route) => route.fulfill({ json }));
+  await page.route(/condition=true/, (route) => route.abort());
+  await open("events");
+  await hasTexts(cells(row(page, "legacy"), "Status"), ["Paused"]);
+  await button(row(page, "legacy"), "Resume").click();
+  await confirm(page, "Resume");
+  await hasTexts(cells(row(page, "legacy"), "Status"), ["Enabled"]);
+});
+
 pageTest("a waiting job is promoted, and a replaced one links on", {}, async (page, open) => {
   await cluster.event("deploy", {}, { max: 1 });
   await cluster.launch("deploy", 1, { id: "running", ...HELD });

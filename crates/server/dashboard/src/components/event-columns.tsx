@@ -2,7 +2,7 @@
 import { withQuery } from "../api/http";
 import type { EventDefinition } from "../api/types";
 import { ResumeReason } from "../dialogs/pause";
-import { useMayHavePauses } from "../dialogs/upgrade";
+import { eventPool } from "../ids";
 import { EventName } from "./event-name";
 import { LastResult } from "./event-results";
 import { describeNextRun, describeNotRun, NextRun } from "./schedule";
@@ -10,20 +10,22 @@ import { Status } from "./status";
 import type { Column } from "./table";
 import { Badge, Ratio } from "./values";
 
-/** Nodes that are too old for pauses reject these parameters. */
-export const useStatusQuery = () =>
-  useMayHavePauses() ? { status: "true", condition: "true" } : {};
-
 export const queuedHref = (event: string) => withQuery("#/jobs", { event, state: "queued" });
 
-export function EventStatus({ event: { condition, enabled } }: { event: EventDefinition }) {
+export function EventStatus({ event: { condition, enabled, pause } }: { event: EventDefinition }) {
   if (condition) return <Status condition={condition} scope={{}} />;
+  if (pause) return <Badge tone="warn">Paused</Badge>;
   return <Badge>{enabled ? "Enabled" : "Disabled"}</Badge>;
 }
 
-/** Ends the first pause that holds the event, which may be its quota's. */
+/** The first pause that holds the event, which may be its quota's. Older nodes report only its own. */
+export function pauseOf({ id, condition, pause }: EventDefinition) {
+  if (condition) return condition.reasons?.find(({ code }) => code === "pause");
+  return pause ? { scope: eventPool(id) } : undefined;
+}
+
 export const ResumeEvent = ({ event }: { event: EventDefinition }) => (
-  <ResumeReason reason={event.condition?.reasons?.find(({ code }) => code === "pause")} />
+  <ResumeReason reason={pauseOf(event)} />
 );
 
 export const EVENT_COLUMNS: Column<EventDefinition>[] = [

@@ -4,7 +4,7 @@ import { usePoll } from "../state/poll";
 import { href } from "../state/route";
 import { Card, LoadState } from "./layout";
 import { type Column, Table } from "./table";
-import { Ago, formatTime, JobDuration, JobLink, JobState, Time } from "./values";
+import { Ago, durationMs, formatTime, JobDuration, JobLink, JobState, Time } from "./values";
 
 const jobHref = ({ job, expired }: EventResult) => (expired ? undefined : href("jobs", job));
 
@@ -31,9 +31,6 @@ export function LastResult({ result }: { result: EventResult }) {
 
 export const ResultJob = ({ result }: { result: EventResult }) =>
   result.expired ? <span class="muted">No longer kept</span> : <JobLink id={result.job} />;
-
-const durationMs = ({ started_at, ended_at }: EventResult) =>
-  started_at ? Math.max(0, Date.parse(ended_at) - Date.parse(started_at)) : undefined;
 
 function appearance({ code, reason }: EventResult) {
   if (code === 0) return { tone: "good", symbol: "✓", name: "Succeeded" };

@@ -59,6 +59,9 @@ export function useJobFilter() {
 
 export type JobFilter = ReturnType<typeof useJobFilter>;
 
+export const isFailedTab = ({ result, state }: Pick<JobFilter, "result" | "state">) =>
+  result === "failed" && !state;
+
 /** The server rejects such a range. */
 export const isReversed = ({ since, until }: Pick<JobFilter, "since" | "until">) =>
   Boolean(since && until && since >= until);
@@ -127,13 +130,16 @@ export function JobFilters({ filter, order }: { filter: JobFilter; order: string
     />
   );
   // Links to the Failed tab set the filters of the result, which alone do not unfold the rest.
-  const isFailedTab = filter.result === "failed" && !filter.state;
   const folded = [filter.reason, filter.pool, filter.quota, filter.server, query.order];
   const ofResult = [filter.retried, filter.dismissed];
-  const unfolds = [...folded, ...(isFailedTab ? [] : [filter.result, ...ofResult])].some(Boolean);
+  const unfolds = [...folded, ...(isFailedTab(filter) ? [] : [filter.result, ...ofResult])].some(
+    Boolean,
+  );
   const [isOpen, setOpen] = useState(unfolds);
   useLayoutEffect(() => setOpen((open) => open || unfolds), [unfolds]);
-  const inUse = [...folded, ...ofResult, !isFailedTab && filter.result].filter(Boolean).length;
+  const inUse = [...folded, ...ofResult, !isFailedTab(filter) && filter.result].filter(
+    Boolean,
+  ).length;
   return (
     <div class="filters">
       <Filter name="event" label="Event" />

@@ -10,10 +10,10 @@ import { EventName } from "./event-name";
 import { byId, type Column, Table } from "./table";
 import { Ago, Costs, JobDuration, JobLink, JobState, Link, TenantLink } from "./values";
 
-function describeWorker({ take, server, executor, run }: Job) {
+export function describeWorker({ take, server, executor, run }: Job) {
   if (run === "cluster") return "Cluster";
   if (take) return "Take or charge";
-  return server ?? (executor === "caller" ? "Caller" : "–");
+  return server ?? (executor === "caller" ? "Caller" : undefined);
 }
 
 const COLUMNS: Column<Job>[] = [
@@ -69,7 +69,7 @@ const COLUMNS: Column<Job>[] = [
     optional: true,
     cell: ({ cost, quota }) => cost && <Costs cost={cost} quota={quota} />,
   },
-  { title: "Worker", cell: describeWorker },
+  { title: "Worker", cell: (job) => describeWorker(job) ?? "–" },
   { title: "Attempts", kind: "numeric", cell: (job) => job.attempt },
   { title: "Throttles", kind: "numeric", optional: true, cell: (job) => job.throttles },
   { title: "Duration", kind: "numeric", cell: (job) => <JobDuration job={job} /> },

@@ -2,7 +2,7 @@ import { withQuery } from "../api/http";
 import { words } from "../format";
 import { useJobCounts } from "../state/job-counts";
 import { route } from "../state/route";
-import { isReversed, type JobFilter, STATES } from "./job-filters";
+import { isFailedTab, isReversed, type JobFilter, STATES } from "./job-filters";
 import { Count } from "./values";
 
 /** The filters that leaving the Failed tab removes, since they would hide every other job. */
@@ -16,7 +16,7 @@ const OF_FAILURES = {
 /** One tab per state, and one for failures. Each keeps the other filters, and counts its jobs. */
 export function JobTabs({ filter: { state, result, ...others } }: { filter: JobFilter }) {
   const { query } = route.use();
-  const showsFailed = result === "failed" && !state;
+  const showsFailed = isFailedTab({ result, state });
   const filter = { ...others, ...(showsFailed ? OF_FAILURES : { result }) };
   const counts = useJobCounts(isReversed(filter) ? undefined : filter, STATES);
   const current = showsFailed ? "failed" : (state ?? "all");

@@ -1,8 +1,25 @@
+import { withQuery } from "../api/http";
 import type { Topics } from "../api/stream-types";
 import type { Stats } from "../api/types";
 import { number } from "../format";
 import { QueuedTile } from "./flow";
 import { Tile } from "./layout";
+import { Ratio } from "./values";
+
+export function JobTiles({ jobs }: Partial<Stats>) {
+  const running = jobs && jobs.active + jobs.starting;
+  const list = running ? withQuery("#/jobs", { state: "active" }) : undefined;
+  return (
+    <>
+      <Tile label="Running" value={jobs && <Ratio value={running ?? 0} href={list} />}>
+        {number(jobs?.starting)} starting
+      </Tile>
+      <QueuedTile scope={{}} queued={jobs?.queued}>
+        {number(jobs?.delayed)} delayed
+      </QueuedTile>
+    </>
+  );
+}
 
 export function Totals({ pools, stats }: { pools?: Topics["pools"]; stats?: Stats }) {
   return (
@@ -10,12 +27,7 @@ export function Totals({ pools, stats }: { pools?: Topics["pools"]; stats?: Stat
       <Tile label="Active pools" value={pools?.total}>
         {number(pools?.critical)} critical
       </Tile>
-      <Tile label="Running" value={stats && stats.jobs.active + stats.jobs.starting}>
-        {number(stats?.jobs.starting)} starting
-      </Tile>
-      <QueuedTile scope={{}} queued={stats?.jobs.queued}>
-        {number(stats?.jobs.delayed)} delayed
-      </QueuedTile>
+      <JobTiles {...stats} />
       <Tile label="Started" value={stats?.started}>
         {number(stats?.rates.throttled)} throttled · {number(stats?.rates.skipped)} skipped
       </Tile>

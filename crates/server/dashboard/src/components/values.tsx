@@ -225,16 +225,18 @@ export function Ago({ at }: At) {
   );
 }
 
+type Timed = Pick<Job, "started_at" | "ended_at" | "take">;
+
 /** The time from the start of the latest attempt until the job's end, or until now. */
-export function JobDuration({
-  job: { started_at, ended_at, take },
-}: {
-  job: Pick<Job, "started_at" | "ended_at" | "take">;
-}) {
-  const now = useNow();
-  if (!started_at || take) return <>–</>;
-  const ms = Math.max(0, (ended_at ? Date.parse(ended_at) : now) - Date.parse(started_at));
-  return <>{ended_at && ms < 1000 ? milliseconds(ms) : duration(Math.floor(ms / 1000))}</>;
+export function durationMs({ started_at, ended_at, take }: Timed, now = Date.now()) {
+  if (!started_at || take) return undefined;
+  return Math.max(0, (ended_at ? Date.parse(ended_at) : now) - Date.parse(started_at));
+}
+
+export function JobDuration({ job }: { job: Timed }) {
+  const ms = durationMs(job, useNow());
+  if (ms == null) return <>–</>;
+  return <>{job.ended_at && ms < 1000 ? milliseconds(ms) : duration(Math.floor(ms / 1000))}</>;
 }
 
 const dates = new Intl.DateTimeFormat("en", {

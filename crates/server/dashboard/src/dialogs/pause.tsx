@@ -89,14 +89,21 @@ function PauseDialog(target: PauseTarget) {
   );
 }
 
+export function Pause(target: PauseTarget) {
+  if (!useIsAdmin()) return null;
+  return (
+    <DialogButton label="Pause">
+      <PauseDialog {...target} />
+    </DialogButton>
+  );
+}
+
 export function PauseButtons({ paused, ...target }: PauseTarget & { paused: boolean }) {
   if (!useIsAdmin()) return null;
   return (
     <>
       {paused && <Resume {...target} />}
-      <DialogButton label="Pause">
-        <PauseDialog {...target} />
-      </DialogButton>
+      <Pause {...target} />
     </>
   );
 }
@@ -124,7 +131,7 @@ async function resume({ id, quota, tenant, hasBackoff }: PauseTarget) {
 }
 
 /** Offers to end the pause or override that a reason names, wherever it is set. */
-export function ResumeReason({ reason }: { reason?: Reason }) {
+export function ResumeReason({ reason }: { reason?: Pick<Reason, "scope" | "quota" | "tenant"> }) {
   const { scope, quota, tenant } = reason ?? {};
   if (!useIsAdmin() || !scope) return null;
   const isOfQuota = quota && (tenant || scope === quotaPool(quota));

@@ -6,6 +6,7 @@ import { useLoad } from "../state/poll";
 
 const FORMAT_MIN = 4;
 const PAUSES_FORMAT_MIN = 6;
+const CONDITIONS_FORMAT_MIN = 7;
 
 const needs = (format: number) =>
   new ApiError(
@@ -20,8 +21,19 @@ const loadFormat = async () => (await get<Cluster>("cluster")).format ?? 0;
 export const isUpgraded = async () => (await loadFormat()) >= FORMAT_MIN;
 export const hasPauses = async () => (await loadFormat()) >= PAUSES_FORMAT_MIN;
 
-/** Whether to ask for pauses and events' results. Pages do not wait for the format to load. */
-export const useMayHavePauses = () => useLoad("format", hasPauses).data !== false;
+/** Pages do not wait for the format to load, and assume the latest until then. */
+const useFormat = () => useLoad("format", loadFormat).data ?? Infinity;
+
+export const useMayHavePauses = () => useFormat() >= PAUSES_FORMAT_MIN;
+
+/** The query for an event's status. An older leader rejects the parameters that it does not know. */
+export function useStatusQuery() {
+  const format = useFormat();
+  return {
+    status: format >= PAUSES_FORMAT_MIN ? "true" : undefined,
+    condition: format >= CONDITIONS_FORMAT_MIN ? "true" : undefined,
+  };
+}
 
 /** Shows its child, a dialog, unless the cluster's format is too old for it. */
 export function IfUpgraded({ title, children }: { title: string; children: VNode }) {

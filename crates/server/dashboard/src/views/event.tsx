@@ -1,7 +1,7 @@
 import { resource, withQuery } from "../api/http";
 import type { EventDefinition } from "../api/types";
 import { EventBacklog } from "../components/event-backlog";
-import { EventStatus, queuedHref, ResumeEvent, useStatusQuery } from "../components/event-columns";
+import { EventStatus, queuedHref, ResumeEvent } from "../components/event-columns";
 import { Ended, EventResults, ResultJob } from "../components/event-results";
 import { Graph } from "../components/graph";
 import { Card, LoadState, PageHeader, Tile } from "../components/layout";
@@ -9,7 +9,8 @@ import { describeNextRun, describeNotRun, NextRun, NotRun } from "../components/
 import { Ago, JobState, Ratio } from "../components/values";
 import { Warnings } from "../components/warnings";
 import { LaunchButton } from "../dialogs/launch";
-import { PauseButtons } from "../dialogs/pause";
+import { Pause } from "../dialogs/pause";
+import { useStatusQuery } from "../dialogs/upgrade";
 import { number } from "../format";
 import { eventPool } from "../ids";
 import { usePoll } from "../state/poll";
@@ -59,7 +60,7 @@ function Actions({ event }: { event: EventDefinition }) {
         {useIsAdmin() ? "Edit" : "Definition"}
       </a>
       <ResumeEvent event={event} />
-      {running != null && <PauseButtons id={eventPool(id)} paused={false} />}
+      {running != null && <Pause id={eventPool(id)} />}
       <LaunchButton event={event} />
     </>
   );

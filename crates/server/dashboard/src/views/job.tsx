@@ -4,6 +4,7 @@ import type { Forecast, Job } from "../api/types";
 import { Confirm, DialogButton } from "../components/dialog";
 import { EventName } from "../components/event-name";
 import { ForecastView } from "../components/forecast";
+import { describeWorker } from "../components/job-table";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Steps } from "../components/steps";
 import { Table } from "../components/table";
@@ -21,13 +22,6 @@ async function load(path: string) {
   const { data: job, text } = await request<Job>("GET", path);
   const why = isWaiting(job) ? await get<Forecast>(`${path}/why`) : undefined;
   return { job, why, params: fieldText(text, "params") };
-}
-
-function describeExecutor({ run, take, server, executor }: Job) {
-  if (run === "cluster") return "Cluster";
-  return take
-    ? "None: a take or charge"
-    : (server ?? (executor === "caller" ? "Caller" : "None yet"));
 }
 
 function describeNoOutput({ executor, ended_at }: Job) {
@@ -80,7 +74,7 @@ function Details({ job, params }: { job: Job; params?: string }) {
           <Facts
             items={{
               "Latest attempt": job.attempt || "None yet",
-              Worker: describeExecutor(job),
+              Worker: describeWorker(job) ?? "None yet",
               Throttles: job.throttles ?? 0,
               "Exit code": job.code,
               Started: <Time at={job.started_at} />,
@@ -165,9 +159,9 @@ export function JobView({ id }: { id: string }) {
   const path = resource("jobs", id);
   const state = usePoll(path, load);
   const { job, why, params } = state.data ?? {};
-  const owned = job && ownsJob(job) && job;
-  const canCancel = owned && !job.ended_at && !job.cancel;
-  const mayRerun = owned && canRerun(job);
+  const isOwned = job != null && ownsJob(job);
+  const canCancel = isOwned && !job.ended_at && !job.cancel;
+  const mayRerun = isOwned && canRerun(job);
   async function rerun() {
     const { data } = await request<Job>("POST", `${path}/retry`);
     location.hash = href("jobs", data.id);
@@ -175,7 +169,7 @@ export function JobView({ id }: { id: string }) {
   return (
     <>
       <PageHeader title={id} parent="jobs" subtitle={job && <JobState job={job} />}>
-        {owned && isWaiting(job) && (
+        {isOwned && isWaiting(job) && (
           <DialogButton label="Promote">
             <PromoteDialog job={job} />
           </DialogButton>

@@ -1,15 +1,16 @@
 // What ran, what failed, what is next and what waits. The windows themselves are under Pools.
 import { get, withQuery } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
-import type { EventDefinition, Page, Stats, StoredQuota } from "../api/types";
-import { EVENT_COLUMNS, ResumeEvent, useStatusQuery } from "../components/event-columns";
-import { FailedTile, QueuedTile } from "../components/flow";
+import type { EventDefinition, Page, StoredQuota } from "../api/types";
+import { EVENT_COLUMNS, pauseOf, ResumeEvent } from "../components/event-columns";
+import { FailedTile } from "../components/flow";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { POOL_ACTIONS, POOL_COLUMNS, type PoolRow, withBlockers } from "../components/pool-columns";
 import { NextRun } from "../components/schedule";
 import { urgency } from "../components/status";
 import { byId, type Column, Table } from "../components/table";
-import { Ratio } from "../components/values";
+import { JobTiles } from "../components/totals";
+import { useStatusQuery } from "../dialogs/upgrade";
 import { number } from "../format";
 import { jobsMax, limitsOf, scarcestRate } from "../rates";
 import { usePoll } from "../state/poll";
@@ -139,8 +140,7 @@ const EVENT_ACTIONS: Column<EventDefinition> = {
   title: "Actions",
   kind: "buttons",
   optional: true,
-  cell: (event) =>
-    event.condition?.reasons?.some(({ code }) => code === "pause") && <ResumeEvent event={event} />,
+  cell: (event) => pauseOf(event) && <ResumeEvent event={event} />,
 };
 
 function Events({ items, after }: Page<EventDefinition>) {
@@ -174,21 +174,6 @@ function NextRunTile({ events }: { events: EventDefinition[] }) {
         "Nothing is scheduled"
       )}
     </Tile>
-  );
-}
-
-function JobTiles({ jobs }: Partial<Stats>) {
-  const running = jobs && jobs.active + jobs.starting;
-  const list = running ? withQuery("#/jobs", { state: "active" }) : undefined;
-  return (
-    <>
-      <Tile label="Running" value={jobs && <Ratio value={running ?? 0} href={list} />}>
-        {number(jobs?.starting)} starting
-      </Tile>
-      <QueuedTile scope={{}} queued={jobs?.queued}>
-        {number(jobs?.delayed)} delayed
-      </QueuedTile>
-    </>
   );
 }
 
