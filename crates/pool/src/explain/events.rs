@@ -36,10 +36,7 @@ pub(super) fn event_reasons<'s>(
     for head in heads.filter(|head| head.interned.event.as_ref() == Some(&name)) {
         let pool = query.scope_name(head.pool).unwrap_or_default();
         reasons.extend(stalls.stall_at(pool, head.number(), stalls.gate_of_head(&head), at));
-        // A job waits at one gate at a time, so a pause would hide this.
-        if stalls.server_shortage(&head).is_some() {
-            reasons.extend(stalls.server_stall(&head, pool));
-        }
+        reasons.extend(stalls.missing_server(&head, pool));
     }
     reasons
 }

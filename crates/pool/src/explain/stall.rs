@@ -160,7 +160,7 @@ impl<'a> Stalls<'a> {
         Some(Cause::Stalled(stall).of(&scope, until))
     }
 
-    pub(super) fn server_stall(self, head: &Applicant, scope: &str) -> Option<Reason> {
+    fn server_stall(self, head: &Applicant, scope: &str) -> Option<Reason> {
         let stall = self.server_shortage(head).unwrap_or(Stall::BusyServers);
         Some(Reason {
             job: Some(Arc::clone(&self.gates.jobs.get(head.number())?.id)),
@@ -169,20 +169,24 @@ impl<'a> Stalls<'a> {
         })
     }
 
+    /// The reason of a job that no server could run. It waits at one gate at a time, so a pause or a rate would
+    /// hide this.
+    pub(super) fn missing_server(self, head: &Applicant, scope: &str) -> Option<Reason> {
+        self.server_shortage(head)?;
+        self.server_stall(head, scope)
+    }
+
     /// See `Pool::server_reason`.
     pub(super) fn server_reason(self, job: &str) -> Option<Reason> {
         let job = self.gates.applicant(self.gates.jobs.number_of_job(job)?)?;
         self.server_stall(&job, self.query.scope_name(job.pool)?)
     }
 
-    /// A job waits at one gate at a time, so a pause or a rate would hide that no server can run it.
     pub(super) fn add_first_without_server(self, name: &str, reasons: &mut Vec<Reason>) {
         let first = || {
             let (job, _) =
                 (self.query.waiters_view()).first_head(self.gates.windows.number(name)?)?;
-            let head = self.gates.applicant(job)?;
-            self.server_shortage(&head)?;
-            self.server_stall(&head, name)
+            self.missing_server(&self.gates.applicant(job)?, name)
         };
         reasons.extend(first().filter(|reason| !reasons.contains(reason)));
     }
@@ -209,10 +213,10 @@ impl<'a> Stalls<'a> {
         for head in &heads {
             if named.len() < TARGET_SETS_MAX
                 && !named.contains(&head.targets)
-                && self.server_shortage(&head.job).is_some()
+                && let Some(reason) = self.missing_server(&head.job, name)
             {
                 named.push(Arc::clone(&head.targets));
-                reasons.extend(self.server_stall(&head.job, name));
+                reasons.push(reason);
             }
         }
         let waiting = heads.iter().find(|head| head.status.gate() == Gate::Server);

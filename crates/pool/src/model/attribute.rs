@@ -15,7 +15,7 @@ use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, CLUSTER_WORKFLOWS, EVENT_CONTROLS, FAILED_JOBS,
-    INHERITED_PLACES, KEPT_BUDGETS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS,
+    INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS,
     QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, TRIGGERS,
     VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
@@ -152,6 +152,8 @@ pub enum Attribute {
     Graph(Arc<Graph>),
     /// The step of a run that a job is. Only stored jobs have it (S207).
     Step(StepId),
+    /// A job's targets are its event's, so a rerun inherits the current ones. Only stored jobs have it (S100).
+    InheritedTargets,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -264,6 +266,7 @@ impl Attribute {
             Self::EventFilters(_) => ("event filters", WORKER_SAFEGUARDS, &[Server]),
             Self::Graph(_) => ("run", CLUSTER_WORKFLOWS, &[Event]),
             Self::Step(_) => ("step", CLUSTER_WORKFLOWS, &[]),
+            Self::InheritedTargets => ("inherited targets", KEPT_RESULTS, &[]),
         }
     }
 

@@ -329,7 +329,7 @@ impl<'a> QueryView<'a> {
     }
 
     pub(crate) fn has_failed_worker_jobs(self, pool: &str, at: Instant) -> bool {
-        let by_pool = &self.gates.jobs.worker_failures().pools;
+        let by_pool = &self.gates.jobs.reported_failures().pools;
         let mut failures = self.pools_under(pool).filter_map(|pool| by_pool.get(pool));
         failures.any(|it| failures_since(it, recent_since(at)) > 0)
     }

@@ -28,7 +28,7 @@ pub(crate) fn condition(
         at,
     };
     let is_scheduled = event.enabled && pool.schedule_state(&event.id).is_some();
-    let mut found = reader.holds(event, is_scheduled.then_some(&event.targets));
+    let mut found = reader.obstacles(event, is_scheduled.then_some(&event.targets));
     for reason in &mut found {
         reader.note_spared_steps(event, reason);
     }
@@ -51,8 +51,27 @@ fn reason(code: &str, state: State, severity: Severity) -> Reason {
     shown
 }
 
-/// Whether a reason concerns the event's own pool, which its steps do not use (S9).
-fn spares_steps(event: &Event, reason: &Reason) -> bool {
+/// The event of a step, or why the cluster could not submit that step now (S207).
+pub(crate) fn step_event<'a>(pool: &'a Pool, id: &str) -> Result<&'a Event, &'static str> {
+    match pool.event(id).map(|stored| stored.definition) {
+        None => Err("does not exist"),
+        Some(event) if !event.enabled => Err("is disabled"),
+        Some(event) if event.kind == EventKind::Workflow => Err("is a workflow"),
+        Some(event) => Ok(event),
+    }
+}
+
+pub(crate) fn step_will_fail(node: &str, event: &str, problem: &str) -> String {
+    format!("step \"{node}\" will fail, because event \"{event}\" {problem}")
+}
+
+pub(crate) fn has_step_of(workflow: &Event, event: &str) -> bool {
+    let mut nodes = workflow.nodes.iter();
+    nodes.any(|node| node.event.as_deref() == Some(event))
+}
+
+/// Whether an override or backoff is on the event's own pool, which its steps do not use (S9).
+fn is_of_own_pool(event: &Event, reason: &Reason) -> bool {
     reason.code != "pause" && reason.scope == Some(ScopeId::Event(&event.id).name())
 }
 
@@ -64,12 +83,13 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// `scheduled_on` has the targets of the event's next scheduled job, if it has one.
-    fn holds(self, event: &Event, scheduled_on: Option<&Vec<Box<str>>>) -> Vec<Reason> {
+    /// What holds up the event's jobs. `scheduled_on` has the targets of its next scheduled job, if it has one.
+    fn obstacles(self, event: &Event, scheduled_on: Option<&Vec<Box<str>>>) -> Vec<Reason> {
         let Self {
             pool, visibility, ..
         } = self;
-        let stalls = pool.event_reasons(event, self.at).into_iter();
+        let scopes = pool.scopes_of_event(event);
+        let stalls = pool.event_reasons(&event.id, &scopes, self.at).into_iter();
         let mut found = Vec::from_iter(stalls.map(|it| reasons::convert(pool, &it, visibility).1));
         let mut lacking = BTreeSet::new();
         found.retain(|it| it.code != reasons::NO_SERVER || lacking.insert(it.targets.clone()));
@@ -81,8 +101,8 @@ impl Reader<'_> {
                 reason.message += &format!(" {}", pools::overridden(pool, id, stored).standing());
             }
         }
-        let own_pool = pool.scopes_of_event(event).into_iter().next();
-        found.extend(own_pool.and_then(|(id, _)| full_queue::reason(pool, &id, visibility)));
+        let own_pool = scopes.first();
+        found.extend(own_pool.and_then(|(id, _)| full_queue::reason(pool, id, visibility)));
         // Without a schedule, an idle event may be meant for `exec`, which needs no worker.
         if let Some(targets) = scheduled_on.filter(|_| event.kind == EventKind::Event)
             && visibility.is_all()
@@ -101,14 +121,10 @@ impl Reader<'_> {
     }
 
     fn note_spared_steps(self, event: &Event, reason: &mut Reason) {
-        let has_step = |it: &&Event| {
-            it.nodes
-                .iter()
-                .any(|it| it.event.as_ref() == Some(&event.id))
-        };
+        let has_step = |workflow: &&Event| has_step_of(workflow, &event.id);
         let events = self.pool.events("").take(WORKFLOWS_SEARCHED_MAX);
         if reason.code == "override"
-            && spares_steps(event, reason)
+            && is_of_own_pool(event, reason)
             && let Some(workflow) = events.map(|it| it.definition).find(has_step)
             && self.visibility.sees_event(self.pool, &workflow.id)
         {
@@ -126,21 +142,22 @@ impl Reader<'_> {
         let steps = nodes.into_iter().flatten().filter_map(|node| {
             let id = node.event.as_deref().filter(|id| seen.insert(*id))?;
             let is_visible = self.visibility.sees_event(pool, id);
-            is_visible.then(|| (&node.id, id, pool.event(id).map(|it| it.definition)))
+            is_visible.then_some((&node.id, id))
         });
-        for (node, id, event) in steps.take(STEP_EVENTS_MAX) {
-            let Some(event) = event.filter(|it| it.enabled) else {
-                let mut broken = reason("step_unavailable", State::Blocked, Severity::Warning);
-                broken.message = format!(
-                    "step \"{node}\" will fail, because event \"{id}\" is missing or disabled"
-                );
-                found.push(broken);
-                continue;
+        for (node, id) in steps.take(STEP_EVENTS_MAX) {
+            let event = match step_event(pool, id) {
+                Ok(event) => event,
+                Err(problem) => {
+                    let mut broken = reason("step_unavailable", State::Blocked, Severity::Warning);
+                    broken.message = step_will_fail(node, id, problem);
+                    found.push(broken);
+                    continue;
+                }
             };
             let inherits_targets = event.targets.is_empty();
             let targets = &if inherits_targets { workflow } else { event }.targets;
-            let mut holds = self.holds(event, is_scheduled.then_some(targets));
-            holds.retain(|it| it.severity < Severity::Info && !spares_steps(event, it));
+            let mut holds = self.obstacles(event, is_scheduled.then_some(targets));
+            holds.retain(|it| it.severity < Severity::Info && !is_of_own_pool(event, it));
             for hold in holds.iter_mut().filter(|it| it.code == reasons::NO_SERVER) {
                 hold.message = format!("step \"{node}\": {}", hold.message);
             }

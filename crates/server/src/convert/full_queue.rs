@@ -80,66 +80,97 @@ fn at_tenant_limit(view: &LimitView<'_>, field: &str) -> String {
 
 /// The reason for a pool whose queue is full, or whose ancestor's is.
 pub(super) fn reason(pool: &Pool, name: &str, visibility: &Visibility) -> Option<Reason> {
-    let full = pool.full_queue(name)?;
+    let full = pool
+        .full_queue(name)
+        .filter(|full| visibility.sees_scope(pool, full))?;
     let mut shown = Reason::default();
     (shown.code, shown.limit) = (CODE.to_owned(), Some("queue".to_owned()));
     (shown.state, shown.severity) = (ConditionState::AtLimit, Severity::Warning);
     shown.quota = pool.quota_of_pool(full).map(|quota| quota.name.to_string());
     shown.message = message(pool, full, visibility);
-    visibility.sees_scope(pool, full).then_some(shown)
+    Some(shown)
 }
 
 fn message(pool: &Pool, name: &str, visibility: &Visibility) -> String {
-    let filler = filler(pool, name, visibility).map(|text| format!(", and {text}"));
+    let share = largest_share(pool, name, visibility).map(|text| format!(", and {text}"));
     let owner = names::owner(pool, name);
-    format!("the queue of {owner} is full{}", filler.unwrap_or_default())
+    format!("the queue of {owner} is full{}", share.unwrap_or_default())
 }
 
 /// Who has filled a shared queue, and the limit that would prevent it.
-fn filler(pool: &Pool, name: &str, visibility: &Visibility) -> Option<String> {
-    let (shares, quota) = (pool.queue_shares(name), pool.quota_of_pool(name));
+fn largest_share(pool: &Pool, name: &str, visibility: &Visibility) -> Option<String> {
+    // Only a capacity key or quota is shared, and each rejected launch comes here.
+    if !matches!(ScopeId::parse(name), Some(ScopeId::Capacity(_))) {
+        return None;
+    }
+    let shares = pool.queue_shares(name);
     let all = shares.queued;
-    let has_half = |(_, own): &(&str, u64)| *own > 0 && 2 * own >= all;
-    let is_paused = |event| {
-        let id = ScopeId::Event(event).name();
-        pool.pause(&id, pool.stamp().at).is_some()
-    };
-    let of_tenant = |(tenant, own)| {
-        let verb = quota?.per_tenant.queue.map_or("set", |_| "lower");
-        visibility.sees_tenant(tenant).then(|| {
-            format!(
-                "tenant \"{tenant}\" has {own} of the {all} queued; \
-                 {verb} per_tenant.queue to leave room for other tenants"
-            )
-        })
-    };
-    let of_event = |(event, own)| {
-        let paused = if is_paused(event) { "the paused " } else { "" };
-        let remedy = match quota {
-            Some(_) => "give it a child quota with a shorter queue, or a queue timeout",
-            None => "lower its queue limit",
-        };
-        let is_shared = matches!(ScopeId::parse(name), Some(ScopeId::Capacity(_)));
-        (is_shared && visibility.sees_event(pool, event)).then(|| {
-            format!(
-                "{paused}event \"{event}\" has {own} of the {all} queued; \
-                 to leave room for other events, {remedy}"
-            )
-        })
-    };
-    let of_descendant = |(child, own)| {
-        visibility.sees_quota(pool, child).then(|| {
-            format!(
-                "quota \"{child}\" has {own} of the {all} queued; \
-                 lower its queue to leave room for other quotas"
-            )
-        })
-    };
+    let is_half = |(_, own): &(&str, u64)| *own > 0 && 2 * own >= all;
+    let event = shares.event.filter(is_half);
     // One event often has the jobs of all tenants, so it comes first only if its pause is the cause.
-    let event = shares.event.filter(has_half);
-    (event.filter(|(id, _)| is_paused(id)).and_then(of_event))
-        .or_else(|| shares.tenant.filter(has_half).and_then(of_tenant))
-        .or_else(|| shares.descendant.filter(has_half).and_then(of_descendant))
-        .or_else(|| event.and_then(of_event))
-        .or_else(|| shares.tenant.and_then(of_tenant))
+    let candidates = [
+        (Sharer::Event, event.filter(|(id, _)| is_paused(pool, id))),
+        (Sharer::Tenant, shares.tenant.filter(is_half)),
+        (Sharer::Quota, shares.descendant.filter(is_half)),
+        (Sharer::Event, event),
+        (Sharer::Tenant, shares.tenant),
+    ];
+    candidates.into_iter().find_map(|(sharer, share)| {
+        let (id, own) = share?;
+        let (kind, remedy) = sharer.describe(pool, name, id, visibility)?;
+        Some(format!(
+            "{kind} \"{id}\" has {own} of the {all} queued; {remedy}"
+        ))
+    })
+}
+
+fn is_paused(pool: &Pool, event: &str) -> bool {
+    let id = ScopeId::Event(event).name();
+    pool.pause(&id, pool.stamp().at).is_some()
+}
+
+/// The kinds of users that can share a queue.
+#[derive(Clone, Copy)]
+enum Sharer {
+    Event,
+    Tenant,
+    Quota,
+}
+
+impl Sharer {
+    /// The noun and the remedy for `id` in the pool `name`, unless there is none or the reader may not see it.
+    fn describe(
+        self,
+        pool: &Pool,
+        name: &str,
+        id: &str,
+        visibility: &Visibility,
+    ) -> Option<(&'static str, String)> {
+        let quota = pool.quota_of_pool(name);
+        match self {
+            Self::Event => {
+                let kind = if is_paused(pool, id) {
+                    "the paused event"
+                } else {
+                    "event"
+                };
+                let remedy = match quota {
+                    Some(_) => "give it a child quota with a shorter queue, or a queue timeout",
+                    None => "lower its queue limit",
+                };
+                visibility
+                    .sees_event(pool, id)
+                    .then(|| (kind, format!("to leave room for other events, {remedy}")))
+            }
+            Self::Tenant => {
+                let verb = quota?.per_tenant.queue.map_or("set", |_| "lower");
+                let remedy = format!("{verb} per_tenant.queue to leave room for other tenants");
+                visibility.sees_tenant(id).then_some(("tenant", remedy))
+            }
+            Self::Quota => {
+                let remedy = "lower its queue to leave room for other quotas";
+                (visibility.sees_quota(pool, id)).then(|| ("quota", remedy.to_owned()))
+            }
+        }
+    }
 }

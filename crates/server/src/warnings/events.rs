@@ -1,11 +1,12 @@
 //! Warnings about the definition of an event.
 
 use fermata_pool::Pool;
-use fermata_pool::command::{Event, EventKind};
+use fermata_pool::command::Event;
 use fermata_pool::limits::{Limit, LimitKind};
 
 use super::limits::NAMED_MAX;
 use super::triggers;
+use crate::convert::event_condition::{step_event, step_will_fail};
 
 pub(crate) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
     [
@@ -23,16 +24,7 @@ fn unavailable_steps(pool: &Pool, event: &Event) -> Vec<String> {
         .map_or(&[][..], |_| &event.nodes);
     let warnings = nodes.iter().filter_map(|node| {
         let id = node.event.as_deref()?;
-        let problem = match pool.event(id).map(|stored| stored.definition) {
-            None => "does not exist",
-            Some(it) if !it.enabled => "is disabled",
-            Some(it) if it.kind == EventKind::Workflow => "is a workflow",
-            Some(_) => return None,
-        };
-        Some(format!(
-            "step \"{}\" will fail, because event \"{id}\" {problem}",
-            node.id
-        ))
+        Some(step_will_fail(&node.id, id, step_event(pool, id).err()?))
     });
     warnings.take(NAMED_MAX).collect()
 }

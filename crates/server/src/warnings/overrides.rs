@@ -13,6 +13,7 @@ use fermata_replica::Replica;
 use tokio::task::yield_now;
 
 use super::limits::{below_usage, tiny_amount};
+use crate::convert::event_condition::has_step_of;
 use crate::convert::names;
 use crate::convert::reasons::message;
 
@@ -47,10 +48,7 @@ pub(crate) async fn missed_steps(replica: &Replica, id: &str) -> Option<EditWarn
             let mut last = None;
             let has_step = pool.events(&after).take(EVENTS_PER_STEP).any(|it| {
                 last = Some(&it.definition.id);
-                it.definition
-                    .nodes
-                    .iter()
-                    .any(|node| node.event.as_deref() == Some(event))
+                has_step_of(it.definition, event)
             });
             Some((last?.clone(), has_step))
         })?;

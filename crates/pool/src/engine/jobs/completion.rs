@@ -99,7 +99,7 @@ impl Pool {
         if let Some(event) = &interned.event {
             let is_result = self.recorder().record_event_result(number, event);
             if self.features().keeps_result_jobs() {
-                self.jobs.keep_if_needed(number, event, is_result);
+                self.jobs.update_kept_jobs(number, event, is_result);
             }
             self.end_triggered(number, event);
         }

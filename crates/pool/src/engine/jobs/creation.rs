@@ -126,7 +126,10 @@ impl Pool {
         let has_options = borrows || !submission.options.is_default();
         let options = options.or_else(|| has_options.then(|| Arc::new(submission.options.clone())));
         let delay_s = launch.delay_s.unwrap_or(0);
-        let attributes = self.with_timeout(submission.attributes, timeout_s, delay_s);
+        let mut attributes = self.with_timeout(submission.attributes, timeout_s, delay_s);
+        if self.features().marks_inherited_targets() && inherits_targets(launch, &interned.spec) {
+            attributes.to_mut().push(Attribute::InheritedTargets);
+        }
         let params = params_for(launch, &interned.spec, &self.definitions);
         let new = NewJob {
             job,
@@ -300,6 +303,13 @@ fn params_for<'a>(
     }
     let stored = definitions.event(spec.event.as_ref()?)?;
     stored.event.params.as_deref().map(NewParams::Inherited)
+}
+
+/// Whether a job that can be rerun has targets that its launch did not give.
+fn inherits_targets(launch: &Launch, spec: &JobSpec) -> bool {
+    spec.executor != Executor::Caller
+        && !spec.targets.is_empty()
+        && launch.targets.as_ref().is_none_or(Vec::is_empty)
 }
 
 /// Whether a launch inherits its whole spec from the event.

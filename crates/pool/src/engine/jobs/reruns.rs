@@ -116,8 +116,10 @@ impl Pool {
         }
         // A value that would be inherited anyway is left out, since a key may not be allowed to set it.
         let priority = Some(job.priority).filter(|it| *it != definition.priority(&launch));
-        let has_own_targets =
-            !spec.targets.is_empty() && *spec.targets != *definition.targets(&launch);
+        let stored = self.jobs.attributes(number);
+        let has_own_targets = !spec.targets.is_empty()
+            && !stored.contains(&Attribute::InheritedTargets)
+            && *spec.targets != *definition.targets(&launch);
         let inherited = event.and_then(|it| it.params.as_deref());
         let params = self
             .jobs
@@ -138,8 +140,7 @@ impl Pool {
                     | Attribute::Notification
             )
         };
-        let mut attributes =
-            Vec::from_iter(self.jobs.attributes(number).iter().filter(is_kept).cloned());
+        let mut attributes = Vec::from_iter(stored.iter().filter(is_kept).cloned());
         let options = self.jobs.launch_options(number);
         attributes
             .extend((!options.costs.is_empty()).then(|| Attribute::Costs(options.costs.clone())));

@@ -17,7 +17,7 @@ impl Recorder<'_> {
             && let State::Ended(end) = &job.state
             // A debounce would otherwise push out the results of all jobs that ran.
             && !(job.attempt == 0 && self.jobs.is_replaced(number))
-            && !(features.keeps_result_jobs() && is_dropped_unrun(job))
+            && !(features.keeps_result_jobs() && was_dropped_before_running(job))
         {
             let result = EventResult {
                 job: Arc::clone(&job.id),
@@ -34,7 +34,7 @@ impl Recorder<'_> {
 }
 
 /// A cancelled backlog or a full queue would likewise push out the jobs that ran.
-fn is_dropped_unrun(job: &Job) -> bool {
+fn was_dropped_before_running(job: &Job) -> bool {
     let result = JobResult::of(job);
     matches!(result, Some(JobResult::Cancelled | JobResult::Rejected)) && !job.has_run()
 }

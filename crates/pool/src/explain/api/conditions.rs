@@ -1,5 +1,6 @@
 //! The limits of a quota, and what holds up its work.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
@@ -10,7 +11,6 @@ use crate::explain::limits::{LimitReader, LimitView};
 use crate::explain::outlook::Stall;
 use crate::explain::reason::Reason;
 use crate::explain::stall::Stalls;
-use crate::model::definitions::Event;
 use crate::model::time::Instant;
 
 impl Pool {
@@ -22,12 +22,17 @@ impl Pool {
     }
 
     /// The pauses, backoffs and overrides that stop an event's jobs, and what its first queued jobs wait for.
+    /// `scopes` come from [`Pool::scopes_of_event`].
     #[doc(hidden)]
     #[must_use]
-    pub fn event_reasons(&self, event: &Event, at: Instant) -> Vec<Reason> {
-        let scopes = self.scopes_of_event(event);
+    pub fn event_reasons(
+        &self,
+        event: &str,
+        scopes: &[(String, bool)],
+        at: Instant,
+    ) -> Vec<Reason> {
         let scopes = scopes.iter().map(|(id, _)| id.as_str());
-        event_reasons(self.query_view(), &event.id, scopes, at.max(self.now()))
+        event_reasons(self.query_view(), event, scopes, at.max(self.now()))
     }
 
     /// What holds up a pool's first head, or the first job that waits for a bucket. A pause or backoff

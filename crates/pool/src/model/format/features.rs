@@ -468,6 +468,11 @@ impl Features {
         self.format >= KEPT_RESULTS
     }
 
+    /// A job records that it inherited its targets, so that its rerun follows an edit of them (S100).
+    pub(crate) fn marks_inherited_targets(self) -> bool {
+        self.format >= KEPT_RESULTS
+    }
+
     /// A server keeps the event filters of its admin and its worker apart (S205).
     #[doc(hidden)]
     #[must_use]

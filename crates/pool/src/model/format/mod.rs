@@ -189,7 +189,7 @@ pub(crate) const WORKER_SAFEGUARDS: u32 = 7;
 pub(crate) const CLUSTER_WORKFLOWS: u32 = 7;
 
 /// From this format on, the jobs among an event's last results are kept as long as failures, and a job that was
-/// cancelled or rejected before it ran is no result (S212, S213).
+/// cancelled or rejected before it ran is no result (S212, S213). A job also records that it inherited its targets (S100).
 pub(crate) const KEPT_RESULTS: u32 = 7;
 
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.

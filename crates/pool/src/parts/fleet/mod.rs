@@ -158,9 +158,7 @@ impl Fleet {
     /// Like [`Self::could_run`], for a job that does not exist yet.
     pub(crate) fn has_server_for(&self, event: &str, targets: &[Box<str>]) -> bool {
         let targets = event_targets(event, targets);
-        let mut targeted = self.capacity.targeted(&targets).enumerate();
-        targeted
-            .any(|(seen, it)| seen >= SCANNED_MAX || self.get(it).is_some_and(Server::is_available))
+        self.any_of(self.capacity.targeted(&targets), Server::is_available)
     }
 
     pub(crate) fn could_run_except(&self, interned: &InternedSpec, excluded: &[Arc<str>]) -> bool {
@@ -170,8 +168,17 @@ impl Fleet {
                 && max_jobs.is_none_or(|max| interned.rules.weight <= max)
                 && !excluded.contains(&server.definition.id)
         };
-        let mut targeted = self.targeted_by(interned).enumerate();
-        targeted.any(|(seen, it)| seen >= SCANNED_MAX || self.get(it).is_some_and(is_suitable))
+        self.any_of(self.targeted_by(interned), is_suitable)
+    }
+
+    /// Assumes that a server beyond the first few passes the test, which bounds the time.
+    fn any_of(
+        &self,
+        servers: impl Iterator<Item = ServerNumber>,
+        test: impl Fn(&Server) -> bool,
+    ) -> bool {
+        let mut servers = servers.enumerate();
+        servers.any(|(seen, it)| seen >= SCANNED_MAX || self.get(it).is_some_and(&test))
     }
 
     pub(crate) fn rebuild_indexes(&mut self) {

@@ -43,8 +43,8 @@ impl Jobs {
         &self.open_failures
     }
 
-    pub(crate) fn worker_failures(&self) -> &OpenFailures {
-        &self.worker_failures
+    pub(crate) fn reported_failures(&self) -> &OpenFailures {
+        &self.reported_failures
     }
 
     /// Whether a job has failed, and was neither rerun nor dismissed.
@@ -112,7 +112,7 @@ impl Jobs {
             self.open_failures
                 .insert(pool.as_deref(), listed.summary.latest, number);
             if !listed.is_plain_permit {
-                self.worker_failures
+                self.reported_failures
                     .insert(pool.as_deref(), listed.summary.latest, number);
             }
         }
@@ -128,7 +128,7 @@ impl Jobs {
             self.open_failures
                 .remove(pool.as_deref(), listed.summary.latest, number);
             if !listed.is_plain_permit {
-                self.worker_failures
+                self.reported_failures
                     .remove(pool.as_deref(), listed.summary.latest, number);
             }
         }

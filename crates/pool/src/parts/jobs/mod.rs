@@ -86,8 +86,8 @@ pub(crate) struct Jobs {
     finished_groups: FinishedGroups,
     listing: Listing,
     open_failures: OpenFailures,
-    /// The open failures of events, and of other jobs that workers execute.
-    worker_failures: OpenFailures,
+    /// The open failures that make a pool `failing`: those of events, and of other jobs that workers execute.
+    reported_failures: OpenFailures,
     /// Waiting jobs by the hash of their owner, event and `dedup_key`.
     dedup_keys: SortedSet<(u64, JobNumber)>,
     /// The jobs that a replacement concerns, by the hash of the same and their tenant.

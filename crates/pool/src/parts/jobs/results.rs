@@ -20,7 +20,12 @@ impl Jobs {
     }
 
     /// Call once for each job of an event, when it has ended.
-    pub(crate) fn keep_if_needed(&mut self, number: JobNumber, event: &Arc<str>, is_result: bool) {
+    pub(crate) fn update_kept_jobs(
+        &mut self,
+        number: JobNumber,
+        event: &Arc<str>,
+        is_result: bool,
+    ) {
         if is_result {
             self.add_result(event, number);
         } else {

@@ -171,3 +171,31 @@ fn steps_of_a_bulk_action_share_one_audit_record() {
         [10, 10, 30].map(Value::Unsigned)
     );
 }
+
+#[test]
+fn rerun_follows_an_edit_of_inherited_targets_only() {
+    let mut cluster = cluster();
+    let put = |target: &str| Command::PutEvent {
+        event: Box::new(fermata_pool::command::Event {
+            id: "e".into(),
+            enabled: true,
+            targets: vec![target.into()],
+            ..Default::default()
+        }),
+        if_revision: None,
+    };
+    cluster.apply(put("s"));
+    for (id, targets) in [("inherits", None), ("own", Some(vec!["s".into()]))] {
+        cluster.apply(Command::Launch(Box::new(Launch {
+            targets,
+            ..request(id, "e")
+        })));
+        cluster.apply_all(exit(id, 1));
+    }
+    cluster.apply(put("other"));
+    for (id, expected) in [("inherits", None), ("own", Some(vec!["s".into()]))] {
+        let number = cluster.pool.job(id).expect("a job").number;
+        let (rerun, _) = cluster.pool.rerun_of(number, "again").expect("a rerun");
+        assert_eq!(rerun.targets, expected, "{id}");
+    }
+}

@@ -129,3 +129,35 @@ fn jobs_of_results_are_restored() {
     pool.apply(2, &entry(at.plus_s(86_400), Vec::new()));
     assert!(pool.job("last-night").is_some());
 }
+
+#[test]
+fn inherited_targets_are_restored() {
+    let event = Box::new(Event {
+        id: "e".into(),
+        enabled: true,
+        targets: vec!["eu".into()],
+        ..Event::default()
+    });
+    let launch = Launch {
+        id: "j".into(),
+        event: Some("e".into()),
+        ..Launch::default()
+    };
+    let if_revision = None;
+    let entry = Entry {
+        claim: Claim(1),
+        stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
+        commands: vec![
+            Command::Takeover,
+            Command::RaiseFormat { to: 7 },
+            Command::PutEvent { event, if_revision },
+            Command::Launch(Box::new(launch)),
+        ],
+    };
+    let mut pool = Pool::new();
+    pool.apply(1, &entry);
+
+    let pool = restored_fixture(7, "snapshot-targets", pool);
+    let attributes = pool.job_attributes(JobNumber(1));
+    assert_eq!(attributes, [Attribute::InheritedTargets]);
+}
