@@ -48,7 +48,8 @@ impl Process {
         let mut fields = rest.split_ascii_whitespace();
         let state = fields.next()?;
         let parent = fields.next()?.parse().ok()?;
-        let group = fields.next()?.parse().ok()?;
+        // A process that is being reaped has the group -1, and `Pid` asserts that it is not negative.
+        let group = fields.next()?.parse().ok().filter(|group| *group > 0)?;
         let process = Self {
             pid: Pid::from_raw(pid)?,
             group: Pid::from_raw(group)?,
@@ -188,6 +189,8 @@ mod tests {
             Process::from_stat("17 (sh) Z 4 15 9 0 -1 0 1 2 3 4 5 6 7 8 20 0 1 0 777 5"),
             Some((4, dead))
         );
+        let reaped = "17 (true) X 0 -1 -1 0 -1 0 1 2 3 4 5 6 7 8 20 0 0 0 777 5";
+        assert_eq!(Process::from_stat(reaped), None);
         assert_eq!(Process::from_stat(""), None);
     }
 }
