@@ -6,6 +6,7 @@ import subprocess
 import time
 from collections import Counter
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -157,3 +158,19 @@ def test_untrusted_node_gets_no_request(each: Each, cluster, tmp_path):
         driver.send("take", quota=case.quota())
         assert "certificate" in driver.reply()["message"].lower()
         assert relay.requests == []
+
+
+def test_running_client_rereads_its_ca_file(each: Each, cluster, tmp_path):
+    subprocess.run([cluster.binary, "certs", "--dir", tmp_path, "--node", "n1"], check=True)
+    old, new = (tmp_path / "ca.pem").read_text(), Path(cluster.env()["FERMATA_CA_CERT"]).read_text()
+
+    @each
+    def _(case: Case):
+        quota = case.quota()
+        file = tmp_path / f"{quota}.pem"
+        file.write_text(old)
+        driver = case.driver({"FERMATA_CA_CERT": str(file)}, unavailable_timeout_s=2)
+        driver.send("take", quota=quota)
+        assert "certificate" in driver.reply()["message"].lower()
+        file.write_text(old + new)
+        assert driver.call("try_take", quota=quota)["ok"]

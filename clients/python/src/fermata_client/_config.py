@@ -1,10 +1,8 @@
 """Connection settings, from arguments or the CLI's environment variables."""
 
 import contextlib
-import functools
 import ipaddress
 import os
-import ssl
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -12,6 +10,7 @@ from urllib.parse import urlsplit
 
 from ._enclosing import parse_levels
 from ._rates import parse_duration
+from ._trust import Trust
 
 FilePath = str | os.PathLike[str]
 
@@ -78,7 +77,7 @@ class Config:
 
         ca_cert = ca_cert or variable("CA_CERT")
         try:
-            self.tls = ssl.create_default_context(cafile=ca_cert) if ca_cert else _system_trust()
+            self.trust = Trust(Path(ca_cert).absolute() if ca_cert else None)
         except OSError as error:
             raise ValueError(f"ca_cert: cannot load {ca_cert}: {error}") from error
 
@@ -109,12 +108,6 @@ class Config:
         if self._key_file and self._key_file.is_file():
             with contextlib.suppress(ValueError):
                 self.key = _read_key(self._key_file)
-
-
-@functools.cache
-def _system_trust() -> ssl.SSLContext:
-    """Cached, because loading the system's roots takes tens of milliseconds."""
-    return ssl.create_default_context()
 
 
 def _read_key(file: Path) -> str:

@@ -13,6 +13,7 @@ import h11
 import httpx2
 
 from ._runtime import loop, now
+from ._trust import Trust
 
 # Nodes close a connection after 30 idle seconds.
 IDLE_S = 15
@@ -49,8 +50,8 @@ class ConnectError(OSError):
 
 
 class Connections:
-    def __init__(self, tls: ssl.SSLContext) -> None:
-        self._tls = tls
+    def __init__(self, trust: Trust) -> None:
+        self._trust = trust
         self._open: set[_Connection] = set()
         self._idle: dict[str, list[_Connection]] = {}
 
@@ -80,16 +81,20 @@ class Connections:
         return None
 
     async def _connect(self, url: httpx2.URL) -> "_Connection":
-        is_tls = url.scheme == "https"
+        is_tls, context = url.scheme == "https", self._trust.context
         try:
             _, connection = await loop().create_connection(
                 lambda: _Connection(url, self._open),
                 url.raw_host.decode(),
                 url.port or (443 if is_tls else 80),
-                ssl=self._tls if is_tls else None,
+                ssl=context if is_tls else None,
                 happy_eyeballs_delay=NEXT_ADDRESS_S,
             )
         except (OSError, UnicodeError) as error:
+            if isinstance(error, ssl.SSLCertVerificationError):
+                self._trust.reread()
+                if self._trust.context is not context:
+                    return await self._connect(url)
             raise ConnectError(str(error) or type(error).__name__) from error
         return connection
 

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from . import _green
 from ._connections import IDLE_S, RawResponse, Request, parse_url
 from ._runtime import now, resolve
+from ._trust import Trust
 
 # How long a caller waits for a response before the loop takes over.
 HANDOVER_S = 0.05
@@ -189,10 +190,10 @@ def _parse(data: bytes) -> RawResponse | None:
 class Direct:
     """Callers take the connection with one atomic step, so an interrupt can leave no lock held."""
 
-    def __init__(self, tls: ssl.SSLContext) -> None:
+    def __init__(self, trust: Trust) -> None:
         self.route: Route | None = None
         """Only the loop sets it."""
-        self._tls = tls
+        self._trust = trust
         self._idle: list[_Connection] = []
         self._called_at = self._sent_at = self._connected_at = self._cooldown_ends_at = -math.inf
 
@@ -234,6 +235,6 @@ class Direct:
     def _connect(self, route: Route) -> None:
         # The loop's own requests report a node that cannot be reached.
         with contextlib.suppress(OSError, UnicodeError):
-            connection = _Connection(route, self._tls)
+            connection = _Connection(route, self._trust.context)
             if self.route == route and not self._idle:
                 self._idle.append(connection)

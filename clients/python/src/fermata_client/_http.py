@@ -35,8 +35,8 @@ class Http:
         self.has_responded = False
         self.healthy_at = -math.inf
         self.outage = outage
-        self.direct = Direct(config.tls)
-        self._connections = Connections(config.tls)
+        self.direct = Direct(config.trust)
+        self._connections = Connections(config.trust)
         self._checks: dict[str, asyncio.Task[int | None]] = {}
         self._probes: dict[str, asyncio.Task[None]] = {}
         self._exchanges: dict[asyncio.Task[RawResponse], str] = {}

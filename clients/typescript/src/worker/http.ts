@@ -1,5 +1,5 @@
 // One HTTP exchange. It uses node:http because `fetch` cannot be given a CA.
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import type { Socket } from "node:net";
@@ -37,12 +37,27 @@ export class HandshakeError extends Error {}
 
 export class Http {
   readonly #plain = new http.Agent({ keepAlive: true, timeout: IDLE_MS });
-  readonly #tls: https.Agent;
+  readonly #caFile: string | undefined;
+  #ca: string | undefined;
+  #tls: https.Agent;
   #last: { base: string; options: http.RequestOptions } | undefined;
 
   constructor(caCert: string | undefined) {
-    const secureContext = caCert ? createSecureContext({ ca: readFileSync(caCert) }) : undefined;
-    this.#tls = new https.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext });
+    this.#caFile = caCert;
+    this.#ca = caCert && readFileSync(caCert, "latin1");
+    this.#tls = tlsAgent(this.#ca);
+  }
+
+  /** Replaces the agent if the file has changed, as it does before the nodes get a new CA. */
+  #rereadCa(): void {
+    try {
+      // A pipe can be read only once.
+      if (!this.#caFile || !statSync(this.#caFile).isFile()) return;
+      const ca = readFileSync(this.#caFile, "latin1");
+      if (ca && ca !== this.#ca) [this.#tls, this.#ca] = [tlsAgent(ca), ca];
+    } catch {
+      // The file may be in the middle of a rotation.
+    }
   }
 
   /** Remembers the last URL, since nearly all requests go to the leader. */
@@ -63,6 +78,7 @@ export class Http {
       signal.throwIfAborted();
       const { protocol, hostname, port, auth, path: prefix } = this.#parse(base);
       const isTls = protocol === "https:";
+      const agent = isTls ? this.#tls : this.#plain;
       const request = (isTls ? https : http).request({
         hostname,
         port,
@@ -71,7 +87,7 @@ export class Http {
         // Not part of the URL, which would resolve a name such as "..".
         path: prefix + path,
         headers: Object.fromEntries(Object.entries(headers).filter(([, value]) => value)),
-        agent: isTls ? this.#tls : this.#plain,
+        agent,
       });
       let timer: NodeJS.Timeout | undefined;
       const fail = (error: Error) => {
@@ -92,11 +108,21 @@ export class Http {
       request.on("response", (response) => read(response, resolve, fail));
       request.on("error", (error: NodeJS.ErrnoException) => {
         const isRejected = (request.socket as TLSSocket | null)?.authorizationError;
+        if (isRejected) this.#rereadCa();
+        if (isRejected && agent !== this.#tls) {
+          clearTimeout(timer);
+          return resolve(this.exchange(base, exchange));
+        }
         fail(isRejected || error.code === "EPROTO" ? new HandshakeError(error.message) : error);
       });
       request.end(body);
     });
   }
+}
+
+function tlsAgent(ca: string | undefined): https.Agent {
+  const secureContext = ca ? createSecureContext({ ca }) : undefined;
+  return new https.Agent({ keepAlive: true, timeout: IDLE_MS, secureContext });
 }
 
 function read(
