@@ -81,6 +81,7 @@ macro_rules! unshifted_row {
             | Row::Book(..)
             | Row::Segment(..)
             | Row::Adoptions(..)
+            | Row::ResetMonths(..)
             | Row::Account(..)
             | Row::Resets(..)
             | Row::AttemptCharge(..)

@@ -78,6 +78,7 @@ impl<'a> EditPreview<'a> {
         let change = RateChange {
             before,
             after: after.unwrap_or(before),
+            features: self.gates.header.features(),
         };
         let with_resets = Budget {
             period: change.predecessor(budget.unit, budget.period),

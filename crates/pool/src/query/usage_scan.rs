@@ -204,14 +204,24 @@ impl Pool {
             if let Some(counts) = in_range.as_ref().filter(|_| scan.sums_total) {
                 scan.history.total.counts.merge(counts);
             }
-            let Some(tenants) = scan.tenants.as_mut().filter(|_| is_listed(name)) else {
+            if scan.tenants.is_none() || !is_listed(name) {
                 continue;
-            };
+            }
             let month = month_of(name);
+            // A tenant's own month can reach outside the range of the report.
+            let has_gap = month.as_ref().is_some_and(|month| {
+                let mut gaps = self.ledger.gaps(scan.quota(), month);
+                gaps.any(|(gap, _)| *gap == Gap::Expired)
+            });
+            scan.history
+                .incomplete
+                .extend(has_gap.then_some(Gap::Expired));
             let own = month
                 .as_ref()
                 .and_then(|it| reader.as_ref()?.sum_of_month(cells, it));
-            if in_range.is_some() || own.is_some() {
+            if let Some(tenants) = &mut scan.tenants
+                && (in_range.is_some() || own.is_some())
+            {
                 let sums = tenants.entry(Arc::clone(name)).or_default();
                 in_range.inspect(|counts| sums.0.merge(counts));
                 own.inspect(|counts| sums.1.merge(counts));

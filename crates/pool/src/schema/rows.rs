@@ -16,8 +16,8 @@ use crate::model::format::{
     EVENT_CONTROLS, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, KEPT_RESULTS,
     LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
     PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, SHARED_PARAMS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS,
-    WORKER_CHURN, WORKER_SAFEGUARDS,
+    SHARED_CLUSTERS, SHARED_PARAMS, TENANT_MONTHS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY,
+    VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ResultJobs,
@@ -26,7 +26,7 @@ use crate::model::job::{
 use crate::model::job_spec::JobSpec;
 use crate::model::ledger::{
     AccountKey, Adoption, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata,
-    Migration, Reset, Segment,
+    Migration, MonthStarts, Reset, Segment,
 };
 use crate::model::named_quota::QuotaOptions;
 use crate::model::nesting::Nesting;
@@ -294,4 +294,6 @@ rows! {
     ResultJobs(Arc<str>, Cow<'a, ResultJobs>) since KEPT_RESULTS;
     /// The number of references that keep a finished job as long as a failure (S212).
     KeptJob(JobNumber, u32) since KEPT_RESULTS;
+    /// When the months began that a reset of all tenants covers, by its book and sequence number (S150).
+    ResetMonths((u32, u64), MonthStarts) since TENANT_MONTHS;
 }

@@ -1,5 +1,4 @@
-//! Handles the edits that change what a budget counts: its period, or the quotas under it (S150,
-//! S153).
+//! Handles the edits that change what a budget counts: its period or its calendar (S150, S153).
 //!
 //! None of them changes what was spent, so each ends by reloading budgets from the ledger.
 
@@ -7,18 +6,12 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Bookkeeper, legacy};
+use super::Bookkeeper;
 use crate::model::calendar::{Period, split_calendar_name};
-use crate::model::date::DAY_US;
 use crate::model::job::ScopeNumber;
-use crate::model::ledger::{Adoption, FormerCalendar, Gap};
-use crate::model::named_quota::pool_of;
+use crate::model::ledger::FormerCalendar;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
-use crate::parts::ledger::ReportEnd;
-
-/// A new parent counts its children's spending this far back, which covers any current period.
-const ADOPTED_US: i64 = 32 * DAY_US;
 
 /// The months in which a quota's spending is reported.
 pub(crate) struct ReportCalendar {
@@ -64,10 +57,7 @@ impl Bookkeeper<'_> {
         });
         // A month that has ended may have been invoiced, so it must neither gain nor lose a charge.
         let has_ended_month = self.has_charges_before(quota, before);
-        let has_earlier_charges = self.ledger.members(quota).any(|book| {
-            let reader = self.ledger.reader(quota, book, ReportEnd::OPEN);
-            reader.is_some_and(|reader| reader.tenant(tenant, &(Instant::EPOCH..after)).is_some())
-        });
+        let has_earlier_charges = self.has_spent(quota, Some(tenant), &(Instant::EPOCH..after));
         if has_ended_month && (after < before || has_earlier_charges) {
             let former = FormerCalendar {
                 until: self.now(),
@@ -87,7 +77,7 @@ impl Bookkeeper<'_> {
         }
     }
 
-    fn has_charges_before(&self, quota: &str, at: Instant) -> bool {
+    pub(super) fn has_charges_before(&self, quota: &str, at: Instant) -> bool {
         (self.ledger.segments_for(quota)).any(|segment| segment.last < at)
     }
 
@@ -123,36 +113,6 @@ impl Bookkeeper<'_> {
             {
                 self.adjust_to_window(book, sequence, &rate);
             }
-        }
-    }
-
-    /// Gives a new ancestor what a quota has spent in any period that can still be open. The months that
-    /// it or its tenants have ended stay as they are.
-    pub(crate) fn adopt(&mut self, quota: &str, ancestor: ScopeNumber) {
-        let Some(stored) = self.definitions.quota_at(ancestor) else {
-            return;
-        };
-        let (name, now) = (Arc::from(&*stored.quota.name), self.now());
-        let month_start = ReportCalendar::of(&name, self.definitions, now).month_start;
-        let series = self.usage.series_named(&pool_of(&name));
-        let is_new = series.is_none_or(|(_, series)| series.created_at >= month_start);
-        let keeps_months = self.header.features().keeps_closed_months();
-        let since = if is_new || keeps_months {
-            now.plus_us(-ADOPTED_US)
-        } else {
-            legacy::adopted_since(self, &stored.quota, month_start)
-        };
-        let adoption = (keeps_months && !is_new).then(|| Adoption {
-            ancestor: Arc::clone(&name),
-            at: now,
-            month_start,
-        });
-        if is_new && self.has_charges_before(quota, since) {
-            self.ledger
-                .add_gap(&name, Gap::Expired, Instant::EPOCH..since);
-        }
-        if self.ledger.adopt(quota, &name, since, adoption.as_ref()) {
-            self.reload_quota(ancestor);
         }
     }
 

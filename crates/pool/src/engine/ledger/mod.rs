@@ -11,9 +11,10 @@
 //! | `charges` | Records starts, refunds and settlements |
 //! | `reservations` | Returns what a budget held beyond an estimate |
 //! | `budgets` | Makes windows follow the ledger |
-//! | `edits`, `resets`, `credits` | What admins do to budgets |
+//! | `edits`, `adoptions`, `resets`, `credits` | What admins do to budgets |
 //! | `legacy` | Moves the usage history of format 4 into the ledger, and has the rules of format 5 |
 
+mod adoptions;
 mod amounts;
 mod books;
 mod budgets;

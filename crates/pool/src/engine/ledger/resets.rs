@@ -9,7 +9,7 @@ use crate::model::calendar::Period;
 use crate::model::date::DAY_US;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
-use crate::model::ledger::{RateChange, Reset, ResetBudgets};
+use crate::model::ledger::{MonthStarts, RateChange, Reset, ResetBudgets};
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::time::Instant;
 use crate::parts::ledger::ResetTarget;
@@ -79,14 +79,14 @@ impl Bookkeeper<'_> {
                 .rates_at(quota, target)
                 .filter(|(_, rate)| covers(rate))
             {
-                if let Some(((_, period), since)) =
-                    rate.period().zip(self.reset_since(pool, target, rate))
+                if let Some(((_, period), start)) =
+                    rate.period().zip(self.reset_start(pool, target, rate))
                 {
-                    let budgets = named.entry((&rate.unit, since)).or_default();
+                    let budgets = named.entry((&rate.unit, start)).or_default();
                     budgets.insert((Arc::from(plan), period));
                 }
             }
-            for ((unit, since), budgets) in named {
+            for ((unit, (since, months)), budgets) in named {
                 let reset = Reset {
                     quota: Arc::from(&*quota.name),
                     since,
@@ -96,7 +96,8 @@ impl Bookkeeper<'_> {
                     budgets: ResetBudgets::Only(budgets),
                 };
                 for book in Vec::from_iter(self.ledger.members(&quota.name)) {
-                    self.ledger.reset(book, target, reset.clone());
+                    self.ledger
+                        .reset(book, target, reset.clone(), months.as_ref());
                 }
             }
         }
@@ -122,20 +123,26 @@ impl Bookkeeper<'_> {
         plans.flat_map(|(plan, rates)| rates.iter().map(move |rate| (plan, rate)))
     }
 
-    /// When the current period of a budget began, for any of the target's tenants.
-    fn reset_since(
+    /// When the current period of a budget began, for any of the target's tenants, and for each if they differ.
+    fn reset_start(
         &self,
         pool: ScopeNumber,
         target: ResetTarget<'_>,
         rate: &QuotaRate,
-    ) -> Option<Instant> {
-        if self.has_billing_days(pool, target, rate) {
-            return Some(self.now().plus_us(-MONTH_US_MAX));
+    ) -> Option<(Instant, Option<MonthStarts>)> {
+        let (definitions, now) = (self.definitions, self.now());
+        if !self.has_billing_days(pool, target, rate) {
+            let period = definitions.period_of(pool, target.tenant(), rate, now)?;
+            return Some((period.start, None));
         }
-        let period = self
-            .definitions
-            .period_of(pool, target.tenant(), rate, self.now());
-        Some(period?.start)
+        if !self.header.features().resets_own_months() {
+            return Some((now.plus_us(-MONTH_US_MAX), None));
+        }
+        let month = rate.period()?;
+        let starts =
+            MonthStarts::billing_days().map(|day| definitions.period_at(month, day, now).start);
+        let starts = Vec::from_iter(starts);
+        Some((*starts.iter().min()?, Some(MonthStarts(starts))))
     }
 
     /// Whether the months of a budget begin on different days for the target's tenants.
@@ -152,7 +159,9 @@ impl Bookkeeper<'_> {
 
     /// Passes resets on to the budgets that an edit puts in the place of those they named.
     pub(crate) fn pass_on_resets(&mut self, old: &Quota, new: &Quota) {
+        let features = self.header.features();
         let of_plan = |plan| RateChange {
+            features,
             before: old.rates_of_plan(plan),
             after: new.rates_of_plan(plan),
         };
@@ -160,6 +169,7 @@ impl Bookkeeper<'_> {
         let shared = RateChange {
             before: &old.rates,
             after: &new.rates,
+            features,
         };
         if !shared.changes_budgets() && !plans().any(|(_, change)| change.changes_budgets()) {
             return;

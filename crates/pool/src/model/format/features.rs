@@ -9,7 +9,8 @@ use super::{
 };
 use crate::model::format::{
     CLOSED_LEAKS, COUNTS_PER_JOB, EVENT_CONTROLS, INHERITED_PLACES, KEPT_RESULTS, LEDGER_ISOLATION,
-    NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, WORKER_SAFEGUARDS,
+    NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, TENANT_MONTHS,
+    WORKER_SAFEGUARDS,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -451,6 +452,16 @@ impl Features {
     #[must_use]
     pub fn scopes_ledger_ids(self) -> bool {
         self.format >= LEDGER_ISOLATION
+    }
+
+    /// A reset of all tenants covers each one's own month, and outlasts a time without budgets (S150).
+    pub(crate) fn resets_own_months(self) -> bool {
+        self.format >= TENANT_MONTHS
+    }
+
+    /// A new ancestor changes no month that ended while it existed, and gains each open one or has a gap (S150).
+    pub(crate) fn adopts_own_months(self) -> bool {
+        self.format >= TENANT_MONTHS
     }
 
     /// A job's last attempt waits for a server on which it has not failed (S204).

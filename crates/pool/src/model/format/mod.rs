@@ -192,6 +192,9 @@ pub(crate) const CLUSTER_WORKFLOWS: u32 = 7;
 /// cancelled or rejected before it ran is no result (S212, S213). A job also records that it inherited its targets (S100).
 pub(crate) const KEPT_RESULTS: u32 = 7;
 
+/// From this format on, resets and new ancestors respect each tenant's own months (S150).
+pub(crate) const TENANT_MONTHS: u32 = 7;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

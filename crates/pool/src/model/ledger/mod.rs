@@ -25,7 +25,7 @@ pub(crate) use cells::{COLUMNS_MAX, Entries, Sums, column};
 pub use deferred::DeferredUsage;
 pub(crate) use deferred::{UsageKey, scoped_usage_key, usage_key};
 pub use requests::{DENIALS_PER_COMMAND_MAX, Denials, QuotaCredit};
-pub use reset::Reset;
+pub use reset::{MonthStarts, Reset};
 pub(crate) use reset::{RateChange, ResetBudgets};
 
 /// How long spending is kept by day before it is merged into months. It exceeds every period of a

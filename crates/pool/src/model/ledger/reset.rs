@@ -9,6 +9,7 @@ use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use crate::model::calendar::Period;
+use crate::model::format::Features;
 use crate::model::named_quota::QuotaRate;
 use crate::model::time::Instant;
 
@@ -27,6 +28,22 @@ pub struct Reset {
     pub(crate) skipped: Vec<u64>,
     pub(crate) unit: Box<str>,
     pub(crate) budgets: ResetBudgets,
+}
+
+/// When the current month began for a tenant without a billing day, and then for each of the 31 days. It
+/// replaces the `since` of a reset of all tenants, which is the earliest of them. Stored since format 7.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MonthStarts(pub(crate) Vec<Instant>);
+
+impl MonthStarts {
+    pub(crate) fn billing_days() -> impl Iterator<Item = Option<u8>> {
+        [None].into_iter().chain((1..=31).map(Some))
+    }
+
+    pub(crate) fn of(&self, billing_day: Option<u8>) -> Option<Instant> {
+        self.0.get(usize::from(billing_day.unwrap_or(0))).copied()
+    }
 }
 
 type Budgets = Vec<(Arc<str>, Period)>;
@@ -69,6 +86,7 @@ impl From<Budgets> for ResetBudgets {
 pub(crate) struct RateChange<'a> {
     pub(crate) before: &'a [QuotaRate],
     pub(crate) after: &'a [QuotaRate],
+    pub(crate) features: Features,
 }
 
 impl RateChange<'_> {
@@ -83,22 +101,29 @@ impl RateChange<'_> {
     pub(crate) fn predecessor(self, unit: &str, period: Period) -> Period {
         let [before, after] = [self.before, self.after].map(|rates| periods_of(rates, unit));
         let is_new = after.contains(&period) && !before.contains(&period);
-        let removed = before.difference(&after).filter(|_| is_new).copied();
-        let distance = |old: &Period| ((*old as u8).abs_diff(period as u8), Reverse(*old));
-        removed.min_by_key(distance).unwrap_or(period)
+        nearest(before.difference(&after).filter(|_| is_new), period)
     }
 
-    /// The periods that a reset covers afterwards. If no budget is left, a later one inherits from all of them.
+    /// The periods that a reset covers afterwards. If no budget is left, a later one inherits from the nearest.
     fn covered_after(self, unit: &str, covered: &BTreeSet<Period>) -> BTreeSet<Period> {
         let [before, after] = [self.before, self.after].map(|rates| periods_of(rates, unit));
         let is_covered = |period: &Period| {
-            if after.is_empty() && !before.is_empty() {
-                return before.is_subset(covered);
+            if !after.is_empty() || before.is_empty() {
+                covered.contains(&self.predecessor(unit, *period))
+            } else if self.features.resets_own_months() {
+                covered.contains(&nearest(before.iter(), *period))
+            } else {
+                before.is_subset(covered)
             }
-            covered.contains(&self.predecessor(unit, *period))
         };
         PERIODS.into_iter().filter(is_covered).collect()
     }
+}
+
+/// The longer on a tie, and `period` itself if there is no other.
+fn nearest<'a>(periods: impl Iterator<Item = &'a Period>, period: Period) -> Period {
+    let distance = |old: &Period| ((*old as u8).abs_diff(period as u8), Reverse(*old));
+    periods.copied().min_by_key(distance).unwrap_or(period)
 }
 
 fn periods_of(rates: &[QuotaRate], unit: &str) -> BTreeSet<Period> {

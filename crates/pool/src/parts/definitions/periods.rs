@@ -45,7 +45,7 @@ impl Definitions {
             .unwrap_or(estimate)
     }
 
-    fn date_at(&self, zone: &str, at: Instant) -> Date {
+    pub(crate) fn date_at(&self, zone: &str, at: Instant) -> Date {
         let estimate = (at.us() - self.lag_us(zone)).div_euclid(DAY_US);
         let mut dates = [estimate + 1, estimate].map(Date).into_iter();
         let date = dates.find(|date| self.midnight(zone, *date) <= at);

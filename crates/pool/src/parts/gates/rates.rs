@@ -99,6 +99,14 @@ impl<'a> Gates<'a> {
     {
         let budget = Budget::new(quota, tenant, rate, since)?;
         let plan = tenant.map_or("", |tenant| self.definitions.plan_of(quota, tenant));
-        Some(Budget { plan, ..budget })
+        let billing_day = tenant.and_then(|tenant| {
+            self.definitions
+                .billing_day(self.definitions.pool_of_quota(quota)?, tenant)
+        });
+        Some(Budget {
+            plan,
+            billing_day,
+            ..budget
+        })
     }
 }

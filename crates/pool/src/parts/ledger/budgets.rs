@@ -17,6 +17,7 @@ pub(crate) struct Budget<'a> {
     pub(crate) tenant: Option<&'a Arc<str>>,
     /// The tenant's plan, if it has one.
     pub(crate) plan: &'a str,
+    pub(crate) billing_day: Option<u8>,
     pub(crate) unit: &'a str,
     pub(crate) period: Period,
     pub(crate) since: Instant,
@@ -68,6 +69,7 @@ impl<'a> Budget<'a> {
             quota,
             tenant,
             plan: "",
+            billing_day: None,
             unit: &rate.unit,
             period: rate.period()?.1,
             since,
@@ -82,11 +84,11 @@ impl<'a> Budget<'a> {
         self,
         sequence: u64,
         (number, segment): (u64, &Segment),
-        resets: &[&Reset],
+        resets: &[(&Reset, Instant)],
     ) -> bool {
-        let is_reset = |reset: &&Reset| {
+        let is_reset = |(reset, since): &(&Reset, Instant)| {
             sequence < reset.sequence
-                && segment.last >= reset.since
+                && segment.last >= *since
                 && segment.counts_for(&reset.quota)
                 && !reset.skipped.contains(&number)
         };

@@ -191,6 +191,10 @@ impl Ledger {
         for key in Vec::from_iter(ended.map(|(key, _)| key.clone())) {
             self.change_resets(key, |resets| resets.retain(|it| it.sequence >= old.young));
         }
+        let ended = self.tables.reset_months.range((book, 0)..(book, old.young));
+        for reset in Vec::from_iter(ended.map(|(reset, _)| *reset)) {
+            self.remove_reset_months(reset);
+        }
         if self.segments(book).next().is_none()
             && let Some(removed) = self.tables.books.remove(&book)
         {

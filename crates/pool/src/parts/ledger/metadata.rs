@@ -121,10 +121,26 @@ impl Ledger {
         &'a self,
         quota: &'a str,
     ) -> impl Iterator<Item = &'a Arc<str>> {
+        let rows = self.metadata_of_tenants(quota);
+        rows.filter_map(|(tenant, row)| (!row.credits.is_empty()).then_some(tenant))
+    }
+
+    /// The tenants of a quota whose billing day has changed.
+    pub(crate) fn tenants_with_former_calendars<'a>(
+        &'a self,
+        quota: &'a str,
+    ) -> impl Iterator<Item = &'a Arc<str>> {
+        let rows = self.metadata_of_tenants(quota);
+        rows.filter_map(|(tenant, row)| (!row.calendars.is_empty()).then_some(tenant))
+    }
+
+    fn metadata_of_tenants<'a>(
+        &'a self,
+        quota: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Metadata)> {
         let rows = self.tables.metadata.range(key(quota, None)..);
         rows.take_while(move |((of, _), _)| **of == *quota)
-            .filter(|((_, tenant), row)| !tenant.is_empty() && !row.credits.is_empty())
-            .map(|((_, tenant), _)| tenant)
+            .filter_map(|((_, tenant), row)| (!tenant.is_empty()).then_some((tenant, row)))
     }
 
     pub(crate) fn former_calendars(

@@ -167,6 +167,7 @@ impl Ledger {
         for (_, resets) in self.tables.resets.iter() {
             index.bytes += resets.len() * ROW_BYTES;
         }
+        index.bytes += self.tables.reset_months.len() * ROW_BYTES;
         for (_, adoptions) in self.tables.adoptions.iter() {
             index.bytes += adoptions.len() * ITEM_BYTES;
         }

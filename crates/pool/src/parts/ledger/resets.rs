@@ -1,13 +1,13 @@
 //! Stores resets, and passes them on when the budgets that they named are replaced (S150).
 //!
 //! A reset of all tenants is one row for each book, which lists the budgets of each plan. A tenant that changes
-//! its plan can get a copy with the same sequence number, which then replaces that row for it.
+//! its plan or billing day can get a copy with the same sequence number, which then replaces that row for it.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Budget, Ledger, ROW_BYTES};
-use crate::model::ledger::{AccountKey, AccountKind, RateChange, Reset, ResetBudgets};
+use crate::model::ledger::{AccountKey, AccountKind, MonthStarts, RateChange, Reset, ResetBudgets};
 use crate::model::time::Instant;
 
 /// Whose budgets a reset covers.
@@ -41,6 +41,11 @@ impl<'a> ResetTarget<'a> {
     }
 }
 
+fn start_in(months: Option<&MonthStarts>, reset: &Reset, billing_day: Option<u8>) -> Instant {
+    let start = months.and_then(|months| months.of(billing_day));
+    start.unwrap_or(reset.since)
+}
+
 impl Ledger {
     fn resets_at(&self, book: u32, target: ResetTarget<'_>) -> &[Reset] {
         self.tables
@@ -65,17 +70,27 @@ impl Ledger {
         })
     }
 
-    pub(super) fn resets_of(&self, book: u32, budget: Budget<'_>) -> Vec<&Reset> {
+    /// From when a reset of all tenants covers one with this billing day.
+    fn since_for(&self, book: u32, reset: &Reset, billing_day: Option<u8>) -> Instant {
+        let months = self.tables.reset_months.get(&(book, reset.sequence));
+        start_in(months, reset, billing_day)
+    }
+
+    /// The resets of a budget, each with the time from which it covers that budget.
+    pub(super) fn resets_of(&self, book: u32, budget: Budget<'_>) -> Vec<(&Reset, Instant)> {
         let own = self
             .resets_at(book, budget.target())
             .iter()
-            .map(|reset| (reset, ""));
+            .map(|reset| (reset, "", reset.since));
         let inherited = self.inherited_resets(book, budget.target());
-        let all = own.chain(inherited.map(|reset| (reset, budget.plan)));
-        let covering = all.filter(|(reset, plan)| {
+        let inherited = inherited.map(|reset| {
+            let since = self.since_for(book, reset, budget.billing_day);
+            (reset, budget.plan, since)
+        });
+        let covering = own.chain(inherited).filter(|(reset, plan, _)| {
             *reset.unit == *budget.unit && reset.covers(budget.quota, plan, budget.period)
         });
-        covering.map(|(reset, _)| reset).collect()
+        covering.map(|(reset, _, since)| (reset, since)).collect()
     }
 
     /// Lets `follow` change each reset in the books that count for a quota.
@@ -100,12 +115,12 @@ impl Ledger {
         }
     }
 
-    /// Passes a tenant's resets on to the budgets of its new plan.
+    /// Passes a tenant's resets on to the budgets of its new plan and billing day.
     pub(crate) fn move_resets(
         &mut self,
         quota: &str,
         tenant: &Arc<str>,
-        [old_plan, new_plan]: [&str; 2],
+        [(old_plan, old_day), (new_plan, new_day)]: [(&str, Option<u8>); 2],
         change: RateChange<'_>,
     ) {
         let target = ResetTarget::Tenant(tenant);
@@ -115,10 +130,13 @@ impl Ledger {
             }
             let copies = self.inherited_resets(book, target).filter_map(|reset| {
                 let periods = reset.periods_after(quota, old_plan, change)?;
-                let differs = reset.periods(quota, new_plan)? != periods;
+                let since = self.since_for(book, reset, old_day);
+                let differs = reset.periods(quota, new_plan)? != periods
+                    || self.since_for(book, reset, new_day) != since;
                 let named = periods.into_iter().map(|period| (Arc::default(), period));
                 differs.then(|| Reset {
                     budgets: ResetBudgets::Only(named.collect()),
+                    since,
                     ..reset.clone()
                 })
             });
@@ -133,7 +151,13 @@ impl Ledger {
     }
 
     /// Stores a reset, whose `sequence` and `skipped` are set here.
-    pub(crate) fn reset(&mut self, book: u32, target: ResetTarget<'_>, mut reset: Reset) {
+    pub(crate) fn reset(
+        &mut self,
+        book: u32,
+        target: ResetTarget<'_>,
+        mut reset: Reset,
+        months: Option<&MonthStarts>,
+    ) {
         let has_cells = |key| self.tables.accounts.get(&key).is_some();
         if !target.accounts(book).any(has_cells) {
             return;
@@ -160,15 +184,41 @@ impl Ledger {
         let of_all = self.resets_at(book, ResetTarget::AllTenants).iter();
         let of_all = of_all.filter(|_| matches!(target, ResetTarget::Tenant(_)));
         let replaced = Vec::from_iter(of_all.map(|reset| reset.sequence));
+        let is_of_all = matches!(target, ResetTarget::AllTenants);
+        let is_redundant = |old: &&Reset| {
+            let is_alike = (&old.quota, &old.unit, &old.budgets)
+                == (&reset.quota, &reset.unit, &reset.budgets);
+            let is_within = if is_of_all {
+                MonthStarts::billing_days()
+                    .all(|day| self.since_for(book, old, day) >= start_in(months, &reset, day))
+            } else {
+                old.since >= reset.since
+            };
+            // Without its own copy, the tenant would fall back to the reset of all tenants.
+            is_alike && is_within && !replaced.contains(&old.sequence)
+        };
+        let redundant = self.resets_at(book, target).iter().filter(is_redundant);
+        let redundant = Vec::from_iter(redundant.map(|old| old.sequence));
+        if is_of_all {
+            for &sequence in &redundant {
+                self.remove_reset_months((book, sequence));
+            }
+        }
+        if let Some(months) = months {
+            self.index.bytes += ROW_BYTES;
+            let table = &mut self.tables.reset_months;
+            table.insert((book, reset.sequence), months.clone());
+        }
         self.change_resets(target.key(book), |resets| {
-            resets.retain(|old| {
-                let is_alike = (&old.quota, &old.unit, &old.budgets)
-                    == (&reset.quota, &reset.unit, &reset.budgets);
-                // Without its own copy, the tenant would fall back to the reset of all tenants.
-                !is_alike || old.since < reset.since || replaced.contains(&old.sequence)
-            });
+            resets.retain(|old| !redundant.contains(&old.sequence));
             resets.push(reset);
         });
+    }
+
+    pub(super) fn remove_reset_months(&mut self, reset: (u32, u64)) {
+        if self.tables.reset_months.remove(&reset).is_some() {
+            self.index.bytes -= ROW_BYTES;
+        }
     }
 
     pub(super) fn change_resets(&mut self, key: AccountKey, change: impl FnOnce(&mut Vec<Reset>)) {

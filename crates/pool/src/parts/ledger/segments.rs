@@ -180,6 +180,11 @@ impl Ledger {
                 resets.iter_mut().for_each(|it| it.since = it.since.min(to));
             });
         }
+        for key in Vec::from_iter(self.tables.reset_months.iter().map(|(key, _)| *key)) {
+            self.tables.reset_months.change(&key, |starts| {
+                starts.0.iter_mut().for_each(|at| *at = to.min(*at));
+            });
+        }
         for key in Vec::from_iter(self.tables.adoptions.iter().map(|(key, _)| *key)) {
             self.change_adoptions(key, |adoptions| {
                 for Adoption {

@@ -8,7 +8,7 @@ use crate::collections::table::Table;
 use crate::model::job::JobNumber;
 use crate::model::ledger::{
     AccountKey, Adoption, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata,
-    Migration, Reset, Segment, UsageKey,
+    Migration, MonthStarts, Reset, Segment, UsageKey,
 };
 use crate::parts::ledger::Ledger;
 use crate::schema::tables::tables;
@@ -55,4 +55,8 @@ tables! {
     adoptions: Table<(u32, u64), Vec<Adoption>> as Adoptions(segment, adoptions),
         write |segment, row| (*segment, row.clone()),
         read (segment, adoptions);
+
+    reset_months: Table<(u32, u64), MonthStarts> as ResetMonths(reset, starts),
+        write |reset, row| (*reset, row.clone()),
+        read (reset, starts);
 }

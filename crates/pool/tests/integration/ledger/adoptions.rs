@@ -98,3 +98,55 @@ fn rejoining_leaves_a_closed_month_alone_after_its_days_have_merged() {
         assert_eq!(tokens(&cluster.report("org", month(1, 35))), 35, "{day}");
     }
 }
+
+#[test]
+fn parent_in_its_first_month_leaves_a_tenants_closed_month_alone() {
+    for (formats, invoiced) in [(Formats::of(6), 41), (LATEST, 1)] {
+        let (mut cluster, mut org) = (cluster_on(formats, 2), recording("org", &[]));
+        org.per_tenant.rates = vec![monthly(100)];
+        cluster.store(&org);
+        cluster.store(&recording("llm", &[]));
+        cluster.succeed(assign("org", "acme", None, Some(10)));
+        cluster.succeed(charge("org", Some("acme"), 1));
+        cluster.succeed(charge("llm", Some("acme"), 40));
+        cluster.advance_to(noon(12));
+        cluster.store(&recording("llm", &["org"]));
+        assert_eq!(cluster.invoice(november(), &month(10, 2)), [invoiced; 2]);
+        assert_eq!(tokens(&cluster.report("org", november())), 41);
+    }
+}
+
+/// From November 20 on, months begin on the 28th, so November lasts until December 28.
+#[test]
+fn long_open_month_is_whole_or_incomplete() {
+    let long = NOVEMBER..month(28, 40).end;
+    for tenant in [None, Some("acme")] {
+        for (joins_on, total, gaps) in [(38, 43, vec![]), (50, 3, vec![Gap::Expired])] {
+            let mut cluster = cluster_on(LATEST, 1);
+            cluster.now = NOVEMBER.plus_us(-1);
+            cluster.store(&quota("org", &[monthly(1_000)], &[]));
+            cluster.store(&recording("llm", &[]));
+            cluster.succeed(charge("org", Some("acme"), 7));
+            cluster.advance_to(noon(2));
+            cluster.succeed(charge("llm", Some("acme"), 40));
+            cluster.advance_to(noon(20));
+            cluster.succeed(charge("llm", Some("acme"), 3));
+            match tenant {
+                Some(tenant) => cluster.succeed(assign("org", tenant, None, Some(28))),
+                None => cluster.store(&quota(
+                    "org",
+                    &[budget(1_000, Period::Month, "UTC", 28)],
+                    &[],
+                )),
+            }
+            cluster.advance_to(noon(joins_on));
+            cluster.store(&recording("llm", &["org"]));
+            let tenant = tenant.map(Into::into);
+            let holder = ("org", tenant.as_ref());
+            let spent =
+                (cluster.pool).spending(holder, &long, &[long.start, long.end], cluster.now);
+            let found = Vec::from_iter(spent.incomplete);
+            assert_eq!((spent.total.units_of("tokens"), found), (total, gaps));
+        }
+    }
+}

@@ -35,6 +35,8 @@ pub(super) struct Oracle {
     pub(super) assigned: BTreeMap<(Name, Name), (Option<Name>, Option<u8>)>,
     pub(super) charges: Vec<Charge>,
     credits: Vec<Credit>,
+    /// When each quota got a new descendant.
+    adoptions: Vec<(Name, Instant)>,
 }
 
 pub(super) fn period_of(rate: &QuotaRate) -> Option<Period> {
@@ -181,8 +183,10 @@ impl Oracle {
             .into_iter()
             .filter(|it| !former.contains(it))
         {
-            let month = period_at((&self.calendar(ancestor), Period::Month), self.now).start;
-            let is_new = self.created_at >= month;
+            self.adoptions.push((ancestor, self.now));
+            let calendar = self.calendar(ancestor);
+            let today = period_at((split_calendar_name(&calendar).0, Period::Day), self.now);
+            let is_new = self.created_at >= today.start;
             for charge in self.charges.iter_mut().filter(|it| it.at >= since) {
                 if charge.counts_for.contains(name) && charge.counts_for.insert(ancestor) && !is_new
                 {
@@ -190,6 +194,15 @@ impl Oracle {
                 }
             }
         }
+    }
+
+    /// Whether a range may be part of a month that a new billing day had lengthened beyond 40 days when a child joined.
+    pub(super) fn may_be_incomplete(&self, quota: Name, range: &Range<Instant>) -> bool {
+        self.adoptions.iter().any(|(ancestor, at)| {
+            *ancestor == quota
+                && range.start.plus_s(40 * DAY_S) < *at
+                && *at < range.end.plus_s(63 * DAY_S)
+        })
     }
 
     fn periods(&self, (quota, tenant): Holder) -> Vec<Period> {
@@ -224,7 +237,10 @@ impl Oracle {
                     (Month, [Week, Day]),
                 ] {
                     let is_reset = if after.is_empty() && !before.is_empty() {
-                        before.iter().all(|it| old.contains(it))
+                        let mut candidates = [period].into_iter().chain(nearest);
+                        candidates
+                            .find(is_removed)
+                            .is_some_and(|it| old.contains(&it))
                     } else if after.contains(&period) && !before.contains(&period) {
                         old.contains(&nearest.into_iter().find(is_removed).unwrap_or(period))
                     } else {
@@ -238,21 +254,12 @@ impl Oracle {
 
     /// Resets the budgets with this period: a tenant's, or else the shared one and those of all tenants.
     pub(super) fn reset(&mut self, quota: Name, tenant: Option<Name>, period: Period) {
-        let has_billing_days = self
-            .assigned
-            .iter()
-            .any(|(key, it)| key.0 == quota && it.1.is_some());
         for holder in Self::holders(quota).filter(|it| tenant.is_none() || it.1 == tenant) {
             let mut rates = self.rates(quota, holder.1).iter();
             let Some(rate) = rates.find(|it| period_of(it) == Some(period)) else {
                 continue;
             };
-            let varies = holder.1 != tenant && period == Period::Month && has_billing_days;
-            let since = if varies {
-                self.now.plus_us(-32 * 86_400_000_000)
-            } else {
-                self.period(holder, rate).start
-            };
+            let since = self.period(holder, rate).start;
             for charge in self.charges.iter_mut().filter(|it| it.at >= since) {
                 if charge.counts_for.contains(quota) {
                     charge.resets.entry(holder).or_default().insert(period);

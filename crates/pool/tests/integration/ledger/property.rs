@@ -349,10 +349,9 @@ impl Run {
                 self.oracle.total(quota, None, range),
                 "{quota} {range:?}"
             );
-            assert_eq!(
-                (report.other.units_of("tokens"), gaps(&report)),
-                (rest, vec![])
-            );
+            let mut gaps = gaps(&report);
+            gaps.retain(|gap| *gap != Gap::Expired || !self.oracle.may_be_incomplete(quota, range));
+            assert_eq!((report.other.units_of("tokens"), gaps), (rest, vec![]));
         }
     }
 

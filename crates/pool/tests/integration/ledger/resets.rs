@@ -93,3 +93,47 @@ fn forecast_ignores_what_was_reset() {
     });
     assert_eq!(forecasts, [None, Some(cluster.now.plus_s(3 * 3_600))]);
 }
+
+#[test]
+fn reset_outlasts_a_plan_without_budgets() {
+    for (formats, expected) in [(Formats::of(6), 900), (LATEST, 0)] {
+        let (mut cluster, mut llm) = (cluster_on(formats, 10), Quota::new("llm"));
+        llm.per_tenant.rates = vec![monthly(1_000), daily()];
+        llm.options.plans = vec![plan("free", &[])];
+        cluster.store(&llm);
+        cluster.succeed(charge("llm", Some("acme"), 900));
+        cluster.succeed(reset("llm", Some("acme"), &monthly(1)));
+        for plan in [Some("free"), None] {
+            cluster.succeed(assign("llm", "acme", plan, None));
+        }
+        let budgets = cluster.budgets("llm", Some("acme"));
+        assert_eq!([budgets[0].used, budgets[1].used], [expected, 900]);
+    }
+}
+
+/// The week began on November 30, so only a tenant whose month began before December had that day reset.
+#[test]
+fn reset_of_all_tenants_covers_the_own_month_of_each() {
+    let tenants = ["plain", "on-20", "got-a-day", "lost-its-day"];
+    for (formats, expected) in [(Formats::of(6), [0; 4]), (LATEST, [300, 0, 300, 0])] {
+        let (mut cluster, mut llm) = (cluster_on(formats, 30), Quota::new("llm"));
+        llm.per_tenant.rates = vec![monthly(1_000)];
+        cluster.store(&llm);
+        for tenant in ["on-20", "lost-its-day"] {
+            cluster.succeed(assign("llm", tenant, None, Some(20)));
+        }
+        for tenant in tenants {
+            cluster.succeed(charge("llm", Some(tenant), 300));
+        }
+        cluster.advance_to(noon(32));
+        for _ in 0..2 {
+            cluster.succeed(reset("llm", None, &monthly(1)));
+        }
+        cluster.succeed(assign("llm", "got-a-day", None, Some(20)));
+        cluster.succeed(assign("llm", "lost-its-day", None, None));
+        cluster.restart();
+        llm.per_tenant.rates = vec![weekly()];
+        cluster.store(&llm);
+        assert_eq!(tenants.map(|it| cluster.spent("llm", Some(it))), expected);
+    }
+}

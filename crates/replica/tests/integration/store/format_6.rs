@@ -20,7 +20,7 @@ use super::encoding::{fixture_of, restored_fixture};
 use super::format_5_parents::{permit, put};
 
 /// A pool of this format with the quota `q`, which has one slot, after these commands.
-fn pool_after(format: u32, more: impl IntoIterator<Item = Command>) -> Pool {
+pub(super) fn pool_after(format: u32, more: impl IntoIterator<Item = Command>) -> Pool {
     let mut commands = vec![
         Command::Takeover,
         Command::RaiseFormat { to: format },
@@ -38,7 +38,7 @@ fn pool_after(format: u32, more: impl IntoIterator<Item = Command>) -> Pool {
 }
 
 /// The encoding of the rows that pass a test.
-fn encoded_rows(pool: &mut Pool, is_wanted: fn(&Row) -> bool) -> Vec<u8> {
+pub(super) fn encoded_rows(pool: &mut Pool, is_wanted: fn(&Row) -> bool) -> Vec<u8> {
     let mut encoded = Vec::new();
     pool.begin_walk().expect("no other snapshot");
     while pool.walk(100, &mut |row| {

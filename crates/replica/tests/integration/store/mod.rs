@@ -23,6 +23,7 @@ mod format_5_batches;
 mod format_5_parents;
 mod format_5_vendors;
 mod format_6;
+mod format_7_ledger;
 mod format_7_nesting;
 mod format_7_replacements;
 mod format_7_triggers;

@@ -10,7 +10,6 @@ use fermata_pool::command::{Command, Executor, Holder, ServerDefinition};
 use fermata_pool::job::State;
 use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::Refusal;
-use fermata_pool::quota::Report;
 
 use crate::convert::rejections::{self, unknown_job};
 use crate::protocol::deadline::Deadline;
@@ -64,16 +63,19 @@ impl AppState {
         is_stored.then(|| Attribute::Key(Arc::clone(&key.id)))
     }
 
-    /// Names the sender of a report if `apply` may limit it: a throttle, or the costs of a restricted
-    /// key (S106, S118).
+    /// Names the sender of a completion with these attributes. The common ones whose effect cannot depend on
+    /// it go without, to keep the log small.
     pub(crate) fn reporter_attribute(
         &self,
         principal: &Principal,
-        report: &Report,
+        attributes: &[Attribute],
     ) -> Option<Attribute> {
-        let has_limited_costs = !report.costs.is_empty() && principal.restrictions.is_some();
-        (report.throttle.is_some() || has_limited_costs)
-            .then(|| self.sender_attribute(principal))?
+        let needs_sender = attributes.iter().any(|attribute| match attribute {
+            Attribute::NoRetry | Attribute::Interrupted => false,
+            Attribute::Costs(_) => principal.restrictions.is_some(),
+            _ => true,
+        });
+        needs_sender.then(|| self.sender_attribute(principal))?
     }
 
     /// Clients do not retry a denial, so a quorum confirms the state before one is returned.

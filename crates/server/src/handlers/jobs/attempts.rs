@@ -165,18 +165,15 @@ impl Runner<'_> {
             from: None,
         };
         let refused = body.refused.as_ref().map(reports::refused);
-        let may_slow = vendor.is_some() || refused.is_some();
-        let sender = app
-            .reporter_attribute(principal, &report)
-            .or_else(|| may_slow.then(|| app.sender_attribute(principal))?);
         let mut attributes = report.into_attributes();
         let usage_id = reports::usage_id(body.usage_id)?;
         let no_retry = reports::no_retry(body.retry);
         attributes.extend(
-            [sender, tenant_only, vendor, refused, usage_id, no_retry]
+            [tenant_only, vendor, refused, usage_id, no_retry]
                 .into_iter()
                 .flatten(),
         );
+        attributes.extend(app.reporter_attribute(principal, &attributes));
         let command = command.with(attributes);
         Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
     }

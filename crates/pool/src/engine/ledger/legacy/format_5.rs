@@ -72,7 +72,7 @@ pub(in crate::engine::ledger) fn post_reset(
                     unit: unit.clone(),
                     budgets: spared(keeper, book, target, quota, unit, covers),
                 };
-                keeper.ledger.reset(book, target, reset);
+                keeper.ledger.reset(book, target, reset, None);
             }
         }
     }

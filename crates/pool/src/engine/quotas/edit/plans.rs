@@ -53,10 +53,15 @@ impl QuotaEditor<'_> {
         }
         self.scheduler().resume_heads(suspended);
         if self.keeps_ledger() {
-            if *old_plan != *plan {
-                let after = quota.rates_of_plan(plan);
-                let (plans, change) = ([&*old_plan, plan], RateChange { before, after });
-                self.ledger.move_resets(&quota.name, tenant, plans, change);
+            if (&*old_plan, old_day) != (plan, day) {
+                let change = RateChange {
+                    before,
+                    after: quota.rates_of_plan(plan),
+                    features: self.header.features(),
+                };
+                let assigned = [(&*old_plan, old_day), (plan, day)];
+                self.ledger
+                    .move_resets(&quota.name, tenant, assigned, change);
             }
             self.bookkeeper().reload_tenant(pool, tenant);
         }

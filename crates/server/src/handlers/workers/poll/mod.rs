@@ -98,7 +98,7 @@ pub(crate) async fn poll(
         server,
     };
     let features = app.replica.read(Pool::features);
-    let sender = |report: &_| app.reporter_attribute(&principal, report);
+    let sender = |attributes: &_| app.reporter_attribute(&principal, attributes);
     let reports = Reports::read(&poll, body.started, body.completed, features, sender)?;
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);

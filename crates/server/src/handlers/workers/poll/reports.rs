@@ -65,7 +65,7 @@ impl Reports {
         started: Vec<AttemptRef>,
         completed: Vec<CompletedAttempt>,
         features: Features,
-        sender: impl Fn(&Report) -> Option<Attribute>,
+        sender: impl Fn(&[Attribute]) -> Option<Attribute>,
     ) -> Result<Self, ProblemDetails> {
         let mut reports = Self {
             started: Vec::with_capacity(started.len()),
@@ -91,9 +91,7 @@ impl Reports {
                 .filter(|_| features.backs_off_tenants());
             let report = reports::report(ended.cost, ended.throttled, features);
             let (report, mut code) = storable(report, ended.code, features);
-            let key = sender(&report);
             let mut attributes = report.into_attributes();
-            attributes.extend(key);
             attributes.extend(tenant_only);
             attributes
                 .extend(reports::no_retry(ended.retry).filter(|_| features.has_event_controls()));
@@ -102,6 +100,7 @@ impl Reports {
             } else if ended.requeue && code == 0 {
                 code = CODE_INTERRUPTED;
             }
+            attributes.extend(sender(&attributes));
             let command = Command::Completed {
                 job: from_api::id(&format!("{field}.job"), &ended.job)?,
                 attempt: attempt.attempt,
