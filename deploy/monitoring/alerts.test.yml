@@ -187,6 +187,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: fermata_cluster_full_total{job="fermata",instance="a"}
+        values: 0x20 3x20
+    alert_rule_test:
+      - {alertname: FermataWorkRefused, eval_time: 20m, exp_alerts: []}
+      - alertname: FermataWorkRefused
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {job: "fermata", severity: "critical"}
+            exp_annotations:
+              summary: The cluster is full, and refuses new jobs, permits or takes.
+              runbook: docs/on-call.md#the-cluster-is-full
+      - {alertname: FermataWorkRefused, eval_time: 30m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
       - series: fermata_disk_sync_wait_seconds{job="fermata",instance="a"}
         values: 2x20 60+60x60
     alert_rule_test:

@@ -209,6 +209,14 @@ groups:
           summary: "Jobs are queued, and every enabled worker is offline."
           runbook: docs/on-call.md#workers-are-offline
 
+      - alert: FermataWorkRefused
+        expr: sum by (job) (increase(fermata_cluster_full_total[5m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster is full, and refuses new jobs, permits or takes."
+          runbook: docs/on-call.md#the-cluster-is-full
+
       - alert: FermataMemoryBudgetAlmostUsed
         expr: |
           max by (job) (

@@ -113,6 +113,7 @@ struct State {
     is_hung: bool,
     sync_delay: Duration,
     has_failed: bool,
+    is_catching_up: bool,
     generations: BTreeMap<u64, Generation>,
     /// The snapshot that a peer is sending.
     arriving: Option<Arriving>,
@@ -137,6 +138,7 @@ impl Disk {
             is_hung: false,
             sync_delay: Duration::ZERO,
             has_failed: false,
+            is_catching_up: false,
             generations: BTreeMap::new(),
             arriving: None,
         })))
@@ -205,7 +207,10 @@ impl Disk {
         let state = &mut *state;
         torn_write::check_repairs(&state.last_synced);
         let unsynced = Vec::from_iter(state.pending.drain(..));
-        for write in torn_write::survivors(&state.last_synced, unsynced, &mut state.random) {
+        let (survivors, is_cut) =
+            torn_write::survivors(&state.last_synced, unsynced, &mut state.random);
+        state.is_catching_up |= is_cut;
+        for write in survivors {
             state.durable.apply(write);
         }
         state.live = state.durable.clone();
@@ -217,6 +222,23 @@ impl Disk {
         state
             .generations
             .retain(|number, one| one.manifest.is_some() || Some(*number) == arriving);
+    }
+
+    /// Zeroes the entries of the last sync and all that follows them, as a faulty disk may. Call it after a crash.
+    pub(crate) fn lose_last_sync(&self) {
+        let state = &mut *self.lock();
+        let appended = state.last_synced.drain(..).filter_map(|write| match write {
+            Write::Append(entry) => Some(entry.log_id.index),
+            _ => None,
+        });
+        let Some(first) = appended.min() else {
+            return;
+        };
+        let log = &mut state.durable;
+        log.entries.split_off(&first);
+        log.committed = log.committed.min(log.last());
+        state.live = log.clone();
+        state.is_catching_up = true;
     }
 
     /// Adds a delay to every sync.
@@ -307,6 +329,15 @@ impl store::Disk for Disk {
 
     fn syncs(log: &Log) -> SyncTracker {
         log.0.lock().syncs.clone()
+    }
+
+    fn is_catching_up(log: &Log) -> bool {
+        log.0.lock().is_catching_up
+    }
+
+    async fn mark_caught_up(log: &Log) -> io::Result<()> {
+        log.0.lock().is_catching_up = false;
+        Ok(())
     }
 
     async fn probe(log: &Log) -> io::Result<()> {

@@ -30,6 +30,8 @@ const PAUSE_MS: std::ops::Range<u64> = 300..2_500;
 const BRIEF_MS: std::ops::Range<u64> = 400..1_600;
 /// Both in the `formation` scenario. An undisturbed cluster forms within a second.
 const FORMATION_MS: std::ops::Range<u64> = 10..600;
+/// Enough for an election, and for a node to get the writes that it has lost.
+const CATCH_UP_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -74,6 +76,9 @@ pub(crate) enum Fault {
     Unreachable(u64),
     /// All clocks jump by this many seconds.
     JumpAll(i64),
+    /// A node is partitioned until every node's power fails. One of the others then loses its last synced write,
+    /// and the third restarts last.
+    LostWrite { lagging: u64 },
 }
 
 /// The parts of a run that faults can affect.
@@ -200,6 +205,14 @@ impl Faults {
         if self.scenario == Scenario::StaleLeader {
             return Fault::LostTransfer(leader.unwrap_or(node));
         }
+        if self.scenario == Scenario::LostWrite {
+            // Among four voters, a write has a third copy.
+            if self.count == 0 {
+                return Fault::Remove(crate::NODES);
+            }
+            let lagging = self.random.random_range(1..crate::NODES);
+            return Fault::LostWrite { lagging };
+        }
         let worker = self.random.random_range(0..crate::WORKERS as usize);
         match self.random.random_range(0..31) {
             0..=3 => Fault::Crash(node),
@@ -239,7 +252,9 @@ impl Faults {
         match &fault {
             Fault::Crash(node) => crash(sim, cluster, *node),
             Fault::CrashAll => (1..=crate::NODES).for_each(|node| crash(sim, cluster, node)),
-            Fault::Cut(node) => links(*node, |one, other| sim.partition(one, other)),
+            Fault::Cut(node) | Fault::LostWrite { lagging: node } => {
+                links(*node, |one, other| sim.partition(one, other));
+            }
             Fault::Mute(node) => links(*node, |one, other| sim.partition_oneway(one, other)),
             Fault::Deaf(node) => links(*node, |one, other| sim.partition_oneway(other, one)),
             Fault::LostTransfer(node) => {
@@ -335,8 +350,26 @@ impl Faults {
                     sim.repair(server, name(node).as_str());
                 }
             }
+            Fault::LostWrite { lagging } => self.lose_write(sim, cluster, *lagging),
             Fault::Transfer | Fault::Snapshot(_) | Fault::Remove(_) => {}
         }
+    }
+
+    fn lose_write(&mut self, sim: &mut Sim<'_>, cluster: &Cluster, lagging: u64) {
+        (1..=crate::NODES).for_each(|node| crash(sim, cluster, node));
+        links(lagging, |one, other| sim.repair(one, other));
+        let after = |steps| (lagging - 1 + steps) % (crate::NODES - 1) + 1;
+        let steps = self.random.random_range(1..=2);
+        let (faulty, intact) = (after(steps), after(3 - steps));
+        disk(cluster, faulty).lose_last_sync();
+        for node in [faulty, lagging, crate::NODES] {
+            sim.bounce(name(node).as_str());
+        }
+        let returns_at = sim.elapsed() + self.draw_duration(DURATION_MS);
+        let returning = self.active.entry(returns_at).or_default();
+        returning.push(Fault::Crash(intact));
+        // Only one disk is faulty at a time.
+        self.next = returns_at + CATCH_UP_TIME;
     }
 }
 
@@ -390,6 +423,7 @@ fn conflict(one: &Fault, other: &Fault) -> bool {
         | (SlowDisk(_), SlowDisks(_))
         | (Unreachable(_), Unreachable(_))
         | (Lag(_), Lag(_))
+        | (Fault::LostWrite { .. }, _)
         | (Kill(_) | CutWorker(_), Kill(_) | CutWorker(_)) => true,
         (SlowDisk(one), SlowDisk(other)) | (HungDisk(one), HungDisk(other)) => one == other,
         _ => false,

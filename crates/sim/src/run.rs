@@ -239,7 +239,10 @@ impl<'a> Run<'a> {
             deadline: DEADLINE,
             // Elsewhere, launching every job would take far longer than the faults.
             last_launch: match self.scenario {
-                Scenario::Faults | Scenario::StaleLeader | Scenario::Quotas => DEADLINE,
+                Scenario::Faults
+                | Scenario::StaleLeader
+                | Scenario::LostWrite
+                | Scenario::Quotas => DEADLINE,
                 Scenario::Commands
                 | Scenario::Schedules
                 | Scenario::Formation

@@ -10,6 +10,8 @@ pub(crate) enum Scenario {
     Faults,
     /// Safety when leaders repeatedly miss the election of their successor.
     StaleLeader,
+    /// Safety when a disk loses a synced write, and the only other copy returns last.
+    LostWrite,
     /// Safety of costs, settlement, backoff, tenants and named quotas under frequent failovers.
     Quotas,
     /// Every command and attribute, during upgrades from format 2 and frequent failovers.
@@ -33,6 +35,7 @@ impl Scenario {
         match self {
             Scenario::Faults => "faults",
             Scenario::StaleLeader => "stale-leader",
+            Scenario::LostWrite => "lost-write",
             Scenario::Quotas => "quotas",
             Scenario::Commands => "commands",
             Scenario::Schedules => "schedules",
@@ -48,6 +51,7 @@ impl Scenario {
         match self {
             Scenario::Faults
             | Scenario::StaleLeader
+            | Scenario::LostWrite
             | Scenario::Quotas
             | Scenario::Commands
             | Scenario::Schedules
@@ -63,6 +67,7 @@ impl Scenario {
         match self {
             Scenario::Faults
             | Scenario::StaleLeader
+            | Scenario::LostWrite
             | Scenario::Quotas
             | Scenario::Commands
             | Scenario::Schedules

@@ -34,10 +34,15 @@ fn push(record: &Record, file: &mut Vec<u8>) {
 }
 
 /// The writes of `unsynced` that a node finds after a restart. `synced` are those of the last sync.
+/// Also returns whether the node cuts its log.
 ///
 /// # Panics
 /// The node would not start, or would lose a synced write.
-pub(crate) fn survivors(synced: &[Write], unsynced: Vec<Write>, random: &mut StdRng) -> Vec<Write> {
+pub(crate) fn survivors(
+    synced: &[Write],
+    unsynced: Vec<Write>,
+    random: &mut StdRng,
+) -> (Vec<Write>, bool) {
     let marker = Record::Checkpoint(Default::default());
     let mut file = Vec::new();
     // Earlier syncs, which vary the position in the first sector.
@@ -66,7 +71,8 @@ pub(crate) fn survivors(synced: &[Write], unsynced: Vec<Write>, random: &mut Std
         .zip(ends)
         .take_while(|(_, end)| *end <= length);
     let vote = highest_vote(&file[length..]).map(|vote| Write::Vote(vote.into()));
-    kept.map(|(write, _)| write).chain(vote).collect()
+    let kept = kept.map(|(write, _)| write).chain(vote);
+    (kept.collect(), damage.is_some())
 }
 
 /// Checks that a node would have started if the power had failed while it synced `writes`. A crash

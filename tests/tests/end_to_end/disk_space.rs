@@ -88,7 +88,7 @@ async fn cancelled_jobs_free_the_disk_of_every_idle_node() {
     assert_eq!(api.job_status("kept").await, "delayed");
 }
 
-/// Each node used to write a snapshot of the backlog, run out of space and exit, also after a restart.
+/// A snapshot of the backlog would run out of space and stop each node, also after a restart.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and mount"]
 async fn backlog_on_equal_disks_is_refused_and_can_be_cancelled() {
@@ -111,6 +111,8 @@ async fn backlog_on_equal_disks_is_refused_and_can_be_cancelled() {
         assert!(accepted < 1_000, "nothing is refused");
     }
     assert!(accepted > 400, "only {accepted} jobs fit");
+    let metrics = api.get("/metrics").await.body;
+    assert!(String::from_utf8_lossy(&metrics).contains("\nfermata_cluster_full_total 1\n"));
     let nodes = [1, 2, 3];
     cluster
         .wait_for_health(&nodes, "degraded", "almost full")
@@ -131,6 +133,44 @@ async fn backlog_on_equal_disks_is_refused_and_can_be_cancelled() {
     );
     cluster.wait_for_health(&nodes, "healthy", "").await;
     assert_eq!(api.post("/v1/jobs", &job(accepted + 1)).await.status, 201);
+    drop(cluster);
+    drop(disks);
+}
+
+/// The memory budget reserves room for the retries, so it counts these jobs at many times their size on disk.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and mount"]
+async fn backlog_of_small_jobs_leaves_a_small_disk_healthy() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let disk = |node| SmallDisk::mount(&directory.path().join(format!("node-{node}")), 100 << 20);
+    let disks = Vec::from_iter((1..=3).map(disk));
+    let mut cluster = Cluster::start_in(directory, ClusterOptions::default()).await;
+    let retries = json!({"limits": [{"type": "retry", "amount": 10}]});
+    cluster.define_event("small", retries).await;
+    let client = cluster.client_with(ClientOptions {
+        deadline: DEADLINE,
+        answer_timeout: DEADLINE,
+        ..ClientOptions::default()
+    });
+    let mut launch = client.submit("small").into_launch();
+    launch.delay_s = Some(3_600);
+    for _ in 0..20 {
+        let batch = client.submit_batch(vec![launch.clone(); 1_000]);
+        batch.send().await.expect("a batch");
+    }
+    assert_eq!(client.stats().await.expect("stats").jobs.delayed, 20_000);
+    let nodes = [1, 2, 3];
+    cluster.wait_for_health(&nodes, "healthy", "").await;
+
+    // A backup needs a snapshot, which fits only at its measured size.
+    assert_eq!(cluster.api(1).get("/v1/backup").await.status, 200);
+    cluster.stop(1).await;
+    cluster.start_node(1).await;
+    cluster.wait_for_health(&nodes, "healthy", "").await;
+    let metrics = cluster.api(1).get("/metrics").await.body;
+    assert!(
+        String::from_utf8_lossy(&metrics).contains("\nfermata_last_backup_timestamp_seconds 1")
+    );
     drop(cluster);
     drop(disks);
 }

@@ -47,8 +47,8 @@ run it on the one with the newest log (see `fermata inspect`), as the user that 
 start that node as usual, and the others with empty data directories. If the old majority ever
 returns, both clusters start jobs, and together they exceed your limits.
 
-Writes that had not reached this node are lost. If its log is damaged, so is all that follows the
-damage, and the damaged files are kept. The command needs free space for a second copy of the
+Writes that had not reached this node are lost. If its log is damaged, so is all that follows a
+lost entry, and the damaged files are kept. The command needs free space for a second copy of the
 directory. If it is interrupted, repeat it.
 
 Example:
@@ -156,7 +156,7 @@ fn report(
     let dropped = rebuilt.dropped_log_bytes.map(|bytes| {
         let kept = rebuilt.damaged_files(data).display().to_string();
         let warning = format!(
-            "The log is damaged. Its last {bytes} bytes were dropped, with all entries after {}. \
+            "The log is damaged, and {bytes} bytes of it were dropped. All entries up to {} were kept. \
              The damaged files are kept in {kept}.",
             last_index.unwrap_or(0)
         );

@@ -1,6 +1,7 @@
 //! Cluster management: membership, failover, peer status, divergence detection and format upgrades.
 
 pub(crate) mod announce;
+pub(crate) mod catch_up;
 pub(crate) mod divergence;
 pub(crate) mod failover;
 pub(crate) mod formation;

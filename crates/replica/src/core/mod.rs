@@ -330,6 +330,11 @@ impl Core {
         self.staleness.record_quorum_ack(asked_us);
     }
 
+    /// Whether the local copy has held every committed entry at some time since startup.
+    pub(crate) fn was_current(&self) -> bool {
+        self.staleness.at_us(self.state.applied_index()).is_some()
+    }
+
     /// Time since the local copy last held every committed entry.
     pub(crate) fn copy_age(&self) -> Duration {
         let applied = self.state.applied_index();

@@ -4,6 +4,7 @@ use super::replica::Replica;
 use crate::cluster::progress;
 use crate::format::backup::Header;
 use crate::model::error::ReplicaError;
+use crate::store::DiskMonitor;
 use crate::store::snapshot::SnapshotReader;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,7 @@ pub struct Backup {
     snapshot: SnapshotReader,
     /// The position in the stream; `None` before the header.
     offset: Option<u64>,
+    monitor: Option<DiskMonitor>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -55,7 +57,16 @@ impl Backup {
             return Ok(Some(self.header.to_bytes()?));
         };
         let piece = self.snapshot.read(offset, PIECE_BYTES).await?;
-        self.offset = Some(offset + piece.len() as u64);
+        let end = offset + piece.len() as u64;
+        self.offset = Some(end);
+        // An HTTP server that knows the length does not ask for more after the last piece.
+        if let Some(monitor) = self.monitor.take_if(|_| end == self.header.bytes) {
+            let taken_at_s = u64::try_from(self.header.taken_at_us / 1_000_000).unwrap_or(0);
+            let recorded = tokio::task::spawn_blocking(move || monitor.record_backup(taken_at_s));
+            if let Ok(Err(error)) = recorded.await {
+                tracing::warn!(%error, "cannot store the time of the backup");
+            }
+        }
         Ok((!piece.is_empty()).then_some(piece))
     }
 }
@@ -93,6 +104,7 @@ impl Replica {
             },
             snapshot: current.snapshot,
             offset: None,
+            monitor: self.disk_monitor().cloned(),
             _permit: permit,
         })
     }

@@ -2,7 +2,9 @@
 
 use super::{disk_watch, snapshots};
 use crate::cluster::formation::{self, Formation};
-use crate::cluster::{announce, divergence, failover, join, membership, restored, vitals};
+use crate::cluster::{
+    announce, catch_up, divergence, failover, join, membership, restored, vitals,
+};
 use crate::core::proposal_queue::{Batcher, Queue};
 use crate::core::read_index::{ReadIndexQueue, ReadIndexRounds};
 use crate::core::{Core, Parts, Raft, TransferRequest};
@@ -144,6 +146,8 @@ pub(crate) async fn open<D: Disk>(
         time: Clocks::new(environment.wall),
     };
     let (core, tasks) = assemble::<D>(&config, options, own, context, log, machine).await?;
+    let catching_up =
+        D::is_catching_up(&kept).then(|| catch_up::begin::<D>(Arc::clone(&core), kept.clone()));
     core.raft.run();
     if bootstraps && !core.raft.is_initialized().await.map_err(core_error)? {
         formation::initialize(&core).await;
@@ -152,6 +156,15 @@ pub(crate) async fn open<D: Disk>(
     core.tasks.spawn(disk_watch::probe::<D>(kept.clone()));
     core.tasks
         .spawn(snapshots::run::<D>(Arc::clone(&core), kept.clone()));
+    if let Some(monitor) = D::monitor(&kept) {
+        core.tasks.spawn(snapshots::measure_while_in_doubt(
+            Arc::clone(&core),
+            monitor,
+        ));
+    }
+    if let Some(task) = catching_up {
+        core.tasks.spawn(task);
+    }
     if let Some(formation) = formation.filter(|_| found.is_some()) {
         let own = Arc::clone(&core);
         core.tasks

@@ -4,14 +4,15 @@ use super::replica::Replica;
 use super::snapshots;
 use crate::core::Core;
 use crate::model::error::ReplicaError;
-use crate::store::DiskMonitor;
-use crate::store::state_machine::StateMachine;
+use crate::store::disk_space::DiskSpace;
+use crate::store::state_machine::{Pace, StateMachine};
+use crate::store::{DiskMonitor, SYNC_EVERY_BYTES};
 use openraft::async_runtime::WatchReceiver;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// A hung disk must not keep the node from stopping. What it has acknowledged is durable already.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(15);
@@ -23,15 +24,24 @@ async fn save_state(core: &Core, monitor: Option<&DiskMonitor>) {
     if core.state.halted().borrow().is_some() {
         return;
     }
+    let deadline = Instant::now() + SAVE_TIMEOUT;
     let save = async {
-        let space = snapshots::measure(core, monitor).await;
-        if space.is_some_and(|space| !space.fits_snapshot()) {
+        let is_in_doubt = |space: DiskSpace| !leaves_room(space.at_worst());
+        let space =
+            snapshots::measure_exactly_if(core, monitor, is_in_doubt, Pace::Until(deadline));
+        if space.await.is_some_and(|space| !leaves_room(space)) {
             return Err(io::ErrorKind::StorageFull.into());
         }
+        let syncs = core.state.next_snapshot().known_bytes / SYNC_EVERY_BYTES as u64;
+        if core.network.disks.own.sync_time().mul_f64(syncs as f64) > SAVE_TIMEOUT {
+            return Err(io::Error::other(
+                "the disk is too slow to finish it in time",
+            ));
+        }
         let machine = StateMachine::of(Arc::clone(&core.state), core.recovery.clone());
-        machine.save().await
+        machine.save(deadline).await
     };
-    let saved = timeout(SAVE_TIMEOUT, save).await;
+    let saved = timeout_at(deadline, save).await;
     match saved.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(()) => {
             let index = core.state.applied_index();
@@ -41,6 +51,11 @@ async fn save_state(core: &Core, monitor: Option<&DiskMonitor>) {
             tracing::warn!(%error, "did not save the recovery state; the next start replays the log");
         }
     }
+}
+
+/// This snapshot frees no log, so it must not take the space that new work has.
+fn leaves_room(space: DiskSpace) -> bool {
+    space.fits_snapshot() && space.after_snapshot().headroom_bytes() > 0
 }
 
 impl Replica {

@@ -9,7 +9,7 @@ use crate::cluster::hazards;
 use crate::core::Core;
 use crate::store::disk_space::DiskSpace;
 use crate::store::log::CHUNK_BYTES;
-use crate::store::state_machine::{Growth, Shrinkage};
+use crate::store::state_machine::{Growth, Pace, Shrinkage, StateMachine};
 use crate::store::{Disk, DiskMonitor};
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ const GROWTH_BYTES_MIN: u64 = 64 << 20;
 const FREED_BYTES_MIN: u64 = 4 << 20;
 /// How long followers have to reach a snapshot's index before the log behind it may go.
 const PURGE_DELAY: Duration = Duration::from_secs(3);
+/// Measuring the state takes at most a quarter of the time.
+const MEASURING_PAUSE_FACTOR: u32 = 3;
 
 /// Runs until Raft stops.
 pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
@@ -30,7 +32,7 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
     let metrics = core.raft.metrics();
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     let (mut newest, mut seen_at) = (None, Instant::now());
-    let mut was_postponed = false;
+    let mut has_warned = false;
     loop {
         ticks.tick().await;
         let space = measure(&core, monitor.as_ref()).await;
@@ -53,7 +55,9 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
         let is_due = needs_snapshot(growth, core.state.shrinkage())
             || space.is_some_and(|space| frees_scarce_space(growth, space));
         let lacking = space.filter(|space| is_due && !space.fits_snapshot());
-        if let Some(space) = lacking.filter(|_| !was_postponed) {
+        // A measurement of the state may yet show that there is room.
+        let is_certain = !core.state.next_snapshot().is_outdated;
+        if let Some(space) = lacking.filter(|_| is_certain && !has_warned) {
             let (needed, available) = (space.snapshot_needs_bytes(), space.available_bytes);
             tracing::warn!(
                 needed,
@@ -61,18 +65,54 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
                 "postponing a snapshot until the disk has room"
             );
         }
-        was_postponed = lacking.is_some();
-        if is_due && !was_postponed && core.raft.trigger().snapshot().await.is_err() {
+        has_warned = lacking.is_some() && (has_warned || is_certain);
+        if is_due && lacking.is_none() && core.raft.trigger().snapshot().await.is_err() {
             return;
         }
     }
 }
 
+/// Measures the state whenever the disk may be almost full. It runs beside [`run`], because a large state
+/// takes longer than a report of the disk stays valid.
+pub(super) async fn measure_while_in_doubt(core: Arc<Core>, monitor: DiskMonitor) {
+    loop {
+        let begun = Instant::now();
+        let is_in_doubt = |space: DiskSpace| space.at_worst().is_almost_full();
+        measure_exactly_if(&core, Some(&monitor), is_in_doubt, Pace::Background).await;
+        tokio::time::sleep(CHECK_INTERVAL.max(begun.elapsed() * MEASURING_PAUSE_FACTOR)).await;
+    }
+}
+
+pub(super) async fn measure_for_snapshot(
+    core: &Core,
+    monitor: Option<&DiskMonitor>,
+) -> Option<DiskSpace> {
+    measure_exactly_if(core, monitor, |it| !it.fits_snapshot(), Pace::Background).await
+}
+
+/// Like [`measure`], but first measures the state if the estimate of its size leaves a doubt.
+pub(super) async fn measure_exactly_if(
+    core: &Core,
+    monitor: Option<&DiskMonitor>,
+    is_in_doubt: fn(DiskSpace) -> bool,
+    pace: Pace,
+) -> Option<DiskSpace> {
+    let space = measure(core, monitor).await?;
+    if !is_in_doubt(space) {
+        return Some(space);
+    }
+    let machine = StateMachine::of(Arc::clone(&core.state), core.recovery.clone());
+    if let Err(error) = machine.measure(pace).await {
+        tracing::warn!(%error, "cannot measure the state");
+    }
+    measure(core, monitor).await
+}
+
 /// Measures the disk and records the result. `None` if it is simulated or cannot be measured.
-pub(super) async fn measure(core: &Core, monitor: Option<&DiskMonitor>) -> Option<DiskSpace> {
+async fn measure(core: &Core, monitor: Option<&DiskMonitor>) -> Option<DiskSpace> {
     let (monitor, demand) = (monitor?.clone(), core.state.disk_demand());
     let usage = tokio::task::spawn_blocking(move || monitor.usage()).await;
-    let space = DiskSpace::of(usage.ok()?.ok()?, &core.state);
+    let space = DiskSpace::of(usage.ok()?.ok()?, &core.state)?;
     hazards::record_own(core, space, demand);
     Some(space)
 }

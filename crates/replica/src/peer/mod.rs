@@ -23,3 +23,4 @@ pub(crate) mod network;
 pub(crate) mod pre_vote;
 pub(crate) mod presence;
 mod queries;
+pub(crate) mod repair_guard;

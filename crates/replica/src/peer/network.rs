@@ -8,6 +8,7 @@ use super::connection::{Dialer, PeerError};
 use super::disks::Disks;
 use super::pre_vote::PreVoteTieBreaker;
 use super::presence::Presence;
+use super::repair_guard::RepairGuard;
 use crate::format::log::MembershipRecord;
 use crate::format::raft::{DataMetrics, Membership, Node, NodeId, TypeConfig, Vote};
 use crate::format::wire::{
@@ -59,6 +60,7 @@ pub(crate) struct Network {
     /// Set once Raft exists. Tells the append streams about new entries.
     pub(crate) metrics: Arc<OnceLock<DataMetrics>>,
     pub(crate) tie_breaker: PreVoteTieBreaker,
+    pub(crate) repair_guard: RepairGuard,
     pub(crate) presence: Presence,
     pub(crate) disks: Disks,
     pub(super) membership: watch::Sender<Membership>,
@@ -76,6 +78,7 @@ impl Network {
             heartbeats_paused: Arc::default(),
             acknowledged: Acknowledged::default(),
             metrics: Arc::default(),
+            repair_guard: RepairGuard::default(),
             presence: Presence::default(),
             disks: Disks::new(syncs),
             membership: watch::Sender::default(),
@@ -421,6 +424,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let last = rpc.last_log_id.map(Into::into);
         if self.network.disks.own.is_stalled()
+            || !self.network.repair_guard.supports(last)
             || !self.network.tie_breaker.may_campaign(last, Instant::now())
         {
             let why = std::io::Error::other("this node leaves the election to another candidate");

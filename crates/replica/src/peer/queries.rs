@@ -1,11 +1,33 @@
-//! Status requests that only peers with format 2 or later understand.
+//! Status requests. Most need a peer with format 2 or later.
 
 use super::connection::PeerError;
 use super::network::Network;
+use crate::format::log::{LogId, Vote};
 use crate::format::raft::{Node, NodeId};
-use crate::format::wire::{Answer, FormatSupport, Request};
+use crate::format::wire::{Answer, Candidacy, FormatSupport, Request};
 
 impl Network {
+    /// A peer's last entry. Every release tells it in response to a pre-vote, and none grants one for term 0.
+    pub(crate) async fn last_entry(
+        &self,
+        to: NodeId,
+        node: &Node,
+    ) -> Result<Option<LogId>, PeerError> {
+        let request = Request::PreVote(Candidacy {
+            vote: Vote {
+                term: 0,
+                committed: false,
+                node: self.dialer.own.node,
+            },
+            last: None,
+            transfer: false,
+        });
+        match self.query(to, node, request).await?.answer {
+            Answer::Voted { last, .. } => Ok(last),
+            other => Err(PeerError::unexpected(&other)),
+        }
+    }
+
     /// Whether a peer allows a newer format.
     pub(crate) async fn format_support(
         &self,

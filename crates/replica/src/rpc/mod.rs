@@ -2,6 +2,7 @@
 
 mod forward;
 pub(crate) mod listener;
+mod lost_writes;
 mod raft;
 mod rollback;
 mod snapshot;

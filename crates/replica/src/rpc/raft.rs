@@ -2,6 +2,7 @@
 //!
 //! Heartbeats are answered from the vote in memory, so that liveness does not wait for the disk.
 
+use super::lost_writes;
 use crate::cluster::failover;
 use crate::core::Core;
 use crate::format::raft::{NodeId, TypeConfig};
@@ -37,6 +38,11 @@ fn waiting_for_disk() -> Answer {
 }
 
 pub(super) async fn vote(core: &Core, candidacy: &Candidacy) -> Handled {
+    // The target of a transfer has its leader's whole log.
+    if !candidacy.transfer && !core.network.repair_guard.supports(candidacy.last) {
+        let why = "this node has cut its log, and waits for the most up-to-date voter".to_owned();
+        return Ok(Answer::Refused { why });
+    }
     unless_withdrawn(core, async {
         let response = core.raft.vote(vote_request(core, candidacy)).await;
         Ok(voted(&response.map_err(stopped)?))
@@ -51,6 +57,7 @@ pub(super) async fn pre_vote(core: &Core, from: NodeId, candidacy: &Candidacy) -
         if response.vote_granted {
             let tie_breaker = &core.network.tie_breaker;
             response.vote_granted = !failover::is_lease_restored(core, response.vote)
+                && core.network.repair_guard.supports(candidacy.last)
                 && tie_breaker.may_grant(from, candidacy.last, Instant::now());
         }
         Ok(voted(&response))
@@ -80,6 +87,9 @@ pub(super) async fn transfer(core: &Core, request: TransferLeaderRequest<TypeCon
 
 /// Responds once the entries are durable. The request was sent no earlier than `sent_us`.
 pub(super) async fn append(core: &Core, request: Append, sent_us: i64) -> Handled {
+    if let Some(committed) = lost_writes::find(core, &request) {
+        return Ok(lost_writes::stop(core, committed).await);
+    }
     core.record_leader_contact(request.vote);
     let committed = request.leader_commit;
     unless_withdrawn(core, async {

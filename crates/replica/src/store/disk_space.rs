@@ -3,11 +3,13 @@
 //! Only a snapshot lets a node delete its log and the jobs that have ended. New work must therefore
 //! stop while one still fits.
 //!
+//! Work is refused only for the known size of the state. A snapshot begins only if it fits at the upper bound.
+//!
 //! Nodes report their headroom to each other, and the leader's HTTP server refuses work before it is
 //! proposed.
 
 use super::monitor::DiskUsage;
-use super::state_machine::Shared;
+use super::state_machine::{Shared, SnapshotSize};
 
 /// sled stores a snapshot in about twice its size.
 pub(super) const STORED_FACTOR: u64 = 2;
@@ -31,30 +33,59 @@ fn signed(bytes: u64) -> i64 {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSpace {
     pub(crate) available_bytes: u64,
-    /// What the next snapshot takes from the file system.
-    needed_bytes: u64,
+    /// The space in sled that the next snapshot can reuse.
+    reusable_bytes: u64,
+    /// The space of the last snapshot, which becomes reusable after the next.
+    replaced_bytes: u64,
     snapshot_bytes: u64,
+    snapshot_bytes_max: u64,
 }
 
 impl DiskSpace {
-    pub(crate) fn of(usage: DiskUsage, state: &Shared) -> Self {
+    /// `None` if the file system does not report its size.
+    pub(crate) fn of(usage: DiskUsage, state: &Shared) -> Option<Self> {
         let last = state.growth().snapshot_bytes;
-        Self::new(usage, last, state.next_snapshot_bytes())
+        Self::new(usage, last, state.next_snapshot())
     }
 
-    fn new(usage: DiskUsage, last_snapshot_bytes: u64, snapshot_bytes: u64) -> Self {
-        // sled first reuses the space of deleted snapshots.
-        let reusable = (usage.state_bytes).saturating_sub(last_snapshot_bytes * STORED_FACTOR);
-        Self {
+    fn new(usage: DiskUsage, last_snapshot_bytes: u64, next: SnapshotSize) -> Option<Self> {
+        let replaced_bytes = last_snapshot_bytes * STORED_FACTOR;
+        usage.has_size().then_some(Self {
             available_bytes: usage.available_bytes,
-            needed_bytes: (snapshot_bytes * STORED_FACTOR).saturating_sub(reusable),
-            snapshot_bytes,
+            reusable_bytes: usage.state_bytes.saturating_sub(replaced_bytes),
+            replaced_bytes,
+            snapshot_bytes: next.known_bytes,
+            snapshot_bytes_max: next.bytes_max,
+        })
+    }
+
+    /// The same disk, if the state is as large as it may be.
+    pub(crate) fn at_worst(self) -> Self {
+        Self {
+            snapshot_bytes: self.snapshot_bytes_max,
+            ..self
         }
     }
 
-    /// The free space that a snapshot needs.
+    /// The same disk after the next snapshot. The first ones take space that sled does not return.
+    pub(crate) fn after_snapshot(self) -> Self {
+        let stored_bytes = self.snapshot_bytes * STORED_FACTOR;
+        Self {
+            available_bytes: self.available_bytes.saturating_sub(self.needed_bytes()),
+            reusable_bytes: self.reusable_bytes.saturating_sub(stored_bytes) + self.replaced_bytes,
+            replaced_bytes: stored_bytes,
+            ..self
+        }
+    }
+
+    /// What the next snapshot takes from the file system.
+    fn needed_bytes(self) -> u64 {
+        (self.snapshot_bytes * STORED_FACTOR).saturating_sub(self.reusable_bytes)
+    }
+
+    /// The free space that a snapshot may need. One that runs out of space stops the node.
     pub(crate) fn snapshot_needs_bytes(self) -> u64 {
-        self.needed_bytes + LOG_RESERVE_BYTES
+        self.at_worst().needed_bytes() + LOG_RESERVE_BYTES
     }
 
     pub(crate) fn fits_snapshot(self) -> bool {
@@ -63,12 +94,14 @@ impl DiskSpace {
 
     /// The space that new work may still use. Negative if it has used too much.
     pub(crate) fn headroom_bytes(self) -> i64 {
-        let kept = self.snapshot_needs_bytes() + DRAIN_BYTES_MIN + self.snapshot_bytes / 2;
+        let kept =
+            self.needed_bytes() + LOG_RESERVE_BYTES + DRAIN_BYTES_MIN + self.snapshot_bytes / 2;
         signed(self.available_bytes) - signed(kept)
     }
 
     pub(crate) fn is_almost_full(self) -> bool {
         self.headroom_bytes() < signed(WARNING_BYTES_MIN + self.snapshot_bytes)
+            || self.after_snapshot().headroom_bytes() < signed(WARNING_BYTES_MIN)
     }
 
     /// Whether a snapshot would free more than it takes, by replacing this much log.
@@ -83,21 +116,53 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn space(available: u64, state: u64, [last, next]: [u64; 2]) -> DiskSpace {
-        let usage = DiskUsage {
+    fn usage(available: u64, state: u64) -> DiskUsage {
+        DiskUsage {
             log_bytes: 0,
             state_bytes: state * MIB,
             available_bytes: available * MIB,
-            capacity_bytes: 0,
-        };
-        DiskSpace::new(usage, last * MIB, next * MIB)
+            capacity_bytes: (available + state) * MIB,
+        }
+    }
+
+    fn size(known: u64, max: u64) -> SnapshotSize {
+        SnapshotSize {
+            known_bytes: known * MIB,
+            bytes_max: max * MIB,
+            is_outdated: known != max,
+        }
+    }
+
+    fn space(available: u64, state: u64, [last, next]: [u64; 2]) -> DiskSpace {
+        DiskSpace::new(usage(available, state), last * MIB, size(next, next)).unwrap()
+    }
+
+    #[test]
+    fn file_system_without_a_size_is_unknown() {
+        assert!(DiskSpace::new(usage(0, 0), 0, size(1, 1)).is_none());
+    }
+
+    #[test]
+    fn upper_bound_postpones_a_snapshot_and_refuses_no_work() {
+        let space = DiskSpace::new(usage(700, 0), 0, size(20, 420)).unwrap();
+        assert!(!space.is_almost_full() && !space.fits_snapshot());
+    }
+
+    #[test]
+    fn no_snapshot_takes_a_healthy_disk_to_full() {
+        for available in 1..1_000 {
+            let healthy = Some(space(available, 0, [0, 100])).filter(|it| !it.is_almost_full());
+            assert!(healthy.is_none_or(|it| it.after_snapshot().headroom_bytes() > 0));
+        }
+        let after = space(600, 0, [0, 100]).after_snapshot().headroom_bytes();
+        assert_eq!(after, space(400, 200, [100, 100]).headroom_bytes());
     }
 
     #[test]
     fn growing_backlog_warns_then_stops_while_a_snapshot_fits() {
         let backlog = |size| space(1_000 - size, 0, [0, size]);
         let first = |is: fn(DiskSpace) -> bool| (0..1_000).find(|size| is(backlog(*size)));
-        assert_eq!(first(DiskSpace::is_almost_full), Some(216));
+        assert_eq!(first(DiskSpace::is_almost_full), Some(177));
         assert_eq!(first(|it| it.headroom_bytes() <= 0), Some(282));
         assert_eq!(first(|it| !it.fits_snapshot()), Some(331));
     }

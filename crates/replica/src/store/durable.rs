@@ -21,6 +21,16 @@ pub(super) fn write_durably(folder: &Path, name: &str, bytes: &[u8]) -> Result<(
     sync(folder)
 }
 
+pub(super) fn write_number(folder: &Path, name: &str, number: u64) -> Result<(), ReplicaError> {
+    write_durably(folder, name, format!("{number}\n").as_bytes())
+}
+
+/// 0 if the file is missing or damaged, since only metrics use these numbers.
+pub(super) fn read_number(folder: &Path, name: &str) -> u64 {
+    let text = fs::read_to_string(folder.join(name)).unwrap_or_default();
+    text.trim().parse().unwrap_or(0)
+}
+
 /// Syncs a file or directory.
 pub(super) fn sync(path: &Path) -> Result<(), ReplicaError> {
     File::open(path)

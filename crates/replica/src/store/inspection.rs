@@ -324,7 +324,7 @@ pub(super) async fn replay(
     while next < end {
         let entries = store.log.limited_get_log_entries(next, end).await?;
         let Some(last) = entries.last() else {
-            // A salvaged log may end before the record of its last purge.
+            // A log that was cut may end before the record of its last purge.
             if state.last_log_id <= applied {
                 break;
             }
@@ -345,7 +345,7 @@ pub(super) async fn replay(
     Ok(())
 }
 
-async fn apply(machine: &mut StateMachine, entries: Vec<LogEntry>) -> io::Result<()> {
+pub(super) async fn apply(machine: &mut StateMachine, entries: Vec<LogEntry>) -> io::Result<()> {
     let entries = entries.into_iter().map(|entry| Ok((entry, None)));
     machine.apply(futures_util::stream::iter(entries)).await
 }

@@ -5,7 +5,7 @@
 //!
 //! **Durable before acknowledged**: votes, appends and truncations complete only after `fdatasync`.
 //! Truncations must, because a snapshot may replace the truncated entries and openraft rejects a
-//! conflicting log. The commit index is synced with the next write; losing it is harmless. A purge
+//! conflicting log. The commit index is synced with the next write or probe; losing it is harmless. A purge
 //! requests a sync so that files can be deleted, but does not wait.
 //!
 //! A failed write or sync ends the writer thread and fails all later calls, which openraft treats
@@ -41,6 +41,7 @@ use std::io::{self, BufReader};
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -65,6 +66,7 @@ const RECORD_BYTES_MAX: u64 = 1 << 10;
 pub struct LogStore {
     log: Arc<WriteBehind<RaftLog<LogTypes>>>,
     group: Arc<GroupSync>,
+    has_unsynced_commit: Arc<AtomicBool>,
     pub(super) monitor: DiskMonitor,
     pub(super) syncs: SyncTracker,
     pub(super) lock: Arc<DirectoryLock>,
@@ -99,6 +101,7 @@ impl LogStore {
         Ok(LogStore {
             log: WriteBehind::new(log),
             group: Arc::default(),
+            has_unsynced_commit: Arc::default(),
             monitor: DiskMonitor::new(folder),
             syncs: SyncTracker::default(),
             lock: Arc::clone(lock),
@@ -132,6 +135,10 @@ impl LogStore {
         receiver.await.unwrap_or_else(|_| Err(stopped()))
     }
 
+    pub(super) fn has_unsynced_commit(&self) -> bool {
+        self.has_unsynced_commit.load(Ordering::Relaxed)
+    }
+
     pub(super) fn bytes_unless_busy(&self) -> Option<u64> {
         Some(self.log.try_read()?.on_disk_size())
     }
@@ -162,6 +169,7 @@ impl LogStore {
     }
 
     fn start_sync(&self, flushed: Flushed) -> io::Result<()> {
+        self.has_unsynced_commit.store(false, Ordering::Relaxed);
         self.write(|log| {
             // Writes a checkpoint record, which serves as the sync marker (see `log_file`).
             log.save_user_data(None)?;
@@ -309,6 +317,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let Some(committed) = committed.map(LogId::from) else {
             return Ok(());
         };
+        self.has_unsynced_commit.store(true, Ordering::Relaxed);
         self.write(move |log| {
             let state = log.log_state();
             if Some(&committed) <= state.last() && Some(&committed) > state.committed() {

@@ -15,6 +15,7 @@ use crate::format::log::{LogId, StoredPayload, Vote, payload_bytes};
 use crate::model::error::ReplicaError;
 use raft_log::codeq::Decode;
 use raft_log::{RaftLogAction, RaftWalTypes, WALRecord};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -98,28 +99,27 @@ fn has_zeroed_sector(file: &[u8], start: usize, end: usize) -> bool {
 /// Whether the records after `offset` show that a later write began.
 fn was_synced(file: &[u8], offset: usize) -> bool {
     let is_cut_short = file.len().is_multiple_of(SECTOR_BYTES) || file.len() >= CHUNK_BYTES;
-    readable_records(&file[offset..]).any(|(record, bytes_after)| match record {
-        Record::Checkpoint(_) => bytes_after > 0,
+    let rest = &file[offset..];
+    readable_records(rest).any(|(record, bytes)| match record {
+        Record::Checkpoint(_) => bytes.end < rest.len(),
         // A whole write without a marker is from 0.5.0 or earlier, so any record may have been synced.
-        Record::Action(_) => bytes_after == 0 && !is_cut_short,
+        Record::Action(_) => bytes.end == rest.len() && !is_cut_short,
     })
 }
 
-/// The intact records in a damaged part of a log, each with the number of bytes after it.
-fn readable_records(mut bytes: &[u8]) -> impl Iterator<Item = (Record, usize)> {
+/// The intact records in a damaged part of a log, each with its place.
+pub(super) fn readable_records(bytes: &[u8]) -> impl Iterator<Item = (Record, Range<usize>)> {
+    let mut end = 0;
     std::iter::from_fn(move || {
-        while let [_, later @ ..] = bytes {
-            let mut rest = bytes;
+        let found = (end..bytes.len()).find_map(|start| {
+            let mut rest = &bytes[start..];
             // Skips runs of zeros quickly.
-            if matches!(bytes, [0, 0, 0, _, 1..=u8::MAX, ..])
-                && let Ok(record) = Record::decode(&mut rest)
-            {
-                bytes = rest;
-                return Some((record, rest.len()));
-            }
-            bytes = later;
-        }
-        None
+            let may_begin = start == end || matches!(rest, [0, 0, 0, _, 1..=u8::MAX, ..]);
+            let record = may_begin.then(|| Record::decode(&mut rest).ok())??;
+            Some((record, start..bytes.len() - rest.len()))
+        })?;
+        end = found.1.end;
+        Some(found)
     })
 }
 
@@ -153,7 +153,7 @@ fn is_log_file(path: &Path) -> bool {
 }
 
 /// The position of a file's first byte in the whole log, which is its name.
-fn position(file: &Path) -> Option<u64> {
+pub(super) fn position(file: &Path) -> Option<u64> {
     let name = file.file_stem()?.to_str()?;
     name.replace(['r', '-', '_'], "").parse().ok()
 }

@@ -3,7 +3,7 @@
 //! The bytes are saved before they are cut, and every start takes the highest vote among them. A crash
 //! during the repair therefore loses neither.
 
-use super::durable::{sync, write_durably};
+use super::durable::{read_number, sync, write_durably, write_number};
 use super::log_file::{self, DamagedFile, LogTypes};
 use crate::model::error::ReplicaError;
 use raft_log::RaftLog;
@@ -15,6 +15,20 @@ use std::sync::Arc;
 
 /// Holds the bytes that the latest repair cut off.
 const TORN_TAIL: &str = "torn-tail";
+/// Exists from before a cut until the node has caught up.
+const CATCHING_UP: &str = "catching-up";
+/// Holds the number of repairs.
+pub(super) const REPAIRS: &str = "repairs";
+
+pub(super) fn is_catching_up(folder: &Path) -> bool {
+    !matches!(folder.join(CATCHING_UP).try_exists(), Ok(false))
+}
+
+pub(super) fn mark_caught_up(folder: &Path) -> Result<(), ReplicaError> {
+    let marker = folder.join(CATCHING_UP);
+    fs::remove_file(&marker).map_err(ReplicaError::io("removing", &marker))?;
+    sync(folder)
+}
 
 /// Opens the log in `folder` and syncs it, since the previous process may have died between a write
 /// and its sync.
@@ -83,6 +97,8 @@ fn cut_torn_tail(folder: &Path, cause: io::Error) -> Result<(), ReplicaError> {
     }
     let tail = &found.contents[damage.offset..];
     write_durably(folder, TORN_TAIL, tail)?;
+    write_durably(folder, CATCHING_UP, &[])?;
+    write_number(folder, REPAIRS, read_number(folder, REPAIRS) + 1)?;
     if damage.offset == 0 {
         fs::remove_file(path).map_err(ReplicaError::io("removing", path))?;
         sync(folder)?;

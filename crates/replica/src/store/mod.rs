@@ -5,6 +5,9 @@
 //! DIR/log/IDENTITY    cluster, node and store ids
 //! DIR/log/r-*.wal     vote, entries, committed, purged: one ordered write-ahead log
 //! DIR/log/torn-tail   the bytes that the latest repair cut from the log, if any
+//! DIR/log/catching-up exists from a repair until the node has caught up
+//! DIR/log/repairs     the number of repairs, for a metric
+//! DIR/log/last-backup the time of the last backup, for a metric
 //! DIR/state/          sled: a copy of the identity, complete and partial snapshots
 //! DIR/state.partial/  exists only while `state` is being compacted
 //! DIR/damaged-*/      log files that a recovery could not read
@@ -40,6 +43,7 @@ pub(crate) mod sync_tracker;
 mod write_behind;
 
 pub use data_dir::{Owner, Store};
+pub(crate) use database::SYNC_EVERY_BYTES;
 pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect, inspect_with};
 pub use log::LogStore;
 pub use monitor::{DiskMonitor, DiskUsage};
@@ -87,6 +91,18 @@ pub trait Disk: Send + 'static {
         SyncTracker::default()
     }
 
+    /// Whether the log was cut, and may still lack writes that this node has acknowledged.
+    #[doc(hidden)]
+    fn is_catching_up(_log: &Self::Log) -> bool {
+        false
+    }
+
+    /// Durably ends [`Disk::is_catching_up`].
+    #[doc(hidden)]
+    fn mark_caught_up(_log: &Self::Log) -> impl Future<Output = io::Result<()>> + Send {
+        std::future::ready(Ok(()))
+    }
+
     /// Writes and syncs something, without delaying the log.
     fn probe(_log: &Self::Log) -> impl Future<Output = io::Result<()>> + Send {
         std::future::ready(Ok(()))
@@ -130,7 +146,20 @@ impl Disk for Folder {
         log.syncs.clone()
     }
 
+    fn is_catching_up(log: &LogStore) -> bool {
+        log_repair::is_catching_up(&log.monitor.log_dir)
+    }
+
+    async fn mark_caught_up(log: &LogStore) -> io::Result<()> {
+        let folder = log.monitor.log_dir.clone();
+        Ok(tokio::task::spawn_blocking(move || log_repair::mark_caught_up(&folder)).await??)
+    }
+
     async fn probe(log: &LogStore) -> io::Result<()> {
+        // A later start can then tell that the last entries were synced, and acknowledged.
+        if log.has_unsynced_commit() {
+            return log.flush().await;
+        }
         let lock = Arc::clone(&log.lock);
         tokio::task::spawn_blocking(move || lock.write_and_sync()).await?
     }

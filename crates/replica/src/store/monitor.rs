@@ -1,21 +1,28 @@
 //! Measures the data directory, for metrics.
 
+use super::durable::{read_number, write_number};
+use super::log_repair::REPAIRS;
+use crate::model::error::ReplicaError;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
+const LAST_BACKUP: &str = "last-backup";
 
 type SyncObserver = Arc<dyn Fn(Duration) + Send + Sync>;
 
 /// Reports the size of a node's data directory and the latency of its log.
 #[derive(Clone)]
 pub struct DiskMonitor {
-    log_dir: PathBuf,
+    pub(super) log_dir: PathBuf,
     observer: Arc<OnceLock<SyncObserver>>,
+    repairs: u64,
+    last_backup_s: Arc<AtomicU64>,
 }
 
 /// The space that a node uses and has left.
@@ -28,8 +35,17 @@ pub struct DiskUsage {
     pub state_bytes: u64,
     /// Space on the log's file system that an unprivileged process can still use.
     pub available_bytes: u64,
-    /// The size of that file system.
+    /// The size of that file system, or 0 if it reports none.
     pub capacity_bytes: u64,
+}
+
+impl DiskUsage {
+    /// Some network and FUSE file systems report 0 for both sizes, which does not mean that they are full.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_size(&self) -> bool {
+        self.capacity_bytes > 0
+    }
 }
 
 /// Times one append until it is durable.
@@ -49,7 +65,29 @@ impl DiskMonitor {
         Self {
             log_dir: log_dir.to_owned(),
             observer: Arc::default(),
+            repairs: read_number(log_dir, REPAIRS),
+            last_backup_s: Arc::new(read_number(log_dir, LAST_BACKUP).into()),
         }
+    }
+
+    /// How often a torn write has been cut from this log (S176).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn repairs(&self) -> u64 {
+        self.repairs
+    }
+
+    /// When the last backup was taken that this node has sent whole, in Unix seconds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_backup_s(&self) -> Option<u64> {
+        Some(self.last_backup_s.load(Ordering::Relaxed)).filter(|at| *at > 0)
+    }
+
+    /// This blocks on the file system.
+    pub(crate) fn record_backup(&self, taken_at_s: u64) -> Result<(), ReplicaError> {
+        self.last_backup_s.store(taken_at_s, Ordering::Relaxed);
+        write_number(&self.log_dir, LAST_BACKUP, taken_at_s)
     }
 
     /// Calls `observer` with the time that each log append took to become durable. It runs on the

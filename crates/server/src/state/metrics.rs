@@ -5,7 +5,9 @@ use std::time::Instant;
 use fermata_replica::store::DiskUsage;
 use futures_util::TryFutureExt;
 use prometheus::core::Collector;
-use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
+use prometheus::{
+    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry,
+};
 use tokio::sync::watch;
 
 const LATENCY_BUCKETS_S: &[f64] = &[
@@ -23,6 +25,7 @@ pub(crate) struct Metrics {
     commit_duration: Histogram,
     pub(crate) fsync_duration: Histogram,
     pub(crate) job_wait: Histogram,
+    pub(crate) cluster_full: IntCounter,
     /// The latest sample, so that a scrape never waits for the disk.
     pub(crate) disk_usage: watch::Sender<Option<DiskUsage>>,
 }
@@ -51,7 +54,12 @@ impl Metrics {
             ),
             &["method", "route"],
         );
+        let cluster_full = IntCounter::new(
+            "fermata_cluster_full_total",
+            "Jobs, permits and takes that this node refused as leader, for lack of memory or disk space.",
+        );
         Self {
+            cluster_full: register(&registry, cluster_full),
             requests: register(&registry, requests),
             request_duration: register(&registry, request_duration),
             commit_duration: histogram(

@@ -213,10 +213,17 @@ impl AppState {
         deadline: Deadline,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, ApiError> {
-        if self.replica.are_disks_full() {
-            return Box::pin(self.commit_except_new_work(deadline, commands)).await;
+        let outcomes = if self.replica.are_disks_full() {
+            Box::pin(self.commit_except_new_work(deadline, commands)).await?
+        } else {
+            self.commit(deadline, commands).await?
+        };
+        for outcome in &outcomes {
+            if matches!(outcome, Outcome::Refused(Refusal::ClusterFull)) {
+                self.metrics.cluster_full.inc();
+            }
         }
-        self.commit(deadline, commands).await
+        Ok(outcomes)
     }
 
     async fn commit(

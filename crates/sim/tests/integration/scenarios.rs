@@ -29,6 +29,11 @@ fn f27_deposed_leader_serves_no_stale_read() {
     assert_passes("stale-leader", 2);
 }
 
+#[test]
+fn lost_synced_write_survives_on_the_node_that_returns_last() {
+    assert_passes("lost-write", 1);
+}
+
 /// In this seed, two nodes announce themselves before a new leader has committed its first entry.
 #[test]
 fn nodes_join_right_after_an_election() {

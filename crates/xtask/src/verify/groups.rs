@@ -102,7 +102,7 @@ impl Group {
                 "deployment, monitoring, OpenAPI and release checks",
             ),
             Self::MacOs => ("macos", "the binary compiles for macOS (cargo-zigbuild)"),
-            Self::Seeds => ("seeds", "550 more simulation seeds"),
+            Self::Seeds => ("seeds", "570 more simulation seeds"),
             Self::Chaos => ("chaos", "chaos scripts (root, ip, mount, strace, faketime)"),
             Self::Upgrade => (
                 "upgrade",

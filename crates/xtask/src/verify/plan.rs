@@ -50,8 +50,9 @@ const SEEDS: &[&str] = &[
     "--",
     "--twice=1",
 ];
-const SEED_RANGES: [(&str, &str); 8] = [
+const SEED_RANGES: [(&str, &str); 9] = [
     ("faults", "8..208"),
+    ("lost-write", "1..21"),
     ("quotas", "1..51"),
     ("commands", "1..51"),
     ("schedules", "1..51"),

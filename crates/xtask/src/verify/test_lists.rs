@@ -39,7 +39,7 @@ const REQUIREMENTS: &[(Group, &[&str])] = &[
             // Mounts
             "tests/end_to_end chaos::full_disk",
             "tests/end_to_end chaos::all_disks_full",
-            "tests/end_to_end disk_space::backlog_on_equal_disks",
+            "tests/end_to_end disk_space::backlog_",
             "tests/end_to_end store::read_only_directory",
             "tests/end_to_end store::full_disk",
             "tests/end_to_end store::f24_",
@@ -113,6 +113,7 @@ const SLOW: &[&str] = &[
     "crates/pool/integration usage_history::tally::",
     "crates/pool/integration waiter_classes::",
     "crates/replica/integration cluster::leases::",
+    "crates/replica/integration cluster::lost_writes::",
     "crates/replica/integration cluster::membership::leadership_transfer_skips",
     "crates/replica/integration cluster::proposals::former_leader_reports",
     "crates/replica/integration cluster::snapshot_resume::",
@@ -132,6 +133,7 @@ const SLOW: &[&str] = &[
     "crates/sim/integration scenarios::f27_",
     "crates/sim/integration scenarios::failed_probes",
     "crates/sim/integration scenarios::half_dead",
+    "crates/sim/integration scenarios::lost_",
     "crates/sim/integration scenarios::the_",
 ];
 

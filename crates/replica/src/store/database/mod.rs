@@ -43,7 +43,7 @@ const CACHE_BYTES: u64 = 4 << 20;
 const FLUSH_EVERY_MS: u64 = 500;
 /// The log's `fdatasync` queues behind snapshot writes on the same disk. Syncing a whole snapshot
 /// at once would stall commits for hundreds of milliseconds.
-const SYNC_EVERY_BYTES: usize = 256 << 10;
+pub(crate) const SYNC_EVERY_BYTES: usize = 256 << 10;
 /// Chunks deleted between checks for new requests.
 const REMOVE_CHUNKS_MAX: usize = 64;
 

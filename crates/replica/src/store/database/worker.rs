@@ -1,7 +1,7 @@
 //! The thread that owns the database and serves snapshot requests.
 
-use super::Database;
 use super::compaction::{Compaction, discard_copy};
+use super::{Database, key_number};
 use crate::model::error::ReplicaError;
 use crate::store::snapshot::{Request, Responder};
 use std::sync::mpsc;
@@ -38,7 +38,11 @@ impl Database {
         requests: &mpsc::Receiver<Request>,
         mut removals: Vec<u64>,
     ) -> Result<(), ReplicaError> {
-        let mut compaction = Compaction::Due(Instant::now());
+        let mut compaction = if self.has_abandoned(&removals)? {
+            Compaction::Abandoned
+        } else {
+            Compaction::Due(Instant::now())
+        };
         // Pause for as long as the last step took, to leave the disk to the log.
         let mut pause = Duration::ZERO;
         loop {
@@ -68,6 +72,12 @@ impl Database {
                 }
             }
         }
+    }
+
+    /// Whether a leftover is newer than every snapshot. Older ones were only being deleted.
+    fn has_abandoned(&self, leftovers: &[u64]) -> Result<bool, ReplicaError> {
+        let newest = self.manifests.last().map_err(|cause| self.failed(cause))?;
+        Ok(leftovers.iter().copied().max() > newest.map(|(key, _)| key_number(&key)))
     }
 
     /// Returns false after a disk failure.

@@ -45,7 +45,7 @@ pub struct Rebuilt {
     pub index: u64,
     /// The state, at its position in the old cluster's log.
     pub state: StateFound,
-    /// The size of the damaged part of the log and of all that followed it, if [`recover`] found any.
+    /// The size of the damaged parts of the log and of all that followed a lost entry, if [`recover`] found any.
     pub dropped_log_bytes: Option<u64>,
 }
 
@@ -91,7 +91,7 @@ pub async fn restore(
 }
 
 /// Replaces a stopped node's store with that of a new cluster, keeping its state and node id. Of a
-/// damaged log, it keeps the part before the damage. New log indexes exceed `after_index`. Blocks the thread.
+/// damaged log, it keeps the entries up to the first that neither it nor the snapshot has. New log indexes exceed `after_index`. Blocks the thread.
 ///
 /// # Errors
 /// The node is running, no state can be read or the clock is wrong, and nothing was changed; or the

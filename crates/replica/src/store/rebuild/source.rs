@@ -1,6 +1,6 @@
 //! Reads and verifies the state that a new cluster starts from.
 
-use super::salvage::salvage;
+use super::salvage::{Salvage, cut_at_damage};
 use crate::format::backup::{Verifier, damaged};
 use crate::format::log::LogId;
 use crate::format::snapshot::{Identity, stream_format};
@@ -78,25 +78,34 @@ pub(super) async fn read_directory(
         // The log alone suffices if it was never trimmed, which opening the store checks.
         Database::open(&copied)?.set_identity(&identity, true)?;
     }
-    let source = match salvage(copy, damaged) {
-        Ok(dropped) => replay(copy, identity, dropped).await,
+    let source = match cut_at_damage(copy, damaged) {
+        Ok(is_damaged) => replay(copy, identity, is_damaged.then_some(directory)).await,
         Err(error) => Err(error),
     };
     database::await_closed(&copy.join(database::FOLDER))?;
     source.map_err(|error| inspection::of_original(error, directory, copy))
 }
 
+/// `damaged` is the original directory, if the copy has only a part of its log.
 async fn replay(
     copy: &Path,
     identity: Identity,
-    dropped_log_bytes: Option<u64>,
+    damaged: Option<&Path>,
 ) -> Result<Source, ReplicaError> {
     let Identity { cluster, node, .. } = identity;
     let mut store = Store::open(copy, Owner { cluster, node })?;
+    let mut dropped_log_bytes = None;
     // The stored commit index lags, so later entries may have been acknowledged too.
-    inspection::replay(&mut store, &mut LogFound::default(), Replay::All)
-        .await
-        .map_err(ReplicaError::io("reading the log in", copy))?;
+    let replayed = if let Some(original) = damaged {
+        let snapshot = store.machine.shared().snapshot();
+        let covered = snapshot.and_then(|it| it.meta.last_log_id).map(Into::into);
+        let salvage = Salvage::read(&original.join(LOG), covered)?;
+        dropped_log_bytes = Some(salvage.dropped_bytes);
+        inspection::apply(&mut store.machine, salvage.entries).await
+    } else {
+        inspection::replay(&mut store, &mut LogFound::default(), Replay::All).await
+    };
+    replayed.map_err(ReplicaError::io("reading the log in", copy))?;
     let (last, pool) = store.machine.into_state();
     let Some(last) = last else {
         let found = match dropped_log_bytes {

@@ -1,6 +1,11 @@
 //! Measures how the log and the state have changed since the last snapshot.
 
-use super::Shared;
+use super::{Machine, Shared, SnapshotSize};
+use crate::store::disk_space::demand_bytes;
+use fermata_pool::command::Entry;
+
+/// Added to the growth for each further item of a batch, which is tiny but still takes time to replay.
+const BATCH_ITEM_BYTES: u64 = 16;
 
 /// Log growth since the last snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,35 +40,22 @@ impl Shared {
         }
     }
 
-    /// The estimated size of a snapshot of the current state.
-    pub(crate) fn next_snapshot_bytes(&self) -> u64 {
-        let machine = self.lock();
-        let last = (machine.growth.snapshot_bytes, machine.snapshot_used_bytes);
-        estimate_snapshot(last, machine.used_bytes())
+    pub(crate) fn next_snapshot(&self) -> SnapshotSize {
+        self.lock().size.size()
     }
 }
 
-/// A job's nominal size is usually above its stored size. New jobs therefore count in full, and
-/// removed ones with the share that they had in the last snapshot.
-fn estimate_snapshot((snapshot_bytes, used_then): (u64, u64), used_now: u64) -> u64 {
-    if used_now >= used_then {
-        return snapshot_bytes + (used_now - used_then);
+impl Machine {
+    /// Call this after applying an entry of this encoded size.
+    pub(super) fn record_growth(&mut self, bytes: u64, entry: &Entry) {
+        let further_items = entry.commands.iter().map(|it| it.items() as u64 - 1);
+        let growth = bytes + further_items.sum::<u64>() * BATCH_ITEM_BYTES;
+        self.growth.log_bytes += growth;
+        self.applied_bytes += bytes;
+        self.size.record_entry(growth, self.used_bytes());
     }
-    let of_jobs = u128::from(snapshot_bytes.min(used_then));
-    let removed = of_jobs * u128::from(used_then - used_now) / u128::from(used_then);
-    snapshot_bytes - removed as u64
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn estimate_follows_the_jobs_from_the_last_snapshot() {
-        assert_eq!(estimate_snapshot((0, 0), 70), 70);
-        assert_eq!(estimate_snapshot((100, 400), 450), 150);
-        assert_eq!(estimate_snapshot((100, 400), 100), 25);
-        // Mostly definitions and history, which stay.
-        assert_eq!(estimate_snapshot((100, 10), 0), 90);
+    pub(super) fn disk_demand(&self) -> i64 {
+        demand_bytes(self.applied_bytes, self.size.now.added_bytes)
     }
 }

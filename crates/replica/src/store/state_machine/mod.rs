@@ -12,19 +12,22 @@
 mod digest_history;
 mod duration;
 mod growth;
+mod size;
 mod snapshot_builder;
 pub(crate) mod spans;
 mod summary;
 
 pub use growth::Growth;
 pub(crate) use growth::Shrinkage;
+pub(crate) use size::SnapshotSize;
+pub(crate) use snapshot_builder::Pace;
 pub use snapshot_builder::SnapshotBuilder;
 
 use self::digest_history::DigestHistory;
 use self::duration::{QUICK_ITEMS_MAX, is_quick};
+use self::size::SizeTracker;
 use self::summary::Summary;
 use super::database::Recovered;
-use super::disk_space::demand_bytes;
 use super::restore::RowRestore;
 use super::snapshot::{READ_BYTES_MAX, Recovery, SnapshotReader};
 use crate::format::FormatError;
@@ -87,17 +90,13 @@ struct Machine {
     growth: Growth,
     /// The largest size of the jobs since the last snapshot began.
     peak_bytes: u64,
-    /// The size of the jobs in the last snapshot.
-    snapshot_used_bytes: u64,
+    size: SizeTracker,
     /// The size of all entries applied since startup.
     applied_bytes: u64,
     history: DigestHistory,
     /// The newest state format that this node supports.
     format_max: u32,
 }
-
-/// Added to the growth for each further item of a batch, which is tiny but still takes time to replay.
-const BATCH_ITEM_BYTES: u64 = 16;
 
 impl Shared {
     /// Reads the local pool. Keep the closure short: it blocks applying entries.
@@ -213,7 +212,7 @@ impl StateMachine {
             installed: 0,
             growth: Growth::default(),
             peak_bytes: 0,
-            snapshot_used_bytes: 0,
+            size: SizeTracker::default(),
             applied_bytes: 0,
             history: DigestHistory::default(),
             format_max: FORMAT_LATEST,
@@ -305,7 +304,6 @@ impl StateMachine {
         let applied = match &entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(proposal) => {
-                machine.growth.log_bytes += proposal.bytes().len() as u64;
                 decoded = proposal.take_entry()?;
                 let is_quick = is_quick(&machine.pool, &decoded);
                 let mut apply = || machine.pool.apply_traced(entry.log_id.index, &decoded);
@@ -314,12 +312,7 @@ impl StateMachine {
                 if machine.pool.has_due_steps() {
                     self.shared.steps_due.notify_one();
                 }
-                let further_items = decoded
-                    .commands
-                    .iter()
-                    .map(|command| command.items() as u64 - 1);
-                machine.growth.log_bytes += further_items.sum::<u64>() * BATCH_ITEM_BYTES;
-                machine.applied_bytes += proposal.bytes().len() as u64;
+                machine.record_growth(proposal.bytes().len() as u64, &decoded);
                 let demand = machine.disk_demand();
                 self.shared.disk_demand.store(demand, Ordering::Relaxed);
                 Some((Arc::new(applied), traces))
@@ -361,10 +354,6 @@ impl Machine {
         self.pool.memory().used_bytes
     }
 
-    fn disk_demand(&self) -> i64 {
-        demand_bytes(self.applied_bytes, self.used_bytes())
-    }
-
     fn replace(&mut self, pool: Pool, meta: &SnapshotMeta, reader: SnapshotReader) {
         self.pool = pool;
         self.applied = meta.last_log_id;
@@ -375,7 +364,9 @@ impl Machine {
         self.membership = meta.last_membership.clone();
         self.growth.log_bytes = 0;
         self.peak_bytes = self.used_bytes();
-        self.keep(meta.clone(), reader, self.used_bytes());
+        self.size.record_entry(0, self.used_bytes());
+        self.size.record_measurement(reader.bytes(), self.size.now);
+        self.keep(meta.clone(), reader);
     }
 
     /// Whether the current snapshot includes `last`.
@@ -384,9 +375,8 @@ impl Machine {
         kept.is_some_and(|kept| kept >= last)
     }
 
-    fn keep(&mut self, meta: SnapshotMeta, reader: SnapshotReader, used_bytes: u64) {
+    fn keep(&mut self, meta: SnapshotMeta, reader: SnapshotReader) {
         self.growth.snapshot_bytes = reader.bytes();
-        self.snapshot_used_bytes = used_bytes;
         if let Some((_, old)) = self.snapshot.replace((meta, reader)) {
             old.supersede();
         }
@@ -480,7 +470,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut machine = self.shared.lock();
         if meta.last_log_id <= machine.applied {
             // The log caught up meanwhile. Keep the snapshot anyway: the log is purged up to it.
-            machine.keep(meta.clone(), snapshot, pool.memory().used_bytes);
+            machine.keep(meta.clone(), snapshot);
             drop(machine);
             long_work(|| drop(pool));
             return Ok(());

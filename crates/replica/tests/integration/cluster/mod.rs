@@ -10,6 +10,7 @@ mod forwarding;
 mod harness;
 mod health;
 mod leases;
+mod lost_writes;
 mod membership;
 mod peer_status;
 mod periods;

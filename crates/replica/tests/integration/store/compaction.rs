@@ -1,7 +1,7 @@
 //! The snapshot database shrinks with the state, while its snapshots stay in use.
 
 use super::snapshots::{apply, build, digest, launch_entry};
-use super::{open, run};
+use super::{copy_directory, open, run};
 use fermata_replica::format::snapshot::CHUNK_BYTES;
 use fermata_replica::store::Store;
 use std::os::unix::fs::MetadataExt;
@@ -63,4 +63,25 @@ fn readers_and_writers_outlive_a_compaction() {
     let expected = digest(&store.machine);
     drop((store, superseded, written));
     assert_eq!(digest(&open(directory.path()).machine), expected);
+}
+
+#[test]
+fn abandoned_snapshot_is_reclaimed_at_the_next_start() {
+    let (directory, stopped) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let mut store = open(directory.path());
+    let entries = (0..30).map(|index| launch_entry(index, 20, 5_000));
+    apply(&mut store.machine, entries.collect());
+    build(&mut store.machine);
+    // Too little for the usual threshold.
+    let abandoned = write_garbage(&store);
+    copy_directory(directory.path(), stopped.path());
+    drop((abandoned, store));
+
+    let (original, bytes) = database_file(stopped.path());
+    let (_store, begun) = (open(stopped.path()), Instant::now());
+    while database_file(stopped.path()).0 == original {
+        assert!(begun.elapsed() < DEADLINE, "the database is never replaced");
+        run(async { tokio::time::sleep(Duration::from_millis(200)).await });
+    }
+    assert!(database_file(stopped.path()).1 < bytes / 2);
 }

@@ -228,3 +228,34 @@ fn only_the_last_file_is_repaired_and_recovery_keeps_what_precedes_other_damage(
     );
     Store::open(origin.path(), rebuilt.owner).unwrap();
 }
+
+#[test]
+fn recovery_reads_past_damage_that_costs_no_entry() {
+    let origin = TempDir::new().unwrap();
+    let (mut store, mut ends) = (open(origin.path()), Vec::new());
+    for index in 0..8 {
+        append(&mut store.log, vec![large_entry(index, 1_800)]);
+        ends.push(fs::read(wal_file(origin.path())).unwrap().len());
+        if index == 3 {
+            apply(&mut store.machine, entries(&mut store.log));
+            build(&mut store.machine);
+        }
+    }
+    drop(store);
+    // In entries of the snapshot, in a later sync marker, and in a later entry.
+    for (at, last) in [
+        (ends[1] - 900, 7),
+        (ends[3] - 900, 7),
+        (ends[5] - 1, 7),
+        (ends[4] - 900, 3),
+        (ends[6] - 900, 5),
+    ] {
+        let copy = TempDir::new().unwrap();
+        copy_directory(origin.path(), copy.path());
+        let mut bytes = fs::read(wal_file(copy.path())).unwrap();
+        bytes[at] ^= 1;
+        fs::write(wal_file(copy.path()), bytes).unwrap();
+        let rebuilt = run(Box::pin(recover(copy.path(), None))).unwrap();
+        assert_eq!(rebuilt.state.applied.unwrap().index, last, "byte {at}");
+    }
+}

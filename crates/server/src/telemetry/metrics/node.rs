@@ -1,7 +1,7 @@
 //! Metrics that describe this node: HTTP load, Raft, disk and certificates.
 
 use fermata_pool::{Pool, violations};
-use fermata_replica::store::DiskUsage;
+use fermata_replica::store::{DiskMonitor, DiskUsage};
 use fermata_replica::{Health, NodeId, ProblemKind, Replica, Role, Status};
 use fermata_tls::Identity;
 
@@ -64,6 +64,9 @@ pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
     if let Some(usage) = *app.metrics.disk_usage.borrow() {
         disk(usage, scrape);
     }
+    if let Some(monitor) = app.replica.disk_monitor() {
+        repairs_and_backups(monitor, scrape);
+    }
     if let Some(identity) = &app.options.tls {
         certificates(identity, scrape);
     }
@@ -121,6 +124,9 @@ fn disk(usage: DiskUsage, scrape: &Scrape) {
             ("state", usage.state_bytes as f64),
         ],
     );
+    if !usage.has_size() {
+        return;
+    }
     scrape.gauge(
         "disk_available_bytes",
         "Free space on the data directory's file system.",
@@ -130,6 +136,19 @@ fn disk(usage: DiskUsage, scrape: &Scrape) {
         "disk_capacity_bytes",
         "Size of the data directory's file system.",
         usage.capacity_bytes as f64,
+    );
+}
+
+fn repairs_and_backups(monitor: &DiskMonitor, scrape: &Scrape) {
+    scrape.counter(
+        "log_repairs_total",
+        "Torn writes that this node has cut from its log. The count survives restarts.",
+        monitor.repairs(),
+    );
+    scrape.gauge(
+        "last_backup_timestamp_seconds",
+        "When the last backup was taken that this node has sent whole, in Unix time; 0 if there is none.",
+        monitor.last_backup_s().unwrap_or(0) as f64,
     );
 }
 

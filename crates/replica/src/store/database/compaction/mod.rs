@@ -42,6 +42,8 @@ pub(super) enum Compaction {
     Idle,
     /// The database is measured at this time.
     Due(Instant),
+    /// Like `Due` now, after a snapshot was abandoned. No later one may come to reuse its space.
+    Abandoned,
     Copying(Box<Replacement>),
     /// The directories cannot be exchanged, so every copy would be wasted.
     Unsupported,
@@ -60,6 +62,7 @@ impl Compaction {
         match self {
             Compaction::Idle | Compaction::Unsupported => Duration::MAX,
             Compaction::Due(at) => at.saturating_duration_since(Instant::now()),
+            Compaction::Abandoned => Duration::ZERO,
             Compaction::Copying(_) => pause,
         }
     }
@@ -93,9 +96,13 @@ impl Compaction {
     fn prepare(&mut self, database: &Database) -> Result<Option<Vec<u64>>, ReplicaError> {
         match mem::replace(self, Compaction::Idle) {
             unchanged @ (Compaction::Idle | Compaction::Unsupported) => *self = unchanged,
-            Compaction::Due(_) => {
+            due @ (Compaction::Due(_) | Compaction::Abandoned) => {
                 let live = database.live_bytes()?;
-                if used_bytes(&database.folder)? > live * OVERHEAD_FACTOR_MAX + SLACK_BYTES {
+                let factor = match due {
+                    Compaction::Abandoned => STORED_FACTOR,
+                    _ => OVERHEAD_FACTOR_MAX,
+                };
+                if used_bytes(&database.folder)? > live * factor + SLACK_BYTES {
                     *self = Compaction::begin(&database.folder, live)?;
                 }
             }
@@ -305,7 +312,8 @@ fn ensure_room(folder: &Path, bytes: u64) -> Result<(), ReplicaError> {
         .map_err(|cause| ReplicaError::io("measuring", folder)(cause.into()))?;
     let available = found.f_bavail.saturating_mul(found.f_frsize);
     let needed = bytes.saturating_add(LOG_RESERVE_BYTES);
-    if available < needed {
+    // A file system that reports no size is not full.
+    if found.f_blocks > 0 && available < needed {
         let why = format!("{needed} bytes of free space are needed, but {available} are available");
         let cause = io::Error::new(io::ErrorKind::StorageFull, why);
         return Err(ReplicaError::io("copying", folder)(cause));

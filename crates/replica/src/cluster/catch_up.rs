@@ -1,0 +1,105 @@
+//! Keeps a node that has cut its log from electing a leader that lacks acknowledged writes (S176).
+//!
+//! A faulty disk can zero a write that it had synced, which looks like a torn one. If this node acknowledged that
+//! write, one other voter may have the only copy. So until it has caught up, it takes part in no election before it
+//! has heard every voter, and then supports only the most up-to-date log.
+//!
+//! Almost every cut is an ordinary torn write, and any majority must recover from a power cut by itself. The wait
+//! therefore ends after [`WAIT_MAX`].
+
+use crate::core::Core;
+use crate::format::log::LogId;
+use crate::format::raft::NodeId;
+use crate::peer::elections::is_quorum;
+use crate::peer::repair_guard::Support;
+use crate::store::Disk;
+use futures_util::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a majority waits without a leader. Machines that lost power together boot within this of each other.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Call this before Raft runs. The returned task ends once the node has caught up.
+pub(crate) fn begin<D: Disk>(core: Arc<Core>, log: D::Log) -> impl Future<Output = ()> + Send {
+    core.network.repair_guard.set(Support::Nobody);
+    tracing::warn!(
+        node = core.node,
+        "this node has cut its log; until it has caught up, it hears every voter before it votes"
+    );
+    async move {
+        let mut wait = Wait::default();
+        while !has_caught_up(&core) {
+            wait.poll_voters(&core).await;
+        }
+        // An entry is applied before it is synced here.
+        let marked = async {
+            D::flush(&log).await?;
+            core.network.repair_guard.set(Support::Any);
+            D::mark_caught_up(&log).await
+        };
+        match marked.await {
+            Ok(()) => tracing::info!(node = core.node, "caught up after cutting the log"),
+            Err(error) => tracing::warn!(%error, "cannot record that the node has caught up"),
+        }
+    }
+}
+
+/// Whether this node has applied what its leader had committed at some time after the start.
+fn has_caught_up(core: &Core) -> bool {
+    let applied = core.raft.data_metrics().borrow_watched().last_applied;
+    let leader = *core.newest_leader.borrow();
+    // Before its own first entry, a leader does not know what its predecessors have committed.
+    let is_of_leader = applied
+        .zip(leader)
+        .is_some_and(|(applied, leader)| LogId::from(applied).term == leader.leader_id.term);
+    core.is_serving() || (is_of_leader && core.was_current())
+}
+
+#[derive(Default)]
+struct Wait {
+    /// The last entry of each voter that has responded.
+    heard: BTreeMap<NodeId, Option<LogId>>,
+    /// For how long a majority has been up without a leader.
+    waited: Duration,
+}
+
+impl Wait {
+    async fn poll_voters(&mut self, core: &Core) {
+        let (begun, members) = (Instant::now(), core.members());
+        let peers = Vec::from_iter(members.voter_ids().filter(|node| *node != core.node));
+        let ask = async |node: NodeId| {
+            let at = members.membership().get_node(&node)?;
+            Some((node, core.network.last_entry(node, at).await.ok()?))
+        };
+        let responses = join_all(peers.iter().copied().map(ask)).await;
+        let mut up = BTreeSet::from([core.node]);
+        for (node, last) in responses.into_iter().flatten() {
+            self.heard.insert(node, last);
+            up.insert(node);
+        }
+        let has_given_up = self.waited >= WAIT_MAX;
+        let logs = peers.iter().map(|node| self.heard.get(node).copied());
+        core.network
+            .repair_guard
+            .set(match logs.collect::<Option<Vec<_>>>() {
+                _ if has_given_up => Support::Any,
+                Some(logs) => Support::AtLeast(logs.into_iter().max().flatten()),
+                None => Support::Nobody,
+            });
+        sleep(core.timers.heartbeat()).await;
+        if is_quorum(members.membership(), &up) && core.leader_silence() > core.timers.lease() {
+            self.waited += begun.elapsed();
+        }
+        if self.waited >= WAIT_MAX && !has_given_up {
+            let missing = Vec::from_iter(peers.iter().filter(|node| !up.contains(node)));
+            tracing::warn!(
+                ?missing,
+                "voting without the missing nodes; if this disk lost a synced write that only they have, it is lost"
+            );
+        }
+    }
+}
