@@ -23,28 +23,30 @@ use tokio::time::{Instant, sleep};
 /// How long a majority waits without a leader. Machines that lost power together boot within this of each other.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Call this before Raft runs. The returned task ends once the node has caught up.
-pub(crate) fn begin<D: Disk>(core: Arc<Core>, log: D::Log) -> impl Future<Output = ()> + Send {
+/// Call this before Raft runs.
+pub(crate) fn begin<D: Disk>(core: &Arc<Core>, log: D::Log) {
     core.network.repair_guard.set(Support::Nobody);
     tracing::warn!(
         node = core.node,
         "this node has cut its log; until it has caught up, it hears every voter before it votes"
     );
-    async move {
-        let mut wait = Wait::default();
-        while !has_caught_up(&core) {
-            wait.poll_voters(&core).await;
-        }
-        // An entry is applied before it is synced here.
-        let marked = async {
-            D::flush(&log).await?;
-            core.network.repair_guard.set(Support::Any);
-            D::mark_caught_up(&log).await
-        };
-        match marked.await {
-            Ok(()) => tracing::info!(node = core.node, "caught up after cutting the log"),
-            Err(error) => tracing::warn!(%error, "cannot record that the node has caught up"),
-        }
+    core.tasks.spawn(run::<D>(Arc::clone(core), log));
+}
+
+async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
+    let mut wait = Wait::default();
+    while !has_caught_up(&core) {
+        wait.poll_voters(&core).await;
+    }
+    let marked = async {
+        // An entry may be applied before it is synced here.
+        D::flush(&log).await?;
+        core.network.repair_guard.set(Support::Any);
+        D::mark_caught_up(&log).await
+    };
+    match marked.await {
+        Ok(()) => tracing::info!(node = core.node, "caught up after cutting the log"),
+        Err(error) => tracing::warn!(%error, "cannot record that the node has caught up"),
     }
 }
 

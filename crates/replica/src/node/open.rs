@@ -146,25 +146,15 @@ pub(crate) async fn open<D: Disk>(
         time: Clocks::new(environment.wall),
     };
     let (core, tasks) = assemble::<D>(&config, options, own, context, log, machine).await?;
-    let catching_up =
-        D::is_catching_up(&kept).then(|| catch_up::begin::<D>(Arc::clone(&core), kept.clone()));
+    if D::is_catching_up(&kept) {
+        catch_up::begin::<D>(&core, kept.clone());
+    }
     core.raft.run();
     if bootstraps && !core.raft.is_initialized().await.map_err(core_error)? {
         formation::initialize(&core).await;
     }
     tasks.spawn(&core, listener, peers, config.data);
-    core.tasks.spawn(disk_watch::probe::<D>(kept.clone()));
-    core.tasks
-        .spawn(snapshots::run::<D>(Arc::clone(&core), kept.clone()));
-    if let Some(monitor) = D::monitor(&kept) {
-        core.tasks.spawn(snapshots::measure_while_in_doubt(
-            Arc::clone(&core),
-            monitor,
-        ));
-    }
-    if let Some(task) = catching_up {
-        core.tasks.spawn(task);
-    }
+    watch_disk::<D>(&core, &kept);
     if let Some(formation) = formation.filter(|_| found.is_some()) {
         let own = Arc::clone(&core);
         core.tasks
@@ -179,6 +169,16 @@ pub(crate) async fn open<D: Disk>(
             Box::pin(async move { D::flush(&log).await })
         }),
     })
+}
+
+fn watch_disk<D: Disk>(core: &Arc<Core>, log: &D::Log) {
+    core.tasks.spawn(disk_watch::probe::<D>(log.clone()));
+    core.tasks
+        .spawn(snapshots::run::<D>(Arc::clone(core), log.clone()));
+    if let Some(monitor) = D::monitor(log) {
+        core.tasks
+            .spawn(snapshots::measure_while_in_doubt(Arc::clone(core), monitor));
+    }
 }
 
 struct Context {

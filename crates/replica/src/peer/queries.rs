@@ -7,7 +7,8 @@ use crate::format::raft::{Node, NodeId};
 use crate::format::wire::{Answer, Candidacy, FormatSupport, Request};
 
 impl Network {
-    /// A peer's last entry. Every release tells it in response to a pre-vote, and none grants one for term 0.
+    /// A peer's last entry. Every release tells it in response to a pre-vote, and one for an empty log
+    /// has no effect.
     pub(crate) async fn last_entry(
         &self,
         to: NodeId,

@@ -12,7 +12,7 @@ const MODULES: &[&str] = &["compat", "legacy"];
 const BOUNDARY: &[&str] = &[
     "crates/pool/src/engine/apply.rs",
     "crates/pool/src/engine/audit/mod.rs",
-    "crates/pool/src/engine/ledger/edits.rs",
+    "crates/pool/src/engine/ledger/adoptions.rs",
     "crates/pool/src/engine/ledger/mod.rs",
     "crates/pool/src/engine/ledger/resets.rs",
     "crates/pool/src/engine/quotas/edit/change.rs",

@@ -18,6 +18,15 @@ fn database_file(directory: &Path) -> (u64, u64) {
     (found.ino(), found.len())
 }
 
+fn wait_until_replaced(directory: &Path, inode: u64, meanwhile: impl Fn()) {
+    let begun = Instant::now();
+    while database_file(directory).0 == inode {
+        assert!(begun.elapsed() < DEADLINE, "the database is never replaced");
+        meanwhile();
+        run(async { tokio::time::sleep(Duration::from_millis(200)).await });
+    }
+}
+
 /// Writes a stream that stays in the database until the result is dropped.
 fn write_garbage(store: &Store) -> impl Sized + use<> {
     run(async {
@@ -46,12 +55,9 @@ fn readers_and_writers_outlive_a_compaction() {
     let (original, bytes) = database_file(directory.path());
     assert!(bytes > GARBAGE_BYTES as u64);
     drop(garbage);
-    let begun = Instant::now();
-    while database_file(directory.path()).0 == original {
-        assert!(begun.elapsed() < DEADLINE, "the database is never replaced");
+    wait_until_replaced(directory.path(), original, || {
         assert!(run(superseded.read(0, usize::MAX)).unwrap() == sent);
-        run(async { tokio::time::sleep(Duration::from_millis(200)).await });
-    }
+    });
 
     assert!(run(superseded.read(0, usize::MAX)).unwrap() == sent);
     assert!(database_file(directory.path()).1 < bytes / 3);
@@ -78,10 +84,7 @@ fn abandoned_snapshot_is_reclaimed_at_the_next_start() {
     drop((abandoned, store));
 
     let (original, bytes) = database_file(stopped.path());
-    let (_store, begun) = (open(stopped.path()), Instant::now());
-    while database_file(stopped.path()).0 == original {
-        assert!(begun.elapsed() < DEADLINE, "the database is never replaced");
-        run(async { tokio::time::sleep(Duration::from_millis(200)).await });
-    }
+    let _store = open(stopped.path());
+    wait_until_replaced(stopped.path(), original, || {});
     assert!(database_file(stopped.path()).1 < bytes / 2);
 }
