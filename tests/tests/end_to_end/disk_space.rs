@@ -145,7 +145,7 @@ async fn backlog_of_small_jobs_leaves_a_small_disk_healthy() {
     let disk = |node| SmallDisk::mount(&directory.path().join(format!("node-{node}")), 100 << 20);
     let disks = Vec::from_iter((1..=3).map(disk));
     let mut cluster = Cluster::start_in(directory, ClusterOptions::default()).await;
-    let retries = json!({"limits": [{"type": "retry", "amount": 10}]});
+    let retries = json!({"limits": [{"type": "retry", "amount": 10, "duration": 5}]});
     cluster.define_event("small", retries).await;
     let client = cluster.client_with(ClientOptions {
         deadline: DEADLINE,
