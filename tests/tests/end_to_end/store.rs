@@ -359,6 +359,11 @@ async fn f23_torn_tail_is_repaired_and_corrupt_node_does_not_vote() {
     assert_eq!((view.leader, view.has_quorum), (None, false));
 
     cluster.start_node(3).await;
+    // The repaired node first waits 30 s for the damaged one.
+    wait_for("two nodes have a leader", 2 * DEADLINE, async || {
+        cluster.view(1).await?.leader
+    })
+    .await;
     cluster.leader().await;
     let api = cluster.api(1);
     for number in 0..JOBS {

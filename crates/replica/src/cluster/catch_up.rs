@@ -67,11 +67,17 @@ struct Wait {
     heard: BTreeMap<NodeId, Option<LogId>>,
     /// For how long a majority has been up without a leader.
     waited: Duration,
+    has_warned: bool,
 }
 
 impl Wait {
     async fn poll_voters(&mut self, core: &Core) {
-        let (begun, members) = (Instant::now(), core.members());
+        // Raft's metrics list no members until it has run, which would look as if all had been heard.
+        let members = core.raft_state(|state| Arc::clone(state.membership_state.effective()));
+        let Some(members) = members.await else {
+            return std::future::pending().await;
+        };
+        let begun = Instant::now();
         let peers = Vec::from_iter(members.voter_ids().filter(|node| *node != core.node));
         let ask = async |node: NodeId| {
             let at = members.membership().get_node(&node)?;
@@ -93,11 +99,22 @@ impl Wait {
                 None => Support::Nobody,
             });
         sleep(core.timers.heartbeat()).await;
-        if is_quorum(members.membership(), &up) && core.leader_silence() > core.timers.lease() {
-            self.waited += begun.elapsed();
+        let is_waiting =
+            is_quorum(members.membership(), &up) && core.leader_silence() > core.timers.lease();
+        if !is_waiting || has_given_up {
+            return;
         }
-        if self.waited >= WAIT_MAX && !has_given_up {
-            let missing = Vec::from_iter(peers.iter().filter(|node| !up.contains(node)));
+        self.waited += begun.elapsed();
+        let missing = Vec::from_iter(peers.iter().filter(|node| !up.contains(node)));
+        if !missing.is_empty() && !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                ?missing,
+                "no leader is elected for up to {} s, because the missing nodes may have writes that this \
+                 node has cut from its log; start them now",
+                WAIT_MAX.as_secs()
+            );
+        }
+        if self.waited >= WAIT_MAX {
             tracing::warn!(
                 ?missing,
                 "voting without the missing nodes; if this disk lost a synced write that only they have, it is lost"

@@ -63,7 +63,8 @@ pub(crate) fn find(core: &Core) -> Vec<Problem> {
         if let Some(disk) = disk.filter(|it| it.is_almost_full || it.headroom_bytes <= 0) {
             let detail = format!(
                 "the disk of node {node} ({}) is almost full: {} MiB are free, and {} MiB of that are left \
-                 for new work",
+                 for new work; the rest is kept for a snapshot. Grow the disk, or cancel jobs and shorten \
+                 failed_retention_s, for which cancelled jobs are kept",
                 own.data_dir,
                 disk.available_bytes >> 20,
                 disk.headroom_bytes.max(0) >> 20,

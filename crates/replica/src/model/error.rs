@@ -177,8 +177,9 @@ fn last_copy_remedy(file: &Path) -> &'static str {
 fn foreign_remedy(what: &str) -> &'static str {
     match what {
         "cluster" => {
-            "correct --join, or empty this data directory to join that cluster. Restore a backup on \
-             one node only, and start the others with empty data directories"
+            "correct --join. If this node was restored or recovered, keep its data: stop the others, and \
+             start them with empty data directories. Restore a backup on one node only. To discard this \
+             node's data and join that cluster instead, empty this data directory"
         }
         _ => "give this node its own data directory, or start it with the stored identity",
     }

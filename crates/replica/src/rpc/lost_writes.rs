@@ -28,8 +28,8 @@ pub(super) async fn stop(core: &Core, committed: LogId) -> Answer {
         why: format!(
             "this node holds acknowledged writes that the cluster has lost, up to entry {} in {}. To go on \
              without them, remove it from the cluster, then rejoin with an empty data directory and a new node \
-             id. To keep them instead of all later writes, stop every node and run `fermata recover \
-             --accept-data-loss` on this one",
+             id. To keep them instead of all later writes, stop every node, run `fermata recover \
+             --accept-data-loss` on this one, and start the others with empty data directories",
             committed.index, core.data_dir
         ),
     };
