@@ -107,7 +107,7 @@ fn was_synced(file: &[u8], offset: usize) -> bool {
     })
 }
 
-/// The intact records in a damaged part of a log, each with its place.
+/// The intact records in a damaged part of a log, each with its byte range.
 pub(super) fn readable_records(bytes: &[u8]) -> impl Iterator<Item = (Record, Range<usize>)> {
     let mut end = 0;
     std::iter::from_fn(move || {

@@ -77,7 +77,7 @@ impl DiskMonitor {
         self.repairs
     }
 
-    /// When the last backup was taken that this node has sent whole, in Unix seconds.
+    /// The time of the last backup that this node sent completely, in Unix seconds.
     #[doc(hidden)]
     #[must_use]
     pub fn last_backup_s(&self) -> Option<u64> {

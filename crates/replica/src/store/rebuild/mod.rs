@@ -91,7 +91,8 @@ pub async fn restore(
 }
 
 /// Replaces a stopped node's store with that of a new cluster, keeping its state and node id. Of a
-/// damaged log, it keeps the entries up to the first that neither it nor the snapshot has. New log indexes exceed `after_index`. Blocks the thread.
+/// damaged log, it keeps the entries before the first one that is missing from both the log and the
+/// snapshot. New log indexes exceed `after_index`. Blocks the thread.
 ///
 /// # Errors
 /// The node is running, no state can be read or the clock is wrong, and nothing was changed; or the
