@@ -34,7 +34,7 @@ fn push(record: &Record, file: &mut Vec<u8>) {
 }
 
 /// The writes of `unsynced` that a node finds after a restart. `synced` are those of the last sync.
-/// Also returns whether the node cuts its log.
+/// Also returns whether the node truncates its log.
 ///
 /// # Panics
 /// The node would not start, or would lose a synced write.

@@ -1,15 +1,15 @@
-//! Keeps a node that has cut its log from electing a leader that lacks acknowledged writes (S176).
+//! Keeps a node that has truncated its log from electing a leader that lacks acknowledged writes (S176).
 //!
 //! A faulty disk can zero a write that it had synced, which looks like a torn one. If this node acknowledged that
 //! write, one other voter may have the only copy. So until it has caught up, it takes part in no election before it
-//! has heard every voter, and then supports only the most up-to-date log.
+//! has contacted every voter, and then supports only the most up-to-date log.
 //!
-//! Almost every cut is an ordinary torn write, and any majority must recover from a power cut by itself. The wait
+//! Almost every truncation removes an ordinary torn write, and any majority must recover from a power cut by itself. The wait
 //! therefore ends after [`WAIT_MAX`].
 
 use crate::core::Core;
 use crate::format::log::LogId;
-use crate::format::raft::NodeId;
+use crate::format::raft::{Membership, NodeId};
 use crate::peer::elections::is_quorum;
 use crate::peer::repair_guard::Support;
 use crate::store::Disk;
@@ -28,16 +28,13 @@ pub(crate) fn begin<D: Disk>(core: &Arc<Core>, log: D::Log) {
     core.network.repair_guard.set(Support::Nobody);
     tracing::warn!(
         node = core.node,
-        "this node has cut its log; until it has caught up, it hears every voter before it votes"
+        "this node has truncated its log; until it has caught up, it contacts every voter before it votes"
     );
     core.tasks.spawn(run::<D>(Arc::clone(core), log));
 }
 
 async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
-    let mut wait = Wait::default();
-    while !has_caught_up(&core) {
-        wait.poll_voters(&core).await;
-    }
+    guard_elections(&core).await;
     let marked = async {
         // An entry may be applied before it is synced here.
         D::flush(&log).await?;
@@ -45,8 +42,33 @@ async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
         D::mark_caught_up(&log).await
     };
     match marked.await {
-        Ok(()) => tracing::info!(node = core.node, "caught up after cutting the log"),
+        Ok(()) => tracing::info!(node = core.node, "caught up after truncating the log"),
         Err(error) => tracing::warn!(%error, "cannot record that the node has caught up"),
+    }
+}
+
+/// Returns once this node has caught up.
+async fn guard_elections(core: &Core) {
+    let (mut logs, mut wait) = (VoterLogs::default(), Wait::default());
+    while !has_caught_up(core) {
+        // Raft's metrics list no members until it has run, which would look as if all had responded.
+        let members = core.raft_state(|state| Arc::clone(state.membership_state.effective()));
+        let Some(members) = members.await else {
+            return std::future::pending().await;
+        };
+        let (members, begun) = (members.membership(), Instant::now());
+        let mut peers = Vec::from_iter(members.voter_ids().filter(|node| *node != core.node));
+        let up = logs.poll(core, members, &peers).await;
+        core.network.repair_guard.set(if wait.has_expired() {
+            Support::Any
+        } else {
+            logs.support(&peers)
+        });
+        sleep(core.timers.heartbeat()).await;
+        if is_quorum(members, &up) && core.leader_silence() > core.timers.lease() {
+            peers.retain(|node| !up.contains(node));
+            wait.add(begun.elapsed(), &peers);
+        }
     }
 }
 
@@ -61,60 +83,71 @@ fn has_caught_up(core: &Core) -> bool {
     core.is_serving() || (is_of_leader && core.was_current())
 }
 
+/// What the other voters have reported.
+#[derive(Default)]
+struct VoterLogs {
+    /// The last entry of each voter that has responded.
+    last_entries: BTreeMap<NodeId, Option<LogId>>,
+}
+
+impl VoterLogs {
+    /// Returns the nodes that are up, including this one.
+    async fn poll(
+        &mut self,
+        core: &Core,
+        members: &Membership,
+        peers: &[NodeId],
+    ) -> BTreeSet<NodeId> {
+        let ask = async |node: NodeId| {
+            let at = members.get_node(&node)?;
+            Some((node, core.network.last_entry(node, at).await.ok()?))
+        };
+        let responses = join_all(peers.iter().copied().map(ask)).await;
+        let mut up = BTreeSet::from([core.node]);
+        for (node, last) in responses.into_iter().flatten() {
+            self.last_entries.insert(node, last);
+            up.insert(node);
+        }
+        up
+    }
+
+    fn support(&self, peers: &[NodeId]) -> Support {
+        let logs = peers
+            .iter()
+            .map(|node| self.last_entries.get(node).copied());
+        match logs.collect::<Option<Vec<_>>>() {
+            Some(logs) => Support::AtLeast(logs.into_iter().max().flatten()),
+            None => Support::Nobody,
+        }
+    }
+}
+
 #[derive(Default)]
 struct Wait {
-    /// The last entry of each voter that has responded.
-    heard: BTreeMap<NodeId, Option<LogId>>,
     /// For how long a majority has been up without a leader.
     waited: Duration,
     has_warned: bool,
 }
 
 impl Wait {
-    async fn poll_voters(&mut self, core: &Core) {
-        // Raft's metrics list no members until it has run, which would look as if all had been heard.
-        let members = core.raft_state(|state| Arc::clone(state.membership_state.effective()));
-        let Some(members) = members.await else {
-            return std::future::pending().await;
-        };
-        let begun = Instant::now();
-        let peers = Vec::from_iter(members.voter_ids().filter(|node| *node != core.node));
-        let ask = async |node: NodeId| {
-            let at = members.membership().get_node(&node)?;
-            Some((node, core.network.last_entry(node, at).await.ok()?))
-        };
-        let responses = join_all(peers.iter().copied().map(ask)).await;
-        let mut up = BTreeSet::from([core.node]);
-        for (node, last) in responses.into_iter().flatten() {
-            self.heard.insert(node, last);
-            up.insert(node);
-        }
-        let has_given_up = self.waited >= WAIT_MAX;
-        let logs = peers.iter().map(|node| self.heard.get(node).copied());
-        core.network
-            .repair_guard
-            .set(match logs.collect::<Option<Vec<_>>>() {
-                _ if has_given_up => Support::Any,
-                Some(logs) => Support::AtLeast(logs.into_iter().max().flatten()),
-                None => Support::Nobody,
-            });
-        sleep(core.timers.heartbeat()).await;
-        let is_waiting =
-            is_quorum(members.membership(), &up) && core.leader_silence() > core.timers.lease();
-        if !is_waiting || has_given_up {
+    fn has_expired(&self) -> bool {
+        self.waited >= WAIT_MAX
+    }
+
+    fn add(&mut self, time: Duration, missing: &[NodeId]) {
+        if self.has_expired() {
             return;
         }
-        self.waited += begun.elapsed();
-        let missing = Vec::from_iter(peers.iter().filter(|node| !up.contains(node)));
+        self.waited += time;
         if !missing.is_empty() && !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
                 ?missing,
                 "no leader is elected for up to {} s, because the missing nodes may have writes that this \
-                 node has cut from its log; start them now",
+                 node has truncated from its log; start them now",
                 WAIT_MAX.as_secs()
             );
         }
-        if self.waited >= WAIT_MAX {
+        if self.has_expired() {
             tracing::warn!(
                 ?missing,
                 "voting without the missing nodes; if this disk lost a synced write that only they have, it is lost"

@@ -364,6 +364,10 @@ impl Core {
         silence > self.timers.lease() * LEADER_SILENT_LEASES_MAX
     }
 
+    pub(crate) fn state_machine(&self) -> StateMachine {
+        StateMachine::of(Arc::clone(&self.state), self.recovery.clone())
+    }
+
     pub(crate) fn leases(&self) -> MutexGuard<'_, Option<Leases>> {
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -176,8 +176,10 @@ fn watch_disk<D: Disk>(core: &Arc<Core>, log: &D::Log) {
     core.tasks
         .spawn(snapshots::run::<D>(Arc::clone(core), log.clone()));
     if let Some(monitor) = D::monitor(log) {
-        core.tasks
-            .spawn(snapshots::measure_while_in_doubt(Arc::clone(core), monitor));
+        core.tasks.spawn(snapshots::measure_state_while_in_doubt(
+            Arc::clone(core),
+            monitor,
+        ));
     }
 }
 

@@ -393,7 +393,7 @@ impl Replica {
                 let bytes = core.state.growth().snapshot_bytes;
                 return Ok(SnapshotTaken { index, bytes });
             }
-            let space = snapshots::measure_for_snapshot(core, self.disk_monitor()).await;
+            let space = snapshots::space_for_snapshot(core, self.disk_monitor()).await;
             if let Some(space) = space.filter(|space| !space.fits_snapshot()) {
                 let (needed, available) = (space.snapshot_needs_bytes(), space.available_bytes);
                 let why = format!("it needs {needed} bytes, but {available} are available");

@@ -5,7 +5,7 @@ use super::snapshots;
 use crate::core::Core;
 use crate::model::error::ReplicaError;
 use crate::store::disk_space::DiskSpace;
-use crate::store::state_machine::{Pace, StateMachine};
+use crate::store::state_machine::Pace;
 use crate::store::{DiskMonitor, SYNC_EVERY_BYTES};
 use openraft::async_runtime::WatchReceiver;
 use std::io;
@@ -27,8 +27,7 @@ async fn save_state(core: &Core, monitor: Option<&DiskMonitor>) {
     let deadline = Instant::now() + SAVE_TIMEOUT;
     let save = async {
         let is_in_doubt = |space: DiskSpace| !leaves_room(space.at_worst());
-        let space =
-            snapshots::measure_exactly_if(core, monitor, is_in_doubt, Pace::Until(deadline));
+        let space = snapshots::settled_space(core, monitor, is_in_doubt, Pace::Until(deadline));
         if space.await.is_some_and(|space| !leaves_room(space)) {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -38,8 +37,7 @@ async fn save_state(core: &Core, monitor: Option<&DiskMonitor>) {
                 "the disk is too slow to finish it in time",
             ));
         }
-        let machine = StateMachine::of(Arc::clone(&core.state), core.recovery.clone());
-        machine.save(deadline).await
+        core.state_machine().save(deadline).await
     };
     let saved = timeout_at(deadline, save).await;
     match saved.unwrap_or_else(|elapsed| Err(elapsed.into())) {

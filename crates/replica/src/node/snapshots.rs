@@ -9,7 +9,7 @@ use crate::cluster::hazards;
 use crate::core::Core;
 use crate::store::disk_space::DiskSpace;
 use crate::store::log::CHUNK_BYTES;
-use crate::store::state_machine::{Growth, Pace, Shrinkage, StateMachine};
+use crate::store::state_machine::{Growth, Pace, Shrinkage};
 use crate::store::{Disk, DiskMonitor};
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
     let mut has_warned = false;
     loop {
         ticks.tick().await;
-        let space = measure(&core, monitor.as_ref()).await;
+        let space = check_disk(&core, monitor.as_ref()).await;
         let (snapshot, purged) = {
             let metrics = metrics.borrow_watched();
             (metrics.snapshot, metrics.purged)
@@ -74,42 +74,41 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
 
 /// Measures the state whenever the disk may be almost full. It runs beside [`run`], because a large state
 /// takes longer than a report of the disk stays valid.
-pub(super) async fn measure_while_in_doubt(core: Arc<Core>, monitor: DiskMonitor) {
+pub(super) async fn measure_state_while_in_doubt(core: Arc<Core>, monitor: DiskMonitor) {
     loop {
         let begun = Instant::now();
         let is_in_doubt = |space: DiskSpace| space.at_worst().is_almost_full();
-        measure_exactly_if(&core, Some(&monitor), is_in_doubt, Pace::Background).await;
+        settled_space(&core, Some(&monitor), is_in_doubt, Pace::Background).await;
         tokio::time::sleep(CHECK_INTERVAL.max(begun.elapsed() * MEASURING_PAUSE_FACTOR)).await;
     }
 }
 
-pub(super) async fn measure_for_snapshot(
+pub(super) async fn space_for_snapshot(
     core: &Core,
     monitor: Option<&DiskMonitor>,
 ) -> Option<DiskSpace> {
-    measure_exactly_if(core, monitor, |it| !it.fits_snapshot(), Pace::Background).await
+    settled_space(core, monitor, |it| !it.fits_snapshot(), Pace::Background).await
 }
 
-/// Like [`measure`], but first measures the state if the estimate of its size leaves a doubt.
-pub(super) async fn measure_exactly_if(
+/// Like [`check_disk`], but first measures the state if the estimate of its size leaves a doubt.
+pub(super) async fn settled_space(
     core: &Core,
     monitor: Option<&DiskMonitor>,
     is_in_doubt: fn(DiskSpace) -> bool,
     pace: Pace,
 ) -> Option<DiskSpace> {
-    let space = measure(core, monitor).await?;
+    let space = check_disk(core, monitor).await?;
     if !is_in_doubt(space) {
         return Some(space);
     }
-    let machine = StateMachine::of(Arc::clone(&core.state), core.recovery.clone());
-    if let Err(error) = machine.measure(pace).await {
+    if let Err(error) = core.state_machine().measure(pace).await {
         tracing::warn!(%error, "cannot measure the state");
     }
-    measure(core, monitor).await
+    check_disk(core, monitor).await
 }
 
-/// Measures the disk and records the result. `None` if it is simulated or cannot be measured.
-async fn measure(core: &Core, monitor: Option<&DiskMonitor>) -> Option<DiskSpace> {
+/// Reads the disk's usage and records it. `None` if the disk is simulated or its usage unknown.
+async fn check_disk(core: &Core, monitor: Option<&DiskMonitor>) -> Option<DiskSpace> {
     let (monitor, demand) = (monitor?.clone(), core.state.disk_demand());
     let usage = tokio::task::spawn_blocking(move || monitor.usage()).await;
     let space = DiskSpace::of(usage.ok()?.ok()?, &core.state)?;

@@ -11,7 +11,7 @@ pub(crate) enum Support {
     /// Raft's own rules decide.
     #[default]
     Any,
-    /// Some voter has not been heard.
+    /// Some voter has not responded.
     Nobody,
     /// Those whose log reaches this entry.
     AtLeast(Option<LogId>),

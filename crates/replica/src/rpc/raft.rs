@@ -40,7 +40,8 @@ fn waiting_for_disk() -> Answer {
 pub(super) async fn vote(core: &Core, candidacy: &Candidacy) -> Handled {
     // The target of a transfer has its leader's whole log.
     if !candidacy.transfer && !core.network.repair_guard.supports(candidacy.last) {
-        let why = "this node has cut its log, and waits for the most up-to-date voter".to_owned();
+        let why =
+            "this node has truncated its log, and waits for the most up-to-date voter".to_owned();
         return Ok(Answer::Refused { why });
     }
     unless_withdrawn(core, async {

@@ -324,7 +324,7 @@ pub(super) async fn replay(
     while next < end {
         let entries = store.log.limited_get_log_entries(next, end).await?;
         let Some(last) = entries.last() else {
-            // A log that was cut may end before the record of its last purge.
+            // A log that was truncated may end before the record of its last purge.
             if state.last_log_id <= applied {
                 break;
             }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// Holds the bytes that the latest repair cut off.
 const TORN_TAIL: &str = "torn-tail";
-/// Exists from before a cut until the node has caught up.
+/// Exists from before a truncation until the node has caught up.
 const CATCHING_UP: &str = "catching-up";
 /// Holds the number of repairs.
 pub(super) const REPAIRS: &str = "repairs";
@@ -50,7 +50,7 @@ pub(super) fn open(
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => None,
         read => log_file::highest_vote(&read.map_err(ReplicaError::io("reading", &saved))?),
     };
-    // If the cut write was synced after all, a candidate may be counting on this vote.
+    // If the removed write was synced after all, a candidate may be counting on this vote.
     if let Some(vote) = vote.filter(|vote| Some(vote) > log.log_state().vote()) {
         log.save_vote(vote)
             .and_then(|_| log.save_user_data(None))

@@ -91,7 +91,7 @@ pub trait Disk: Send + 'static {
         SyncTracker::default()
     }
 
-    /// Whether the log was cut, and may still lack writes that this node has acknowledged.
+    /// Whether the log was truncated, and may still lack writes that this node has acknowledged.
     #[doc(hidden)]
     fn is_catching_up(_log: &Self::Log) -> bool {
         false

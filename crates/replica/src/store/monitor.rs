@@ -70,7 +70,7 @@ impl DiskMonitor {
         }
     }
 
-    /// How often a torn write has been cut from this log (S176).
+    /// How often a torn write has been truncated from this log (S176).
     #[doc(hidden)]
     #[must_use]
     pub fn repairs(&self) -> u64 {

@@ -49,14 +49,14 @@ pub(super) fn last_job<'a>(
 }
 
 /// A result, and its job if that is retained.
-type Found<'a> = (&'a job::EventResult, Option<JobView<'a>>);
+type ResultWithJob<'a> = (&'a job::EventResult, Option<JobView<'a>>);
 
 /// Newest first.
 fn recent<'a>(
     pool: &'a Pool,
     id: &str,
     visibility: &Visibility,
-) -> impl Iterator<Item = Found<'a>> + use<'a> {
+) -> impl Iterator<Item = ResultWithJob<'a>> + use<'a> {
     let results = visible_results(pool, id, visibility).into_iter();
     let jobs = pool.result_jobs(id).into_iter();
     let mut numbers = jobs.flat_map(|it| it.recent.iter().rev().copied());
@@ -64,7 +64,11 @@ fn recent<'a>(
     newest_first.map(move |stored| with_job(pool, stored, numbers.next()))
 }
 
-fn last_success<'a>(pool: &'a Pool, id: &str, visibility: &Visibility) -> Option<Found<'a>> {
+fn last_success<'a>(
+    pool: &'a Pool,
+    id: &str,
+    visibility: &Visibility,
+) -> Option<ResultWithJob<'a>> {
     let stored = visible_results(pool, id, visibility)?
         .last_success
         .as_ref()?;
@@ -76,7 +80,7 @@ fn with_job<'a>(
     pool: &'a Pool,
     stored: &'a job::EventResult,
     number: Option<JobNumber>,
-) -> Found<'a> {
+) -> ResultWithJob<'a> {
     // A result from before format 7 has only the ID, which a later job may have taken.
     let by_id = || {
         let view = pool.job(&stored.job)?;
@@ -97,7 +101,7 @@ fn visible_results<'a>(
     pool.event_results(id).filter(|_| visibility.is_all())
 }
 
-fn result((stored, view): Found<'_>) -> EventResult {
+fn result((stored, view): ResultWithJob<'_>) -> EventResult {
     let mut shown = EventResult::default();
     shown.job = view.map_or(&stored.job, |it| &it.job.id).to_string();
     shown.expired = view.is_none();

@@ -26,7 +26,7 @@ pub(super) fn own(pool: &Pool, id: &str, at: Instant) -> Vec<String> {
 }
 
 /// Whatever else holds some or all work of a scope.
-pub(super) fn others(pool: &Pool, id: &str, at: Instant) -> Vec<Reason> {
+pub(super) fn remaining(pool: &Pool, id: &str, at: Instant) -> Vec<Reason> {
     let (window, event) = (QuotaWindow::parse(id), pauses::event_of(id));
     let whole = window.filter(QuotaWindow::is_whole_tenant);
     let tenant = whole.as_ref().and_then(|it| it.tenant);

@@ -85,7 +85,9 @@ pub(crate) async fn resume(
     app.propose_by(actor, deadline, Command::Resume { scope })
         .await?;
     let at = app.replica.now();
-    view.still = app.replica.read(|pool| holds::others(pool, &view.id, at));
+    view.still = app
+        .replica
+        .read(|pool| holds::remaining(pool, &view.id, at));
     Ok(json(StatusCode::OK, &view))
 }
 

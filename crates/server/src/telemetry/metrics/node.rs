@@ -142,7 +142,7 @@ fn disk(usage: DiskUsage, scrape: &Scrape) {
 fn repairs_and_backups(monitor: &DiskMonitor, scrape: &Scrape) {
     scrape.counter(
         "log_repairs_total",
-        "Torn writes that this node has cut from its log. The count survives restarts.",
+        "Torn writes that this node has truncated from its log. The count survives restarts.",
         monitor.repairs(),
     );
     scrape.gauge(
