@@ -1,8 +1,17 @@
-// Passes the launches and immediate takes of one tick to the worker as one operation each, since an
-// operation costs several times as much as a call in it.
+// Passes the launches, releases and immediate takes of one tick to the worker as one operation each,
+// since an operation costs several times as much as a call in it.
 import { postOf, sendDirectly } from "./lone-take";
-import type { Demand, ErrorData, Outcomes, RateLeft, TakeList } from "./protocol";
-import { begin, idleConnection, ifAlone, type Reply, unposted } from "./thread";
+import type { Demand, ErrorData, Outcomes, PackedReport, RateLeft, TakeList } from "./protocol";
+import {
+  begin,
+  beginGuarded,
+  endGuarded,
+  flushIfAlone,
+  idleConnection,
+  ifAlone,
+  type Reply,
+  unposted,
+} from "./thread";
 
 type Waiter<K extends keyof Outcomes> = (outcome: Outcomes[K]) => void;
 
@@ -21,6 +30,18 @@ function settle<K extends keyof Outcomes>(
 
 export function launch(settings: string, body: string): Promise<Outcomes["submit"]> {
   return joinable(settings, "/v1/jobs", Launches).add(body);
+}
+
+/** `done` is called once. */
+export function release(
+  settings: string,
+  lease: number,
+  report: PackedReport,
+  done: Waiter<"release">,
+): void {
+  joinable(settings, "release", Releases).add(lease, report, done);
+  // The caller may not await a release, and go on to block the event loop.
+  flushIfAlone();
 }
 
 export function takeNow(settings: string, path: string, demand: Demand, signal?: AbortSignal) {
@@ -63,6 +84,36 @@ class Launches {
   add(body: string): Promise<Outcomes["submit"]> {
     this.#bodies.push(body);
     return new Promise((resolve) => this.#waiters.push(resolve));
+  }
+}
+
+/** One client's releases. */
+class Releases {
+  readonly #leases: number[] = [];
+  readonly #reports: PackedReport[] = [];
+  readonly #waiters: (Waiter<"release"> | undefined)[] = [];
+
+  constructor(settings: string) {
+    begin(settings, "release", [this.#leases, this.#reports], undefined, (reply) => {
+      if (reply[0] === "settled") return this.#settle(reply[2], reply[3], reply[4]);
+      const warning = reply[0] === "error" ? reply[2].message : reply[2];
+      this.#settle(0, this.#waiters.length, warning);
+    });
+  }
+
+  add(lease: number, report: PackedReport, done: Waiter<"release">): void {
+    this.#leases.push(lease);
+    this.#reports.push(report);
+    this.#waiters.push(done);
+    beginGuarded();
+  }
+
+  #settle(from: number, to: number, warning: unknown): void {
+    for (let at = from; at < to; at++) {
+      const waiter = this.#waiters[at];
+      this.#waiters[at] = undefined;
+      if (waiter) endGuarded(() => waiter(warning as Outcomes["release"]));
+    }
   }
 }
 

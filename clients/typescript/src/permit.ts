@@ -2,7 +2,6 @@ import { randomUUID } from "node:crypto";
 import { onAbort } from "./abort";
 import { Borrower, Lender } from "./borrowing";
 import { checkCost } from "./cost";
-import { deduplicator } from "./deduplicate";
 import { FermataError, LeaseLost, messageOf, shown } from "./errors";
 import { describe } from "./failure";
 import { currentAttempt } from "./handlers/attempt";
@@ -13,9 +12,9 @@ import {
   type Cost,
   type FencingToken,
   type Grant,
+  type PackedReport,
   type PermitDemand,
   type Report,
-  type SharedTime,
 } from "./protocol";
 import { readLimits, type ResponseHeaders } from "./readings";
 import type { Release } from "./sdk-retries";
@@ -33,24 +32,29 @@ interface Origin {
   borrower: Borrower | undefined;
 }
 
-const sharedDemand = deduplicator<PermitDemand>();
-const sharedReport = deduplicator<Report>();
-
 /** Waits with a new job, or with the throttled one that `report` is about. */
 const request =
   ({ session, lease, demand }: Origin, report?: Report) =>
-  (signal: AbortSignal | undefined, lender?: Lender) =>
-    session.call(
+  (signal: AbortSignal | undefined, lender?: Lender) => {
+    const { quota, cost, tenant, priority, waits, deadline, leaseS, estimate, traceparent } =
+      demand;
+    const extras =
+      (estimate ?? traceparent ?? lender)
+        ? { estimate, traceparent, borrows: lender?.job, borrowsAttempt: lender?.attempt }
+        : undefined;
+    const json = cost && JSON.stringify(cost);
+    return session.call(
       "acquire",
-      [
-        lease,
-        lender
-          ? { ...demand, borrows: lender.job, borrowsAttempt: lender.attempt }
-          : sharedDemand(demand),
-        report,
-      ],
+      [lease, report, quota, json, tenant, priority, waits, deadline, leaseS, extras],
       signal,
     );
+  };
+
+function pack(report: Report): PackedReport {
+  for (const name in report) if (name !== "outcome" && name !== "cost") return { ...report };
+  if (report.outcome !== "succeeded") return { ...report };
+  return report.cost ? JSON.stringify(report.cost) : "";
+}
 
 /** The right to run one piece of work under a quota. */
 export class Permit {
@@ -69,7 +73,9 @@ export class Permit {
    */
   declare delayFailure: ((release: Release) => void) | undefined;
   readonly #origin: Origin;
-  readonly #validUntil: SharedTime | undefined;
+  /** Undefined if the permit failed open, and so has no lease. */
+  readonly #page: BigInt64Array | undefined;
+  readonly #slot: number;
   readonly #clusterFormat: number;
   readonly #unfollow: (() => void) | undefined;
   /** Created on demand, because it is costly and most work never asks for it. */
@@ -108,11 +114,22 @@ export class Permit {
     return permit;
   }
 
-  private constructor(origin: Origin, [id, token, validUntil, warnings, format = 0]: Grant) {
+  private constructor(origin: Origin, grant: Grant) {
+    // Destructuring as an array would run its iterator.
+    const {
+      0: id,
+      1: index,
+      2: ordinal = 0,
+      3: page,
+      4: slot = 0,
+      5: warnings,
+      6: format = 0,
+    } = grant;
     this.id = id;
-    this.fencingToken = token && { index: token[0], ordinal: token[1] };
+    this.fencingToken = index === undefined ? undefined : { index, ordinal };
     this.#origin = origin;
-    this.#validUntil = validUntil;
+    this.#page = page;
+    this.#slot = slot;
     this.#clusterFormat = format;
     const { signal } = origin;
     this.#unfollow = signal && onAbort(signal, () => this.#abort(signal.reason));
@@ -124,7 +141,7 @@ export class Permit {
         return { ...this.#report };
       },
     });
-    for (const warning of warnings ?? []) origin.session.warnRarely(warning);
+    warnings?.forEach((warning) => origin.session.warnRarely(warning));
   }
 
   /**
@@ -203,9 +220,7 @@ export class Permit {
    */
   lendTo<T>(work: (permit: Permit) => T | PromiseLike<T>, mayBorrow: boolean): Promise<T> {
     const { session, demand, borrower } = this.#origin;
-    const validUntil = this.#validUntil;
-    // A permit that failed open has no slot.
-    const isHeld = () => validUntil !== undefined && now() < Atomics.load(...validUntil);
+    const isHeld = () => this.#page !== undefined && !this.#hasExpired();
     this.#lender = new Lender(
       session,
       demand.quota,
@@ -257,13 +272,15 @@ export class Permit {
 
   #free(): Promise<void> {
     const { session, lease, borrower } = this.#origin;
+    this.#detach();
+    const released = new Promise<string | undefined>((resolve) =>
+      session.release(lease, pack(this.#report), resolve),
+    );
     const finish = (warning: string | undefined) => {
       borrower?.giveBack();
       if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
     };
-    return session
-      .release(lease, sharedReport(this.#detach()))
-      .then(finish, (error: Error) => finish(error.message));
+    return released.then(finish, (error: Error) => finish(error.message));
   }
 
   /**
@@ -274,21 +291,23 @@ export class Permit {
     const { signal, borrower } = this.#origin;
     signal?.throwIfAborted();
     this.#released = Promise.resolve();
-    const requeue = request(this.#origin, this.#detach());
+    this.#detach();
+    const requeue = request(this.#origin, { ...this.#report });
     const grant = borrower?.acquire(signal, request(this.#origin), requeue) ?? requeue(signal);
     return Permit.#granted(this.#origin, grant);
   }
 
-  #detach(): Report {
+  #detach(): void {
     holders.take(this.#origin.lease);
     this.#unfollow?.();
-    return { ...this.#report };
+  }
+
+  #hasExpired(): boolean {
+    return this.#page !== undefined && now() >= Atomics.load(this.#page, this.#slot);
   }
 
   #checkLease(): void {
-    if (!this.#released && this.#validUntil && now() >= Atomics.load(...this.#validUntil)) {
-      this.#lose("it was cancelled or its lease ran out");
-    }
+    if (!this.#released && this.#hasExpired()) this.#lose("it was cancelled or its lease ran out");
   }
 
   #lose(reason: string): void {

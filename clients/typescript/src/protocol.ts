@@ -123,8 +123,8 @@ export type TakeList = [
   counts: number[],
 ];
 
-export interface PermitDemand extends Demand {
-  leaseS: number;
+/** What only some permits have. */
+export interface PermitExtras {
   /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
   estimate?: PresetCost;
   /** The enclosing permit or job, whose slots it may use. */
@@ -135,13 +135,31 @@ export interface PermitDemand extends Demand {
   traceparent?: string;
 }
 
-/** A slot of shared memory with a time, which a blocked thread can read. */
-export type SharedTime = [page: BigInt64Array, slot: number];
+export interface PermitDemand extends Demand, PermitExtras {
+  leaseS: number;
+}
+
+/** A `PermitDemand` between the threads. */
+export type PermitRow = [
+  quota: string,
+  /** JSON text. */
+  cost: string | undefined,
+  tenant: string | undefined,
+  priority: number | undefined,
+  waits: boolean,
+  deadline: number,
+  leaseS: number,
+  extras: PermitExtras | undefined,
+];
 
 export type Grant = [
   id: string,
-  fencingToken?: [index: number, ordinal: number],
-  validUntil?: SharedTime,
+  /** The two parts of its fencing token. */
+  index?: number,
+  ordinal?: number,
+  /** Shared memory, which a blocked thread can read. The slot says until when the work may run. */
+  page?: BigInt64Array,
+  slot?: number,
   /** Where the quota counts what its preset cannot. */
   warnings?: string[],
   clusterFormat?: number,
@@ -171,6 +189,9 @@ export interface Report {
   /** Whether the vendor's refusal and limits concern only the permit's tenant. */
   tenantOnly?: boolean;
 }
+
+/** A success that has nothing to report but a cost is only that cost's JSON text, or empty. */
+export type PackedReport = Report | string;
 
 /** How the worker last reached the leader. */
 export interface LeaderRoute {
@@ -216,9 +237,9 @@ export interface Operations {
   ];
   take: [[Demand], void];
   /** With a report, it first reports a throttle of the held permit. */
-  acquire: [[lease: number, PermitDemand, Report?], Grant];
-  /** Returns a warning if the cluster did not accept the whole report. */
-  release: [[lease: number, Report], string | undefined];
+  acquire: [[lease: number, report: Report | undefined, ...PermitRow], Grant];
+  /** Returns the outcome of the releases that got none in time. */
+  release: [[leases: number[], reports: PackedReport[]], Outcomes["release"]];
   /** Polls for a worker until it has drained. The memory is that of its `SharedStopState`. */
   work: [[WorkerSettings, SharedArrayBuffer], void];
 }
@@ -228,6 +249,8 @@ export interface Outcomes {
   /** Only the state, if the caller can derive the other fields from its request. */
   submit: JobState | JobView | Failed;
   tryTake: [error?: ErrorData, rate?: RateLeft];
+  /** A warning, if the cluster did not accept the whole report. */
+  release: string | undefined;
 }
 
 export type RateLeft = [unit: string, limit: number, remaining: number, resetAfterMs?: number];

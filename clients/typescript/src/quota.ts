@@ -120,7 +120,7 @@ export class Quota {
 
   /** Waits for a permit, which is held until it is released or the process exits. */
   async acquire(options: PermitOptions = {}): Promise<Permit> {
-    return this.#acquire(options);
+    return await this.#acquire(options);
   }
 
   /** Waits until the rates have room, and charges them. It takes no slot. */

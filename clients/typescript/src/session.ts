@@ -1,4 +1,4 @@
-import { launch, takeNow } from "./bulk";
+import { launch, release, takeNow } from "./bulk";
 import { type FermataOptions, readConnection } from "./config";
 import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
@@ -7,7 +7,7 @@ import { FermataError, Unavailable } from "./errors";
 import { currentAttempt } from "./handlers/attempt";
 import type { WorkerSettings } from "./handlers/messages";
 import { warnOfTypes } from "./option-types";
-import type { ApiRequest, Connection, Demand, Operations, Report } from "./protocol";
+import type { ApiRequest, Connection, Demand, Operations, PackedReport } from "./protocol";
 import { type Route, routing } from "./routing";
 import { begin, call, type Reply } from "./thread";
 import { now } from "./time";
@@ -116,8 +116,8 @@ export class Session {
   }
 
   /** A lease keeps its own cluster, so this works even after its test node has stopped. */
-  release(lease: number, report: Report) {
-    return call(this.#routed?.settings ?? this.#ownSettings, "release", [lease, report]);
+  release(lease: number, report: PackedReport, done: (warning: string | undefined) => void) {
+    release(this.#routed?.settings ?? this.#ownSettings, lease, report, done);
   }
 
   launch(body: string) {

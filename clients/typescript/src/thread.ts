@@ -38,9 +38,6 @@ export interface Holder {
 
 export type Reply = Exclude<FromWorker, ["route" | "lost" | "unrenewed", ...unknown[]]>;
 
-/** The operations that hold a permit or a place in a queue. */
-const GUARDED: ReadonlySet<keyof Operations> = new Set(["take", "acquire", "release"]);
-
 export const holders = new Table<Holder>();
 const pending = new Table<(reply: Reply) => void>();
 /** The numbers under which the worker knows the clients' settings, by their JSON. */
@@ -54,6 +51,7 @@ export let unposted = new Map<string, Map<string, unknown>>();
 let worker: Worker | undefined;
 let lastId = 0;
 let guardedCalls = 0;
+let isGuardChecked = false;
 const needsGuard = () => guardedCalls + holders.size > 0;
 const guard = new SignalGuard(releaseAll, needsGuard);
 
@@ -105,12 +103,8 @@ export function begin<K extends keyof Operations>(
   worker ??= start();
   const id = nextId();
   post([type, id, clients.get(settings) ?? connect(settings), ...args] as unknown as Call);
-  if (pending.size === 0) {
-    // Only a call in progress keeps the process alive.
-    worker.ref();
-    // The caller may not await a release, and go on to block the event loop.
-    if (type === "release") flush();
-  }
+  // Only a call in progress keeps the process alive.
+  if (pending.size === 0) worker.ref();
   if (!signal) {
     pending.set(id, onReply);
     return id;
@@ -124,33 +118,41 @@ export function begin<K extends keyof Operations>(
 }
 
 /** Runs one operation on the worker. After an abort, it still waits for the worker's cleanup. */
-export async function call<K extends keyof Operations>(
+export function call<K extends keyof Operations>(
   settings: string,
   type: K,
   args: Operations[K][0],
   signal?: AbortSignal,
   logger?: { warn(message: string): void },
 ): Promise<Operations[K][1]> {
-  let onReply!: (reply: Reply) => void;
-  const replied = new Promise<Reply>((resolve) => {
-    onReply = (reply) => (reply[0] === "warning" ? logger?.warn(reply[2]) : resolve(reply));
+  return new Promise((resolve, reject) => {
+    const isGuarded = type === "acquire" || type === "take";
+    begin(settings, type, args, signal, (reply) => {
+      if (reply[0] === "warning") return logger?.warn(reply[2]);
+      const settle = () => {
+        if (reply[0] !== "error") resolve(reply[2]);
+        else reject(signal?.aborted ? (signal.reason as Error) : decodeError(reply[2]));
+      };
+      if (!isGuarded) settle();
+      else endGuarded(settle, reply[0] === "result" && type === "acquire");
+    });
+    if (isGuarded) beginGuarded();
   });
-  begin(settings, type, args, signal, onReply);
-  const isGuarded = GUARDED.has(type);
-  if (isGuarded) {
-    guardedCalls++;
-    guard.arm();
-  }
-  const reply = await replied;
-  if (isGuarded) {
-    guardedCalls--;
-    // A grant stays guarded, since its holder is about to register.
-    const isGrant = reply[0] === "result" && type === "acquire";
-    if (!isGrant && !needsGuard()) await guard.relax();
-  }
-  if (reply[0] !== "error") return reply[2];
-  signal?.throwIfAborted();
-  throw decodeError(reply[2]);
+}
+
+/** Counts a call that holds a permit or a place in a queue, which a signal must not leave behind. */
+export function beginGuarded(): void {
+  guardedCalls++;
+  // Once for each message to the worker, since it lists the process's listeners.
+  if (!isGuardChecked) guard.arm();
+  isGuardChecked = outbox.length > 0;
+}
+
+/** A grant stays guarded, since its holder is about to register. */
+export function endGuarded(then: () => void, isGrant = false): void {
+  guardedCalls--;
+  if (isGrant || needsGuard()) then();
+  else void guard.relax().then(then);
 }
 
 function connect(settings: string): number {
@@ -166,7 +168,13 @@ export function post(message: ToWorker): void {
   if (outbox.push(message) === 1) void Promise.resolve().then(flush);
 }
 
+/** Posts the only call in progress without waiting for the end of the tick. */
+export function flushIfAlone(): void {
+  if (pending.size === 1 && outbox.length > 0) flush();
+}
+
 function flush(): void {
+  isGuardChecked = false;
   if (unposted.size > 0) unposted = new Map();
   if (outbox.length > 0) worker?.postMessage(outbox.splice(0));
 }
@@ -203,6 +211,7 @@ function start(): Worker {
     clients.clear();
     directs.clear();
     outbox.length = 0;
+    isGuardChecked = false;
     unposted = new Map();
     process.off("exit", releaseAll);
     const message = `fermata's worker thread failed: ${messageOf(cause)}`;

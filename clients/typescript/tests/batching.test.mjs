@@ -31,6 +31,43 @@ test("concurrent calls share a few requests and keep their own results", async (
   assert.ok(batches(cluster).every(({ body }) => body.requests.length <= 1000));
 });
 
+test("permits of one tick keep their own IDs, costs and warnings", async (t) => {
+  let isCommitting = false;
+  const cluster = await node(t, ({ path, body }) => {
+    if (path === "/v1/jobs") return body.tenant === "full" && problem(429, "queue_full");
+    if (body?.cost?.tokens === 1) return problem(403, "forbidden");
+    return body?.cost?.tokens === 2 && !isCommitting && problem(503, "overloaded");
+  });
+  const warnings = [];
+  const quota = new Fermata({
+    url: cluster.url,
+    logger: { warn: (it) => warnings.push(it) },
+  }).quota("q");
+  const [full, ...permits] = await Promise.all([
+    quota.acquire({ tenant: "full", timeoutMs: 0 }).catch((error) => error),
+    ...times(300, (at) => quota.acquire({ tenant: `t${at}`, cost: { tokens: 1000 + at } })),
+  ]);
+  assert.equal(full.name, "QueueFull");
+  assert.equal(new Set(permits.map(({ id }) => id)).size, 300);
+
+  const released = permits.map((permit, at) => {
+    permit.settle({ tokens: at });
+    return permit.release();
+  });
+  await Promise.all(released.toSpliced(2, 1));
+  isCommitting = true;
+  await released[2];
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0], new RegExp(`${permits[1].id}: .*forbidden`));
+  permits.forEach(({ id }, at) => {
+    assert.match(id, /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/);
+    const { tenant, cost } = cluster.bodies("/v1/jobs").find((body) => body.id === id);
+    assert.deepEqual([tenant, cost], [`t${at}`, { tokens: 1000 + at }]);
+    const [completion] = cluster.bodies(`/${id}/completed`);
+    assert.deepEqual(completion, { attempt: 1, code: 0, cost: { tokens: at } });
+  });
+});
+
 test("equal takes are one item, and others stay apart", async (t) => {
   const cluster = await node(t, ({ body }) => body?.tenant === "b" && problem(429, "rate_limited"));
   const fermata = new Fermata(cluster.url);

@@ -12,11 +12,18 @@ import {
 import { bodyOf } from "./answer";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
+import type { Post } from "./post";
 import { hasEnded } from "./renewal";
 import { counted, isCostError, refunded } from "./units";
 
 /** The description of a non-zero code that the cluster does not count as a failure. */
 const WITHDRAWN = "withdrawn";
+
+/** The completion of an attempt that succeeded. `cost` is JSON text or empty, and `id` needs no escaping. */
+export const successPost = (id: string, attempt: number, cost: string): Post => ({
+  path: `/v1/jobs/${id}/completed`,
+  body: `{"attempt":${attempt},"code":0${cost && `,"cost":${cost}`}}`,
+});
 
 /** The requests that end one job. They keep trying for as long as its lease may last. */
 export class Completion {

@@ -3,19 +3,30 @@
 //   launch ──► wait ──► held ──► completed
 //               ▲         │
 //               └─────────┘ throttled
-import { randomUUID } from "node:crypto";
+//
+// Most permits are granted by their first request, and completed by their second. `acquire` and
+// `release` send those two without the machinery for waits and errors, which takes over if needed.
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../errors";
 import { BILLING_FORMAT, decodeError } from "../protocol";
-import type { Cost, Grant, JobView, PermitDemand, PresetCost, Report } from "../protocol";
+import type {
+  Cost,
+  Grant,
+  JobView,
+  PackedReport,
+  PermitDemand,
+  PresetCost,
+  Report,
+} from "../protocol";
 import { now } from "../time";
-import { bodyOf, rejection } from "./answer";
+import { type Answer, bodyOf, isSuccess, rejection } from "./answer";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
-import { Completion } from "./completion";
-import { groupOf } from "./line";
+import { Completion, successPost } from "./completion";
+import { groupOf, type Ticket } from "./line";
 import { EarlyTimeout, TimeoutChecks } from "./early-timeout";
 import type { Wait } from "./long-waits";
+import { newJobId } from "./post";
 import { type Holder, Renewal } from "./renewal";
 import { Reservation } from "./reservation";
 import { FAILOVER_MS } from "./retry";
@@ -28,9 +39,6 @@ const ROUNDING_MS_MAX = 250;
 /** How long to wait for that explanation. */
 const EXPLANATION_MS = 1000;
 const RELAUNCH_PAUSE_MS = 250;
-/** How long a caller waits for its release, which then goes on in the background. */
-const RELEASE_WAIT_MS = 3000;
-const RELEASE_PENDING = "the cluster has not responded yet; retrying";
 const UNEXPLAINED_REASONS = ["cancelled", "lease_expired"];
 /** What the launches of all permits share, as JSON without the braces. */
 const PERMIT_FIELDS = JSON.stringify({
@@ -47,7 +55,8 @@ interface Launch {
   id: string;
   body: string;
   renewal: Renewal;
-  completion: Completion;
+  /** The first request, until `#poll` takes its result. */
+  first: Promise<Answer> | undefined;
   timeoutChecks: TimeoutChecks | undefined;
   /** When to give up, if the cluster should report the timeout before that. */
   explainedBy?: number;
@@ -57,22 +66,25 @@ interface Launch {
   job?: JobView;
 }
 
+/** The cost is JSON text. */
+type Demand = Omit<PermitDemand, "cost"> & { cost?: string };
+
 interface FittedCost {
-  cost?: Cost;
+  cost?: string;
   costMax?: Cost;
   warnings?: string[];
 }
 
 export class Lease {
   readonly #cluster: Cluster;
-  readonly #demand: PermitDemand;
+  readonly #demand: Demand;
   readonly #holder: Holder;
   readonly #reservation: Reservation | undefined;
   /** Set by `acquire` and `requeue`, with which every wait begins. */
   #waiting!: Wait;
   #launch: Launch | undefined;
 
-  constructor(cluster: Cluster, demand: PermitDemand, holder: Holder) {
+  constructor(cluster: Cluster, demand: Demand, holder: Holder) {
     this.#cluster = cluster;
     this.#demand = demand;
     this.#holder = holder;
@@ -81,17 +93,36 @@ export class Lease {
 
   acquire(signal: Signal, waiting: Wait): Promise<Grant> {
     this.#waiting = waiting;
-    return this.#orWithdraw(signal, () => this.#enter(signal, now()));
+    const { began } = waiting;
+    const ticket = this.#enter(signal);
+    const wait = () => this.#orWithdraw(signal, () => this.#waitInTurn(ticket, signal, began));
+    if (this.#reservation || (ticket && ticket.turn !== true)) return wait();
+    const launch = (this.#launch = this.#prepare(Boolean(ticket)));
+    launch.first = this.#send(launch, signal, began);
+    return launch.first.then((answer) => {
+      const job = answer.body as JobView;
+      if (!isSuccess(answer) || job.state !== "active" || job.cancel || signal.reason)
+        return wait();
+      launch.renewal.renewed(answer.sentAt);
+      if (!launch.renewal.isFresh) return wait();
+      launch.first = undefined;
+      ticket?.line.finish(ticket);
+      return this.#hold(launch, job);
+    }, wait);
   }
 
-  /** Waits with a new job. */
-  #enter(signal: Signal, began: number): Promise<Grant> {
+  /** Takes a place in this process's line, unless the permit must not wait. */
+  #enter(signal: Signal): Ticket | undefined {
     const { quota, deadline, waits, borrows } = this.#demand;
-    if (!waits) return this.#wait(signal, began, false);
-    const wait = (onQueued?: () => void) => this.#wait(signal, began, Boolean(onQueued), onQueued);
+    if (!waits) return undefined;
     const free = this.#reservation?.freeUnits.join() ?? "";
     const group = groupOf(borrows ? `borrower ${borrows} ${free}` : `permit ${free}`, this.#demand);
-    return this.#cluster.line(quota).run(group, signal, deadline, wait);
+    return this.#cluster.line(quota).enter(group, signal, deadline);
+  }
+
+  #waitInTurn(ticket: Ticket | undefined, signal: Signal, began: number): Promise<Grant> {
+    const wait = (onQueued?: () => void) => this.#wait(signal, began, Boolean(onQueued), onQueued);
+    return ticket ? ticket.line.run(ticket, signal, this.#demand.deadline, wait) : wait();
   }
 
   /** Reports a throttle, which returns the job to its place in the queue, and waits again. */
@@ -104,7 +135,7 @@ export class Lease {
         if (launch?.job) {
           launch.renewal.requeue();
           // Not abortable, or a withdrawal could overtake it and lose the backoff.
-          const { completion, job } = launch;
+          const [completion, job] = [this.#completion(launch), launch.job];
           const completed = this.#fitted(report).then((it) => completion.complete(job, it));
           if (!(await briefly(completed, true))) this.#forget();
           else if (!launch.mayQueue && this.#demand.waits) {
@@ -114,7 +145,8 @@ export class Lease {
           }
         }
         if (now() >= this.#demand.deadline) throw TIMED_OUT;
-        return this.#launch ? this.#wait(signal, began, true) : this.#enter(signal, began);
+        if (this.#launch) return this.#wait(signal, began, true);
+        return this.#waitInTurn(this.#enter(signal), signal, began);
       });
     } catch (error) {
       const backoffMs = Math.ceil(began + (report.throttledMs ?? 0) - now());
@@ -131,26 +163,33 @@ export class Lease {
     this.#launch?.renewal.lose(reason);
   }
 
-  /** Returns a warning if the cluster did not accept the whole report. */
-  release(report: Report): Promise<string | undefined> | undefined {
-    const { job, completion } = this.#forget() ?? {};
-    if (!job || !completion) return undefined;
-    const end = async () => {
-      try {
-        const fitted = this.#demand.estimate ? await this.#fitted(report) : report;
-        if (await completion.complete(job, fitted)) await completion.withdraw();
-        const charges = report.actualCost?.charges;
-        if (charges) return await completion.charge(charges, this.#demand.tenant);
-        return this.#demand.estimate ? undefined : completion.warning;
-      } catch (error) {
-        return messageOf(error);
-      }
-    };
-    const waitMs = this.#cluster.outage?.isConfirmed ? 0 : RELEASE_WAIT_MS;
-    return briefly<string | undefined>(end(), RELEASE_PENDING, waitMs).then((warning) =>
-      // A commit that is only slow still frees the slot.
-      warning === RELEASE_PENDING && !this.#cluster.isFailing ? undefined : warning,
+  /** `done` gets a warning if the cluster did not accept the whole report. */
+  release(report: PackedReport, done: (warning?: string) => void): void {
+    const launch = this.#forget();
+    if (!launch?.job) return done();
+    const { id, job, delivery } = launch;
+    const end = () => void this.#end(launch, job, report).then(done);
+    if (typeof report !== "string" || this.#reservation) return end();
+    this.#cluster.releases.add(
+      successPost(id, job.attempt, report),
+      { persistMs: this.#demand.leaseS * 1000, follows: delivery },
+      // A completion is safe to repeat, and the repeat handles any other response.
+      (answer) => (isSuccess(answer) && (answer.body as JobView).ended_at ? done() : end()),
+      (error) => done(messageOf(error)),
     );
+  }
+
+  async #end(launch: Launch, job: JobView, packed: PackedReport): Promise<string | undefined> {
+    const [completion, report] = [this.#completion(launch), unpack(packed)];
+    try {
+      const fitted = this.#demand.estimate ? await this.#fitted(report) : report;
+      if (await completion.complete(job, fitted)) await completion.withdraw();
+      const charges = report.actualCost?.charges;
+      if (charges) return await completion.charge(charges, this.#demand.tenant);
+      return this.#demand.estimate ? undefined : completion.warning;
+    } catch (error) {
+      return messageOf(error);
+    }
   }
 
   async #fitted(report: Report): Promise<Report> {
@@ -161,6 +200,10 @@ export class Lease {
     const adjust = counted.bind(undefined, actualCost);
     const definition = await this.#cluster.definitions.current(quota, actualCost, adjust);
     return { ...report, actualCost, cost: definition ? adjust(definition) : actualCost.units };
+  }
+
+  #completion({ id, delivery }: Launch): Completion {
+    return new Completion(this.#cluster, id, this.#demand.quota, this.#demand.leaseS, delivery);
   }
 
   #forget(): Launch | undefined {
@@ -188,10 +231,12 @@ export class Lease {
       }
       let isAnswered = !launch;
       if ((launch?.delivery.wasSent || launch?.delivery.batch) && !isRefused) {
-        const withdrawn = launch.completion.withdraw().then(
-          () => true,
-          () => false,
-        );
+        const withdrawn = this.#completion(launch)
+          .withdraw()
+          .then(
+            () => true,
+            () => false,
+          );
         if (error instanceof Unavailable) track(withdrawn);
         else isAnswered = await briefly(withdrawn, false, WITHDRAWAL_WAIT_MS);
       }
@@ -242,13 +287,42 @@ export class Lease {
         // The throttled completion has not arrived yet.
         await sleep(RELAUNCH_PAUSE_MS);
       } else if (job.state === "active" && launch.renewal.isFresh) {
-        launch.job = job;
-        const validUntil = launch.renewal.hold(job.attempt, this.#holder);
-        const token = job.start_index;
-        const { format } = this.#cluster;
-        return [job.id, token && [token.index, token.ordinal], validUntil, launch.warnings, format];
+        return this.#hold(launch, job);
       }
     }
+  }
+
+  #hold(launch: Launch, job: JobView): Grant {
+    launch.job = job;
+    const { 0: page, 1: slot } = launch.renewal.hold(job.attempt, this.#holder);
+    const token = job.start_index;
+    return [
+      job.id,
+      token?.index,
+      token?.ordinal,
+      page,
+      slot,
+      launch.warnings,
+      this.#cluster.format,
+    ];
+  }
+
+  #deadline(launch: Launch): number {
+    return (launch.job ? undefined : launch.explainedBy) ?? this.#demand.deadline;
+  }
+
+  #send(launch: Launch, signal: Signal, began: number): Promise<Answer> {
+    const { body, delivery } = launch;
+    let end = this.#demand.waits ? this.#deadline(launch) : Infinity;
+    if (end < Infinity) {
+      if (delivery.wasSent && now() >= end) throw TIMED_OUT;
+      // A free quota grants a permit even if the timeout is too short to reach the leader.
+      if (!delivery.wasSent) end = Math.max(end, now() + FAILOVER_MS);
+    }
+    const post = { path: "/v1/jobs", body, traceparent: this.#demand.traceparent };
+    return until(end, signal, (signal) =>
+      this.#cluster.calls.send(post, { signal, began, delivery }),
+    );
   }
 
   /** Sends the launch or repeats it, and waits until the job has started or ended. */
@@ -258,16 +332,11 @@ export class Lease {
     began: number,
     onQueued?: () => void,
   ): Promise<JobView> {
-    const { waits } = this.#demand;
-    const deadline = (launch.job ? undefined : launch.explainedBy) ?? this.#demand.deadline;
+    const deadline = this.#deadline(launch);
     for (let retryAfterMs: number | undefined; ;) {
-      if (waits && launch.delivery.wasSent && now() >= deadline) throw TIMED_OUT;
-      // A free quota grants a permit even if the timeout is too short to reach the leader.
-      const end = launch.delivery.wasSent ? deadline : Math.max(deadline, now() + FAILOVER_MS);
-      const post = { path: "/v1/jobs", body: launch.body, traceparent: this.#demand.traceparent };
-      const answer = await until(waits ? end : Infinity, signal, (signal) =>
-        this.#cluster.calls.send(post, { signal, began, delivery: launch.delivery }),
-      );
+      const sent = launch.first ?? this.#send(launch, signal, began);
+      launch.first = undefined;
+      const answer = await sent;
       if (answer.status === 429 && retryAfterMs) {
         throw decodeError({ ...rejection(answer.status, answer.body), retryAfterMs });
       }
@@ -294,10 +363,11 @@ export class Lease {
     const { quota } = this.#demand;
     const adjust = fit.bind(undefined, estimate, this.#demand, isRefit);
     const definition = await this.#cluster.definitions.current(quota, estimate, adjust);
-    if (!definition) return { cost: estimate.units };
+    if (!definition) return { cost: JSON.stringify(estimate.units) };
     const cost = adjust(definition);
+    const json = JSON.stringify(cost);
     if (this.#cluster.format < BILLING_FORMAT || !this.#reservation) {
-      return { cost, warnings: checkUnits(quota, estimate, definition) };
+      return { cost: json, warnings: checkUnits(quota, estimate, definition) };
     }
     const metered = estimate.isBatch ? { ...estimate, unmetered: undefined } : estimate;
     const warnings = [...checkUnits(quota, metered, definition), ...this.#reservation.warnings];
@@ -307,20 +377,20 @@ export class Lease {
         `quota "${quota}": a batch is charged only when its result is read, so it can overspend a budget`,
       );
     }
-    return { cost, costMax: this.#reservation.choose(cost, definition), warnings };
+    return { cost: json, costMax: this.#reservation.choose(cost, definition), warnings };
   }
 
   #prepare(mayQueue: boolean, { cost, costMax, warnings }: FittedCost = this.#demand): Launch {
     const { quota, tenant, priority, deadline, leaseS, borrows, borrowsAttempt } = this.#demand;
-    const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - now()) / 1000)) : 0;
-    const expiresAt = now() + timeoutS * 1000;
+    const time = deadline < Infinity ? now() : 0;
+    const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - time) / 1000)) : 0;
+    const expiresAt = time + timeoutS * 1000;
     const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
-    const id = randomUUID();
+    const id = newJobId();
     const fields = JSON.stringify({
       quota,
       tenant,
       priority,
-      cost,
       cost_max: costMax,
       borrows,
       borrows_attempt: borrowsAttempt,
@@ -328,17 +398,16 @@ export class Lease {
       queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
     });
     // Nodes recognize the borrowers of release 0.4.0 by their order of fields, with `id` first.
-    const body = `{${PERMIT_FIELDS},"id":"${id}",${fields.slice(1)}`;
+    const body = `{${PERMIT_FIELDS},"id":"${id}",${cost ? `"cost":${cost},` : ""}${fields.slice(1)}`;
     const delivery = { wasSent: false, batch: undefined, epoch: undefined };
     const renewal = new Renewal(this.#cluster, id, leaseS * 1000, delivery);
-    const completion = new Completion(this.#cluster, id, quota, leaseS, delivery);
     const mayEndEarly = this.#demand.estimate && deadline < Infinity;
     const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;
     return {
       id,
       body,
       renewal,
-      completion,
+      first: undefined,
       timeoutChecks: mayEndEarly
         ? new TimeoutChecks(this.#cluster, id, deadline, costMax)
         : undefined,
@@ -346,6 +415,12 @@ export class Lease {
       warnings,
       mayQueue,
       delivery,
+      job: undefined,
     };
   }
+}
+
+function unpack(report: PackedReport): Report {
+  if (typeof report !== "string") return report;
+  return { outcome: "succeeded", cost: report ? (JSON.parse(report) as Cost) : undefined };
 }

@@ -33,31 +33,43 @@ class Group {
   isTrying = false;
   /** Waiters that the cluster refused, in order. They go before the others. */
   readonly returned: Waiter[] = [];
-  readonly waiting = new Set<Waiter>();
+  /** Created on demand, since most groups last for one request. */
+  #waiting: Set<Waiter> | undefined;
 
   constructor(readonly key: string) {}
 
   get hasWaiters(): boolean {
-    return this.returned.length + this.waiting.size > 0;
+    return this.returned.length > 0 || Boolean(this.#waiting?.size);
   }
 
   add(waiter: Waiter, isReturning: boolean): void {
-    if (!isReturning) return void this.waiting.add(waiter);
+    if (!isReturning) return void (this.#waiting ??= new Set()).add(waiter);
     const next = this.returned.findIndex((it) => it.place > waiter.place);
     this.returned.splice(next < 0 ? this.returned.length : next, 0, waiter);
   }
 
   remove(waiter: Waiter): boolean {
-    if (this.waiting.delete(waiter)) return true;
+    if (this.#waiting?.delete(waiter)) return true;
     const at = this.returned.indexOf(waiter);
     if (at >= 0) this.returned.splice(at, 1);
     return at >= 0;
   }
 
   wakeFirst(mayQueue: boolean): void {
-    const [waiter] = this.returned.length > 0 ? this.returned : this.waiting;
+    const [waiter] = this.returned.length > 0 ? this.returned : (this.#waiting ?? []);
     if (waiter && this.remove(waiter)) waiter.resolve(mayQueue);
   }
+}
+
+/** A call's place in a line. */
+export interface Ticket {
+  line: Line;
+  group: Group;
+  place: number;
+  /** Whether it may queue in the cluster, once its turn has come. */
+  turn: Promise<boolean> | boolean;
+  /** How many queued waiters had left when it entered. */
+  dequeued: number;
 }
 
 export class Line {
@@ -80,8 +92,8 @@ export class Line {
 
   constructor(private readonly onEmpty: () => void) {}
 
-  /** Runs `task` in its turn, and again while waiting can help. `deadline` ends only that wait. */
-  async run<T>(key: string, signal: Signal, deadline: number, task: Task<T>): Promise<T> {
+  /** The ticket must be passed to `run` or `finish`. `deadline` ends the wait in this process. */
+  enter(key: string, signal: Signal, deadline: number): Ticket {
     let group = this.#groups.get(key);
     if (!group) this.#groups.set(key, (group = new Group(key)));
     const place = this.#places++;
@@ -91,10 +103,20 @@ export class Line {
     else if (isFirst && group.sent === 0) turn = this.#admit(group, false);
     else turn = this.#wait(group, place, signal, deadline);
     this.#file(group);
+    return { line: this, group, place, turn, dequeued: this.#dequeued };
+  }
 
-    for (;;) {
+  /** Ends a call that could have queued, and was granted at once. */
+  finish({ group }: Ticket): void {
+    this.#leave(group, true, true);
+  }
+
+  /** Runs `task` in its turn, and again while waiting can help. */
+  async run<T>(ticket: Ticket, signal: Signal, deadline: number, task: Task<T>): Promise<T> {
+    const { group, place } = ticket;
+    for (let { turn } = ticket; ;) {
       const mayQueue = typeof turn === "boolean" ? turn : await turn;
-      const dequeued = this.#dequeued;
+      const dequeued = typeof turn === "boolean" ? ticket.dequeued : this.#dequeued;
       let isQueued = false;
       const onQueued = () => {
         if (!isQueued) this.#queued++;
@@ -206,6 +228,7 @@ export class Line {
   }
 
   #advance(): void {
+    if (this.#absent.size + this.#present.size === 0) return;
     for (const turns of [this.#absent, this.#present]) {
       for (const group of turns) {
         if (!this.#hasRoom(group)) break;
@@ -244,11 +267,11 @@ export class Line {
 
 function include<T>(set: Set<T>, item: T, isIncluded: boolean): void {
   if (isIncluded) set.add(item);
-  else set.delete(item);
+  else if (set.size > 0) set.delete(item);
 }
 
 /** Takes and a lender's borrowers do not wait behind permits that need other slots. */
 export const groupOf = (
   kind: `permit ${string}` | `borrower ${string}` | "take",
-  { tenant, priority }: Demand,
+  { tenant, priority }: Pick<Demand, "tenant" | "priority">,
 ) => `${kind} ${priority ?? ""} ${tenant ?? ""}`;

@@ -8,6 +8,7 @@ import type {
   Call,
   Connection,
   FromWorker,
+  Grant,
   JobView,
   RateLeft,
   RawResponse,
@@ -21,7 +22,8 @@ import { bodyOf, takeOutcome } from "./answer";
 import { Cluster } from "./cluster";
 import { WorkerLoop } from "./handlers/worker-loop";
 import { Lease } from "./lease";
-import { LongWaits } from "./long-waits";
+import { LongWaits, type Wait } from "./long-waits";
+import { release } from "./release";
 import type { SentRequest } from "./sender";
 import { ABORTED, Signal } from "./signal";
 import { submit } from "./submit";
@@ -156,25 +158,44 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
       workerLoops.set(call[1], loop);
       return loop.run(signal);
     }
-    case "release":
-      return leases.take(call[3])?.release(call[4]);
-    case "acquire": {
-      const [, , , id, demand, report] = call;
-      const held = leases.take(id);
-      const start = async () => {
-        const lease =
-          held ?? new Lease(cluster, demand, (event, reason) => post([event, id, reason]));
-        const wait = waits.add(call[1], demand.quota);
-        const grant = await (report
-          ? lease.requeue(report, signal, wait)
-          : lease.acquire(signal, wait));
-        leases.set(id, lease);
-        return grant;
-      };
-      // A held lease must be ended, even in an outage.
-      return held ? start() : cluster.unlessDown(quotaPath(demand.quota), signal, start);
+    case "release": {
+      const released = call[3].map((id) => leases.take(id));
+      return release(cluster, released, call[4], settler(call[1]));
     }
+    case "acquire":
+      return acquire(cluster, waits.add(call[1], call[5]), call, signal);
   }
+}
+
+function acquire(
+  cluster: Cluster,
+  wait: Wait,
+  call: Extract<Call, { 0: "acquire" }>,
+  signal: Signal,
+): Promise<Grant> {
+  const {
+    3: id,
+    4: report,
+    5: quota,
+    6: cost,
+    7: tenant,
+    8: priority,
+    9: waits,
+    10: deadline,
+    11: leaseS,
+  } = call;
+  const demand = { quota, cost, tenant, priority, waits, deadline, leaseS, ...call[12] };
+  const held = leases.take(id);
+  const start = () => {
+    const lease = held ?? new Lease(cluster, demand, (event, reason) => post([event, id, reason]));
+    const granted = report ? lease.requeue(report, signal, wait) : lease.acquire(signal, wait);
+    return granted.then((grant) => {
+      leases.set(id, lease);
+      return grant;
+    });
+  };
+  // A held lease must be ended, even in an outage.
+  return held || !cluster.outage ? start() : cluster.unlessDown(quotaPath(quota), signal, start);
 }
 
 function awaitResponse(id: number, sent: Sent): SentRequest {
@@ -209,7 +230,8 @@ async function exit(reports: Map<number, Report>, done: Int32Array): Promise<voi
     // The process survives the signal if it is a container's first process.
     lease.lose(error.message);
     // Without a report, the grant has not reached the application.
-    void lease.release(reports.get(id) ?? { outcome: "unused" });
+    onStarted();
+    lease.release(reports.get(id) ?? { outcome: "unused" }, onFinished);
   }
   await allFinished();
   Atomics.store(done, 0, 1);

@@ -2,6 +2,8 @@
 import { randomUUID } from "node:crypto";
 
 export const ITEM_LENGTH_MAX = 64 * 1024;
+/** Four hexadecimal digits. */
+const IDS_PER_PREFIX = 0x10000;
 
 /** A POST that is safe to repeat. Its path and key need no escaping in JSON. */
 export interface Post {
@@ -22,6 +24,16 @@ export const keyed = (path: string, body: string | undefined): Post => ({
   body,
   idempotencyKey: (keyPrefix ??= `${randomUUID()}-`) + (keys++).toString(36),
 });
+
+let idPrefix = "";
+let ids = 0;
+
+/** A UUID that ends in a counter. It is cheaper to make than a random one, and to index. */
+export function newJobId(): string {
+  const count = ids++ % IDS_PER_PREFIX;
+  if (count === 0) idPrefix = randomUUID().slice(0, -4);
+  return idPrefix + (IDS_PER_PREFIX + count).toString(16).slice(1);
+}
 
 export const needsOwnRoute = ({ path, body = "" }: Post) =>
   path.length + body.length > ITEM_LENGTH_MAX || hasLoneSurrogate(body);

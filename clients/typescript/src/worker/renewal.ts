@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError } from "../errors";
-import { jobPath, type JobView, type SharedTime } from "../protocol";
+import { jobPath, type JobView } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
 import { bodyOf } from "./answer";
@@ -27,6 +27,9 @@ export type Holder = (event: "lost" | "unrenewed", reason: string) => void;
 
 export const hasEnded = (error: unknown) =>
   error instanceof ApiError && ENDED_CODES.includes(error.code);
+
+/** A slot of shared memory with a time, which a blocked thread can read. */
+type SharedTime = [page: BigInt64Array, slot: number];
 
 let lastSlot: SharedTime | undefined;
 
@@ -110,7 +113,8 @@ export class Renewal {
   readonly #leaseMs: number;
   readonly #schedule: Schedule;
   readonly #key: number;
-  readonly #stopped = new Signal();
+  /** Created by the first heartbeat, which most permits never need. */
+  #stopped: Signal | undefined;
   /** When the last successful launch or heartbeat was sent. The lease counts from there. */
   #renewedAt = -Infinity;
   #isRenewing = false;
@@ -185,7 +189,7 @@ export class Renewal {
 
   stop(): void {
     this.requeue();
-    this.#stopped.abort(ABORTED);
+    this.#stopped?.abort(ABORTED);
     this.#schedule.delete(this.#key);
   }
 
@@ -194,8 +198,9 @@ export class Renewal {
     if (this.#isRenewing) return;
     this.#isRenewing = true;
     const path = `${jobPath(this.#id)}/heartbeat`;
-    const options = { signal: this.#stopped, persistMs: this.#leaseMs, follows: this.#launch };
-    while (!this.#stopped.reason) {
+    const signal = (this.#stopped ??= new Signal());
+    const options = { signal, persistMs: this.#leaseMs, follows: this.#launch };
+    while (!signal.reason) {
       const attempt = this.#attempt;
       try {
         const body = JSON.stringify({ attempt });

@@ -74,9 +74,10 @@ export async function take(
 
   try {
     const group = groupOf("take", demand);
-    await until(deadline, signal, (signal) =>
-      cluster.line(quota).run(group, signal, Infinity, (onQueued) => wait(signal, onQueued)),
-    );
+    await until(deadline, signal, (signal) => {
+      const ticket = cluster.line(quota).enter(group, signal, Infinity);
+      return ticket.line.run(ticket, signal, Infinity, (onQueued) => wait(signal, onQueued));
+    });
   } catch (error) {
     const mayWait = delivery.wasSent || delivery.batch !== undefined;
     if (error !== TIMED_OUT) {

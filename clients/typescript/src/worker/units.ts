@@ -166,7 +166,7 @@ export function refunded(cost: Cost, definition: Definition): Cost {
 /** Also lowers each amount to the most that can ever be granted. Settlement charges the rest. */
 export function fit(
   estimate: PresetCost,
-  { tenant, priority = 0 }: Demand,
+  { tenant, priority = 0 }: Pick<Demand, "tenant" | "priority">,
   isRefit: boolean,
   definition: Definition,
 ) {
