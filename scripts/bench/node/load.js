@@ -16,6 +16,8 @@ Workloads for fermata (http://HOST:PORT):
   permit       acquire(), then release()
   permit-contended
                the same with 20 slots, each held for 50 ms
+  permit-metered
+               a permit with a tenant, a cost, three sliding rates and settle()
 Workloads for Redis (redis://HOST:PORT):
   add          BullMQ's add(), or addBulk() with --batch
   consume      rate-limiter-flexible's consume() from a fixed window
@@ -26,6 +28,8 @@ Workloads for Redis (redis://HOST:PORT):
   semaphore    redis-semaphore's acquire(), then release()
   semaphore-contended
                the same with 20 slots, each held for 50 ms
+  semaphore-metered
+               a semaphore with consume() from three fixed windows, and reward() to two of them
 
 Options:
   --clients N        calls in flight (default 256)

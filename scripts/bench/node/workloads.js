@@ -60,6 +60,9 @@ function connectLimiter(options, points, storeClient = connectRedis(options)) {
   return new RateLimiterRedis({ storeClient, points, duration: 3600 });
 }
 
+// Each release of a semaphore is one ZREM.
+const releases = async (redis) => Number(/cmdstat_zrem:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1] ?? 0);
+
 const tenantOf = (call) => `tenant-${call % TENANTS}`;
 const costOf = (call) => 1 + (call % COST_MAX);
 
@@ -127,6 +130,25 @@ export const workloads = {
     };
   },
 
+  async 'permit-metered'({ url }) {
+    const tokens = (unit) => `${unit}=${TOKENS_PER_HOUR}/1m`;
+    const quota = await connectFermata(url).defineQuota(NAME, {
+      max: JOBS_MAX,
+      rate: [`${TAKES_PER_HOUR}/1m`, tokens('tokens')],
+      perTenant: { rate: tokens('tokens') },
+    });
+    let calls = 0;
+    return {
+      async call() {
+        const [tenant, actual] = [tenantOf(calls), costOf(calls++)];
+        const permit = await quota.acquire({ tenant, cost: { tokens: 2 * actual } });
+        permit.settle({ tokens: actual });
+        await permit.release();
+      },
+      count: async () => (await stats(url)).succeeded,
+    };
+  },
+
   async add(options) {
     const { batch, data } = options;
     const queue = await connectQueue(options);
@@ -167,6 +189,23 @@ export const workloads = {
     return this.semaphore(options, CONTENDED);
   },
 
+  async 'semaphore-metered'(options) {
+    const { Semaphore } = require('redis-semaphore');
+    const redis = connectRedis(options);
+    const limiter = connectLimiter(options, TOKENS_PER_HOUR, redis);
+    let calls = 0;
+    return {
+      async call() {
+        const [keys, actual] = [[`${NAME}-tokens`, `${NAME}-${tenantOf(calls)}`], costOf(calls++)];
+        const semaphore = new Semaphore(redis, NAME, JOBS_MAX);
+        const estimated = keys.map((key) => limiter.consume(key, 2 * actual));
+        await Promise.all([semaphore.acquire(), limiter.consume(NAME), ...estimated]);
+        await Promise.all([semaphore.release(), ...keys.map((key) => limiter.reward(key, actual))]);
+      },
+      count: () => releases(redis),
+    };
+  },
+
   async semaphore(options, { slots = JOBS_MAX, workMs } = {}) {
     const { Semaphore } = require('redis-semaphore');
     const redis = connectRedis(options);
@@ -178,8 +217,7 @@ export const workloads = {
         if (workMs) await delay(workMs);
         await semaphore.release();
       },
-      // Each release is one ZREM.
-      count: async () => Number(/cmdstat_zrem:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1] ?? 0),
+      count: () => releases(redis),
     };
   },
 

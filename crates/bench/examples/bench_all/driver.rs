@@ -37,6 +37,7 @@ pub(crate) enum Call {
     NodeTenantTake,
     NodeFamilyTake,
     NodePermit,
+    NodeMeteredPermit,
     NodeContended,
     PythonTake,
     NodeWorker,
@@ -49,6 +50,7 @@ pub(crate) enum Call {
     FlexibleTenants,
     FlexibleFamily,
     Semaphore,
+    SemaphoreMetered,
     SemaphoreContended,
     LimitsHit,
 }
@@ -89,6 +91,7 @@ impl Call {
             | Self::NodeFamilyTake
             | Self::NodeContended
             | Self::NodePermit
+            | Self::NodeMeteredPermit
             | Self::NodeWorker
             | Self::PythonWorker
             | Self::PythonTake => "fermata",
@@ -99,6 +102,7 @@ impl Call {
             Self::FlexibleConsume | Self::FlexibleTenants | Self::FlexibleFamily => {
                 "rate-limiter-flexible"
             }
+            Self::SemaphoreMetered => "redis-semaphore and rate-limiter-flexible",
             Self::LimitsHit => "limits",
         }
     }
@@ -109,6 +113,7 @@ impl Call {
             Self::NodeTake => node("take"),
             Self::NodeTenantTake => node("take-tenants"),
             Self::NodePermit => node("permit"),
+            Self::NodeMeteredPermit => node("permit-metered"),
             Self::NodeFamilyTake => node("take-family"),
             Self::NodeContended => node("permit-contended"),
             Self::PythonTake => python("take"),
@@ -121,6 +126,7 @@ impl Call {
             Self::FlexibleConsume => node("consume"),
             Self::FlexibleTenants => node("consume-tenants"),
             Self::Semaphore => node("semaphore"),
+            Self::SemaphoreMetered => node("semaphore-metered"),
             Self::FlexibleFamily => node("consume-family"),
             Self::SemaphoreContended => node("semaphore-contended"),
             Self::LimitsHit => python("hit"),

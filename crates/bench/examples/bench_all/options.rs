@@ -33,6 +33,7 @@ pub(crate) enum Row {
     NodeTenantTake,
     NodeFamilyTake,
     NodePermit,
+    NodeMeteredPermit,
     NodeContended,
     OneNode,
     NodeLoneTake,

@@ -98,6 +98,11 @@ const NODE_PERMIT: Pair = Pair {
     targets: &[AtLeast(1.0)],
     fixed_load: 500,
 };
+const NODE_METERED_PERMIT: Pair = Pair {
+    title: "Node.js permits with a tenant, a cost, three rates and a settlement",
+    calls: [Call::NodeMeteredPermit, Call::SemaphoreMetered],
+    ..NODE_PERMIT
+};
 
 impl Pair {
     fn throughput(&self) -> Comparison {
@@ -213,6 +218,7 @@ impl Row {
             Row::NodeLoneTake => NODE_TENANT_TAKE.one_at_a_time(&[AtLeast(0.33)]),
             Row::PythonTake => PYTHON_TAKE.throughput(),
             Row::NodePermit => NODE_PERMIT.throughput(),
+            Row::NodeMeteredPermit => NODE_METERED_PERMIT.throughput(),
             Row::NodeFamilyTake => NODE_FAMILY_TAKE.throughput(),
             Row::NodeContended => compare(
                 "Node.js permits, 20 slots, 256 callers and 50 ms of work",
