@@ -102,3 +102,26 @@ test("without a waiter in the cluster, each call gets QueueFull from one attempt
   await Promise.all(times(600, acquire));
   assert.equal(cluster.bodies("/v1/jobs").length, 600);
 });
+
+test("timeout in this process during an election does not fail open", async (t) => {
+  let failures = 0;
+  const cluster = await node(t, ({ path, body }) => {
+    // The fifth attempt is at least 75 ms after the first.
+    if (path.endsWith("/charge")) return ++failures < 5 && [503, { code: "no_leader" }, {}];
+    if (!body?.confirm && !path.endsWith("/take")) return undefined;
+    return path === "/v1/jobs" ? QUEUED : [202, { id: `take-${cluster.requests.length}` }];
+  });
+  const quota = new Fermata({ url: cluster.url, failOpen: true }).quota("q");
+  const controller = new AbortController();
+  const { signal } = controller;
+  const queued = [quota.take({ signal }), ...times(257, () => quota.acquire({ signal }))];
+  const left = Promise.allSettled(queued);
+  await eventually(() => cluster.bodies("/v1/jobs").length === 257);
+  const charged = quota.charge();
+  await eventually(() => failures > 0);
+  const timeoutMs = 5;
+  const late = [quota.acquire({ timeoutMs }), quota.take({ timeoutMs })];
+  await Promise.all([charged, ...late.map((it) => assert.rejects(it, QuotaTimeout))]);
+  controller.abort();
+  await left;
+});

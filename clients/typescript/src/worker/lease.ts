@@ -243,7 +243,9 @@ export class Lease {
       const { quota } = this.#demand;
       const wasAccepted = Boolean(launch?.wasQueued || launch?.job);
       const cause =
-        error === TIMED_OUT ? this.#cluster.timeoutError(quota, isAnswered, wasAccepted) : error;
+        error === TIMED_OUT
+          ? await this.#cluster.timeoutError(quota, isAnswered, wasAccepted)
+          : error;
       throw launch?.timeoutChecks ? launch.timeoutChecks.explained(quota, cause) : cause;
     }
   }

@@ -5,6 +5,8 @@ import type { FermataError } from "../errors";
 export const RESPONSE_MS = 3000;
 /** Long enough to give up on one silent node and ask another. */
 export const FAILOVER_MS = RESPONSE_MS + 2000;
+/** A failure at the end of a wait gets this long to pass, so that an election is no outage. */
+export const ELECTION_MS = 2000;
 /** The least time for an attempt, however little its call has left. */
 export const ATTEMPT_MS_MIN = 1000;
 export const REPLACED = "it was replaced by another at the same address";

@@ -17,7 +17,7 @@ import { hedged } from "./hedge";
 import { HandshakeError, Http, type HttpResponse } from "./http";
 import { Nodes } from "./nodes";
 import { Outage, unavailable } from "./outage";
-import { ATTEMPT_MS_MIN, FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs } from "./retry";
+import { ATTEMPT_MS_MIN, ELECTION_MS, FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs } from "./retry";
 import { REPLACED, RESPONSE_MS, type Retry } from "./retry";
 import { Semaphore } from "./semaphore";
 import { ABORTED, Signal } from "./signal";
@@ -35,6 +35,7 @@ const ASK_TIMEOUT_MS = 500;
 const HEDGED_MS_MAX = 3_600_000;
 /** The connections for requests that cannot be batched. */
 const LONE_REQUESTS_MAX = 64;
+const RECOVERY_CHECK_MS = 20;
 const TIMEOUT_FIRST =
   "the call's timeout ended before the cluster responded; slow disks need a longer one";
 
@@ -157,11 +158,20 @@ export class Sender {
   }
 
   /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */
-  timeoutError(quota: string, isAnswered: boolean, wasQueued = true): FermataError {
-    const isSilent = !isAnswered && (!wasQueued || this.#respondedAt < now() - RESPONSE_MS);
+  async timeoutError(quota: string, isAnswered: boolean, wasQueued = true): Promise<FermataError> {
+    await this.#awaitRecovery();
     if (this.#failure) return this.unavailable();
+    const isSilent = !isAnswered && (!wasQueued || this.#respondedAt < now() - RESPONSE_MS);
     if (isSilent) return new Unavailable(TIMEOUT_FIRST);
     return new QuotaTimeout(`quota "${quota}" had no room before the timeout`);
+  }
+
+  /** Gives the current failure, if any, the time of an election to end. */
+  async #awaitRecovery(): Promise<void> {
+    const limitMs = Math.min(ELECTION_MS, this.#connection.unavailableTimeoutMs);
+    const endsAt = (this.#failure?.firstAt ?? 0) + limitMs;
+    while (this.#failure && now() < endsAt && !this.outage?.isConfirmed)
+      await sleep(RECOVERY_CHECK_MS);
   }
 
   /** A bad certificate is not an outage, so it must not fail open. */

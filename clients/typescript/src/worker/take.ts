@@ -85,13 +85,13 @@ export async function take(
       else if (mayWait && signal.reason) await briefly(withdraw(), undefined, WITHDRAWAL_WAIT_MS);
       throw error;
     }
-    if (!hasEntered) throw cluster.timeoutError(quota, true);
+    if (!hasEntered) throw await cluster.timeoutError(quota, true);
     // A take that was never sent gets one chance, but must not be charged after its caller left.
     const tryOnce = (signal: Signal) => failureOf(cluster.calls.send(post, { signal }));
     const failure = await (mayWait
       ? briefly(withdraw(), TIMED_OUT, FAILOVER_MS)
       : until(now() + FAILOVER_MS, signal, tryOnce));
     if (failure instanceof FermataError) throw failure;
-    if (failure) throw cluster.timeoutError(quota, false, wasQueued);
+    if (failure) throw await cluster.timeoutError(quota, false, wasQueued);
   }
 }
