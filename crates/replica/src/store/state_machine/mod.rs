@@ -24,7 +24,7 @@ pub(crate) use snapshot_builder::Pace;
 pub use snapshot_builder::SnapshotBuilder;
 
 use self::digest_history::DigestHistory;
-use self::duration::{QUICK_ITEMS_MAX, is_quick};
+use self::duration::{ApplyTimes, routine_items};
 use self::size::SizeTracker;
 use self::summary::Summary;
 use super::database::Recovered;
@@ -45,10 +45,13 @@ use openraft::{EntryPayload, OptionalSend};
 use std::io;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 use tokio::sync::{Notify, broadcast, watch};
 
 /// Rows that a snapshot reads per lock acquisition; takes well under a millisecond.
 pub const ROWS_PER_STEP: usize = 500;
+/// About half a millisecond of work. It counts items, so that the simulation stays deterministic.
+const ITEMS_PER_YIELD: usize = 100;
 /// How many events a subscriber may lag before it must reread the state.
 pub const EVENTS_MAX: usize = 4_096;
 
@@ -93,6 +96,7 @@ struct Machine {
     size: SizeTracker,
     /// The size of all entries applied since startup.
     applied_bytes: u64,
+    apply_times: ApplyTimes,
     history: DigestHistory,
     /// The newest state format that this node supports.
     format_max: u32,
@@ -213,6 +217,7 @@ impl StateMachine {
             growth: Growth::default(),
             peak_bytes: 0,
             size: SizeTracker::default(),
+            apply_times: ApplyTimes::default(),
             applied_bytes: 0,
             history: DigestHistory::default(),
             format_max: FORMAT_LATEST,
@@ -305,8 +310,16 @@ impl StateMachine {
             EntryPayload::Blank => None,
             EntryPayload::Normal(proposal) => {
                 decoded = proposal.take_entry()?;
-                let is_quick = is_quick(&machine.pool, &decoded);
-                let mut apply = || machine.pool.apply_traced(entry.log_id.index, &decoded);
+                let items = routine_items(&machine.pool, &decoded);
+                let is_quick = items.is_some_and(|items| machine.apply_times.is_quick(items));
+                let mut apply = || {
+                    let began = Instant::now();
+                    let applied = machine.pool.apply_traced(entry.log_id.index, &decoded);
+                    if let Some(items) = items {
+                        machine.apply_times.record(items, began.elapsed());
+                    }
+                    applied
+                };
                 let (applied, traces) = if is_quick { apply() } else { long_work(apply) };
                 self.shared.summarize(&machine.pool);
                 if machine.pool.has_due_steps() {
@@ -416,7 +429,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut items = 0;
         while let Some((entry, responder)) = entries.try_next().await? {
             // A node that catches up gets thousands of quick entries at once.
-            if items >= QUICK_ITEMS_MAX {
+            if items >= ITEMS_PER_YIELD {
                 items = 0;
                 tokio::task::yield_now().await;
             }
