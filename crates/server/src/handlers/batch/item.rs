@@ -11,7 +11,7 @@ use fermata_pool::trace::TraceContext;
 use http::Uri;
 use serde::de::DeserializeOwned;
 
-use super::permits::ParsedPermit;
+use super::permits::PermitTemplates;
 use crate::convert::{from_api, takes};
 use crate::handlers::jobs::launch::single::{IdSource, SingleLaunch};
 use crate::handlers::operation::Operation;
@@ -75,12 +75,11 @@ pub(super) struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    /// `last` is the batch's previous launch, if that was a permit's.
     pub(super) fn item<'a>(
         &self,
         item: &ItemRequest<'a>,
         place: usize,
-        last: &mut Option<ParsedPermit<'a>>,
+        permits: &mut PermitTemplates<'a>,
     ) -> Item {
         let (path, query) = item.path.split_once('?').unwrap_or((&item.path, ""));
         let bytes = item.body.map_or(0, |body| body.get().len());
@@ -93,7 +92,14 @@ impl Parser<'_> {
         };
         let operation = (self.authorize)(route, self.principal).and_then(|()| {
             let timeout_s = timeout_s(kind, query)?;
-            Ok(self.operation(kind, &extract::decode_id(id)?, timeout_s, item, place, last)?)
+            Ok(self.operation(
+                kind,
+                &extract::decode_id(id)?,
+                timeout_s,
+                item,
+                place,
+                permits,
+            )?)
         });
         Item {
             route,
@@ -109,7 +115,7 @@ impl Parser<'_> {
         timeout_s: u64,
         item: &ItemRequest<'a>,
         place: usize,
-        last: &mut Option<ParsedPermit<'a>>,
+        permits: &mut PermitTemplates<'a>,
     ) -> Result<Operation, ProblemDetails> {
         let (app, principal) = (self.app, self.principal);
         let body = item.body.map_or("", |body| body.get());
@@ -122,11 +128,11 @@ impl Parser<'_> {
                 };
                 let own = item.traceparent.as_deref().and_then(TraceContext::parse);
                 let trace = own.or(self.trace).filter(|_| self.keeps_traces);
-                if let Some(launch) = last.as_ref().and_then(|last| last.launch_like(body, trace)) {
+                if let Some(launch) = permits.launch(body, trace) {
                     return Ok(Operation::Launch(launch));
                 }
                 let launch = SingleLaunch::new(app, parse(body.as_bytes())?, body, source, trace)?;
-                *last = ParsedPermit::new(body, &launch);
+                permits.add(body, &launch);
                 Operation::Launch(launch)
             }
             Kind::Take => {

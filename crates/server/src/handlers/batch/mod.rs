@@ -30,6 +30,7 @@ use tokio::time::Instant;
 pub(crate) use self::item::Authorize;
 use self::item::{Item, Parser};
 use self::output::Output;
+use self::permits::PermitTemplates;
 use crate::handlers::jobs::launch::response::Form;
 use crate::handlers::operation::{Operation, Runner};
 use crate::idempotency::job_id::IdSeed;
@@ -102,8 +103,9 @@ fn parse_items(parser: &Parser<'_>, body: &[u8]) -> Result<Vec<Item>, ProblemDet
         let detail = format!("invalid requests: got 0 items, expected 1 to {REQUESTS_MAX}");
         return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("requests"));
     }
-    let (requests, mut last) = (requests.iter().enumerate(), None);
-    let items = Vec::from_iter(requests.map(|(place, item)| parser.item(item, place, &mut last)));
+    let (requests, mut permits) = (requests.iter().enumerate(), PermitTemplates::default());
+    let items =
+        Vec::from_iter(requests.map(|(place, item)| parser.item(item, place, &mut permits)));
     let takes: usize = items
         .iter()
         .map(|item| match &item.operation {
