@@ -26,6 +26,9 @@ impl Pool {
     #[doc(hidden)]
     #[must_use]
     pub fn ahead_in_other_events(&self, number: JobNumber) -> Option<(u64, &str)> {
+        if !self.waiters.managed().has_lane_heads() {
+            return None;
+        }
         let (job, view) = (self.gates().applicant(number)?, self.waiters_view());
         let (earlier, tenant) = (0..job.seniority(), job.queue.tenant.as_ref());
         let heads = self.waiters.managed().lane_heads(job.pool, tenant, earlier);

@@ -33,7 +33,7 @@ pub(super) fn line(
 fn note(pool: &Pool, executor: Executor, note: &Note, visibility: &Visibility) -> String {
     match note {
         Note::Delayed => "submitted with a delay".to_owned(),
-        Note::Queued(why) => format!("queued: {}", why.code()),
+        Note::Queued(why) => ["queued: ", why.code()].concat(),
         Note::QueuedBehind => "queued behind others".to_owned(),
         Note::Started { attempt, server } => match server {
             Some(server) => format!("attempt {attempt} started on {server}"),

@@ -58,16 +58,22 @@ impl Pool {
     /// # Errors
     /// Returns the first field that names another window.
     pub fn check_report(&self, job: &str, report: &Report) -> Result<(), InvalidField> {
-        let number = self.jobs.number_of_job(job);
-        let Some((job, pool)) = number.and_then(|number| self.reporting_job(number)) else {
+        let Some(number) = self.jobs.number_of_job(job) else {
+            return Ok(());
+        };
+        // An edit of the quota may have removed a rate that the launch named.
+        let launched = &self.jobs.launch_options(number).costs;
+        let is_new = |cost: &&Cost| launched.iter().all(|it| it.window != cost.window);
+        let mut costs = report.costs.iter().filter(is_new).peekable();
+        // Most reports settle only what the launch named, and listing a job's windows is costly.
+        if costs.peek().is_none() && report.throttle.is_none() {
+            return Ok(());
+        }
+        let Some((job, pool)) = self.reporting_job(number) else {
             return Ok(());
         };
         let windows = JobWindows::new(self.gates(), &job, &pool);
         let names = || windows.rates.iter().map(|it| &*it.name);
-        // An edit of the quota may have removed a rate that the launch named.
-        let launched = &windows.job.options().costs;
-        let is_new = |cost: &&Cost| launched.iter().all(|it| it.window != cost.window);
-        let costs = report.costs.iter().filter(is_new);
         check_names(&job, &pool, &windows.rates, costs)?;
         match report.throttle.as_ref().and_then(|it| it.window.as_deref()) {
             Some(window) if !windows.can_back_off(window) => {

@@ -127,30 +127,23 @@ pub(crate) fn check_names<'a>(
     windows: &[JobWindow<'_>],
     mut costs: impl Iterator<Item = &'a Cost>,
 ) -> Result<(), InvalidField> {
-    let units = job
-        .quota
-        .as_ref()
-        .map(|_| BTreeSet::from_iter(job.levels().flat_map(|level| level.stored.quota.units())));
     let names = || windows.iter().map(|window| &*window.name);
+    let is_of_quota = |name: &str| name == pool || name == UNIT_DEFAULT || job.records(name);
     let is_known = |name: &str| {
-        names().any(|window| window == name)
-            || units
-                .as_ref()
-                .is_some_and(|units| units.contains(name) || name == pool)
+        names().any(|window| window == name) || (job.quota.is_some() && is_of_quota(name))
     };
     let Some(Cost { window, .. }) = costs.find(|cost| !is_known(&cost.window)) else {
         return Ok(());
     };
-    Err(match units.filter(|_| is_unit(window)) {
-        Some(units) => {
-            let allowed = format!(
-                "one of the quota's units: {}",
-                Vec::from_iter(units).join(", ")
-            );
-            InvalidField::new("cost", format!("\"{window}\""), allowed)
-        }
-        None => unknown_window("cost", window, names()),
-    })
+    if job.quota.is_none() || !is_unit(window) {
+        return Err(unknown_window("cost", window, names()));
+    }
+    let units = BTreeSet::from_iter(job.levels().flat_map(|level| level.stored.quota.units()));
+    let allowed = format!(
+        "one of the quota's units: {}",
+        Vec::from_iter(units).join(", ")
+    );
+    Err(InvalidField::new("cost", format!("\"{window}\""), allowed))
 }
 
 impl Quota {

@@ -387,6 +387,10 @@ impl ManagedHeads {
         heads.filter_map(|(.., job)| self.get(*job))
     }
 
+    pub(crate) fn has_lane_heads(&self) -> bool {
+        !self.by_age.is_empty()
+    }
+
     pub(super) fn set_next_fit(&mut self, job: JobNumber, at: Option<Instant>) {
         if let Some(head) = self.heads.get_mut(&job).filter(|head| head.next_fit != at) {
             let before = core::mem::replace(&mut head.next_fit, at);
