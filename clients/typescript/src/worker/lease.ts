@@ -9,82 +9,34 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../errors";
 import { BILLING_FORMAT, decodeError } from "../protocol";
-import type {
-  Cost,
-  Grant,
-  JobView,
-  PackedReport,
-  PermitDemand,
-  PresetCost,
-  Report,
-} from "../protocol";
+import type { Cost, Grant, JobView, PackedReport, PresetCost, Report } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf, isSuccess, rejection } from "./answer";
-import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { Completion, successPost } from "./completion";
 import { groupOf, type Ticket } from "./line";
-import { EarlyTimeout, TimeoutChecks } from "./early-timeout";
+import { EarlyTimeout } from "./early-timeout";
+import { type FittedCost, type Launch, type LeaseDemand, newLaunch } from "./launch";
 import type { Wait } from "./long-waits";
-import { newJobId } from "./post";
-import { type Holder, Renewal } from "./renewal";
+import type { Holder } from "./renewal";
 import { Reservation } from "./reservation";
 import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";
 import { budgetUnits, checkUnits, counted, fit, isCostError } from "./units";
 
-/** A timeout may be this much late if the cluster, which counts whole seconds, then explains it. */
-const ROUNDING_MS_MAX = 250;
-/** How long to wait for that explanation. */
-const EXPLANATION_MS = 1000;
 const RELAUNCH_PAUSE_MS = 250;
 const UNEXPLAINED_REASONS = ["cancelled", "lease_expired"];
-/** What the launches of all permits share, as JSON without the braces. */
-const PERMIT_FIELDS = JSON.stringify({
-  executor: "caller",
-  confirm: true,
-  // No one would run a retry that the job inherits from the cluster's settings.
-  limits: [{ type: "retry", amount: 0, duration: 0 }],
-}).slice(1, -1);
-
-/** One job. Every repeat of its launch must have the same body. */
-interface Launch {
-  delivery: Delivery;
-  wasQueued?: boolean;
-  id: string;
-  body: string;
-  renewal: Renewal;
-  /** The first request, until `#poll` takes its result. */
-  first: Promise<Answer> | undefined;
-  timeoutChecks: TimeoutChecks | undefined;
-  /** When to give up, if the cluster should report the timeout before that. */
-  explainedBy?: number;
-  warnings?: string[];
-  mayQueue: boolean;
-  /** The job as it was granted. */
-  job?: JobView;
-}
-
-/** The cost is JSON text. */
-type Demand = Omit<PermitDemand, "cost"> & { cost?: string };
-
-interface FittedCost {
-  cost?: string;
-  costMax?: Cost;
-  warnings?: string[];
-}
-
 export class Lease {
   readonly #cluster: Cluster;
-  readonly #demand: Demand;
+  readonly #demand: LeaseDemand;
   readonly #holder: Holder;
   readonly #reservation: Reservation | undefined;
   /** Set by `acquire` and `requeue`, with which every wait begins. */
   #waiting!: Wait;
   #launch: Launch | undefined;
 
-  constructor(cluster: Cluster, demand: Demand, holder: Holder) {
+  constructor(cluster: Cluster, demand: LeaseDemand, holder: Holder) {
     this.#cluster = cluster;
     this.#demand = demand;
     this.#holder = holder;
@@ -97,7 +49,7 @@ export class Lease {
     const ticket = this.#enter(signal);
     const wait = () => this.#orWithdraw(signal, () => this.#waitInTurn(ticket, signal, began));
     if (this.#reservation || (ticket && ticket.turn !== true)) return wait();
-    const launch = (this.#launch = this.#prepare(Boolean(ticket)));
+    const launch = (this.#launch = newLaunch(this.#cluster, this.#demand, Boolean(ticket)));
     launch.first = this.#send(launch, signal, began);
     return launch.first.then((answer) => {
       const job = answer.body as JobView;
@@ -258,7 +210,9 @@ export class Lease {
   ): Promise<Grant> {
     const { quota, estimate } = this.#demand;
     for (let hasRefitted = false; ;) {
-      const launch = (this.#launch ??= this.#prepare(
+      const launch = (this.#launch ??= newLaunch(
+        this.#cluster,
+        this.#demand,
         mayQueue,
         estimate && (await this.#fit(estimate, hasRefitted)),
       ));
@@ -380,45 +334,6 @@ export class Lease {
       );
     }
     return { cost: json, costMax: this.#reservation.choose(cost, definition), warnings };
-  }
-
-  #prepare(mayQueue: boolean, { cost, costMax, warnings }: FittedCost = this.#demand): Launch {
-    const { quota, tenant, priority, deadline, leaseS, borrows, borrowsAttempt } = this.#demand;
-    const time = deadline < Infinity ? now() : 0;
-    const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - time) / 1000)) : 0;
-    const expiresAt = time + timeoutS * 1000;
-    const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
-    const id = newJobId();
-    const fields = JSON.stringify({
-      quota,
-      tenant,
-      priority,
-      cost_max: costMax,
-      borrows,
-      borrows_attempt: borrowsAttempt,
-      lease_s: leaseS,
-      queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
-    });
-    // Nodes recognize the borrowers of release 0.4.0 by their order of fields, with `id` first.
-    const body = `{${PERMIT_FIELDS},"id":"${id}",${cost ? `"cost":${cost},` : ""}${fields.slice(1)}`;
-    const delivery = { wasSent: false, batch: undefined, epoch: undefined };
-    const renewal = new Renewal(this.#cluster, id, leaseS * 1000, delivery);
-    const mayEndEarly = this.#demand.estimate && deadline < Infinity;
-    const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;
-    return {
-      id,
-      body,
-      renewal,
-      first: undefined,
-      timeoutChecks: mayEndEarly
-        ? new TimeoutChecks(this.#cluster, id, deadline, costMax)
-        : undefined,
-      explainedBy,
-      warnings,
-      mayQueue,
-      delivery,
-      job: undefined,
-    };
   }
 }
 

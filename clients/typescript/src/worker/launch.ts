@@ -1,0 +1,90 @@
+// Builds the launch of a permit's job.
+import type { Cost, JobView, PermitDemand } from "../protocol";
+import { now } from "../time";
+import type { Answer } from "./answer";
+import type { Delivery } from "./batcher";
+import type { Cluster } from "./cluster";
+import { TimeoutChecks } from "./early-timeout";
+import { newJobId } from "./post";
+import { Renewal } from "./renewal";
+
+/** A timeout may be this much late if the cluster, which counts whole seconds, then explains it. */
+const ROUNDING_MS_MAX = 250;
+/** How long to wait for that explanation. */
+const EXPLANATION_MS = 1000;
+/** What the launches of all permits share, as JSON without the braces. */
+const PERMIT_FIELDS = JSON.stringify({
+  executor: "caller",
+  confirm: true,
+  // No one would run a retry that the job inherits from the cluster's settings.
+  limits: [{ type: "retry", amount: 0, duration: 0 }],
+}).slice(1, -1);
+
+/** One job. Every repeat of its launch must have the same body. */
+export interface Launch {
+  delivery: Delivery;
+  wasQueued?: boolean;
+  id: string;
+  body: string;
+  renewal: Renewal;
+  /** The first request, until the wait takes its result. */
+  first: Promise<Answer> | undefined;
+  timeoutChecks: TimeoutChecks | undefined;
+  /** When to give up, if the cluster should report the timeout before that. */
+  explainedBy?: number;
+  warnings?: string[];
+  mayQueue: boolean;
+  /** The job as it was granted. */
+  job?: JobView;
+}
+
+/** The cost is JSON text. */
+export type LeaseDemand = Omit<PermitDemand, "cost"> & { cost?: string };
+
+export interface FittedCost {
+  cost?: string;
+  costMax?: Cost;
+  warnings?: string[];
+}
+
+export function newLaunch(
+  cluster: Cluster,
+  demand: LeaseDemand,
+  mayQueue: boolean,
+  { cost, costMax, warnings }: FittedCost = demand,
+): Launch {
+  const { quota, tenant, priority, deadline, leaseS, borrows, borrowsAttempt } = demand;
+  const time = deadline < Infinity ? now() : 0;
+  const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - time) / 1000)) : 0;
+  const expiresAt = time + timeoutS * 1000;
+  const isExplained = timeoutS > 0 && expiresAt < deadline + ROUNDING_MS_MAX;
+  const id = newJobId();
+  const fields = JSON.stringify({
+    quota,
+    tenant,
+    priority,
+    cost_max: costMax,
+    borrows,
+    borrows_attempt: borrowsAttempt,
+    lease_s: leaseS,
+    queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
+  });
+  // Nodes recognize the borrowers of release 0.4.0 by their order of fields, with `id` first.
+  const body = `{${PERMIT_FIELDS},"id":"${id}",${cost ? `"cost":${cost},` : ""}${fields.slice(1)}`;
+  const delivery = { wasSent: false, batch: undefined, epoch: undefined };
+  const renewal = new Renewal(cluster, id, leaseS * 1000, delivery);
+  const mayEndEarly = demand.estimate && deadline < Infinity;
+  const explainedBy = isExplained ? expiresAt + EXPLANATION_MS : undefined;
+  return {
+    id,
+    body,
+    renewal,
+    first: undefined,
+    timeoutChecks: mayEndEarly ? new TimeoutChecks(cluster, id, deadline, costMax) : undefined,
+    explainedBy,
+    warnings,
+    mayQueue,
+    delivery,
+    job: undefined,
+  };
+}
