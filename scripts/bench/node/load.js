@@ -109,8 +109,9 @@ async function run({ call, count, items = 1, workMs = 0 }, { clients, rate, warm
   }
 
   async function client() {
-    for (;;) {
-      let start = performance.now();
+    // One clock reading for each call, since a peer's call takes under 10 µs.
+    for (let end = performance.now(); ; ) {
+      let start = end;
       if (rate > 0) {
         const due = began + (scheduled++ * 1000) / rate;
         if (due >= until) return;
@@ -123,9 +124,10 @@ async function run({ call, count, items = 1, workMs = 0 }, { clients, rate, warm
         await call();
       } catch (error) {
         fail(error);
+        end = performance.now();
         continue;
       }
-      const end = performance.now();
+      end = performance.now();
       result.succeeded += items;
       result.longest_wait_ms = Math.max(result.longest_wait_ms, end - start - workMs);
       if (end >= from && end < until) measured += items;

@@ -57,13 +57,14 @@ function connectRedis(options) {
 
 function connectLimiter(options, points, storeClient = connectRedis(options)) {
   const { RateLimiterRedis } = require('rate-limiter-flexible');
-  return new RateLimiterRedis({ storeClient, points, duration: 3600 });
+  return new RateLimiterRedis({ storeClient, points, duration: 3600, keyPrefix: NAME });
 }
 
 // Each release of a semaphore is one ZREM.
 const releases = async (redis) => Number(/cmdstat_zrem:calls=(\d+)/.exec(await redis.info('commandstats'))?.[1] ?? 0);
 
-const tenantOf = (call) => `tenant-${call % TENANTS}`;
+const tenants = Array.from({ length: TENANTS }, (_, at) => `tenant-${at}`);
+const tenantOf = (call) => tenants[call % TENANTS];
 const costOf = (call) => 1 + (call % COST_MAX);
 
 export const workloads = {
@@ -162,13 +163,12 @@ export const workloads = {
 
   async 'consume-tenants'(options, storeClient) {
     const limiter = connectLimiter(options, TOKENS_PER_HOUR, storeClient);
-    const keyOf = (call) => `${NAME}-${tenantOf(call)}`;
     let calls = 0;
     return {
-      call: () => limiter.consume(keyOf(calls), costOf(calls++)),
+      call: () => limiter.consume(tenantOf(calls), costOf(calls++)),
       // Redis stores only the points consumed, so derive the number of calls from their costs.
       async count() {
-        const rows = await Promise.all(Array.from({ length: TENANTS }, (_, at) => limiter.get(keyOf(at))));
+        const rows = await Promise.all(tenants.map((tenant) => limiter.get(tenant)));
         let points = rows.reduce((sum, row) => sum + (row?.consumedPoints ?? 0), 0);
         let paid = 0;
         while (points > 0) points -= costOf(paid++);
@@ -182,7 +182,7 @@ export const workloads = {
     const { call, count } = await this['consume-tenants'](options, storeClient);
     const budget = connectLimiter(options, TOKENS_PER_HOUR, storeClient);
     let calls = 0;
-    return { call: () => Promise.all([call(), budget.consume(NAME, costOf(calls++))]), count };
+    return { call: () => Promise.all([call(), budget.consume('budget', costOf(calls++))]), count };
   },
 
   'semaphore-contended'(options) {
@@ -196,10 +196,10 @@ export const workloads = {
     let calls = 0;
     return {
       async call() {
-        const [keys, actual] = [[`${NAME}-tokens`, `${NAME}-${tenantOf(calls)}`], costOf(calls++)];
+        const [keys, actual] = [['tokens', tenantOf(calls)], costOf(calls++)];
         const semaphore = new Semaphore(redis, NAME, JOBS_MAX);
         const estimated = keys.map((key) => limiter.consume(key, 2 * actual));
-        await Promise.all([semaphore.acquire(), limiter.consume(NAME), ...estimated]);
+        await Promise.all([semaphore.acquire(), limiter.consume('calls'), ...estimated]);
         await Promise.all([semaphore.release(), ...keys.map((key) => limiter.reward(key, actual))]);
       },
       count: () => releases(redis),
@@ -224,8 +224,8 @@ export const workloads = {
   async consume(options) {
     const limiter = connectLimiter(options, TAKES_PER_HOUR);
     return {
-      call: () => limiter.consume(NAME),
-      count: async () => (await limiter.get(NAME))?.consumedPoints ?? 0,
+      call: () => limiter.consume('calls'),
+      count: async () => (await limiter.get('calls'))?.consumedPoints ?? 0,
     };
   },
 };
