@@ -258,9 +258,9 @@ async fn permit_in_a_batch_gets_the_response_of_its_own_route() {
     let node = harness::single_node().await;
     let rate = |unit| json!({"unit": unit, "count": 1_000_000, "per_seconds": 60});
     let quota = json!({"rates": [rate("a"), rate("b")]});
-    node.call(201, "PUT /v1/quotas/q", quota).await;
+    node.call(200, "PUT /v1/quotas/q", quota).await;
     let headers = [("content-type", "application/json")];
-    let post = |path, text: String| node.send(Method::POST, path, &headers, text.into());
+    let post = |path, text: String| node.send(Method::POST, path, &headers, text);
     let body = |id: &str, [tenant, cost, max]: [&str; 3]| {
         format!(
             r#"{{"executor":"caller","confirm":true,"id":"{id}","cost": {cost},"quota":"q","tenant":{tenant},"cost_max":{max}}}"#
