@@ -40,7 +40,7 @@ SOURCES = {
     "Batch size": ("_batch ITEMS_MAX", "worker/batcher ITEMS_MAX"),
     "Default lease": ("_options lease: int = {}", "quota LEASE_MS_DEFAULT"),
     "Usable share": ("_lease USABLE_SHARE", "worker/renewal USABLE_SHARE"),
-    "Release wait": ("_lease RELEASE_WAIT_S", "worker/lease RELEASE_WAIT_MS"),
+    "Release wait": ("_lease RELEASE_WAIT_S", "worker/release RELEASE_WAIT_MS"),
     "Withdrawal wait": ("_lease WITHDRAWAL_WAIT_S", "worker/tasks WITHDRAWAL_WAIT_MS"),
     "Exit wait": ("_cluster CLOSE_WAIT_S", "thread EXIT_WAIT_MS"),
     "Longest poll": ("_watch HOLD_S", "worker/watch WAIT_MS"),
