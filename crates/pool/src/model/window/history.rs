@@ -17,14 +17,35 @@ pub(crate) struct History {
     pub(crate) runs: Table<(u64, Instant), u32>,
     /// Since format 2.
     pub(crate) large_runs: Table<(u64, Instant), u64>,
-    /// The number of runs of each window that has any.
-    lengths: PagedMap<u64>,
+    /// Of each window that has runs. Most reads concern its ends, and need not search `runs`.
+    spans: PagedMap<Span>,
+}
+
+/// The number of a window's runs, and the times of the first and last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Span {
+    len: u64,
+    oldest: Instant,
+    newest: Instant,
 }
 
 impl History {
     fn units(&self, key: (u64, Instant), stored: u32) -> u64 {
         let large = (stored == LARGE).then(|| self.large_runs.get(&key).copied());
         large.flatten().unwrap_or(stored.into())
+    }
+
+    fn span(&self, window: u64) -> Option<&Span> {
+        debug_assert_eq!(self.spans.len() == 0, self.runs.len() == 0, "no index yet");
+        self.spans.get(window)
+    }
+
+    pub(crate) fn oldest(&self, window: u64) -> Option<Instant> {
+        self.span(window).map(|span| span.oldest)
+    }
+
+    pub(crate) fn newest(&self, window: u64) -> Option<Instant> {
+        self.span(window).map(|span| span.newest)
     }
 
     /// The runs later than `after`, up to and including `until`.
@@ -34,18 +55,17 @@ impl History {
         after: Instant,
         until: Instant,
     ) -> impl DoubleEndedIterator<Item = (Instant, u64)> {
-        // An inverted range would panic.
-        let range = (
-            Excluded((window, after)),
-            Included((window, until.max(after))),
-        );
-        let runs = self.runs.range(range);
+        let overlaps = |span: &&Span| after < until && after < span.newest && span.oldest <= until;
+        let range = (Excluded((window, after)), Included((window, until)));
+        let runs = self.span(window).filter(overlaps);
+        let runs = runs.map(|_| self.runs.range(range)).into_iter().flatten();
         runs.map(|(key, stored)| (key.1, self.units(*key, *stored)))
     }
 
     /// The window's first run at or after `from`.
     pub(crate) fn first_from(&self, window: u64, from: Instant) -> Option<(Instant, u64)> {
-        let (key, stored) = self.runs.range((window, from)..=(window, END)).next()?;
+        self.newest(window).filter(|newest| *newest >= from)?;
+        let (key, stored) = self.runs.range((window, from)..).next()?;
         Some((key.1, self.units(*key, *stored)))
     }
 
@@ -60,21 +80,36 @@ impl History {
         }
         if units == 0 {
             if self.runs.remove(&key).is_some() {
-                count_run(&mut self.lengths, window, -1);
+                self.unindex_run(window, at);
             }
         } else if self.runs.change(&key, |units| *units = stored).is_none() {
             self.runs.insert(key, stored);
-            count_run(&mut self.lengths, window, 1);
+            index_run(&mut self.spans, window, at);
+        }
+    }
+
+    /// Follows the removal of a run.
+    fn unindex_run(&mut self, window: u64, at: Instant) {
+        let Some(span) = self.spans.get_mut(window).filter(|span| span.len > 1) else {
+            self.spans.remove(window);
+            return;
+        };
+        span.len -= 1;
+        let time = |((_, at), _): (&(u64, Instant), _)| *at;
+        if at == span.oldest {
+            span.oldest = self.runs.range((window, at)..).next().map_or(at, time);
+        } else if at == span.newest {
+            span.newest = self.runs.range(..(window, at)).next_back().map_or(at, time);
         }
     }
 
     pub(crate) fn len_of(&self, window: u64) -> u64 {
-        self.lengths.get(window).copied().unwrap_or(0)
+        self.span(window).map_or(0, |span| span.len)
     }
 
     pub(crate) fn rebuild_index(&mut self) {
-        for ((window, _), _) in self.runs.iter() {
-            count_run(&mut self.lengths, *window, 1);
+        for ((window, at), _) in self.runs.iter() {
+            index_run(&mut self.spans, *window, *at);
         }
     }
 
@@ -89,9 +124,47 @@ impl History {
     }
 }
 
-fn count_run(lengths: &mut PagedMap<u64>, window: u64, by: i64) {
-    match lengths.get(window).unwrap_or(&0).saturating_add_signed(by) {
-        0 => lengths.remove(window),
-        length => lengths.insert(window, length),
-    };
+fn index_run(spans: &mut PagedMap<Span>, window: u64, at: Instant) {
+    if let Some(span) = spans.get_mut(window) {
+        span.len += 1;
+        (span.oldest, span.newest) = (span.oldest.min(at), span.newest.max(at));
+    } else {
+        let span = Span {
+            len: 1,
+            oldest: at,
+            newest: at,
+        };
+        spans.insert(window, span);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::collections::digest::hash_of;
+    use alloc::collections::BTreeMap;
+    use alloc::vec::Vec;
+
+    #[test]
+    fn reads_match_a_scan_of_all_runs() {
+        let (mut history, mut all) = (History::default(), BTreeMap::new());
+        for step in 0..5_000_u64 {
+            let random = |salt: u8, below: u64| hash_of(&(step, salt)) % below;
+            let time = |salt| Instant::from_us(random(salt, 6).cast_signed());
+            let (window, at, units) = (random(0, 3), time(1), random(2, 2) * step);
+            history.set(window, at, units);
+            all.insert((window, at), units);
+
+            let runs = all.iter().filter(|(key, it)| key.0 == window && **it > 0);
+            let runs = Vec::from_iter(runs.map(|(key, units)| (key.1, *units)));
+            assert_eq!(history.len_of(window), runs.len() as u64);
+            assert_eq!(history.oldest(window), runs.first().map(|run| run.0));
+            assert_eq!(history.newest(window), runs.last().map(|run| run.0));
+            let (after, until) = (time(3), time(4));
+            let first = runs.iter().copied().find(|run| run.0 >= after);
+            assert_eq!(history.first_from(window, after), first);
+            let between = runs.into_iter().filter(|it| after < it.0 && it.0 <= until);
+            assert!(history.between(window, after, until).eq(between));
+        }
+    }
 }

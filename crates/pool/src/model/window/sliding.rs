@@ -99,8 +99,7 @@ impl SlidingCounter {
 
     /// The latest retained run.
     pub(super) fn newest(&self, window: u64, history: &History) -> Option<Instant> {
-        let newest = history.between(window, self.forgotten, END).next_back();
-        newest.map(|(at, _)| at)
+        history.newest(window).filter(|at| *at > self.forgotten)
     }
 
     /// The retained units that are later than `after`.
@@ -197,8 +196,8 @@ impl SlidingCounter {
         history.set(window, at, units.saturating_add(cost));
         self.counted = self.counted.saturating_add(cost);
         for _ in 0..FORGET_PER_START_MAX {
-            match history.first_from(window, Instant::EPOCH) {
-                Some((at, _)) if at <= self.forgotten => history.set(window, at, 0),
+            match history.oldest(window) {
+                Some(at) if at <= self.forgotten => history.set(window, at, 0),
                 _ => break,
             }
         }

@@ -97,6 +97,8 @@ pub(crate) struct Windows {
 
 impl Windows {
     pub(crate) fn rebuild_indexes(&mut self) {
+        // First, because expiries depend on it.
+        self.tables.history.rebuild_index();
         let mut stored_windows = BTreeSet::new();
         let mut expiries = Vec::new();
         for (number, scope) in self.tables.scopes.iter() {
@@ -123,7 +125,6 @@ impl Windows {
         self.expires_at
             .extend(expiries.iter().map(|(at, number)| (*number, *at)));
         self.expiries = SortedSet::from_iter(expiries);
-        self.tables.history.rebuild_index();
         self.tenants = self.derive_tenant_index();
         let of_tenants = self.tables.tenants.iter().flat_map(|(_, row)| &row.windows);
         stored_windows.extend(of_tenants.filter_map(PackedWindow::history_key));
