@@ -108,7 +108,7 @@ pub mod condition {
     #[doc(hidden)]
     pub use crate::explain::holdup::Holdup;
     pub use crate::explain::limits::{LimitView, Measure};
-    pub use crate::explain::reason::{Cause, Reason};
+    pub use crate::explain::reason::{Cause, StatusReason as Reason};
     pub use crate::model::reached_limit::{Allowance, ReachedLimit};
 }
 

@@ -24,22 +24,22 @@ enum State {
     TurnedAway,
 }
 
-pub(crate) struct Slots {
+pub(crate) struct ConnectionSlots {
     regular: Arc<Semaphore>,
     extra: Arc<Semaphore>,
     /// Oldest first.
-    waiting: VecDeque<Weak<Slot>>,
+    waiting: VecDeque<Weak<ConnectionSlot>>,
 }
 
-/// The place of one connection.
-pub(crate) struct Slot {
+/// The slot of one connection.
+pub(crate) struct ConnectionSlot {
     regular: Arc<Semaphore>,
     /// A regular permit once it is admitted, and otherwise an extra one.
     permit: Mutex<OwnedSemaphorePermit>,
     state: watch::Sender<State>,
 }
 
-impl Slots {
+impl ConnectionSlots {
     pub(crate) fn new(connections_max: usize) -> Self {
         Self {
             regular: Arc::new(Semaphore::new(connections_max)),
@@ -48,12 +48,12 @@ impl Slots {
         }
     }
 
-    /// Finds a place for a new connection, within [`CLOSE_DELAY`].
-    pub(crate) async fn assign(&mut self) -> Option<Arc<Slot>> {
+    /// Finds a slot for a new connection, within [`CLOSE_DELAY`].
+    pub(crate) async fn assign(&mut self) -> Option<Arc<ConnectionSlot>> {
         if let Ok(permit) = Arc::clone(&self.regular).try_acquire_owned() {
             return Some(self.slot(permit, State::Admitted));
         }
-        let is_waiting = |slot: Arc<Slot>| *slot.state.borrow() == State::Waiting;
+        let is_waiting = |slot: Arc<ConnectionSlot>| *slot.state.borrow() == State::Waiting;
         self.waiting
             .retain(|it| it.upgrade().is_some_and(is_waiting));
         if self.waiting.len() >= WAITING_MAX
@@ -67,8 +67,8 @@ impl Slots {
         Some(slot)
     }
 
-    fn slot(&self, permit: OwnedSemaphorePermit, state: State) -> Arc<Slot> {
-        Arc::new(Slot {
+    fn slot(&self, permit: OwnedSemaphorePermit, state: State) -> Arc<ConnectionSlot> {
+        Arc::new(ConnectionSlot {
             regular: Arc::clone(&self.regular),
             permit: Mutex::new(permit),
             state: watch::Sender::new(state),
@@ -76,7 +76,7 @@ impl Slots {
     }
 }
 
-impl Slot {
+impl ConnectionSlot {
     pub(crate) fn is_admitted(&self) -> bool {
         *self.state.borrow() == State::Admitted
     }
@@ -127,7 +127,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn oldest_waiter_is_turned_away_and_the_next_gets_a_free_slot() {
-        let mut slots = Slots::new(1);
+        let mut slots = ConnectionSlots::new(1);
         let first = slots.assign().await.unwrap();
         let mut further = Vec::new();
         for _ in 0..=WAITING_MAX {

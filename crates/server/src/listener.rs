@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{Options, OverTls};
-use crate::connection_slots::{Slot, Slots};
+use crate::connection_slots::{ConnectionSlot, ConnectionSlots};
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
 use crate::routes::Router;
@@ -59,7 +59,7 @@ pub(crate) async fn listen(
     mut shutdown: BoxFuture<'_, ()>,
     close: watch::Sender<bool>,
 ) -> Result<(), ServeError> {
-    let mut slots = Slots::new(connections_max);
+    let mut slots = ConnectionSlots::new(connections_max);
     let acceptor = Arc::new(ClientAcceptor::new(options));
     let mut connections = JoinSet::new();
     let served = loop {
@@ -126,7 +126,7 @@ async fn connection(
     acceptor: Arc<ClientAcceptor>,
     router: Router,
     mut closing: watch::Receiver<bool>,
-    slot: &Slot,
+    slot: &ConnectionSlot,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "cannot set TCP_NODELAY");
@@ -196,7 +196,7 @@ async fn connection(
     }
 }
 
-async fn handle_when_admitted(slot: &Slot, router: Router, request: Request<Body>) -> Response {
+async fn handle_when_admitted(slot: &ConnectionSlot, router: Router, request: Request<Body>) -> Response {
     if slot.admission().await {
         return router.handle(request).await;
     }

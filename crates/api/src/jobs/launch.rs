@@ -222,9 +222,9 @@ pub(crate) fn decode_batch<'a, T: Deserialize<'a>, I>(
         return Ok(None);
     }
     let RawBatch { jobs } = parse(body)?;
-    let items = jobs.into_iter().enumerate().map(|(place, raw)| {
+    let items = jobs.into_iter().enumerate().map(|(position, raw)| {
         let json = raw.get();
-        item(json, parse_item(json, format_args!("jobs[{place}]")))
+        item(json, parse_item(json, format_args!("jobs[{position}]")))
     });
     Ok(Some(items.collect()))
 }

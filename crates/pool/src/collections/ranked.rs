@@ -129,8 +129,8 @@ impl<W: Weight> Node<W> {
         count(1);
         match self {
             Node::Leaf(numbers) => {
-                let place = numbers.binary_search_by_key(&number, |it| it.0).ok()?;
-                Some(numbers.remove(place).1)
+                let index = numbers.binary_search_by_key(&number, |it| it.0).ok()?;
+                Some(numbers.remove(index).1)
             }
             Node::Inner(branches) => {
                 let at = branch_of(branches, number);
@@ -152,24 +152,24 @@ fn insert_into_leaf<W: Weight>(numbers: &mut Vec<(u64, W)>, number: u64, weight:
         Some((last, _)) if *last < number => Err(numbers.len()),
         _ => numbers.binary_search_by_key(&number, |it| it.0),
     };
-    let Err(place) = found else {
+    let Err(index) = found else {
         return Inserted::Known;
     };
     if numbers.len() < LEAF_MAX {
-        numbers.insert(place, (number, weight));
+        numbers.insert(index, (number, weight));
         return Inserted::Done;
     }
     let mut rest = Vec::new();
-    if place == numbers.len() {
+    if index == numbers.len() {
         // Appending is the common case, so keep the old leaf full.
         rest.push((number, weight));
     } else {
         rest = numbers.split_off(LEAF_MAX / 2);
-        let (half, place) = match place.checked_sub(numbers.len()) {
-            Some(place) => (&mut rest, place),
-            None => (numbers, place),
+        let (half, index) = match index.checked_sub(numbers.len()) {
+            Some(index) => (&mut rest, index),
+            None => (numbers, index),
         };
-        half.insert(place, (number, weight));
+        half.insert(index, (number, weight));
     }
     Inserted::Split(Branch::new(rest[0].0, Node::Leaf(rest)))
 }
@@ -245,9 +245,9 @@ impl<W: Weight> Ranked<W> {
             count(1);
             match node {
                 Node::Leaf(numbers) => {
-                    let place = numbers.partition_point(|it| it.0 < number);
+                    let index = numbers.partition_point(|it| it.0 < number);
                     let after = || next.and_then(Node::first);
-                    return numbers.get(place).map(|it| it.0).or_else(after);
+                    return numbers.get(index).map(|it| it.0).or_else(after);
                 }
                 Node::Inner(branches) => {
                     let at = branch_of(branches, number);
@@ -296,9 +296,9 @@ impl<W: Weight> Ranked<W> {
             count(1);
             match node {
                 Node::Leaf(numbers) => {
-                    let place = numbers.partition_point(|it| it.0 < number);
-                    let here = sum(numbers.iter().take(place).map(|it| it.1));
-                    return (len + place, weight.plus(here));
+                    let index = numbers.partition_point(|it| it.0 < number);
+                    let here = sum(numbers.iter().take(index).map(|it| it.1));
+                    return (len + index, weight.plus(here));
                 }
                 Node::Inner(branches) => {
                     let at = branch_of(branches, number);

@@ -19,10 +19,10 @@ use core::ops::{Bound, RangeBounds};
 use serde::Serialize;
 
 /// A table whose keys are sequence numbers.
-pub(crate) type PagedTable<K, V> = Table<K, V, PagedMap<Slot<V>>>;
+pub(crate) type PagedTable<K, V> = Table<K, V, PagedMap<HashedRow<V>>>;
 
 #[derive(Debug)]
-pub(crate) struct Table<K, V, S = BTreeMap<K, Slot<V>>> {
+pub(crate) struct Table<K, V, S = BTreeMap<K, HashedRow<V>>> {
     rows: S,
     digest: u64,
     /// Keys changed since the last seal.
@@ -32,7 +32,7 @@ pub(crate) struct Table<K, V, S = BTreeMap<K, Slot<V>>> {
 
 /// A row and its hash, which is [`UNHASHED`] after a change.
 #[derive(Debug)]
-pub(crate) struct Slot<V> {
+pub(crate) struct HashedRow<V> {
     row: V,
     hash: u64,
 }
@@ -72,14 +72,14 @@ impl<K: Ord, V> Table<K, V> {
         K: Borrow<Q>,
     {
         descend(self.rows.len());
-        self.rows.get(key).map(|slot| &slot.row)
+        self.rows.get(key).map(|hashed| &hashed.row)
     }
 
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         descend(self.rows.len());
-        self.rows.iter().map(|(key, slot)| {
+        self.rows.iter().map(|(key, hashed)| {
             count(1);
-            (key, &slot.row)
+            (key, &hashed.row)
         })
     }
 
@@ -88,9 +88,9 @@ impl<K: Ord, V> Table<K, V> {
         keys: impl RangeBounds<K>,
     ) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         descend(self.rows.len());
-        self.rows.range(keys).map(|(key, slot)| {
+        self.rows.range(keys).map(|(key, hashed)| {
             count(1);
-            (key, &slot.row)
+            (key, &hashed.row)
         })
     }
 }
@@ -111,7 +111,7 @@ impl<K: Copy + From<u64> + Into<u64>, V> PagedTable<K, V> {
     ) -> impl DoubleEndedIterator<Item = (K, &V)> {
         let rows = inclusive(&keys).map(|keys| self.rows.range(keys));
         let rows = rows.into_iter().flatten();
-        rows.map(|(key, slot)| (K::from(key), &slot.row))
+        rows.map(|(key, hashed)| (K::from(key), &hashed.row))
     }
 }
 
@@ -119,15 +119,15 @@ impl<K, V, S> Table<K, V, S>
 where
     K: Ord + Clone + Serialize,
     V: Clone + Serialize,
-    S: RowStore<K, Slot<V>>,
+    S: RowStore<K, HashedRow<V>>,
 {
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
-        self.rows.get(key).map(|slot| &slot.row)
+        self.rows.get(key).map(|hashed| &hashed.row)
     }
 
     pub(crate) fn for_each(&self, mut visit: impl FnMut(&K, &V)) {
-        for (key, slot) in self.rows.scan((Bound::Unbounded, Bound::Unbounded)) {
-            visit(key.borrow(), &slot.row);
+        for (key, hashed) in self.rows.scan((Bound::Unbounded, Bound::Unbounded)) {
+            visit(key.borrow(), &hashed.row);
         }
     }
 
@@ -147,12 +147,12 @@ where
     /// Updates the digest, hashing each changed row once.
     pub(crate) fn seal(&mut self) {
         for key in self.changed.drain(..) {
-            let Some(slot) = self.rows.get_mut(&key) else {
+            let Some(hashed) = self.rows.get_mut(&key) else {
                 continue;
             };
-            if slot.hash == UNHASHED {
-                slot.hash = row_hash(&key, &slot.row);
-                self.digest = self.digest.wrapping_add(slot.hash);
+            if hashed.hash == UNHASHED {
+                hashed.hash = row_hash(&key, &hashed.row);
+                self.digest = self.digest.wrapping_add(hashed.hash);
             }
         }
     }
@@ -160,11 +160,11 @@ where
     pub(crate) fn insert(&mut self, key: K, row: V) {
         self.save_original(&key);
         self.changed.push(key.clone());
-        let slot = Slot {
+        let hashed = HashedRow {
             row,
             hash: UNHASHED,
         };
-        if let Some(old) = self.rows.insert(key, slot) {
+        if let Some(old) = self.rows.insert(key, hashed) {
             self.digest = self.digest.wrapping_sub(old.hash);
         }
     }
@@ -179,13 +179,13 @@ where
     /// Updates a row in place. Returns the closure's result, or `None` if the row is missing.
     pub(crate) fn change<R>(&mut self, key: &K, change: impl FnOnce(&mut V) -> R) -> Option<R> {
         self.save_original(key);
-        let slot = self.rows.get_mut(key)?;
-        if slot.hash != UNHASHED {
-            self.digest = self.digest.wrapping_sub(slot.hash);
-            slot.hash = UNHASHED;
+        let hashed = self.rows.get_mut(key)?;
+        if hashed.hash != UNHASHED {
+            self.digest = self.digest.wrapping_sub(hashed.hash);
+            hashed.hash = UNHASHED;
             self.changed.push(key.clone());
         }
-        Some(change(&mut slot.row))
+        Some(change(&mut hashed.row))
     }
 
     /// Like [`Table::change`], but hashes the row at once. For a small row that an entry rarely changes
@@ -196,10 +196,10 @@ where
         change: impl FnOnce(&mut V) -> R,
     ) -> Option<R> {
         self.save_original(key);
-        let slot = self.rows.get_mut(key)?;
-        let result = change(&mut slot.row);
-        let before = core::mem::replace(&mut slot.hash, row_hash(key, &slot.row));
-        self.digest = self.digest.wrapping_sub(before).wrapping_add(slot.hash);
+        let hashed = self.rows.get_mut(key)?;
+        let result = change(&mut hashed.row);
+        let before = core::mem::replace(&mut hashed.hash, row_hash(key, &hashed.row));
+        self.digest = self.digest.wrapping_sub(before).wrapping_add(hashed.hash);
         Some(result)
     }
 
@@ -208,7 +208,7 @@ where
         let ahead = walk.reached.as_ref().is_none_or(|reached| key > reached) && *key <= walk.last;
         if ahead && !walk.before.contains_key(key) {
             descend(walk.before.len());
-            let row = self.rows.get(key).map(|slot| slot.row.clone());
+            let row = self.rows.get(key).map(|hashed| hashed.row.clone());
             walk.before.insert(key.clone(), row);
         }
     }
@@ -241,9 +241,9 @@ where
                 None => Bound::Included(&walk.last),
             };
             let live = self.rows.scan((from.as_ref(), until));
-            for (key, slot) in live.take(rows_max - passed) {
+            for (key, hashed) in live.take(rows_max - passed) {
                 let key: &K = key.borrow();
-                emit(key, &slot.row);
+                emit(key, &hashed.row);
                 passed += 1;
                 walk.reached = Some(key.clone());
             }

@@ -47,7 +47,7 @@ impl ApplyContext {
     }
 
     /// The next start's position in the log, which seeds the `random` choice of a server (S18).
-    pub(crate) fn place(&self) -> u64 {
+    pub(crate) fn seed(&self) -> u64 {
         self.index.wrapping_add(u64::from(self.starts))
     }
 }

@@ -6,7 +6,7 @@ use core::ops::Range;
 
 use crate::explain::limits::{LimitReader, LimitView, Measure};
 use crate::explain::outlook::Stall;
-use crate::explain::reason::{Cause, Reason};
+use crate::explain::reason::{Cause, StatusReason};
 use crate::explain::stall::Stalls;
 use crate::model::id::QuotaWindow;
 use crate::model::named_quota::{Quota, pool_of};
@@ -51,7 +51,7 @@ impl<'a> Conditions<'a> {
     }
 
     /// See `Pool::reasons`.
-    pub(super) fn reasons(self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<Reason> {
+    pub(super) fn reasons(self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<StatusReason> {
         let at = at.max(self.gates.now());
         let mut reasons = Vec::from_iter(match tenant {
             Some(tenant) => self.stalls().tenant_stall(id, tenant, at),
@@ -91,7 +91,7 @@ impl<'a> Conditions<'a> {
         quota: &Quota,
         tenant: Option<&str>,
         at: Instant,
-        reasons: &mut Vec<Reason>,
+        reasons: &mut Vec<StatusReason>,
     ) {
         if reasons.is_empty() && tenant.is_none() {
             let mut further = quota.rates.iter().skip(1);
@@ -136,7 +136,7 @@ impl<'a> Conditions<'a> {
         );
     }
 
-    fn add_suspension(self, id: &str, at: Instant, reasons: &mut Vec<Reason>) {
+    fn add_suspension(self, id: &str, at: Instant, reasons: &mut Vec<StatusReason>) {
         let reason = self
             .gates
             .windows
@@ -145,7 +145,7 @@ impl<'a> Conditions<'a> {
         reasons.extend(reason.filter(|reason| !reasons.contains(reason)));
     }
 
-    fn rate_reason(self, limit: LimitView<'_>, known: &[Reason], at: Instant) -> Option<Reason> {
+    fn rate_reason(self, limit: LimitView<'_>, known: &[StatusReason], at: Instant) -> Option<StatusReason> {
         let (Measure::Rate(rate), usage) = (limit.measure, limit.usage) else {
             return None;
         };
@@ -200,7 +200,7 @@ impl<'a> Conditions<'a> {
         stands.then_some(refused.cost)
     }
 
-    fn failure_reason(self, id: &str, at: Instant) -> Option<Reason> {
+    fn failure_reason(self, id: &str, at: Instant) -> Option<StatusReason> {
         let open = Some(self.query.recent_failures_under(id, at)).filter(|open| *open > 0)?;
         let mut recent = Counts::default();
         if let Some(reader) = self.query.usage.reader(id, Step::Minute) {

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::explain::reason::Reason;
+use crate::explain::reason::StatusReason;
 use crate::explain::stall::Stalls;
 use crate::model::id::{QuotaWindow, ScopeId};
 use crate::model::time::Instant;
@@ -17,7 +17,7 @@ pub(super) fn event_reasons<'s>(
     event: &str,
     scopes: impl Iterator<Item = &'s str>,
     at: Instant,
-) -> Vec<Reason> {
+) -> Vec<StatusReason> {
     let (gates, stalls) = (query.gates, Stalls::new(query));
     let mut reasons = Vec::from_iter(stalls.pause_reason(&ScopeId::Event(event).name(), at));
     let tenant = gates.definitions.event_triggers(event).tenant;

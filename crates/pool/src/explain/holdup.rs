@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use crate::explain::reason::Reason;
+use crate::explain::reason::StatusReason;
 use crate::explain::stall::Stalls;
 use crate::model::id::{QuotaWindow, ScopeId};
 use crate::model::job::ServerNumber;
@@ -25,7 +25,7 @@ pub struct Holdup {
     /// The ID of that gate's pool, window, event, whole tenant or server.
     pub scope: String,
     /// What the earlier job waits for.
-    pub awaits: Option<Reason>,
+    pub awaits: Option<StatusReason>,
 }
 
 /// See `Pool::holdup`.

@@ -10,7 +10,7 @@ use crate::query::{JobRate, RateUsage};
 /// One fact about a pool, quota, tenant or request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Reason {
+pub struct StatusReason {
     /// What is the case.
     pub cause: Cause,
     /// The ID of the pool, window or whole tenant that it concerns.
@@ -23,7 +23,7 @@ pub struct Reason {
     pub holds_up_others: bool,
 }
 
-/// The kinds of [`Reason`].
+/// The kinds of [`StatusReason`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cause {
@@ -57,8 +57,8 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub(super) fn of(self, scope: &str, at: Option<Instant>) -> Reason {
-        Reason {
+    pub(super) fn of(self, scope: &str, at: Option<Instant>) -> StatusReason {
+        StatusReason {
             cause: self,
             scope: scope.into(),
             at,

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::explain::outlook::Stall;
-use crate::explain::reason::{Cause, Reason};
+use crate::explain::reason::{Cause, StatusReason};
 use crate::explain::retry_after::RetryAdvisor;
 use crate::model::batch::TakeBatch;
 use crate::model::id::{QuotaWindow, ScopeId};
@@ -151,7 +151,7 @@ impl RetryAdvisor<'_> {
         tenant: Option<&str>,
         at: Instant,
         calendar: Calendar<'_>,
-    ) -> Option<Reason> {
+    ) -> Option<StatusReason> {
         let quota = self.gates.definitions.quota_of_pool(pool).into_iter();
         let lineage = Vec::from_iter(
             quota

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use crate::explain::backlog::SCANNED_MAX;
 use crate::explain::outlook::Stall;
-use crate::explain::reason::{Cause, Reason};
+use crate::explain::reason::{Cause, StatusReason};
 use crate::model::command::Executor;
 use crate::model::id::{QuotaWindow, ScopeId, is_bucket_name};
 use crate::model::job::{JobNumber, ScopeNumber};
@@ -47,7 +47,7 @@ impl<'a> Stalls<'a> {
         }
     }
 
-    pub(super) fn first_stall(self, name: &str, at: Instant) -> Option<Reason> {
+    pub(super) fn first_stall(self, name: &str, at: Instant) -> Option<StatusReason> {
         let number = self.gates.windows.number(name)?;
         let mut lineage = self.gates.definitions.lineage(number);
         if let Some(reason) = lineage.find_map(|scope| self.suspension(scope, at)) {
@@ -77,7 +77,7 @@ impl<'a> Stalls<'a> {
     }
 
     /// What holds up a tenant's next job in a quota or its descendants.
-    pub(super) fn tenant_stall(self, name: &str, tenant: &str, at: Instant) -> Option<Reason> {
+    pub(super) fn tenant_stall(self, name: &str, tenant: &str, at: Instant) -> Option<StatusReason> {
         let (pools, tenant) = (
             self.gates
                 .definitions
@@ -119,7 +119,7 @@ impl<'a> Stalls<'a> {
         head: JobNumber,
         gate: Gate,
         at: Instant,
-    ) -> Option<Reason> {
+    ) -> Option<StatusReason> {
         let head = self.gates.applicant(head)?;
         let stalled = |stall, scope: &str| Some(Cause::Stalled(stall).of(scope, None));
         let tenant_in = |pool| {
@@ -147,7 +147,7 @@ impl<'a> Stalls<'a> {
         }
     }
 
-    fn event_stall(self, head: &Applicant, at: Instant) -> Option<Reason> {
+    fn event_stall(self, head: &Applicant, at: Instant) -> Option<StatusReason> {
         let event = String::from(&**head.interned.event.as_ref()?);
         let scope = ScopeId::Event(&event).name();
         let (stall, until) = match self.gates.event_pause(head, at) {
@@ -160,9 +160,9 @@ impl<'a> Stalls<'a> {
         Some(Cause::Stalled(stall).of(&scope, until))
     }
 
-    fn server_stall(self, head: &Applicant, scope: &str) -> Option<Reason> {
+    fn server_stall(self, head: &Applicant, scope: &str) -> Option<StatusReason> {
         let stall = self.server_shortage(head).unwrap_or(Stall::BusyServers);
-        Some(Reason {
+        Some(StatusReason {
             job: Some(Arc::clone(&self.gates.jobs.get(head.number())?.id)),
             holds_up_others: self.query.waiters_view().holds_up_other_lanes(head),
             ..Cause::Stalled(stall).of(scope, None)
@@ -171,18 +171,18 @@ impl<'a> Stalls<'a> {
 
     /// The reason of a job that no server could run. It waits at one gate at a time, so a pause or a rate would
     /// hide this.
-    pub(super) fn missing_server(self, head: &Applicant, scope: &str) -> Option<Reason> {
+    pub(super) fn missing_server(self, head: &Applicant, scope: &str) -> Option<StatusReason> {
         self.server_shortage(head)?;
         self.server_stall(head, scope)
     }
 
     /// See `Pool::server_reason`.
-    pub(super) fn server_reason(self, job: &str) -> Option<Reason> {
+    pub(super) fn server_reason(self, job: &str) -> Option<StatusReason> {
         let job = self.gates.applicant(self.gates.jobs.number_of_job(job)?)?;
         self.server_stall(&job, self.query.scope_name(job.pool)?)
     }
 
-    pub(super) fn add_first_without_server(self, name: &str, reasons: &mut Vec<Reason>) {
+    pub(super) fn add_first_without_server(self, name: &str, reasons: &mut Vec<StatusReason>) {
         let first = || {
             let (job, _) =
                 (self.query.waiters_view()).first_head(self.gates.windows.number(name)?)?;
@@ -193,14 +193,14 @@ impl<'a> Stalls<'a> {
 
     /// Adds the heads of a pool with several lanes that lack a server, one for each set of targets. The pool's
     /// other work goes on, so nothing else would show them. Full servers count only if nothing is worse.
-    pub(super) fn add_lanes_without_server(self, name: &str, reasons: &mut Vec<Reason>) {
+    pub(super) fn add_lanes_without_server(self, name: &str, reasons: &mut Vec<StatusReason>) {
         let pool = self.gates.windows.number(name).into_iter();
         let heads = pool.flat_map(|pool| self.waiters.managed().heads_in(pool).take(SCANNED_MAX));
         let heads = Vec::from_iter(heads.filter(|head| head.job.queue.owner.is_lane()));
         if heads.len() < 2 {
             return;
         }
-        let targets_of = |reason: &Reason| {
+        let targets_of = |reason: &StatusReason| {
             let job = self
                 .gates
                 .jobs
@@ -273,7 +273,7 @@ impl<'a> Stalls<'a> {
     }
 
     /// The pause or backoff of a scope.
-    pub(super) fn suspension(self, number: ScopeNumber, at: Instant) -> Option<Reason> {
+    pub(super) fn suspension(self, number: ScopeNumber, at: Instant) -> Option<StatusReason> {
         let scope = self.gates.windows.scope(number)?;
         let name = &*scope.name;
         if let Some(reason) = self.pause_reason(name, at) {
@@ -291,17 +291,17 @@ impl<'a> Stalls<'a> {
         Some(Cause::Stalled(Stall::Paused { by: name.into() }).of(name, until))
     }
 
-    pub(super) fn pause_reason(self, id: &str, at: Instant) -> Option<Reason> {
+    pub(super) fn pause_reason(self, id: &str, at: Instant) -> Option<StatusReason> {
         let until = self.gates.named_pause(id, at)?.until;
         Some(Cause::Stalled(Stall::Paused { by: id.into() }).of(id, until))
     }
 
-    pub(super) fn backoff_reason(self, id: &str, at: Instant) -> Option<Reason> {
+    pub(super) fn backoff_reason(self, id: &str, at: Instant) -> Option<StatusReason> {
         let until = self.gates.backoff_until(id, at)?;
         Some(Cause::Stalled(Stall::BackingOff { by: id.into() }).of(id, Some(until)))
     }
 
-    fn slowdown_stall(self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Reason> {
+    fn slowdown_stall(self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<StatusReason> {
         let until = self.gates.slowed_until(scope, head.priority(), at)?;
         let is_last = self.gates.opening_for(head, scope, at).time(at) == Some(until);
         let by = self.query.scope_name(scope).filter(|_| is_last)?;
@@ -311,7 +311,7 @@ impl<'a> Stalls<'a> {
         )
     }
 
-    fn rate_stall(self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<Reason> {
+    fn rate_stall(self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<StatusReason> {
         let name = self.query.scope_name(scope)?;
         let pool = self.query.scope_name(head.pool)?;
         let rates = self.query.rates_of_job(head, pool, at);

@@ -1,10 +1,10 @@
 //! A self-contained record with a kind, version and checksum.
 //!
 //! ```text
-//! kind: u8 | version: u8 | crc32 of place, kind, version and body: u32 LE | body
+//! kind: u8 | version: u8 | crc32 of key, kind, version and body: u32 LE | body
 //! ```
 //!
-//! `place` is the record's key or file name. It is checksummed but not stored, which detects a
+//! `key` is the record's key or file name. It is checksummed but not stored, which detects a
 //! record under the wrong key.
 
 use super::FormatError;
@@ -62,9 +62,9 @@ pub(super) const MANIFEST_SINCE_FORMAT_2: u8 = 2;
 /// Bytes before a record's body.
 pub const HEADER_BYTES: usize = 6;
 
-fn checksum(place: &[u8], kind: u8, version: u8, body: &[u8]) -> u32 {
+fn checksum(key: &[u8], kind: u8, version: u8, body: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(place);
+    hasher.update(key);
     hasher.update(&[kind, version]);
     hasher.update(body);
     hasher.finalize()
@@ -72,12 +72,12 @@ fn checksum(place: &[u8], kind: u8, version: u8, body: &[u8]) -> u32 {
 
 /// Wraps a body in a record of the current version.
 #[must_use]
-pub fn seal(kind: Kind, place: &[u8], body: &[u8]) -> Vec<u8> {
-    seal_as(kind, kind.version(), place, body)
+pub fn seal(kind: Kind, key: &[u8], body: &[u8]) -> Vec<u8> {
+    seal_as(kind, kind.version(), key, body)
 }
 
-pub(super) fn seal_as(kind: Kind, version: u8, place: &[u8], body: &[u8]) -> Vec<u8> {
-    let sum = checksum(place, kind as u8, version, body);
+pub(super) fn seal_as(kind: Kind, version: u8, key: &[u8], body: &[u8]) -> Vec<u8> {
+    let sum = checksum(key, kind as u8, version, body);
     let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
     bytes.extend_from_slice(&[kind as u8, version]);
     bytes.extend_from_slice(&sum.to_le_bytes());
@@ -89,7 +89,7 @@ pub(super) fn seal_as(kind: Kind, version: u8, place: &[u8], body: &[u8]) -> Vec
 ///
 /// # Errors
 /// Wrong kind, unknown version or checksum mismatch.
-pub fn open<'a>(kind: Kind, place: &[u8], bytes: &'a [u8]) -> Result<(u8, &'a [u8]), FormatError> {
+pub fn open<'a>(kind: Kind, key: &[u8], bytes: &'a [u8]) -> Result<(u8, &'a [u8]), FormatError> {
     let what = kind.name();
     let Some((header, body)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
         return Err(FormatError::damaged(
@@ -98,7 +98,7 @@ pub fn open<'a>(kind: Kind, place: &[u8], bytes: &'a [u8]) -> Result<(u8, &'a [u
         ));
     };
     let [found, version, a, b, c, d] = *header;
-    if u32::from_le_bytes([a, b, c, d]) != checksum(place, found, version, body) {
+    if u32::from_le_bytes([a, b, c, d]) != checksum(key, found, version, body) {
         return Err(FormatError::damaged(what, "checksum mismatch"));
     }
     if found != kind as u8 {

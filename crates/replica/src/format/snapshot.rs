@@ -60,16 +60,16 @@ impl Manifest {
         })
     }
 
-    /// Encodes the record for the key `place`.
+    /// Encodes the record for this key.
     ///
     /// # Errors
     /// It exceeds [`MANIFEST_BYTES_MAX`].
-    pub fn to_bytes(&self, place: &[u8]) -> Result<Vec<u8>, FormatError> {
-        self.to_bytes_for(FORMAT_FIRST, place)
+    pub fn to_bytes(&self, key: &[u8]) -> Result<Vec<u8>, FormatError> {
+        self.to_bytes_for(FORMAT_FIRST, key)
     }
 
     /// Like [`Manifest::to_bytes`], for a snapshot of the given state format.
-    pub(crate) fn to_bytes_for(&self, format: u32, place: &[u8]) -> Result<Vec<u8>, FormatError> {
+    pub(crate) fn to_bytes_for(&self, format: u32, key: &[u8]) -> Result<Vec<u8>, FormatError> {
         let version = if format > FORMAT_FIRST {
             MANIFEST_SINCE_FORMAT_2
         } else {
@@ -77,15 +77,15 @@ impl Manifest {
         };
         let mut body = Vec::new();
         encode_into("a snapshot manifest", self, MANIFEST_BYTES_MAX, &mut body)?;
-        Ok(seal_as(Kind::Manifest, version, place, &body))
+        Ok(seal_as(Kind::Manifest, version, key, &body))
     }
 
     /// Decodes the record.
     ///
     /// # Errors
     /// Unknown version or corrupt data.
-    pub fn from_bytes(place: &[u8], bytes: &[u8]) -> Result<Manifest, FormatError> {
-        let (_version, body) = open(Kind::Manifest, place, bytes)?;
+    pub fn from_bytes(key: &[u8], bytes: &[u8]) -> Result<Manifest, FormatError> {
+        let (_version, body) = open(Kind::Manifest, key, bytes)?;
         decode("a snapshot manifest", body, MANIFEST_BYTES_MAX)
     }
 }
@@ -216,8 +216,8 @@ pub fn encode_row(row: &Row<'_>, stream: &mut Vec<u8>) -> Result<(), FormatError
     stream.extend_from_slice(&[0; 4]);
     encode_into("a snapshot row", row, ROW_BYTES_MAX, stream)?;
     let len = (stream.len() - start - 4) as u32;
-    if let Some(place) = stream.get_mut(start..start + 4) {
-        place.copy_from_slice(&len.to_le_bytes());
+    if let Some(prefix) = stream.get_mut(start..start + 4) {
+        prefix.copy_from_slice(&len.to_le_bytes());
     }
     Ok(())
 }

@@ -26,10 +26,10 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 
 /// Shared handle to the single partial snapshot.
 #[derive(Clone, Debug)]
-pub(super) struct PartialSlot(Arc<Mutex<Slot>>);
+pub(super) struct PartialSlot(Arc<Mutex<Transfer>>);
 
 #[derive(Debug)]
-struct Slot {
+struct Transfer {
     /// The number of the valid permit; incremented per transfer attempt.
     permit: u64,
     kept: Option<PartialSnapshot>,
@@ -48,11 +48,11 @@ impl PartialSlot {
             outline: found.outline,
             generation: backend.generation(found.generation, Retention::Partial),
         });
-        PartialSlot(Arc::new(Mutex::new(Slot { permit: 0, kept })))
+        PartialSlot(Arc::new(Mutex::new(Transfer { permit: 0, kept })))
     }
 }
 
-impl Slot {
+impl Transfer {
     fn abandon(&mut self) {
         if let Some(kept) = self.kept.take() {
             kept.generation.abandon();
@@ -75,7 +75,7 @@ pub(super) struct WritePermit {
 impl WritePermit {
     /// Checks the permit, and keeps it valid until the guard is dropped.
     pub(super) async fn take(&self) -> Result<impl Sized + use<>, ReplicaError> {
-        let slot: OwnedMutexGuard<Slot> = Arc::clone(&self.partial.0).lock_owned().await;
+        let slot: OwnedMutexGuard<Transfer> = Arc::clone(&self.partial.0).lock_owned().await;
         if slot.permit == self.number {
             Ok(slot)
         } else {
@@ -118,7 +118,7 @@ impl Recovery {
 
     async fn start(
         &self,
-        slot: &mut Slot,
+        slot: &mut Transfer,
         outline: &SnapshotOutline,
     ) -> Result<SnapshotWriter, ReplicaError> {
         slot.abandon();
@@ -136,7 +136,7 @@ impl Recovery {
         Ok(SnapshotWriter::new(generation, Some(permit)))
     }
 
-    fn permit(&self, slot: &Slot) -> WritePermit {
+    fn permit(&self, slot: &Transfer) -> WritePermit {
         WritePermit {
             number: slot.permit,
             partial: self.partial.clone(),

@@ -33,11 +33,11 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
             _ => {}
         }
     }
-    let place = |index, ordinal| LogPlace { index, ordinal };
+    let log_place = |index, ordinal| LogPlace { index, ordinal };
     match &job.state {
         State::Delayed { .. } | State::Queued => {}
         State::Starting(attempt) | State::Active(attempt) => {
-            shown.start_index = Some(place(attempt.index, attempt.ordinal));
+            shown.start_index = Some(log_place(attempt.index, attempt.ordinal));
             shown.cancel = attempt.stop.is_some();
         }
         State::Ended(end) => {
@@ -46,7 +46,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
             shown.result = result_of(job);
             shown.reason = end.result.err().map(reason);
             shown.description = text(&end.description);
-            shown.start_index = end.last.as_ref().map(|it| place(it.index, it.ordinal));
+            shown.start_index = end.last.as_ref().map(|it| log_place(it.index, it.ordinal));
         }
     }
     shown

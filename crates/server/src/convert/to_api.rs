@@ -111,7 +111,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
             if let Some(last) = &end.last {
                 shown.server = last.server.as_deref().map(Into::into);
                 shown.started_at = Some(time(last.at));
-                shown.start_index = Some(place(last.index, last.ordinal));
+                shown.start_index = Some(log_place(last.index, last.ordinal));
                 shown.active_at = last.confirmed_at.map(time);
             }
         }
@@ -158,7 +158,7 @@ pub(super) fn queue_timeout_s(attributes: &[Attribute]) -> Option<u64> {
 
 fn show_attempt(shown: &mut Job, attempt: &Attempt) {
     shown.started_at = Some(time(attempt.at));
-    shown.start_index = Some(place(attempt.index, attempt.ordinal));
+    shown.start_index = Some(log_place(attempt.index, attempt.ordinal));
     shown.active_at = attempt.confirmed_at.map(time);
     shown.cancel = attempt.stop.is_some();
 }
@@ -170,7 +170,7 @@ pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> JobOf
     offer.attempt = view.job.attempt;
     offer.start_at = time(attempt.at);
     offer.start_at_us = attempt.at.us();
-    offer.start_index = place(attempt.index, attempt.ordinal);
+    offer.start_index = log_place(attempt.index, attempt.ordinal);
     offer.event = view.terms.event.as_deref().map(Into::into);
     // A started job has resolved limits, and therefore a pool.
     offer.pool = pool.pool_name(view).unwrap_or_default();
@@ -473,7 +473,7 @@ fn priority(priority: i8) -> Priority {
     })
 }
 
-fn place(index: u64, ordinal: u32) -> LogPlace {
+fn log_place(index: u64, ordinal: u32) -> LogPlace {
     LogPlace { index, ordinal }
 }
 

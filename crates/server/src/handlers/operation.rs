@@ -143,16 +143,16 @@ impl Progress {
         progress
     }
 
-    fn record(&mut self, place: usize, step: Result<Step, ApiError>) {
+    fn record(&mut self, position: usize, step: Result<Step, ApiError>) {
         match step {
             Ok(Step::Propose(command, pending)) => {
                 self.commands.push(command);
-                self.pending.push((place, pending));
+                self.pending.push((position, pending));
             }
-            Ok(Step::Renew(heartbeat)) => self.heartbeats.push((place, heartbeat)),
-            Ok(Step::Verify(request)) => self.unverified.push((place, request)),
-            Ok(Step::Done(reply)) => self.replies[place] = Some(Ok(reply)),
-            Err(error) => self.replies[place] = Some(Err(error)),
+            Ok(Step::Renew(heartbeat)) => self.heartbeats.push((position, heartbeat)),
+            Ok(Step::Verify(request)) => self.unverified.push((position, request)),
+            Ok(Step::Done(reply)) => self.replies[position] = Some(Ok(reply)),
+            Err(error) => self.replies[position] = Some(Err(error)),
         }
     }
 }
@@ -231,12 +231,12 @@ impl<'a> Runner<'a> {
         operations: Vec<Result<Operation, ApiError>>,
     ) -> Vec<Result<Reply, ApiError>> {
         let mut progress = Progress::new(operations.len());
-        for (place, operation) in operations.into_iter().enumerate() {
+        for (position, operation) in operations.into_iter().enumerate() {
             let step = match operation {
                 Ok(operation) => self.prepare(operation).await,
                 Err(error) => Err(error),
             };
-            progress.record(place, step);
+            progress.record(position, step);
         }
         self.complete(progress).await
     }
@@ -249,8 +249,8 @@ impl<'a> Runner<'a> {
         share: Option<Share>,
     ) -> Result<Vec<Result<Reply, ApiError>>, ApiError> {
         let mut progress = Progress::new(steps.len());
-        for (place, step) in steps.into_iter().enumerate() {
-            progress.record(place, step);
+        for (position, step) in steps.into_iter().enumerate() {
+            progress.record(position, step);
         }
         let commands = mem::take(&mut progress.commands);
         let outcomes = self
@@ -318,20 +318,20 @@ impl<'a> Runner<'a> {
     /// Finishes the pending operations with the outcomes of their proposal.
     fn finish_all(&mut self, progress: &mut Progress, outcomes: Vec<Outcome>) {
         let mut outcomes = outcomes.into_iter();
-        for (place, pending) in mem::take(&mut progress.pending) {
-            progress.record(place, self.finish(pending, &mut outcomes));
+        for (position, pending) in mem::take(&mut progress.pending) {
+            progress.record(position, self.finish(pending, &mut outcomes));
         }
     }
 
     async fn commit_and_renew(&mut self, progress: &mut Progress) {
-        let (places, heartbeats): (Vec<_>, Vec<_>) =
+        let (positions, heartbeats): (Vec<_>, Vec<_>) =
             mem::take(&mut progress.heartbeats).into_iter().unzip();
         let (app, deadline) = (self.app, self.deadline);
         let renewed = app.renew_leases(deadline, &heartbeats);
         let (renewed, ()) = join(renewed, self.commit_all(progress)).await;
-        for ((place, heartbeat), renewed) in places.into_iter().zip(&heartbeats).zip(renewed) {
+        for ((position, heartbeat), renewed) in positions.into_iter().zip(&heartbeats).zip(renewed) {
             progress.record(
-                place,
+                position,
                 renewed.and_then(|()| self.finish_heartbeat(heartbeat)),
             );
         }
@@ -378,8 +378,8 @@ impl<'a> Runner<'a> {
                 true
             }
             Err(error) => {
-                for (place, _) in mem::take(&mut progress.pending) {
-                    progress.record(place, Err(error.clone()));
+                for (position, _) in mem::take(&mut progress.pending) {
+                    progress.record(position, Err(error.clone()));
                 }
                 false
             }
@@ -393,12 +393,12 @@ impl<'a> Runner<'a> {
         } else {
             self.confirm_proposals().await
         };
-        for (place, request) in mem::take(&mut progress.unverified) {
+        for (position, request) in mem::take(&mut progress.unverified) {
             let step = confirmed.clone().and_then(|()| match request {
                 Unverified::Take(take, shared) => Ok(self.finish_denial(take, shared)),
                 Unverified::TakeList(takes) => self.finish_denied_take_list(takes),
             });
-            progress.record(place, step);
+            progress.record(position, step);
         }
     }
 

@@ -65,7 +65,7 @@ fn with_ids(problem: &[u8], launches: &[u8], seed: Option<IdSeed>) -> Option<Str
     }
     let ids = given.into_iter().enumerate();
     let ids: Option<Vec<_>> = ids
-        .map(|(place, id)| id.or_else(|| Some(seed?.id(place))))
+        .map(|(position, id)| id.or_else(|| Some(seed?.id(position))))
         .collect();
     let advice = match ids {
         None => "it had no id or Idempotency-Key, so a retry may launch it twice".to_owned(),

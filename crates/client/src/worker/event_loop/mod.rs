@@ -46,8 +46,8 @@ pub(super) struct EventLoop<F> {
     /// The silence after which the server is offline, known after the first response.
     server_timeout: Duration,
     answer_timeout: Duration,
-    long_poll: Slot,
-    report: Slot,
+    long_poll: PollState,
+    report: PollState,
     /// The attempts whose completions in the last report poll had more than a result.
     sent_reports: Vec<AttemptRef>,
     /// The number of the last poll.
@@ -66,7 +66,7 @@ pub(super) struct EventLoop<F> {
 
 /// Tracks one poll in flight.
 #[derive(Default)]
-struct Slot {
+struct PollState {
     is_taken: bool,
     /// The delay before the next poll; zero after progress.
     pause: Duration,
@@ -125,8 +125,8 @@ where
             lease_sender,
             wait: Duration::ZERO,
             server_timeout: Duration::ZERO,
-            long_poll: Slot::default(),
-            report: Slot::default(),
+            long_poll: PollState::default(),
+            report: PollState::default(),
             sent_reports: Vec::new(),
             polls: 0,
             failing_since: None,

@@ -169,15 +169,15 @@ where
         let held_for = (self.wait / 2).min(POLL_BACKOFF_MAX);
         let was_held =
             kind == PollKind::LongPoll && !self.wait.is_zero() && sent.elapsed() >= held_for;
-        let slot = match kind {
+        let poll = match kind {
             PollKind::LongPoll => &mut self.long_poll,
             PollKind::Report => &mut self.report,
         };
-        slot.is_taken = false;
-        slot.pause = if made_progress || was_held {
+        poll.is_taken = false;
+        poll.pause = if made_progress || was_held {
             Duration::ZERO
         } else {
-            (slot.pause * 2).clamp(BACKOFF_MIN, POLL_BACKOFF_MAX)
+            (poll.pause * 2).clamp(BACKOFF_MIN, POLL_BACKOFF_MAX)
         };
         self.forget_offers();
         Ok(())

@@ -32,7 +32,7 @@ impl Authorizer<'_> {
             return Ok(());
         }
         let event_id = event.map(|event| event.id.clone());
-        let place = |limits: Vec<SourcedLimit>, parent: Option<&Parent>| {
+        let resolve = |limits: Vec<SourcedLimit>, parent: Option<&Parent>| {
             let event = event_id.clone();
             let spec = InternedSpec::of(Arc::new(JobSpec {
                 event,
@@ -45,7 +45,7 @@ impl Authorizer<'_> {
             )
         };
         let own_node = node.filter(|node| node.event == event_id);
-        let (home, inherited) = place(
+        let (home, inherited) = resolve(
             self.gates.definitions.resolve(
                 &[],
                 event,
@@ -55,7 +55,7 @@ impl Authorizer<'_> {
             own_node.and(launch.parent.as_ref()),
         );
         let node_limits = node.map_or(&[][..], |node| &node.limits);
-        let (pool, rules) = place(
+        let (pool, rules) = resolve(
             self.gates.definitions.resolve_for(
                 options,
                 &launch.limits,

@@ -26,7 +26,7 @@ impl Pool {
         }
         self.scopes().claim_take_windows(job);
         let view = self.waiters_view();
-        let found = view.check_gates(job, context.place(), self.now());
+        let found = view.check_gates(job, context.seed(), self.now());
         let decision = view.decide(job, found, |head| view.closed_gate(head));
         if matches!(decision, Decision::Start(it) if self.gates().should_await_other_server(job, it))
         {

@@ -109,8 +109,8 @@ impl Pool {
             Ok(0) => stats.succeeded += 1,
             Ok(_) => stats.failed += 1,
             Err(reason) => {
-                let place = Reason::ALL.iter().position(|it| *it == reason);
-                if let Some(count) = place.and_then(|place| stats.aborted.get_mut(place)) {
+                let index = Reason::ALL.iter().position(|it| *it == reason);
+                if let Some(count) = index.and_then(|index| stats.aborted.get_mut(index)) {
                     *count += 1;
                 }
             }

@@ -204,7 +204,7 @@ impl Pool {
         let resolved = self.resolver().resolve_launch(submission, None)?;
         match self.waiters_view().decide_now(
             &self.resolver().applicant_for(submission, &resolved),
-            context.place(),
+            context.seed(),
         ) {
             Decision::Abort(reason) | Decision::TimeOut(reason) => {
                 Err(Refusal::NotAdmitted { reason })

@@ -77,7 +77,7 @@ impl Pool {
         self.scopes().claim_take_windows(job);
         match self
             .waiters_view()
-            .check_gates(job, context.place(), self.now())
+            .check_gates(job, context.seed(), self.now())
         {
             Ok(server) if self.gates().should_await_other_server(job, server) => {
                 self.scopes().dequeue(number, job.pool);

@@ -27,7 +27,7 @@ impl Pool {
         let (now, weight, ordinal) = (self.now(), interned.rules.weight, context.starts);
         self.waiters.count_start(pool, job, now);
         let server = server.map(|usual| {
-            let preferred = self.gates().server_for_retry(job, context.place());
+            let preferred = self.gates().server_for_retry(job, context.seed());
             preferred.unwrap_or(usual)
         });
         let tickets = self.charge_start(job, context);

@@ -112,7 +112,7 @@ impl Pool {
         if is_charge {
             return Ok(false);
         }
-        match self.waiters_view().decide_now(job, context.place()) {
+        match self.waiters_view().decide_now(job, context.seed()) {
             Decision::Start(_) => Ok(false),
             Decision::Queue(_) => Ok(true),
             Decision::Abort(_) | Decision::TimeOut(_) => Err(Refusal::RateLimited),
@@ -201,7 +201,7 @@ impl Pool {
             };
             self.gates().check_quota_capacities(&job).is_ok()
                 && matches!(
-                    self.waiters_view().decide_now(&job, context.place()),
+                    self.waiters_view().decide_now(&job, context.seed()),
                     Decision::Start(_)
                 )
         };

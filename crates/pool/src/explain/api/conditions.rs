@@ -9,7 +9,7 @@ use crate::explain::events::event_reasons;
 use crate::explain::holdup::{Holdup, holdup};
 use crate::explain::limits::{LimitReader, LimitView};
 use crate::explain::outlook::Stall;
-use crate::explain::reason::Reason;
+use crate::explain::reason::StatusReason;
 use crate::explain::stall::Stalls;
 use crate::model::time::Instant;
 
@@ -17,7 +17,7 @@ impl Pool {
     /// What holds up or endangers the work of a pool or bucket, or of one tenant of a quota's pool. What the
     /// next job waits for comes first.
     #[must_use]
-    pub fn reasons(&self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<Reason> {
+    pub fn reasons(&self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<StatusReason> {
         Conditions::new(self.query_view()).reasons(id, tenant, at)
     }
 
@@ -30,7 +30,7 @@ impl Pool {
         event: &str,
         scopes: &[(String, bool)],
         at: Instant,
-    ) -> Vec<Reason> {
+    ) -> Vec<StatusReason> {
         let scopes = scopes.iter().map(|(id, _)| id.as_str());
         event_reasons(self.query_view(), event, scopes, at.max(self.now()))
     }
@@ -45,7 +45,7 @@ impl Pool {
     /// Why a queued job has no server.
     #[doc(hidden)]
     #[must_use]
-    pub fn server_reason(&self, job: &str) -> Option<Reason> {
+    pub fn server_reason(&self, job: &str) -> Option<StatusReason> {
         Stalls::new(self.query_view()).server_reason(job)
     }
 

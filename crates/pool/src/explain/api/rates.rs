@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
-use crate::explain::reason::Reason;
+use crate::explain::reason::StatusReason;
 use crate::explain::retry_after::RetryAdvisor;
 use crate::explain::scarcest_rate::RateLeft;
 use crate::model::batch::TakeBatch;
@@ -144,7 +144,7 @@ impl Pool {
         (pool, tenant): (&str, Option<&str>),
         at: Instant,
         calendar: Calendar<'_>,
-    ) -> Option<Reason> {
+    ) -> Option<StatusReason> {
         RetryAdvisor::new(self.query_view()).denial(rates, pool, tenant, at, calendar)
     }
 }

@@ -110,7 +110,7 @@ pub(crate) struct Cell<'a> {
     pub(crate) sequence: u64,
     mask: u64,
     values: &'a [u8],
-    /// Its place in the account's bytes.
+    /// Its offset in the account's bytes.
     start: usize,
     end: usize,
 }
@@ -164,24 +164,24 @@ impl Cells {
         (earliest, mut sequence): (u64, u64),
         entries: impl IntoIterator<Item = (u8, i64)>,
     ) {
-        let (mut sums, mut place) = (Sums::default(), self.len()..self.len());
+        let (mut sums, mut range) = (Sums::default(), self.len()..self.len());
         if let Some(cell) = self.iter().find(|cell| cell.sequence <= sequence) {
-            place = cell.start..cell.start;
+            range = cell.start..cell.start;
             if cell.sequence >= earliest {
-                (sequence, place.end) = (cell.sequence, cell.end);
+                (sequence, range.end) = (cell.sequence, cell.end);
                 sums.add(cell.entries());
             }
         }
         sums.add(entries);
         let mut buffer = [0; CELL_BYTES_MAX];
         let length = sums.pack(sequence, &mut buffer);
-        if length == place.len() {
-            self.0[place].copy_from_slice(&buffer[..length]);
+        if length == range.len() {
+            self.0[range].copy_from_slice(&buffer[..length]);
         } else {
             let parts = [
-                &self.0[..place.start],
+                &self.0[..range.start],
                 &buffer[..length],
-                &self.0[place.end..],
+                &self.0[range.end..],
             ];
             self.0 = parts.concat().into();
         }

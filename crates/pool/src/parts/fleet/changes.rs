@@ -135,7 +135,7 @@ impl Fleet {
                 let events = events.get(&number).map_or(&[][..], |it| it);
                 capacity.define(number, &old_groups, server, events);
             }
-            capacity.place(&server.definition.id, number, Some(server));
+            capacity.reindex(&server.definition.id, number, Some(server));
             is_edit || server.is_idle() != was_idle
         });
         if restarts_expiry.required() == Some(true) {

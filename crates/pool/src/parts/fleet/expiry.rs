@@ -71,7 +71,7 @@ impl Fleet {
             header.retire_revision(gone.revision);
             let fleet = &mut self.capacity;
             fleet.undefine(number, &gone.definition.groups);
-            fleet.place(&gone.definition.id, number, None);
+            fleet.reindex(&gone.definition.id, number, None);
         }
     }
 }

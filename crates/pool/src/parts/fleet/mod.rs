@@ -146,7 +146,7 @@ impl Fleet {
             weight,
             algo: Algo::FewestJobs,
             last_pick: None,
-            place: 0,
+            seed: 0,
         })
     }
 
@@ -192,7 +192,7 @@ impl Fleet {
                 .extend(events.iter().map(|event| (Arc::from(&**event), *number)));
             self.capacity.define(*number, &[], server, events);
             self.capacity
-                .place(&server.definition.id, *number, Some(server));
+                .reindex(&server.definition.id, *number, Some(server));
         }
         for (number, at) in self.tables.server_expiries.iter() {
             self.server_expiries.reschedule(*number, None, *at);

@@ -36,7 +36,7 @@ fn largest_fit(fleet: &Fleet) -> Option<u32> {
             weight,
             algo: Algo::FewestJobs,
             last_pick: None,
-            place: 0,
+            seed: 0,
         };
         fleet.capacity().pick(&request).is_some()
     })

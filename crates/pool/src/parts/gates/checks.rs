@@ -66,14 +66,14 @@ impl<'a> Gates<'a> {
         self,
         interned: &InternedSpec,
         options: Option<&LaunchOptions>,
-        place: u64,
+        seed: u64,
         at: Instant,
     ) -> Result<Option<ServerNumber>, Blocked> {
         self.check_buckets(interned, options, at)?;
         if interned.spec.executor != Executor::Server {
             return Ok(None);
         }
-        match self.pick(interned, place) {
+        match self.pick(interned, seed) {
             Some(server) => Ok(Some(server)),
             None => Err(Blocked {
                 gate: Gate::Server,

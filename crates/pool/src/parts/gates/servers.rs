@@ -12,16 +12,16 @@ use crate::parts::gates::applicant::Applicant;
 
 impl<'a> Gates<'a> {
     /// Picks a server with enough capacity, using the job's algorithm (S18).
-    pub(crate) fn pick(self, interned: &InternedSpec, place: u64) -> Option<ServerNumber> {
+    pub(crate) fn pick(self, interned: &InternedSpec, seed: u64) -> Option<ServerNumber> {
         self.fleet
             .capacity()
-            .pick(&self.server_request(interned, place))
+            .pick(&self.server_request(interned, seed))
     }
 
     /// Prefers a server on which the job has not failed. With `None`, the usual pick stands (S76).
-    pub(crate) fn server_for_retry(self, job: &Applicant, place: u64) -> Option<ServerNumber> {
+    pub(crate) fn server_for_retry(self, job: &Applicant, seed: u64) -> Option<ServerNumber> {
         let failed_on = &self.jobs.past_attempts_of(job.number())?.failed_on;
-        let request = self.server_request(&job.interned, place);
+        let request = self.server_request(&job.interned, seed);
         // Readmit the servers one at a time, starting with the oldest failure.
         let mut avoided = (0..failed_on.len()).map(|from| &failed_on[from..]);
         avoided.find_map(|avoided| self.fleet.capacity().pick_except(&request, avoided))
@@ -85,13 +85,13 @@ impl<'a> Gates<'a> {
         self.jobs.first_server_waiters().filter(is_over).min()
     }
 
-    fn server_request(self, interned: &'a InternedSpec, place: u64) -> Request<'a> {
+    fn server_request(self, interned: &'a InternedSpec, seed: u64) -> Request<'a> {
         Request {
             targets: self.fleet.targets_of(interned),
             weight: interned.rules.weight,
             algo: interned.spec.algo,
             last_pick: self.last_pick(interned),
-            place,
+            seed,
         }
     }
 

@@ -12,7 +12,7 @@ use crate::model::quota::LaunchOptions;
 use crate::model::rate::Rate;
 use crate::model::resource::CountClass;
 use crate::parts::jobs::Jobs;
-use crate::parts::jobs::index::states::Placement;
+use crate::parts::jobs::index::states::IndexedState;
 use crate::parts::jobs::params::NewParams;
 use crate::schema::header::Header;
 use alloc::borrow::Cow;
@@ -97,7 +97,7 @@ impl Jobs {
         self.job_ids.insert(hash_of(&*job.id), number.0);
         let tenant = job.current().and_then(|_| self.slot_tenant(number));
         self.states
-            .update(number, Placement::default(), Placement::of(job), tenant);
+            .update(number, IndexedState::default(), IndexedState::of(job), tenant);
         if let Some(pool) = job.pool
             && let Some(spec) = self.interner.get(job.terms).required()
         {

@@ -45,7 +45,7 @@ use crate::parts::jobs::index::finished::{Finished, FinishedGroups};
 use crate::parts::jobs::index::interner::Interner;
 use crate::parts::jobs::index::listing::{Listing, OpenFailures};
 use crate::parts::jobs::index::sizes::Sizes;
-use crate::parts::jobs::index::states::{Placement, StateIndex};
+use crate::parts::jobs::index::states::{IndexedState, StateIndex};
 use crate::parts::jobs::tables::JobsTables;
 use crate::schema::rows::Row;
 use alloc::borrow::Cow;
@@ -183,8 +183,8 @@ impl Jobs {
             }
             states.update(
                 number,
-                Placement::default(),
-                Placement::of(job),
+                IndexedState::default(),
+                IndexedState::of(job),
                 self.slot_tenant(number),
             );
         }

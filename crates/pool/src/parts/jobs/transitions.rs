@@ -11,7 +11,7 @@ use crate::model::queue::LaneMigration;
 use crate::model::time::Instant;
 use crate::model::workflow::StepState;
 use crate::parts::jobs::Jobs;
-use crate::parts::jobs::index::states::Placement;
+use crate::parts::jobs::index::states::IndexedState;
 use crate::schema::header::Header;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -32,7 +32,7 @@ impl Jobs {
         change: impl FnOnce(&mut Job) -> R,
     ) -> Option<R> {
         let changed = self.tables.jobs.change(&number, |job| {
-            (Placement::of(job), change(job), Placement::of(job))
+            (IndexedState::of(job), change(job), IndexedState::of(job))
         });
         let (before, result, after) = changed.required()?;
         let mut tenant = None;

@@ -33,9 +33,9 @@ pub(crate) struct Blocker<'a> {
 }
 
 impl WaitersView<'_> {
-    /// `place` is the start's position in the log, which seeds the `random` choice of a server.
-    pub(crate) fn decide_now(self, applicant: &Applicant, place: u64) -> Decision {
-        let found = self.check_gates(applicant, place, self.now());
+    /// `seed` is the start's position in the log, for the `random` choice of a server.
+    pub(crate) fn decide_now(self, applicant: &Applicant, seed: u64) -> Decision {
+        let found = self.check_gates(applicant, seed, self.now());
         self.decide(applicant, found, |head| self.closed_gate(head))
     }
 
@@ -102,14 +102,14 @@ impl WaitersView<'_> {
     pub(crate) fn check_gates(
         self,
         job: &Applicant,
-        place: u64,
+        seed: u64,
         at: Instant,
     ) -> Result<Option<ServerNumber>, Blocked> {
         self.gates.check_own_gates(job, at)?;
         let server =
             match self
                 .gates
-                .check_shared_gates(&job.interned, job.options.as_deref(), place, at)
+                .check_shared_gates(&job.interned, job.options.as_deref(), seed, at)
             {
                 Err(blocked) if blocked.gate == Gate::Server => {
                     Some(self.reserved_server_for(job).ok_or(blocked)?)

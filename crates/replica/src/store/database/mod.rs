@@ -261,15 +261,15 @@ impl Database {
     }
 
     pub(super) fn chunk(&self, generation: u64, chunk: u64) -> Result<Vec<u8>, ReplicaError> {
-        let place = chunk_key(generation, chunk);
+        let key = chunk_key(generation, chunk);
         let record = self
             .chunks
-            .get(place)
+            .get(key)
             .map_err(|cause| self.failed(cause))?
             .ok_or_else(|| {
                 self.damaged(format!("chunk {chunk} of snapshot {generation} is missing"))
             })?;
-        let (_version, body) = open(Kind::Chunk, &place, &record).map_err(|why| {
+        let (_version, body) = open(Kind::Chunk, &key, &record).map_err(|why| {
             self.damaged(format!("chunk {chunk} of snapshot {generation}: {why}"))
         })?;
         Ok(body.to_vec())
@@ -295,11 +295,11 @@ impl Database {
 
     fn write(&mut self, generation: u64, first: u64, stream: &[u8]) -> Result<(), ReplicaError> {
         for (chunk, body) in (first..).zip(stream.chunks(CHUNK_BYTES)) {
-            let place = chunk_key(generation, chunk);
-            let record = seal(Kind::Chunk, &place, body);
+            let key = chunk_key(generation, chunk);
+            let record = seal(Kind::Chunk, &key, body);
             debug_assert!(record.len() <= STORED_CHUNK_BYTES_MAX);
             self.chunks
-                .insert(place, record)
+                .insert(key, record)
                 .map_err(|cause| self.failed(cause))?;
         }
         self.unsynced_bytes += stream.len();
@@ -311,11 +311,11 @@ impl Database {
     }
 
     fn complete(&mut self, generation: u64, manifest: &Manifest) -> Result<(), ReplicaError> {
-        let place = generation.to_be_bytes();
-        let record = manifest.to_bytes_for(self.format_of(generation, manifest)?, &place)?;
+        let key = generation.to_be_bytes();
+        let record = manifest.to_bytes_for(self.format_of(generation, manifest)?, &key)?;
         self.sync()?;
         self.manifests
-            .insert(place, record)
+            .insert(key, record)
             .map_err(|cause| self.failed(cause))?;
         self.sync()?;
         self.clear_partial(generation)

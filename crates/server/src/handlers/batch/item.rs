@@ -78,7 +78,7 @@ impl Parser<'_> {
     pub(super) fn item<'a>(
         &self,
         item: &ItemRequest<'a>,
-        place: usize,
+        position: usize,
         permits: &mut PermitTemplates<'a>,
     ) -> Item {
         let (path, query) = item.path.split_once('?').unwrap_or((&item.path, ""));
@@ -97,7 +97,7 @@ impl Parser<'_> {
                 &extract::decode_id(id)?,
                 timeout_s,
                 item,
-                place,
+                position,
                 permits,
             )?)
         });
@@ -114,7 +114,7 @@ impl Parser<'_> {
         id: &str,
         timeout_s: u64,
         item: &ItemRequest<'a>,
-        place: usize,
+        position: usize,
         permits: &mut PermitTemplates<'a>,
     ) -> Result<Operation, ProblemDetails> {
         let (app, principal) = (self.app, self.principal);
@@ -124,7 +124,7 @@ impl Parser<'_> {
             Kind::Launch => {
                 let source = match key(item)? {
                     Some(key) => IdSource::Key(key.to_owned()),
-                    None => IdSource::Seed(self.seed, place),
+                    None => IdSource::Seed(self.seed, position),
                 };
                 let own = item.traceparent.as_deref().and_then(TraceContext::parse);
                 let trace = own.or(self.trace).filter(|_| self.keeps_traces);
@@ -143,7 +143,7 @@ impl Parser<'_> {
                     return Err(problem.with_field("idempotency_key"));
                 }
                 let mut take = QuotaRequest::take(app, principal, name, body, key, timeout_s)?;
-                take.ensure_id(|| self.seed.id(place));
+                take.ensure_id(|| self.seed.id(position));
                 Operation::UseQuota(take)
             }
             Kind::Charge => {

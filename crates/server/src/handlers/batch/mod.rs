@@ -105,7 +105,7 @@ fn parse_items(parser: &Parser<'_>, body: &[u8]) -> Result<Vec<Item>, ProblemDet
     }
     let (requests, mut permits) = (requests.iter().enumerate(), PermitTemplates::default());
     let items =
-        Vec::from_iter(requests.map(|(place, item)| parser.item(item, place, &mut permits)));
+        Vec::from_iter(requests.map(|(position, item)| parser.item(item, position, &mut permits)));
     let takes: usize = items
         .iter()
         .map(|item| match &item.operation {

@@ -31,7 +31,7 @@ const STEPS_MAX: usize = 200;
 const UNRANKED: u64 = 99;
 
 /// The severity, the backlog and the id.
-type Place = (u64, Reverse<u64>, String);
+type SortKey = (u64, Reverse<u64>, String);
 
 pub(crate) async fn get(
     State(app): State<AppState>,
@@ -79,7 +79,7 @@ fn exists(pool: &Pool, id: &str, at: Instant) -> bool {
     pool.pool(id, at).is_some() || pool.recent_failures(id, at) > 0
 }
 
-fn place(pool: &Pool, id: String, at: Instant) -> Place {
+fn sort_key(pool: &Pool, id: String, at: Instant) -> SortKey {
     if matches!(ScopeId::parse(&id), Some(ScopeId::Job(_))) {
         return (UNRANKED, Reverse(0), id);
     }
@@ -115,11 +115,11 @@ async fn by_status(
     let cursor =
         cursor.map(|Numbered(severity, Numbered(waiting, id))| (severity, Reverse(waiting), id));
     let most = items_max(query.limit) + 1;
-    let mut first = BTreeSet::<Place>::new();
+    let mut first = BTreeSet::<SortKey>::new();
     let mut consider = |pool: &Pool, ids: Vec<String>| {
-        for place in ids.into_iter().map(|id| place(pool, id, at)) {
-            if cursor.as_ref().is_none_or(|cursor| place > *cursor) {
-                first.insert(place);
+        for sort_key in ids.into_iter().map(|id| sort_key(pool, id, at)) {
+            if cursor.as_ref().is_none_or(|cursor| sort_key > *cursor) {
+                first.insert(sort_key);
             }
             if first.len() > most {
                 first.pop_last();

@@ -81,6 +81,6 @@ impl FilterEdit {
 fn event_names(given: &[String]) -> Result<Vec<Box<str>>, ProblemDetails> {
     let names = given.iter().enumerate();
     names
-        .map(|(place, name)| from_api::id(&format!("events[{place}]"), name))
+        .map(|(position, name)| from_api::id(&format!("events[{position}]"), name))
         .collect()
 }

@@ -30,7 +30,7 @@ const LABEL_FIRST: u64 = 1 << 63;
 const LABEL_STEP: u64 = 1 << 44;
 
 /// A server's sort key: size class, job count, label.
-type Place = (u32, u32, Label);
+type LoadKey = (u32, u32, Label);
 
 #[derive(Debug, Default)]
 pub(crate) struct CapacityIndex {
@@ -41,7 +41,7 @@ pub(crate) struct CapacityIndex {
     /// The names of each server that has an event filter. They count as its groups.
     filtered: SortedMap<ServerNumber, Vec<Box<str>>>,
     /// The indexed values of each server with free capacity.
-    placed: SortedMap<ServerNumber, Placed>,
+    indexed: SortedMap<ServerNumber, IndexedServer>,
     /// Servers with free capacity, by group and under [`ANY_SERVER`].
     groups: SortedMap<Arc<str>, Group>,
     /// The weight that a head has set aside on a server (S94).
@@ -50,7 +50,7 @@ pub(crate) struct CapacityIndex {
 
 #[derive(Debug, Default)]
 struct Group {
-    by_load: SortedSet<Place>,
+    by_load: SortedSet<LoadKey>,
     /// Free capacity by server.
     by_id: SortedMap<Label, u32>,
     /// The same servers, for selection by rank in `random`.
@@ -58,7 +58,7 @@ struct Group {
 }
 
 #[derive(Debug)]
-struct Placed {
+struct IndexedServer {
     label: Label,
     class: u32,
     jobs: u32,
@@ -164,16 +164,16 @@ impl CapacityIndex {
             None => self.reserved.remove(&number),
         };
         if let Some(server) = server {
-            self.place(&server.definition.id, number, Some(server));
+            self.reindex(&server.definition.id, number, Some(server));
         }
     }
 
     /// Reindexes a server, or removes it if `server` is `None`.
-    pub(crate) fn place(&mut self, id: &str, number: ServerNumber, server: Option<&Server>) {
+    pub(crate) fn reindex(&mut self, id: &str, number: ServerNumber, server: Option<&Server>) {
         if server.is_some_and(|server| self.move_within_groups(number, server)) {
             return;
         }
-        if let Some(old) = self.placed.remove(&number) {
+        if let Some(old) = self.indexed.remove(&number) {
             for name in &old.groups {
                 self.leave(name, &old);
             }
@@ -194,15 +194,15 @@ impl CapacityIndex {
         }
         let groups = group_names(&self.filtered, number, server);
         let groups = Vec::from_iter(groups.map(|name| self.group_name(name)));
-        let placed = Placed {
+        let indexed = IndexedServer {
             label,
             class: room.ilog2(),
             jobs: server.jobs,
             room,
             groups,
         };
-        self.enter(&placed);
-        self.placed.insert(number, placed);
+        self.enter(&indexed);
+        self.indexed.insert(number, indexed);
     }
 
     fn assign_label(&mut self, id: &str, number: ServerNumber) -> Label {
@@ -236,7 +236,7 @@ impl CapacityIndex {
 
     /// Spreads all labels evenly. This is rare, since a gap can be halved over forty times.
     fn relabel(&mut self) {
-        let mut placed = core::mem::take(&mut self.placed);
+        let mut indexed = core::mem::take(&mut self.indexed);
         (self.groups, self.labels) = (SortedMap::default(), SortedMap::default());
         let mut numbers = core::mem::take(&mut self.numbers);
         let count = numbers.values().count() as u64;
@@ -245,23 +245,23 @@ impl CapacityIndex {
             *label = Label(next);
             next += LABEL_STEP;
             self.labels.insert(*label, *number);
-            if let Some(mut placed) = placed.remove(number) {
-                placed.label = *label;
-                self.enter(&placed);
-                self.placed.insert(*number, placed);
+            if let Some(mut indexed) = indexed.remove(number) {
+                indexed.label = *label;
+                self.enter(&indexed);
+                self.indexed.insert(*number, indexed);
             }
         }
         self.numbers = numbers;
     }
 
-    fn enter(&mut self, placed: &Placed) {
-        for name in &placed.groups {
+    fn enter(&mut self, indexed: &IndexedServer) {
+        for name in &indexed.groups {
             let group = self.groups.entry(Arc::clone(name)).or_default();
             group
                 .by_load
-                .insert((placed.class, placed.jobs, placed.label));
-            group.by_id.insert(placed.label, placed.room);
-            group.ranked.insert(placed.label.0);
+                .insert((indexed.class, indexed.jobs, indexed.label));
+            group.by_id.insert(indexed.label, indexed.room);
+            group.ranked.insert(indexed.label.0);
         }
     }
 
@@ -269,29 +269,29 @@ impl CapacityIndex {
     /// applied.
     fn move_within_groups(&mut self, number: ServerNumber, server: &Server) -> bool {
         let room = self.room(number, server);
-        let Some(placed) = self.placed.get_mut(&number).filter(|_| room > 0) else {
+        let Some(indexed) = self.indexed.get_mut(&number).filter(|_| room > 0) else {
             return false;
         };
-        let same = placed.groups.iter().map(|name| &**name);
+        let same = indexed.groups.iter().map(|name| &**name);
         if !same.eq(group_names(&self.filtered, number, server)) {
             return false;
         }
         let class = room.ilog2();
-        for name in &placed.groups {
+        for name in &indexed.groups {
             let Some(group) = self.groups.get_mut(name).required() else {
                 continue;
             };
             group
                 .by_load
-                .remove(&(placed.class, placed.jobs, placed.label));
-            group.by_load.insert((class, server.jobs, placed.label));
-            if placed.room != room
-                && let Some(known) = group.by_id.get_mut(&placed.label)
+                .remove(&(indexed.class, indexed.jobs, indexed.label));
+            group.by_load.insert((class, server.jobs, indexed.label));
+            if indexed.room != room
+                && let Some(known) = group.by_id.get_mut(&indexed.label)
             {
                 *known = room;
             }
         }
-        (placed.class, placed.jobs, placed.room) = (class, server.jobs, room);
+        (indexed.class, indexed.jobs, indexed.room) = (class, server.jobs, room);
         true
     }
 
@@ -301,7 +301,7 @@ impl CapacityIndex {
             .map_or_else(|| Arc::from(name), |(it, _)| Arc::clone(it))
     }
 
-    fn leave(&mut self, name: &Arc<str>, old: &Placed) {
+    fn leave(&mut self, name: &Arc<str>, old: &IndexedServer) {
         // A server may list a group twice.
         let Some(group) = self.groups.get_mut(name) else {
             return;
@@ -347,7 +347,7 @@ mod tests {
         let ids = (0..300).map(|step| format!("a{step:04}"));
         for (number, id) in ["b".into()].into_iter().chain(ids).enumerate() {
             let number = ServerNumber(u32::try_from(number).unwrap_or(u32::MAX));
-            fleet.place(&id, number, Some(&server));
+            fleet.reindex(&id, number, Some(&server));
             let labels: Vec<Label> = fleet.numbers.values().map(|(_, label)| *label).collect();
             assert!(labels.is_sorted_by(|one, two| one < two), "after {id}");
         }

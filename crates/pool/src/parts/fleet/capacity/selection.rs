@@ -4,7 +4,7 @@
 //! weight's own class, and by `round_robin` and `prefer_*` for weights above 1. `random` enumerates
 //! the eligible servers for weights above 1 or multiple targets.
 
-use super::{CapacityIndex, Group, Label, Placed};
+use super::{CapacityIndex, Group, Label, IndexedServer};
 use crate::collections::ranked::Ranked;
 use crate::model::definitions::Algo;
 use crate::model::job::ServerNumber;
@@ -24,7 +24,7 @@ pub(crate) struct Request<'a> {
     /// The last pick of the event, for `round_robin`.
     pub(crate) last_pick: Option<&'a str>,
     /// The start's position in the log, for `random`.
-    pub(crate) place: u64,
+    pub(crate) seed: u64,
 }
 
 impl CapacityIndex {
@@ -39,7 +39,7 @@ impl CapacityIndex {
             .iter()
             .filter_map(|name| self.number(name))
             .filter(|number| !self.is_filtered(*number))
-            .filter_map(|number| self.placed.get(&number));
+            .filter_map(|number| self.indexed.get(&number));
         every
             .into_iter()
             .chain(groups)
@@ -84,11 +84,11 @@ impl CapacityIndex {
                 }
             }
             Algo::Random => match self.all_eligible(request) {
-                Some(all) => nth_except(all, request.place, &excluded)?,
+                Some(all) => nth_except(all, request.seed, &excluded)?,
                 None => {
                     let eligible = named.flat_map(|it| it.eligible_from(None, need));
                     let eligible: BTreeSet<Label> = eligible.collect();
-                    let chosen = request.place.checked_rem(eligible.len() as u64)?;
+                    let chosen = request.seed.checked_rem(eligible.len() as u64)?;
                     eligible.into_iter().nth(usize::try_from(chosen).ok()?)?
                 }
             },
@@ -116,13 +116,13 @@ impl CapacityIndex {
     }
 }
 
-/// The server at `place`, modulo their number, among those not in the sorted `excluded`.
-fn nth_except(all: &Ranked, place: u64, excluded: &[Label]) -> Option<Label> {
+/// The server at `seed`, modulo their number, among those not in the sorted `excluded`.
+fn nth_except(all: &Ranked, seed: u64, excluded: &[Label]) -> Option<Label> {
     let present = excluded
         .iter()
         .filter(|label| all.first_from(label.0) == Some(label.0));
     let ranks: Vec<usize> = present.map(|label| all.rank(label.0)).collect();
-    let chosen = place.checked_rem((all.len() - ranks.len()) as u64)?;
+    let chosen = seed.checked_rem((all.len() - ranks.len()) as u64)?;
     let mut chosen = usize::try_from(chosen).ok()?;
     for rank in ranks {
         chosen += usize::from(rank <= chosen);
@@ -145,7 +145,7 @@ impl Need<'_> {
 
 enum Target<'a> {
     Group(&'a Group),
-    Single(&'a Placed),
+    Single(&'a IndexedServer),
 }
 
 impl<'a> Target<'a> {

@@ -23,16 +23,16 @@ pub(crate) enum Timer {
 
 /// Everything about a job that decides its entries in the index. The default has none.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Placement {
+pub(crate) struct IndexedState {
     deadline: Option<(Timer, Instant)>,
     delayed_in: Option<ScopeNumber>,
     running_in: Option<(ScopeNumber, Option<ServerNumber>)>,
     is_leased: bool,
 }
 
-impl Placement {
-    pub(crate) fn of(job: &Job) -> Placement {
-        Placement {
+impl IndexedState {
+    pub(crate) fn of(job: &Job) -> IndexedState {
+        IndexedState {
             deadline: match &job.state {
                 State::Delayed { due } => Some((Timer::Delay, *due)),
                 State::Starting(attempt) => attempt.deadline.map(|at| (Timer::Confirmation, at)),
@@ -143,8 +143,8 @@ impl StateIndex {
     pub(crate) fn update(
         &mut self,
         job: JobNumber,
-        before: Placement,
-        after: Placement,
+        before: IndexedState,
+        after: IndexedState,
         tenant: Option<Arc<str>>,
     ) {
         if before.deadline != after.deadline {

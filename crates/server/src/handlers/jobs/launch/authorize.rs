@@ -63,15 +63,15 @@ impl Runner<'_> {
             // A new leader may not have applied the definition yet.
             self.confirmation.wait(app).await?;
             let refusals = app.replica.read(find_hidden);
-            for (place, refusal) in refusals {
-                launches[place] = Err(locate(rejections::refusal(refusal), place));
+            for (position, refusal) in refusals {
+                launches[position] = Err(locate(rejections::refusal(refusal), position));
             }
         }
 
         let check = |pool: &Pool, key: &ApiKey| {
-            check_bindings(pool, key, launches).map_err(|(place, fault)| {
+            check_bindings(pool, key, launches).map_err(|(position, fault)| {
                 let mut error = ApiError::forbidden_field(key, fault);
-                *error.problem = locate(*error.problem, place);
+                *error.problem = locate(*error.problem, position);
                 error
             })
         };
@@ -129,6 +129,6 @@ fn check_bindings(
         return pool.authorize_submissions(key, &[(0, job.submission())]);
     }
     let launches = launches.iter().enumerate();
-    let valid = launches.filter_map(|(place, job)| Some((place, job.as_ref().ok()?.submission())));
+    let valid = launches.filter_map(|(position, job)| Some((position, job.as_ref().ok()?.submission())));
     pool.authorize_submissions(key, &Vec::from_iter(valid))
 }

@@ -70,7 +70,7 @@ impl AppState {
         let mut suggestions = Suggestions::ForFirst;
         let mut reject = |refusal| suggestions.rejection(self, refusal, visibility);
         let mut added = 0;
-        let results = jobs.into_iter().enumerate().map(|(place, job)| {
+        let results = jobs.into_iter().enumerate().map(|(position, job)| {
             let job = job?;
             let job = job.submission();
             let is_new = creates_job(rehearsal.pool(), &job);
@@ -82,7 +82,7 @@ impl AppState {
                 Ok(())
             };
             let found = room.and_then(|()| rehearsal.predict(&job));
-            let found = found.map_err(|refusal| in_batch(reject(refusal), place))?;
+            let found = found.map_err(|refusal| in_batch(reject(refusal), position))?;
             let view = why::of_dry_run(rehearsal.pool(), &job, &found, at, &calendar);
             added += u64::from(is_added && !found.standing.is_final());
             rehearsal.submit(&job);

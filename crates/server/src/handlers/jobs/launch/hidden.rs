@@ -18,11 +18,11 @@ pub(super) fn hidden_items(
     items: &[Result<NewJob, ProblemDetails>],
 ) -> Vec<(usize, Refusal)> {
     let (mut earlier, mut refusals) = (HashSet::new(), Vec::new());
-    for (place, item) in items.iter().enumerate() {
+    for (position, item) in items.iter().enumerate() {
         let Ok(job) = item else { continue };
         if let Some(refusal) = hidden_refusal(pool, visibility, &job.launch, &earlier) {
-            refusals.push((place, refusal));
-        } else if place + 1 < items.len() {
+            refusals.push((position, refusal));
+        } else if position + 1 < items.len() {
             earlier.insert(&*job.launch.id);
         }
     }

@@ -19,22 +19,22 @@ impl Runner<'_> {
         &self,
         replies: &mut [Result<Reply, ApiError>],
     ) {
-        let (mut places, mut outcomes) = (Vec::new(), Vec::new());
-        for (place, reply) in replies.iter_mut().enumerate() {
+        let (mut positions, mut outcomes) = (Vec::new(), Vec::new());
+        for (position, reply) in replies.iter_mut().enumerate() {
             if let Ok(Reply::Launched(Launched { outcome, .. })) = reply
                 && self.app.needs_renewal(outcome)
             {
-                places.push(place);
+                positions.push(position);
                 outcomes.push(outcome);
             }
         }
-        if places.is_empty() {
+        if positions.is_empty() {
             return;
         }
         let renewed = Box::pin(self.app.renew_repeated(self.deadline, outcomes)).await;
-        for (place, is_renewed) in places.into_iter().zip(renewed) {
+        for (position, is_renewed) in positions.into_iter().zip(renewed) {
             if !is_renewed {
-                replies[place] = Err(ApiError::unknown());
+                replies[position] = Err(ApiError::unknown());
             }
         }
     }

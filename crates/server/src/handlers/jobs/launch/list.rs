@@ -37,10 +37,10 @@ impl AppState {
         let batch = key.map(|_| fingerprint::of_batch(items.iter().map(|item| item.json)));
         let mut keyed = 0;
         let mut launches = Vec::with_capacity(items.len());
-        for (place, item) in items.into_iter().enumerate() {
+        for (position, item) in items.into_iter().enumerate() {
             let given = item.request.as_ref().ok().and_then(|it| it.id.clone());
             let has_new_id = given.is_none() && seed.is_some();
-            let own = given.or_else(|| Some(seed?.id(place)));
+            let own = given.or_else(|| Some(seed?.id(position)));
             let of_key = batch.filter(|_| own.is_none());
             let id = job_id::choose(own, key, keyed);
             keyed += usize::from(of_key.is_some());
@@ -51,7 +51,7 @@ impl AppState {
                 };
                 self.check_params(request.params.as_ref())
                     .and_then(|()| NewJob::new(request, &id, hash))
-                    .map_err(|problem| in_batch(problem, place))
+                    .map_err(|problem| in_batch(problem, position))
             });
             if let Ok(job) = &mut launch {
                 job.has_new_id = has_new_id;
@@ -116,14 +116,14 @@ fn list_results(
     is_proposed: &[bool],
 ) -> Result<Vec<Result<Launched, ProblemDetails>>, ApiError> {
     let mut items = Vec::with_capacity(replies.len());
-    for (place, reply) in replies.into_iter().enumerate() {
+    for (position, reply) in replies.into_iter().enumerate() {
         items.push(match reply {
             Ok(Reply::Launched(launched)) => Ok(launched),
             Ok(_) => return Err(ApiError::unknown()),
-            Err(error) if !is_proposed[place] => Err(*error.problem),
+            Err(error) if !is_proposed[position] => Err(*error.problem),
             Err(error) => match error.problem.code {
                 ErrorCode::UnknownOutcome | ErrorCode::Internal => return Err(error),
-                _ => Err(in_batch(*error.problem, place)),
+                _ => Err(in_batch(*error.problem, position)),
             },
         });
     }
@@ -131,7 +131,7 @@ fn list_results(
 }
 
 /// Prefixes the problem's field with the path of its launch in the list.
-pub(super) fn in_batch(mut problem: ProblemDetails, place: usize) -> ProblemDetails {
-    problem.field = problem.field.map(|field| format!("jobs[{place}].{field}"));
+pub(super) fn in_batch(mut problem: ProblemDetails, position: usize) -> ProblemDetails {
+    problem.field = problem.field.map(|field| format!("jobs[{position}].{field}"));
     problem
 }

@@ -40,7 +40,7 @@ impl SingleLaunch {
         app.check_params(request.params.as_ref())?;
         let (id, is_derived) = match (&request.id, source) {
             (Some(own), _) => (own.clone(), false),
-            (None, IdSource::Seed(seed, place)) => (seed.id(place), false),
+            (None, IdSource::Seed(seed, position)) => (seed.id(position), false),
             (None, IdSource::Key(key)) => {
                 let key = app.canonical_key(key, 1);
                 (job_id::choose(None, Some(&key), 0), true)
