@@ -196,7 +196,11 @@ async fn connection(
     }
 }
 
-async fn handle_when_admitted(slot: &ConnectionSlot, router: Router, request: Request<Body>) -> Response {
+async fn handle_when_admitted(
+    slot: &ConnectionSlot,
+    router: Router,
+    request: Request<Body>,
+) -> Response {
     if slot.admission().await {
         return router.handle(request).await;
     }

@@ -145,7 +145,12 @@ impl<'a> Conditions<'a> {
         reasons.extend(reason.filter(|reason| !reasons.contains(reason)));
     }
 
-    fn rate_reason(self, limit: LimitView<'_>, known: &[StatusReason], at: Instant) -> Option<StatusReason> {
+    fn rate_reason(
+        self,
+        limit: LimitView<'_>,
+        known: &[StatusReason],
+        at: Instant,
+    ) -> Option<StatusReason> {
         let (Measure::Rate(rate), usage) = (limit.measure, limit.usage) else {
             return None;
         };

@@ -77,7 +77,12 @@ impl<'a> Stalls<'a> {
     }
 
     /// What holds up a tenant's next job in a quota or its descendants.
-    pub(super) fn tenant_stall(self, name: &str, tenant: &str, at: Instant) -> Option<StatusReason> {
+    pub(super) fn tenant_stall(
+        self,
+        name: &str,
+        tenant: &str,
+        at: Instant,
+    ) -> Option<StatusReason> {
         let (pools, tenant) = (
             self.gates
                 .definitions
@@ -301,7 +306,12 @@ impl<'a> Stalls<'a> {
         Some(Cause::Stalled(Stall::BackingOff { by: id.into() }).of(id, Some(until)))
     }
 
-    fn slowdown_stall(self, head: &Applicant, scope: ScopeNumber, at: Instant) -> Option<StatusReason> {
+    fn slowdown_stall(
+        self,
+        head: &Applicant,
+        scope: ScopeNumber,
+        at: Instant,
+    ) -> Option<StatusReason> {
         let until = self.gates.slowed_until(scope, head.priority(), at)?;
         let is_last = self.gates.opening_for(head, scope, at).time(at) == Some(until);
         let by = self.query.scope_name(scope).filter(|_| is_last)?;

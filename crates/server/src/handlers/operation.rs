@@ -329,7 +329,8 @@ impl<'a> Runner<'a> {
         let (app, deadline) = (self.app, self.deadline);
         let renewed = app.renew_leases(deadline, &heartbeats);
         let (renewed, ()) = join(renewed, self.commit_all(progress)).await;
-        for ((position, heartbeat), renewed) in positions.into_iter().zip(&heartbeats).zip(renewed) {
+        for ((position, heartbeat), renewed) in positions.into_iter().zip(&heartbeats).zip(renewed)
+        {
             progress.record(
                 position,
                 renewed.and_then(|()| self.finish_heartbeat(heartbeat)),

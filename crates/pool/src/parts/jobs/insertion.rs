@@ -96,8 +96,12 @@ impl Jobs {
         };
         self.job_ids.insert(hash_of(&*job.id), number.0);
         let tenant = job.current().and_then(|_| self.slot_tenant(number));
-        self.states
-            .update(number, IndexedState::default(), IndexedState::of(job), tenant);
+        self.states.update(
+            number,
+            IndexedState::default(),
+            IndexedState::of(job),
+            tenant,
+        );
         if let Some(pool) = job.pool
             && let Some(spec) = self.interner.get(job.terms).required()
         {

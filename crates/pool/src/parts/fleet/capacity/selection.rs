@@ -4,7 +4,7 @@
 //! weight's own class, and by `round_robin` and `prefer_*` for weights above 1. `random` enumerates
 //! the eligible servers for weights above 1 or multiple targets.
 
-use super::{CapacityIndex, Group, Label, IndexedServer};
+use super::{CapacityIndex, Group, IndexedServer, Label};
 use crate::collections::ranked::Ranked;
 use crate::model::definitions::Algo;
 use crate::model::job::ServerNumber;

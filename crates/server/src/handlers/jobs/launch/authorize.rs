@@ -129,6 +129,7 @@ fn check_bindings(
         return pool.authorize_submissions(key, &[(0, job.submission())]);
     }
     let launches = launches.iter().enumerate();
-    let valid = launches.filter_map(|(position, job)| Some((position, job.as_ref().ok()?.submission())));
+    let valid =
+        launches.filter_map(|(position, job)| Some((position, job.as_ref().ok()?.submission())));
     pool.authorize_submissions(key, &Vec::from_iter(valid))
 }

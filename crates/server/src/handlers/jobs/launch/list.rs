@@ -132,6 +132,8 @@ fn list_results(
 
 /// Prefixes the problem's field with the path of its launch in the list.
 pub(super) fn in_batch(mut problem: ProblemDetails, position: usize) -> ProblemDetails {
-    problem.field = problem.field.map(|field| format!("jobs[{position}].{field}"));
+    problem.field = problem
+        .field
+        .map(|field| format!("jobs[{position}].{field}"));
     problem
 }

@@ -68,7 +68,9 @@ fn describe_each<T>(
     describe: impl Fn(&Launched) -> Result<T, ProblemDetails>,
 ) -> impl Iterator<Item = Result<T, ProblemDetails>> {
     let items = items.into_iter().enumerate();
-    items.map(move |(position, item)| describe(&item?).map_err(|problem| in_batch(problem, position)))
+    items.map(move |(position, item)| {
+        describe(&item?).map_err(|problem| in_batch(problem, position))
+    })
 }
 
 /// Returns the job's id, even if it was aborted, or `None` if no job was created.
