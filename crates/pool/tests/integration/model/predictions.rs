@@ -17,8 +17,10 @@ use fermata_pool::format::ATTRIBUTES;
 use fermata_pool::job::Note;
 use fermata_pool::outcome::{Applied, JobOutcome, JobStatus, Move, Outcome, Reason, Refusal};
 use fermata_pool::query::{JobFilter, StateKind};
+use fermata_pool::scope::Gate;
 use fermata_pool::terms::RateSettings;
 use fermata_pool::time::{Boundaries, Instant, Stamp};
+use fermata_pool::why::{What, Why};
 use std::collections::BTreeMap;
 
 type Check = Result<(), String>;
@@ -464,7 +466,13 @@ pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<JobStatus
     let mut rehearsal = rehearsal.expect("a small batch");
     let mut predicted = Vec::new();
     for launch in &launches {
-        let standing = rehearsal.predict(launch).map(|why| why.standing);
+        let why = rehearsal.predict(launch);
+        let ahead = why.as_ref().ok().and_then(|why| why.behind);
+        let ahead = ahead.and_then(|id| rehearsal.pool().why(id, at, &calendar));
+        if ahead.is_some_and(|ahead| may_leave_server_gate(&ahead)) {
+            break;
+        }
+        let standing = why.map(|why| why.standing);
         // The prediction precedes the joined job's expediting and the replaced job's cancellation,
         // after which a waiting job may start (S101, S186).
         let waits = matches!(standing, Ok(JobStatus::Queued | JobStatus::Delayed));
@@ -475,6 +483,14 @@ pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<JobStatus
         rehearsal.submit(launch);
     }
     Some(predicted)
+}
+
+/// Whether a head waits for a server although another of its gates has closed since. A new lane makes
+/// it due, and it then lets the job that was queued behind it start in the same entry (S170).
+fn may_leave_server_gate(head: &Why<'_>) -> bool {
+    let mut closed = head.gates.iter().filter(|gate| !gate.is_open);
+    head.waits_for == Some(Gate::Server)
+        && closed.any(|gate| !matches!(gate.what, What::Server { .. }))
 }
 
 /// Whether a job started on a server that the dry run did not name.
