@@ -200,3 +200,47 @@ fn set_warns_of_an_unknown_target() {
     );
     assert!(!warnings.contains("\"eu\""), "{warnings}");
 }
+
+#[test]
+fn new_targets_warn_of_the_backlog_that_keeps_the_old_ones() {
+    let cluster = Cluster::start();
+    let _worker = cluster.worker("w1", &words("--group eu"), "true");
+    ok(&cluster, "event set stock --targets typo", "");
+    ok(&cluster, "job submit stock --id stuck", "queued");
+    let warning = "do not apply to 1 queued job";
+    assert!(
+        !ok(&cluster, "event set stock --max 1", "")
+            .stderr
+            .contains(warning)
+    );
+    ok(&cluster, "event set stock --targets eu", warning);
+
+    ok(&cluster, "job cancel --event stock", "");
+    let rerun = cluster.json(&words("job rerun stuck"));
+    cluster.wait_for_state(rerun["id"].as_str().unwrap(), "complete");
+    assert!(
+        !ok(&cluster, "event set stock --targets w1", "")
+            .stderr
+            .contains("queued job")
+    );
+}
+
+#[test]
+fn delete_names_the_events_that_depend_on_it() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml(
+        "events: [{id: alert}, {id: unused}, {id: stock, notify: alert},
+                  {id: nightly, type: workflow, run: cluster, nodes: [{id: a, event: stock}]}]",
+    );
+    assert_eq!(ok(&cluster, "event delete unused", "").stderr, "");
+    ok(
+        &cluster,
+        "event delete alert",
+        r#"event "stock" notifies "alert""#,
+    );
+    ok(
+        &cluster,
+        "event delete stock",
+        r#"workflow "nightly" has a step of event "stock""#,
+    );
+}

@@ -1,5 +1,6 @@
 //! Warnings about the definition of an event.
 
+use fermata_ids::amount::plural;
 use fermata_pool::Pool;
 use fermata_pool::command::Event;
 use fermata_pool::limits::{Limit, LimitKind};
@@ -15,6 +16,20 @@ pub(crate) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
         unavailable_steps(pool, event),
     ]
     .concat()
+}
+
+/// Jobs copy their targets when they are submitted, so correcting a misspelt one frees none of them.
+/// `new` is not stored yet.
+pub(crate) fn backlog_keeps_targets(pool: &Pool, new: &Event) -> Option<String> {
+    let (id, old) = (&new.id, &pool.event(&new.id)?.definition.targets);
+    let queued = (*old != new.targets).then(|| pool.event_queued(id))?;
+    (queued > 0).then(|| {
+        format!(
+            "the new targets do not apply to {} from before this edit; to move those, run \
+             `fermata job cancel --event {id}`, and rerun them or submit them again",
+            plural(queued, "queued job")
+        )
+    })
 }
 
 /// Names the steps that the cluster could not submit now (S207).

@@ -1,5 +1,6 @@
 //! `fermata event`: manages event definitions.
 
+mod delete;
 mod quotas;
 mod schedule;
 mod set;
@@ -10,16 +11,13 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use fermata_api::events::EventDefinition;
-use fermata_api::incidents::CancelRequest;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
-use fermata_ids::amount::plural;
 use futures_util::{StreamExt, stream};
 
 use super::apply::{EventWriter, WRITES_MAX, found, progress, warn_about};
 use super::batch::for_each;
 use super::import::{self, ImportArgs};
-use super::job::cancel_all;
 use super::pagination::ListArgs;
 use crate::config::arguments::id;
 use crate::config::definitions::{self, Definition, ERRORS_MAX, Entry};
@@ -121,33 +119,11 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
             EventAction::Disable { id } => set_enabled(&client, id, false, printer).await,
             EventAction::Delete { id } => {
                 for_each(id, printer.format, async |id| {
-                    delete(&client, id, printer).await
+                    delete::run(&client, id, printer).await
                 })
                 .await
             }
         }
-    })
-}
-
-async fn delete(client: &Client, id: &str, printer: Printer) -> Result<(), CommandError> {
-    let failed = |error| CommandError::for_item("event", id, error);
-    let mut backlog = CancelRequest::default();
-    (backlog.event, backlog.dry_run) = (Some(id.to_owned()), true);
-    // The deletion itself aborts the jobs that could start, so they are counted first.
-    let waiting = cancel_all(client, backlog.clone(), |_| {})
-        .await
-        .map_err(failed)?;
-    client.delete_event(id).await.map_err(failed)?;
-    // The others would stay in their queues until their turn comes.
-    backlog.dry_run = false;
-    let aborted = waiting.max(cancel_all(client, backlog, |_| {}).await.map_err(failed)?);
-    let response = serde_json::json!({ "deleted": id, "aborted": aborted });
-    printer.show_next(&response, |_| match aborted {
-        0 => format!("{id} deleted\n"),
-        _ => format!(
-            "{id} deleted, and {} aborted\n",
-            plural(aborted, "waiting job")
-        ),
     })
 }
 

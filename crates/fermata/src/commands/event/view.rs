@@ -213,7 +213,7 @@ fn details(event: &EventDefinition, quotas: &Quotas, printer: Printer) -> String
             node.event.as_deref().unwrap_or_default(),
             Vec::from_iter(parts).join("; ")
         );
-        ("step", Some(cell(text)))
+        ("step", Some(cell(text.trim_end())))
     }));
     fields(printer, lines)
 }

@@ -23,7 +23,7 @@ use crate::protocol::extract::{Id, Json, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
-use crate::warnings::events::warnings;
+use crate::warnings::events::{backlog_keeps_targets, warnings};
 
 #[expect(clippy::too_many_arguments, reason = "each is an extractor")]
 pub(crate) async fn put(
@@ -50,11 +50,13 @@ pub(crate) async fn put(
     if let Some(action) = &event.on_start {
         app.options.start_action_hosts.check(&action.url)?;
     }
+    let of_backlog = app.replica.read(|pool| backlog_keeps_targets(pool, &event));
     let command = Command::PutEvent { event, if_revision }.with(attributes);
     let edited = app.edit(actor, deadline, expected, command).await;
     edited.map_err(|error| locate_unknown_quota(&app, quotas, error))?;
     let mut event = read(&app, &principal, &id, query)?;
     event.warnings = warnings_of(&app, &id);
+    event.warnings.extend(of_backlog);
     Ok(with_etag(&event, event.revision))
 }
 
