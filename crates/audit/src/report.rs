@@ -147,7 +147,7 @@ impl fmt::Display for Invariant {
             Self::RunOnce => "every job completed exactly once",
             Self::OneExecution => "at most one execution per attempt",
             Self::QueueOrder => "jobs started in queue order",
-            Self::LaunchesExist => "every acknowledged launch exists",
+            Self::LaunchesExist => "every acknowledged job exists",
             Self::StampsRise => "timestamps increase with the log",
             Self::Linearizable => "responses are linearizable",
         })
@@ -159,7 +159,7 @@ impl fmt::Display for Report {
         let counts = &self.counts;
         writeln!(
             formatter,
-            "checked {} launches ({} accepted), {} starts, {} completions, {} queue positions",
+            "checked {} submissions ({} accepted), {} starts, {} completions, {} queue positions",
             counts.launches, counts.accepted, counts.begins, counts.ends, counts.ordered
         )?;
         if counts.lost + counts.torn_lines > 0 {

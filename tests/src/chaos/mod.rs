@@ -254,7 +254,7 @@ impl<S: fmt::Display> fmt::Display for ChaosReport<S> {
         }
         writeln!(
             formatter,
-            "load    {} launches, {} cancels, {} resets",
+            "load    {} submissions, {} cancels, {} resets",
             self.audit.counts.launches, self.cancels, self.resets
         )?;
         writeln!(formatter, "{}", self.audit)?;

@@ -35,7 +35,7 @@ fn why_explains_each_blocked_gate() {
     );
     why("b")
         .assert_exit(0, "b  queued  next in queue  pool cap:salesforce")
-        .assert_exit(0, "slot  blocked (waiting)  -         1 of 1 running: a")
+        .assert_exit(0, "blocked (waiting)  -         1 of 1 running: a")
         .assert_exit(
             0,
             "earliest start  unknown: it waits for a running job to end",

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::id::{check_backoff_scope, check_key, check_scope_name, check_unit, is_unit};
+use crate::model::id::{check_backoff_scope, check_key, check_scope_name, check_unit};
 use crate::model::limits::{COUNT_MAX, InvalidField, RateLimit, validate_rate, within};
 
 pub use crate::model::rate::Rate;
@@ -228,14 +228,13 @@ fn check_costs(costs: &[Cost], least: u64) -> Result<(), InvalidField> {
         ));
     }
     for (position, Cost { window, amount }) in costs.iter().enumerate() {
-        let least = if is_unit(window) {
-            0
-        } else {
-            check_scope_name("cost", window).map_err(|mut error| {
-                error.allowed.push_str(", or a unit such as tokens");
-                error
-            })?;
+        // Every window's ID has a prefix, so a name without one was meant as a unit.
+        let least = if window.contains(':') {
+            check_scope_name("cost", window)?;
             least
+        } else {
+            check_unit("cost", window)?;
+            0
         };
         within(window, *amount, least, COUNT_MAX).map_err(|error| error.under("cost"))?;
         if costs[..position].iter().any(|it| it.window == *window) {
@@ -244,4 +243,22 @@ fn check_costs(costs: &[Cost], least: u64) -> Result<(), InvalidField> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_cost_name_gets_the_syntax_that_was_meant() {
+        let allowed = |name: &str| {
+            let cost = Cost {
+                window: name.into(),
+                amount: 1,
+            };
+            check_costs(&[cost], 1).unwrap_err().allowed
+        };
+        assert!(allowed("Tokens").starts_with("1 to 32 of the characters a-z"));
+        assert!(allowed("bucket:mail").contains("rate:"));
+    }
 }

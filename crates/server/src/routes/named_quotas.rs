@@ -177,19 +177,25 @@ fn controls() -> Vec<Route> {
         post(routes::QUOTA_BACKOFF, Submitter, backoffs::extend)
             .filtered()
             .needs_format(QUOTA_CONTROLS)
-            .describe("back_off_quota", "Pause a quota or a tenant", |it| {
-                named(it)
-                    .body(
-                        &[of::<QuotaBackoffRequest>],
-                        r#"{"for_s": 30, "tenant": "acme"}"#,
-                    )
-                    .ok(&[of::<BackoffView>])
-            }),
+            .describe(
+                "back_off_quota",
+                "Start a backoff of a quota or a tenant",
+                |it| {
+                    named(it)
+                        .body(
+                            &[of::<QuotaBackoffRequest>],
+                            r#"{"for_s": 30, "tenant": "acme"}"#,
+                        )
+                        .ok(&[of::<BackoffView>])
+                },
+            ),
         delete(routes::QUOTA_BACKOFF, Admin, backoffs::clear)
             .needs_format(QUOTA_CONTROLS)
-            .describe("clear_quota_backoff", "Resume a quota or a tenant", |it| {
-                named(it).query(inline::<ClearQuery>).no_content()
-            }),
+            .describe(
+                "clear_quota_backoff",
+                "End the backoff of a quota or a tenant",
+                |it| named(it).query(inline::<ClearQuery>).no_content(),
+            ),
         post(routes::QUOTA_RESET, Admin, overrides::reset)
             .needs_format(QUOTA_CONTROLS)
             .describe("reset_quota", "Reset rates of a quota", |it| {

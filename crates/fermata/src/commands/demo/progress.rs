@@ -237,7 +237,7 @@ fn text(printer: Printer, update: &Update<'_>) -> String {
             after_ms,
             launch_after_ms,
         } => format!(
-            "        {good} node {node} became leader after {after_ms} ms; the next launch \
+            "        {good} node {node} became leader after {after_ms} ms; the next submission \
              succeeded {launch_after_ms} ms after the kill\n"
         ),
         Update::Restarted {

@@ -113,7 +113,7 @@ fn with_gates(mut text: String, why: &Explanation, printer: Printer) -> String {
     let rows: Vec<_> = why.gates.iter().map(row).collect();
     text.push_str(&table(
         printer,
-        ["GATE", "STATUS", "OPENS AT", "DETAILS"],
+        ["CONDITION", "STATUS", "OPENS AT", "DETAILS"],
         &rows,
     ));
     text.push('\n');

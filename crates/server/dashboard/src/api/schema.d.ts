@@ -998,12 +998,12 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Pause a quota or a tenant
+         * Start a backoff of a quota or a tenant
          * @description Role: submitter.
          */
         post: operations["back_off_quota"];
         /**
-         * Resume a quota or a tenant
+         * End the backoff of a quota or a tenant
          * @description Role: admin.
          */
         delete: operations["clear_quota_backoff"];

@@ -21,11 +21,18 @@ export function FlowLines({ flow }: { flow?: Flow | null }) {
   );
 }
 
+function whyNotDraining(flow: Flow): string {
+  if (!flow.starts_per_s) return "no jobs start";
+  if (flow.arrivals_per_s < flow.starts_per_s)
+    return "some jobs cannot start, however long they wait";
+  return "jobs arrive at least as fast as they start";
+}
+
 export function DrainTile({ flow }: { flow?: Flow | null }) {
   if (flow?.drain === "not_draining") {
     return (
       <Tile label="Time to drain" value="Not draining">
-        {flow.starts_per_s ? "jobs arrive at least as fast as they start" : "no jobs start"}
+        {whyNotDraining(flow)}
       </Tile>
     );
   }
