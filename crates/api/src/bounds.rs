@@ -39,6 +39,9 @@ pub const SERVER_EVENTS_MAX: usize = 32;
 pub const EVENT_JOBS_MAX: u64 = 100_000;
 /// Maximum cron expressions of an event (S198).
 pub const SCHEDULES_MAX: usize = 8;
+/// Maximum `timeout_s` of a start action.
+#[doc(hidden)]
+pub const ACTION_TIMEOUT_S_MAX: u64 = 300;
 /// Maximum nodes of a workflow.
 pub const NODES_MAX: usize = 256;
 /// Maximum entries in each list of a poll; also the upper bound of `max_jobs` (S3).

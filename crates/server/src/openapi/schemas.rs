@@ -46,6 +46,7 @@ const RANGES: &[(&str, &str, u64, u64)] = &[
     ),
     ("Event", "queue_timeout_s", 0, bounds::DURATION_S_MAX),
     ("Event", "max", 1, bounds::EVENT_JOBS_MAX),
+    ("StartAction", "timeout_s", 1, bounds::ACTION_TIMEOUT_S_MAX),
     ("PauseRequest", "for_s", 1, bounds::LONG_BACKOFF_S_MAX),
     ("Quota", "max", 1, bounds::AMOUNT_MAX),
     ("Quota", "queue", 0, bounds::AMOUNT_MAX),

@@ -1,5 +1,6 @@
 //! Definition files, through `apply`, `event apply` and `export`.
 
+mod event_fields;
 mod large;
 mod warnings;
 
