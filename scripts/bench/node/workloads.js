@@ -77,7 +77,7 @@ export const workloads = {
     const fermata = connectFermata(url);
     return {
       async call() {
-        const job = await fermata.submit(NAME, { params: data });
+        const job = await fermata.submit(NAME, { params: { data } });
         if (job.ended) throw new Error(`the job ended: ${job.reason}`);
       },
       count: async () => (await stats(url)).launched,
