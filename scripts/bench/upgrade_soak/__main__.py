@@ -14,11 +14,12 @@ from random import Random, randrange
 from . import health
 from .accounts import Accounts, check_calls, check_job_variants
 from .faults import Faults
-from .load import SEND_EVERY_S, Caller, install_callers
+from .load import SEND_EVERY_S, Caller, commands, install_clients
 from .nodes import FAKETIME, SoakCluster
 from .quotas import Quotas
 from .resources import Resources
 from .schedule import Schedule, repeating
+from .triggers import Triggers
 from .workers import WORKERS, Workers
 
 EDIT_EVERY_S = 2
@@ -28,8 +29,8 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
     """Yields each failed check."""
     # A build during the run must not change what a restarted node executes.
     new_binary = str(shutil.copy(os.environ["FERMATA_BIN"], directory / "fermata"))
-    commands = install_callers(directory / "clients")
-    cluster = SoakCluster(os.environ["FERMATA_0_5_0_BIN"], directory)
+    clients = install_clients(directory / "clients")
+    cluster = SoakCluster(os.environ["FERMATA_0_6_0_BIN"], directory)
     cleanup.callback(cluster.stop)
     cluster.start()
     quotas = Quotas(cluster, Random(f"{seed} edits"), minutes)
@@ -39,11 +40,12 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
         workers.start(name)
     callers = [
         cleanup.enter_context(closing(Caller(name, command, cluster, Random(f"{seed} {name}"))))
-        for name, command in commands.items()
+        for name, command in commands(clients, "caller").items()
     ]
     resources = Resources(cluster)
-    faults = Faults(cluster, workers, callers, Random(f"{seed} faults"))
-    schedule = Schedule(faults, quotas, minutes)
+    triggers = cleanup.enter_context(closing(Triggers(cluster, commands(clients, "handlers"))))
+    faults = Faults(cluster, workers, triggers, callers, Random(f"{seed} faults"))
+    schedule = Schedule(faults, minutes)
     with ExitStack() as load:
         load.enter_context(repeating(quotas.edit, EDIT_EVERY_S))
         for caller in callers:
@@ -53,6 +55,7 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
         caller.finish()
 
     yield from health.check_slots(cluster)
+    yield from triggers.finish()
     for name in WORKERS:
         workers.stop(signal.SIGTERM, name)
     print(f"edits: {dict(quotas.edits)}")

@@ -15,6 +15,7 @@ from .disks import FULL_FILE_SYSTEM, add_torn_write
 from .load import Caller
 from .network import Flow
 from .nodes import NODES, SoakCluster, others
+from .triggers import HANDLERS, Triggers
 from .workers import WORKERS, Workers
 
 Fault = Callable[[], None]
@@ -27,6 +28,7 @@ DAY_S = 86_400
 class Faults:
     cluster: SoakCluster
     workers: Workers
+    triggers: Triggers
     callers: list[Caller]
     random: Random
 
@@ -43,6 +45,7 @@ class Faults:
             *(self.pause_leader, self.move_leadership, self.kill_worker, self.pause_worker),
             *(self.cut_leader, self.cut_follower, self.cut_one_way, self.cut_inbound),
             *(self.slow_network, self.slow_disk, self.hung_disk, self.all_disks_full),
+            self.kill_handlers,
         ]
 
     def routine(self) -> list[Fault]:
@@ -115,6 +118,11 @@ class Faults:
         name = self.random.choice(WORKERS)
         self.workers.stop(SIGKILL, name)
         self.workers.start(name)
+
+    def kill_handlers(self) -> None:
+        name = self.random.choice(list(HANDLERS))
+        self.triggers.stop_handlers(SIGKILL, name)
+        self.triggers.start_handlers(name)
 
     def pause_worker(self) -> None:
         settings = self.cluster.api("GET", "/v1/settings")

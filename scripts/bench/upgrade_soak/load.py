@@ -47,13 +47,17 @@ class WithoutSdks(Installed):
         (self.directory / "package.json").write_text('{"private": true}')
 
 
-def install_callers(directory: Path) -> dict[str, list[str]]:
-    """Returns the command line of each client's caller."""
+def install_clients(directory: Path) -> Installed:
     installed = WithoutSdks(directory)
     shutil.copytree(Path(__file__).parent / "callers", directory, dirs_exist_ok=True)
+    return installed
+
+
+def commands(installed: Installed, program: str) -> dict[str, list[str]]:
+    """The command line of a program in `callers`, for each client."""
     return {
-        "python": [str(installed.python), str(directory / "caller.py")],
-        "typescript": ["node", str(installed.node_dir / "caller.mjs")],
+        "python": [str(installed.python), str(installed.directory / f"{program}.py")],
+        "typescript": ["node", str(installed.node_dir / f"{program}.mjs")],
     }
 
 
@@ -61,7 +65,6 @@ class Caller:
     def __init__(self, name: str, command: list[str], cluster: SoakCluster, random: Random) -> None:
         self.name = name
         self.job_padding_bytes = 0
-        self.varies_jobs = False
         self.calls: list[Call] = []
         self._pending: dict[str, Call] = {}
         # For each kind, when the call that succeeded last was sent.
@@ -126,7 +129,7 @@ class Caller:
         padding = self.job_padding_bytes if kind == "job" else 0
         id = f"{self.name}-{len(self.calls)}-{actual}"
         call = Call(id, kind, quota, tenant, estimate, actual, timeout_s, padding, time.time())
-        if kind == "job" and self.varies_jobs:
+        if kind == "job":
             call.event = random.choice([PLAIN_EVENT] * len(LANE_EVENTS) + list(LANE_EVENTS))
             call.action = random.choice(["submit", "submit", "replace", "promote"])
         self.calls.append(call)

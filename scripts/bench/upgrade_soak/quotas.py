@@ -42,7 +42,6 @@ class Quotas:
         self.edits: Counter[str] = Counter()
         self.failures: list[str] = []
         self._cluster, self._random = cluster, random
-        self._can_pause = False
         # No billing month may end during the run.
         self._starts_on = (datetime.now(timezone.utc) - timedelta(days=10)).day
 
@@ -60,11 +59,8 @@ class Quotas:
             budget = self._budget(self.capped_budget) if child == CAPPED else ample
             limits = f"--max 10 --rate {budget} --rate 100/1s --tenant-rate {ample}"
             run(f"quota set {child} --parent {PARENT} {limits}")
-
-    def use_new_format(self) -> None:
         for event, definition in LANE_EVENTS.items():
             self._cluster.api("PUT", f"/v1/events/{event}", definition)
-        self._can_pause = True
 
     def edit(self) -> None:
         expiry_s, start = self._random.randint(1, 5), time.monotonic()
@@ -85,6 +81,7 @@ class Quotas:
         child, plan = pick(CHILDREN), pick(["gold", "silver"])
         style = pick(["sliding", "fixed", "token_bucket"])
         tenants = " ".join(self._random.sample(PAYING, 3))
+        scopes = [child, f"{PARENT} --tenant {pick(PAYING[:20])}", "event:east", "rate:mail"]
         edits = [
             f"quota set {child} --rate {number(40, 150)}/1s,style={style}",
             f"quota set {child} --rate tokens={number(10, 40)}k/5s,style={style}",
@@ -100,14 +97,10 @@ class Quotas:
             f"override set {child} --max {number(0, 20)} {expiry}",
             f"override set {pick([child, PARENT])} --rate {number(20, 200)}/1s {expiry}",
             f"override set {PARENT} --tenant {pick(PAYING)} --rate {number(1, 50)}/5s {expiry}",
+            f"pause {pick(scopes)} {expiry}",
+            f"resume {pick(scopes)}",
+            f"event set limited --max {number(1, 3)}",
         ]
-        if self._can_pause:
-            scopes = [child, f"{PARENT} --tenant {pick(PAYING[:20])}", "event:east", "rate:mail"]
-            edits += [
-                f"pause {pick(scopes)} {expiry}",
-                f"resume {pick(scopes)}",
-                f"event set limited --max {number(1, 3)}",
-            ]
         return pick(edits)
 
     def _budget(self, tokens: int) -> str:

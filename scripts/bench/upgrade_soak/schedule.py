@@ -13,8 +13,8 @@ from harness.wait import wait_for
 from .faults import Fault, Faults
 from .health import check_invariants
 from .nodes import others
-from .quotas import Quotas
 from .resources import SAMPLE_EVERY_S, Resources
+from .triggers import OBSERVE_EVERY_S
 from .workers import WORKERS
 
 # Shares of the run.
@@ -49,22 +49,26 @@ def timestamp() -> str:
 
 
 class Schedule:
-    def __init__(self, faults: Faults, quotas: Quotas, minutes: float) -> None:
+    def __init__(self, faults: Faults, minutes: float) -> None:
         self.fault_periods: list[tuple[str, str]] = []
-        self._faults, self._quotas, self._cluster = faults, quotas, faults.cluster
+        self._faults, self._cluster = faults, faults.cluster
         self._length_s = minutes * 60
         self._started = time.monotonic()
 
     def run(self, new_binary: str, resources: Resources) -> None:
         faults = self._faults
-        with self._step("load on 0.5.0"):
+        with self._step("load on 0.6.0"):
             time.sleep(OLD_RELEASE_UNTIL * self._length_s)
         self._upgrade(new_binary)
-        self._quotas.use_new_format()
         for caller in faults.callers:
-            caller.varies_jobs = True
             # Not earlier, because the old release is a slow debug build.
             caller.job_padding_bytes = JOB_PADDING_BYTES
+        faults.triggers.start()
+        with repeating(faults.triggers.observe, OBSERVE_EVERY_S):
+            self._inject_all(resources)
+
+    def _inject_all(self, resources: Resources) -> None:
+        faults = self._faults
         kinds = faults.with_restarts() + faults.without_restarts()
         injected = self._inject(kinds, until=RESTARTS_UNTIL, pause_s=2)
         print("no node restarts from here on")
@@ -89,10 +93,10 @@ class Schedule:
                 cluster.start_nodes(node)
                 cluster.wait_until_healthy()
                 time.sleep(UPGRADE_STEP * self._length_s)
-        with self._step("raise the format from 5 to 6"):
-            assert cluster.api("GET", "/v1/cluster")["format"] == 5, "the format is not 5"
+        with self._step("raise the format from 6 to 7"):
+            assert cluster.api("GET", "/v1/cluster")["format"] == 6, "the format is not 6"
             cluster.run("cluster upgrade")
-            wait_for(lambda: cluster.api("GET", "/v1/cluster")["format"] == 6, "format 6")
+            wait_for(lambda: cluster.api("GET", "/v1/cluster")["format"] == 7, "format 7")
             time.sleep(UPGRADE_STEP * self._length_s)
         with self._step("upgrade the workers"):
             for name in WORKERS:
