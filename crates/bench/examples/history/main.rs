@@ -1,4 +1,4 @@
-//! Measures what the history of jobs and of usage costs. `docs/development/benchmarks.md` has the method.
+//! Measures what the history of jobs and of usage costs.
 //!
 //! Run `scripts/bench/pool history`. It fails if a filtered page slows down too much as jobs are
 //! retained.
