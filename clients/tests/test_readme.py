@@ -10,8 +10,9 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from harness.installed import CLIENTS
-from harness.terminal import blocks
+from harness.terminal import blocks, finish
 from harness.vendor import INPUT_TOKENS, OUTPUT_TOKENS, TEXT
+from harness.wait import wait_for
 
 REQUEST = """
 reply = client.chat.completions.create(model="test", messages=[{"role": "user", "content": "Hi"}])
@@ -58,9 +59,15 @@ def test_install_commands_name_the_packages():
 
 def test_cluster_curl_and_sdk(terminal, run):
     _, start, submit, _ = blocks("README.md", "sh")
-    (example,) = blocks("README.md", "python")
+    handler, example = blocks("README.md", "python")
     assert f"dashboard: {terminal.env['FERMATA_URL']}/" in run(start)
-    assert [json.loads(run(submit))["state"] for _ in range(6)] == ["active"] * 5 + ["queued"]
+    assert terminal.query("event show sync")["schedule_status"]["next_runs"]
+    (terminal.directory / "handler.py").write_text(handler)
+    worker = terminal.start("exec python handler.py")
+    job = json.loads(run(submit))["id"]
+    wait_for(lambda: terminal.query(f"job show {job}").get("result") == "succeeded", "the job")
+    worker.terminate()
+    assert "syncing {'account': 42}\n" in finish(worker)
 
     (terminal.directory / "example.py").write_text(example + REQUEST)
     assert terminal.run("python example.py") == TEXT + "\n"

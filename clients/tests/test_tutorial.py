@@ -136,32 +136,71 @@ def test_sizing_page(terminal):
     assert terminal.query("job submit sync --wait end")["code"] == 0
 
 
-def test_jobs_page(terminal):
-    page = "docs/jobs.md"
-    disable, limit, cron, define, work, submit, promote, replace, *rest = blocks(page, "sh")
-    check, fail, rerun, drain = rest
-    (terminal.directory / "sync.py").write_text(blocks(page, "python")[0])
-    start_with_worker(terminal)
-    terminal.run(disable + limit + cron + define)
-    worker = terminal.start(f"exec {work}")
+def test_exec_page(terminal):
+    terminal.start_node()
+    output = terminal.run("".join(blocks("docs/exec.md", "sh")))
+    assert output == "syncing\nwaited at most ten minutes\ndid not have to wait\n"
 
+
+def test_jobs_page(terminal):
+    define, submit, promote, replace = blocks("docs/jobs.md", "sh")
+    start_with_worker(terminal)
+    terminal.run(define)
     assert terminal.run(submit).endswith("sync-42  complete  code 0\n")
     terminal.run(promote)
     wait_for(lambda: terminal.query("job show sync-7").get("code") == 0, "the promoted job")
     terminal.run(replace)
     assert terminal.query("job show old")["replaced_by"] == "new"
+
+
+def test_workers_and_failures_pages(terminal):
+    define, work, submit, drain = blocks("docs/workers.md", "sh")
+    check, fail, rerun = blocks("docs/failures.md", "sh")
+    (terminal.directory / "sync.py").write_text(blocks("docs/workers.md", "python")[0])
+    start_with_worker(terminal)
+    terminal.run(define)
+    worker = terminal.start(f"exec {work}")
+    terminal.run(submit)
     assert "sync-42" in terminal.run(check)
 
     # The submission exits with the code of its job.
-    group = blocks(page, "text")[-1].splitlines()[1].split()[0]
+    group = blocks("docs/failures.md", "text")[-1].splitlines()[1].split()[0]
     assert group in terminal.run(f"set +e\n{fail}")
     terminal.run(rerun)
     jobs = terminal.query("job list --event sync")["items"]
-    assert len(jobs) == 6, "the page submits five jobs and reruns one"
+    assert len(jobs) == 3, "the pages submit two jobs and rerun one"
 
     terminal.run(drain)
     worker.terminate()
     assert "[sync-42] synced account 42\n" in finish(worker)
+
+
+def assert_shows_steps(output, table):
+    for row in table.splitlines():
+        cells = re.split(r"  +", row)
+        assert re.search(f"{cells[0]} +{cells[1]} .*{cells[-1].strip('…')}", output), output
+
+
+def test_nightly_page(terminal):
+    page = "docs/nightly.md"
+    *define, work, trial, look, rerun, export = blocks(page, "sh")
+    notification, steps = blocks(page, "text")
+    start_with_worker(terminal)
+    terminal.run("".join(define))
+    worker = terminal.start(f"exec {work}")
+
+    terminal.run(f"! {trial}")
+    wait_for(lambda: terminal.query("event show alert").get("last_success"), "the notification")
+    shown = terminal.run(look)
+    assert "0 2 * * * (Europe/Berlin)" in shown
+    assert_shows_steps(shown, steps)
+
+    terminal.run(rerun)
+    wait_for(lambda: terminal.query("event show nightly").get("last_success"), "the rerun")
+    assert terminal.used("vendor") == [6], "the stock once, the invoices four times, and the report"
+    terminal.run(f"{export}fermata apply -f night.yaml --check")
+    worker.terminate()
+    assert notification in finish(worker)
 
 
 def test_workflows_page(terminal):
@@ -172,10 +211,7 @@ def test_workflows_page(terminal):
     terminal.start(f"exec {work}")
 
     # The submission exits with an error, because the run fails.
-    shown = terminal.run(f"set +e\n{show}")
-    for row in blocks(page, "text")[0].splitlines():
-        cells = re.split(r"  +", row)
-        assert re.search(f"{cells[0]} +{cells[1]} .*{cells[-1].strip('…')}", shown), shown
+    assert_shows_steps(terminal.run(f"set +e\n{show}"), blocks(page, "text")[0])
     terminal.run(rerun)
     wait_for(lambda: terminal.query("event show nightly").get("last_success"), "the rerun")
     assert len(terminal.query("job list --event stock")["items"]) == 1
