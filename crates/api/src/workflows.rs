@@ -70,7 +70,7 @@ pub struct Step {
     /// Why it failed: the last line of its error, its exit code, its abort reason, or why it was rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// For humans: why a `pending`, `waiting` or `skipped` step has not run. The wording may change.
+    /// For humans: why a step has not run. The wording may change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
 }

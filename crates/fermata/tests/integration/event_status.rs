@@ -73,8 +73,51 @@ fn scheduled_workflow_says_what_would_stop_its_steps() {
     assert_eq!(labels(&cluster, "nightly"), ["paused", "failing"]);
     ok(&cluster, "job rerun night", "");
     ok(&cluster, "event disable report", "");
-    ok(&cluster, "event show nightly", "step \"last\" will fail");
+    let shown = cluster.run_line("event show nightly").stdout;
+    assert_eq!(shown.matches("step \"last\" will fail").count(), 1);
     assert!(labels(&cluster, "report").contains(&"disabled".to_owned()));
+}
+
+#[test]
+fn step_that_never_started_says_what_held_it_up() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml(
+        "events: [{id: a}, {id: run, type: workflow, run: cluster, nodes: [{id: a, event: a}]}]",
+    );
+    ok(&cluster, "job submit run --id night", "");
+    wait_for("the step", || {
+        let run = cluster.json(&words("job show night"));
+        run["steps"][0]["job"].is_string().then_some(())
+    });
+    ok(&cluster, "job cancel night", "");
+    cluster.wait_for_state("night", "aborted");
+    let cause = "it never started (queued: no_server)";
+    ok(&cluster, "job show night", cause);
+}
+
+#[test]
+fn job_limit_that_steps_do_not_share_gets_a_warning() {
+    let cluster = Cluster::start();
+    let warns = |yaml: &str| {
+        let file = cluster.file("events.yaml", yaml);
+        let applied = cluster.run(&["apply", "-f", &file]).assert_exit(0, "");
+        applied
+            .stderr
+            .contains("the job limit of event \"a\" does not hold")
+    };
+    assert!(!warns("{id: a, limits: [{type: job, amount: 1}]}"));
+    let workflow = "id: run, type: workflow, nodes: [{id: a, event: a}]";
+    assert!(!warns(&format!("{{{workflow}}}")));
+    assert!(warns(&format!("{{{workflow}, run: cluster}}")));
+    assert!(!warns(
+        "{id: a, limits: [{type: job, amount: 1, cap_key: a}]}"
+    ));
+    assert!(!warns("{id: a, max: 1}"));
+    assert!(warns(
+        "{id: a, limits: [{type: job, amount: 0, rate: 5, window: 60}]}"
+    ));
+    cluster.apply_yaml("categories: [{id: c, limits: [{type: job, amount: 2}]}]");
+    assert!(warns("{id: a, category: c}"));
 }
 
 #[test]

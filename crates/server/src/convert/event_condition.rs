@@ -70,6 +70,15 @@ pub(crate) fn has_step_of(workflow: &Event, event: &str) -> bool {
     nodes.any(|node| node.event.as_deref() == Some(event))
 }
 
+pub(crate) fn workflows_with_step<'a>(
+    pool: &'a Pool,
+    event: &'a str,
+) -> impl Iterator<Item = &'a Event> {
+    let events = pool.events("").take(WORKFLOWS_SEARCHED_MAX);
+    let events = events.map(|it| it.definition);
+    events.filter(move |workflow| has_step_of(workflow, event))
+}
+
 /// Whether an override or backoff is on the event's own pool, which its steps do not use (S9).
 fn is_of_own_pool(event: &Event, reason: &Reason) -> bool {
     reason.code != "pause" && reason.scope == Some(ScopeId::Event(&event.id).name())
@@ -121,11 +130,9 @@ impl Reader<'_> {
     }
 
     fn note_spared_steps(self, event: &Event, reason: &mut Reason) {
-        let has_step = |workflow: &&Event| has_step_of(workflow, &event.id);
-        let events = self.pool.events("").take(WORKFLOWS_SEARCHED_MAX);
         if reason.code == "override"
             && is_of_own_pool(event, reason)
-            && let Some(workflow) = events.map(|it| it.definition).find(has_step)
+            && let Some(workflow) = workflows_with_step(self.pool, &event.id).next()
             && self.visibility.sees_event(self.pool, &workflow.id)
         {
             let id = &workflow.id;

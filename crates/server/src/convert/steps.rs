@@ -7,7 +7,7 @@ use fermata_api::workflows::{Runner, Step, StepState};
 use fermata_pool::Pool;
 use fermata_pool::attribute::find_attribute;
 use fermata_pool::command::{Event, Executor};
-use fermata_pool::job::{JobNumber, State};
+use fermata_pool::job::{JobNumber, Note, State};
 use fermata_pool::outcome::Refusal;
 use fermata_pool::query::JobView;
 use fermata_pool::time::{Calendar, Instant};
@@ -128,6 +128,9 @@ fn of_record(pool: &Pool, run: JobNumber, step: &workflow::Step) -> Step {
             .filter(|_| !end.is_cancelled)
             .map(Into::into);
         (shown.started_at, shown.ended_at) = (end.started_at.map(time), Some(time(end.ended_at)));
+        if end.is_cancelled {
+            shown.cause = job.and_then(|view| cause_of_no_start(&view));
+        }
         shown.reused = step.job.as_ref().is_some_and(|link| link.number < run);
     } else if let Some(view) = job {
         let attempt = view.job.current();
@@ -135,6 +138,15 @@ fn of_record(pool: &Pool, run: JobNumber, step: &workflow::Step) -> Step {
         shown.started_at = attempt.and_then(|it| it.confirmed_at).map(time);
     }
     shown
+}
+
+/// A run's time limit cancels its waiting steps, and the reader then wants to know what held them up.
+fn cause_of_no_start(step: &JobView<'_>) -> Option<String> {
+    let reason = step.job.meta.iter().find_map(|line| match line.note {
+        Note::Queued(reason) => Some(format!(" (queued: {})", reason.code())),
+        _ => None,
+    });
+    (step.job.attempt == 0).then(|| format!("it never started{}", reason.unwrap_or_default()))
 }
 
 /// The state of a step without a job, and its cause.

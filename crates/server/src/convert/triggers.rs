@@ -146,16 +146,22 @@ fn notification(state: &NotificationState) -> Notification {
     shown.events = state.events.keys().map(ToString::to_string).collect();
     let cases = state.cases.iter().rev();
     shown.cases = cases.map(|it| case(it, it.job.as_deref())).collect();
-    let newest = shown.cases.first().map_or("", |case| &case.message);
-    shown.message = match shown.count {
-        0 | 1 => newest.to_owned(),
-        count => format!(
-            "{newest} (and {} more, of {})",
-            count - 1,
-            names(&shown.events)
-        ),
-    };
+    shown.message = message(&shown);
     shown
+}
+
+/// Leads with the newest failure, which the skips of a frequent schedule would otherwise hide.
+fn message(notification: &Notification) -> String {
+    let cases = &notification.cases;
+    let failure = cases.iter().find(|case| case.kind == "failed");
+    let first = failure.or(cases.first()).map_or("", |case| &case.message);
+    match notification.count {
+        0 | 1 => first.to_owned(),
+        count => format!(
+            "{first} ({count} cases in all, of {})",
+            names(&notification.events)
+        ),
+    }
 }
 
 fn names(events: &[String]) -> String {
@@ -257,6 +263,24 @@ mod tests {
             cases,
             Vec::from_iter([None].into_iter().chain((0..=10).map(Some)))
         );
+    }
+
+    #[test]
+    fn message_leads_with_the_newest_failure() {
+        let mut notification = Notification::default();
+        (notification.count, notification.events) = (3, vec!["a".to_owned(), "b".to_owned()]);
+        for (kind, message) in [
+            ("skipped", "third"),
+            ("failed", "second"),
+            ("failed", "first"),
+        ] {
+            let mut case = Case::default();
+            (case.kind, case.message) = (kind.to_owned(), message.to_owned());
+            notification.cases.push(case);
+        }
+        assert_eq!(message(&notification), "second (3 cases in all, of a, b)");
+        notification.cases.truncate(1);
+        assert_eq!(message(&notification), "third (3 cases in all, of a, b)");
     }
 
     #[test]

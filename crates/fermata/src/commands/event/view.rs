@@ -234,7 +234,9 @@ fn status_lines(event: &EventDefinition) -> Vec<Line> {
         Some(it) => Some(cell(format!("{}, job {}", it.ended_at, job(it)))),
         None => last_result.as_ref().map(|_| cell("none")),
     };
-    let warnings = event.warnings.iter();
+    let reasons = event.condition.iter().flat_map(|it| &it.reasons);
+    let is_new = |warning: &&String| reasons.clone().all(|it| it.message != **warning);
+    let warnings = event.warnings.iter().filter(is_new);
     lines.extend(warnings.map(|it| ("warning", Some(Cell::new(Tone::Busy, it)))));
     lines.extend([
         ("running", running(event)),

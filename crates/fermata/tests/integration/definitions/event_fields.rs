@@ -65,7 +65,7 @@ fn samples() -> Vec<(&'static str, Value, Value)> {
 fn schemas() -> Map<String, Value> {
     let document: Value = include_str!("../../../../../docs/openapi.json")
         .parse()
-        .unwrap();
+        .expect("JSON");
     let mut fields = Map::new();
     for (prefix, name) in [
         ("", "Event"),
@@ -73,7 +73,7 @@ fn schemas() -> Map<String, Value> {
         ("on_start.", "StartAction"),
     ] {
         let properties = document["components"]["schemas"][name]["properties"].as_object();
-        for (field, schema) in properties.unwrap() {
+        for (field, schema) in properties.expect("an object's schema") {
             fields.insert(format!("{prefix}{field}"), schema.clone());
         }
     }

@@ -4921,7 +4921,7 @@ export interface components {
         Step: {
             /** @description The nodes whose steps must succeed first. */
             after?: string[];
-            /** @description For humans: why a `pending`, `waiting` or `skipped` step has not run. The wording may change. */
+            /** @description For humans: why a step has not run. The wording may change. */
             cause?: string | null;
             ended_at?: components["schemas"]["Timestamp"] | null;
             /** @description Why it failed: the last line of its error, its exit code, its abort reason, or why it was rejected. */
