@@ -17,7 +17,7 @@ pub(crate) struct History {
     pub(crate) runs: Table<(u64, Instant), u32>,
     /// Since format 2.
     pub(crate) large_runs: Table<(u64, Instant), u64>,
-    /// Of each window that has runs. Most reads concern its ends, and need not search `runs`.
+    /// An index of `runs` by window. Most reads need only the oldest or newest run, so they skip the B-tree.
     spans: PagedMap<Span>,
 }
 
@@ -88,7 +88,7 @@ impl History {
         }
     }
 
-    /// Follows the removal of a run.
+    /// Updates the window's span. Call it after removing the run from `runs`.
     fn unindex_run(&mut self, window: u64, at: Instant) {
         let Some(span) = self.spans.get_mut(window).filter(|span| span.len > 1) else {
             self.spans.remove(window);

@@ -97,7 +97,7 @@ pub(crate) struct Windows {
 
 impl Windows {
     pub(crate) fn rebuild_indexes(&mut self) {
-        // First, because expiries depend on it.
+        // Computing the expiries below reads this index.
         self.tables.history.rebuild_index();
         let mut stored_windows = BTreeSet::new();
         let mut expiries = Vec::new();
