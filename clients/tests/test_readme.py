@@ -69,6 +69,10 @@ def test_cluster_curl_and_sdk(terminal, run):
     worker.terminate()
     assert "syncing {'account': 42}\n" in finish(worker)
 
+    # Permits keep their slots, so they show the event's limit without a slow handler.
+    permit = submit.replace('{"event"', '{"executor": "caller", "confirm": true, "event"')
+    assert [json.loads(run(permit))["state"] for _ in range(6)] == ["active"] * 5 + ["queued"]
+
     (terminal.directory / "example.py").write_text(example + REQUEST)
     assert terminal.run("python example.py") == TEXT + "\n"
     quota = terminal.query("quota show openai")
