@@ -15,7 +15,12 @@ async fn poll(api: &Api, server: &str, mut body: Value) -> Value {
     let object = body.as_object_mut().expect("a JSON object");
     object.entry("incarnation").or_insert(json!(1));
     object.entry("wait_ms").or_insert(json!(0));
-    let response = api.poll(server, &body).await;
+    // A start timeout takes the server offline and fails its open poll, so a worker polls again.
+    let response = wait_for("a poll has a known outcome", DEADLINE, async || {
+        let response = api.poll(server, &body).await;
+        (response.json["code"] != "unknown_outcome").then_some(response)
+    })
+    .await;
     assert_eq!(response.status, 200, "{server}: {}", response.json);
     response.json
 }

@@ -455,3 +455,26 @@ async fn a_server_that_missed_a_start_is_avoided_until_it_polls() {
     node.put("/v1/settings", json!({})).await;
     assert_eq!(offered(&node.poll(json!({})).await), ["j"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missed_start_ends_the_open_poll() {
+    let node = node().await;
+    let settings = json!({"start_timeout_s": 1, "max_start_attempts": 10});
+    assert_eq!(node.put("/v1/settings", settings).await.status, 200);
+    launch(&node, "j").await;
+
+    // On a busy machine, a poll may arrive after the timeout. It then gets the next attempt.
+    for attempt in 1..10 {
+        let body = json!({"holds": [held("j", attempt)], "wait_ms": 20_000});
+        let sent = Instant::now();
+        let response = try_poll(&node, body).await;
+        assert!(sent.elapsed() < SOON, "the poll stayed open");
+        if response.status != 200 {
+            assert_eq!(response.json()["code"], "unknown_outcome");
+            let next = poll(&node, json!({"wait_ms": 0})).await;
+            assert_eq!(next["launches"][0]["attempt"], attempt + 1, "{next}");
+            return;
+        }
+    }
+    panic!("no poll was open at a start timeout");
+}
