@@ -76,7 +76,7 @@ pub enum Severity {
 pub struct Reason {
     /// `pause`, `event_max`, `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
     /// `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory`, `mixed_limits` or `queue_full`,
-    /// and for an event also `disabled`, `last_failed` or `step_unavailable`. More may follow.
+    /// and for an event also `disabled`, `last_failed`, `step_unavailable` or `cannot_notify`. More may follow.
     pub code: String,
     /// The state that it alone would give.
     pub state: ConditionState,

@@ -79,6 +79,27 @@ fn scheduled_workflow_says_what_would_stop_its_steps() {
 }
 
 #[test]
+fn status_shows_that_failures_cannot_be_reported() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml("events: [{id: stock, notify: alert}]");
+    let steps = "nodes: [{id: a, event: stock}]";
+    let workflow = |run| format!("{{id: alert, type: workflow, {run}{steps}}}");
+    let assert_warns = |problem: &str| {
+        assert_eq!(labels(&cluster, "stock"), ["cannot_notify"]);
+        ok(&cluster, "event list", "cannot_notify");
+        let shown = cluster.run_line("event show stock").stdout;
+        assert_eq!(shown.matches(problem).count(), 1, "{shown}");
+    };
+    assert_warns("\"alert\" does not exist");
+    cluster.apply_yaml(&format!("events: [{}]", workflow("")));
+    assert_warns("\"alert\" is a workflow without");
+    cluster.apply_yaml(&format!("events: [{}]", workflow("run: cluster, ")));
+    assert_eq!(labels(&cluster, "stock"), [""; 0]);
+    ok(&cluster, "event disable alert", "");
+    assert_warns("\"alert\" is disabled");
+}
+
+#[test]
 fn step_that_never_started_says_what_held_it_up() {
     let cluster = Cluster::start();
     cluster.apply_yaml(

@@ -34,6 +34,7 @@ pub(crate) fn condition(
     }
     found.extend(reader.of_steps(event, is_scheduled));
     found.extend(reader.last_failure(event));
+    found.extend(reader.of_notify_target(event));
     if !event.enabled {
         let mut disabled = reason("disabled", State::Paused, Severity::Info);
         "new jobs are rejected".clone_into(&mut disabled.message);
@@ -63,6 +64,21 @@ pub(crate) fn step_event<'a>(pool: &'a Pool, id: &str) -> Result<&'a Event, &'st
 
 pub(crate) fn step_will_fail(node: &str, event: &str, problem: &str) -> String {
     format!("step \"{node}\" will fail, because event \"{event}\" {problem}")
+}
+
+/// Why the cluster could not submit a notification to this event now (S203).
+pub(crate) fn cannot_notify(pool: &Pool, id: &str) -> Option<String> {
+    let problem = match pool.event(id).map(|stored| stored.definition) {
+        None => &format!("does not exist; create it with `fermata event set {id}`"),
+        Some(target) if !target.enabled => "is disabled",
+        Some(target) if target.kind == EventKind::Workflow && pool.event_graph(id).is_none() => {
+            "is a workflow without `run: cluster`"
+        }
+        Some(_) => return None,
+    };
+    Some(format!(
+        "no notification can be sent, because event \"{id}\" {problem}"
+    ))
 }
 
 pub(crate) fn has_step_of(workflow: &Event, event: &str) -> bool {
@@ -171,6 +187,15 @@ impl Reader<'_> {
             found.extend(holds);
         }
         found
+    }
+
+    fn of_notify_target(self, event: &Event) -> Option<Reason> {
+        let target = self.pool.event_triggers(&event.id).notify?;
+        let message = cannot_notify(self.pool, target)?;
+        let mut shown = reason("cannot_notify", State::Blocked, Severity::Warning);
+        (shown.message, shown.label) = (message, Some(shown.code.clone()));
+        let is_visible = self.visibility.sees_event(self.pool, target);
+        is_visible.then_some(shown)
     }
 
     fn last_failure(self, event: &Event) -> Option<Reason> {

@@ -3,6 +3,8 @@
 use fermata_pool::Pool;
 use fermata_pool::command::{Event, EventKind};
 
+use crate::convert::event_condition::cannot_notify;
+
 pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
     let triggers = pool.event_triggers(&event.id);
     let has_schedule = !triggers.schedule.is_empty();
@@ -35,24 +37,16 @@ pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
 
 /// Why the notifications to an event may not arrive.
 fn of_target(pool: &Pool, id: &str) -> Option<String> {
-    let problem = match pool.event(id).map(|stored| stored.definition) {
-        None => format!("does not exist; create it with `fermata event set {id}`"),
-        Some(target) if !target.enabled => "is disabled".to_owned(),
-        Some(target) if pool.event_graph(&target.id).is_some() => return None,
-        Some(target) if target.kind == EventKind::Workflow => {
-            "is a workflow without `run: cluster`".to_owned()
-        }
-        Some(target) => {
-            return pool.unfiltered_server_for(target).map(|worker| {
-                format!(
-                    "worker \"{worker}\" has no --event, so it can take the notifications to event \
-                     \"{id}\" and run its own command instead; start it with --event, or give \
-                     \"{id}\" targets that exclude it"
-                )
-            });
-        }
-    };
-    Some(format!(
-        "no notification can be sent, because event \"{id}\" {problem}"
-    ))
+    cannot_notify(pool, id).or_else(|| {
+        let target = pool.event(id)?.definition;
+        let needs_worker = target.kind != EventKind::Workflow;
+        let worker = pool
+            .unfiltered_server_for(target)
+            .filter(|_| needs_worker)?;
+        Some(format!(
+            "worker \"{worker}\" has no --event, so it can take the notifications to event \
+             \"{id}\" and run its own command instead; start it with --event, or give \
+             \"{id}\" targets that exclude it"
+        ))
+    })
 }

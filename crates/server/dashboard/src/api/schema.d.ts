@@ -4328,7 +4328,7 @@ export interface components {
             /**
              * @description `pause`, `event_max`, `override`, `backoff`, `oversized`, `no_server`, `spent`, `running_out`, `used_up`, `rate`, `slots`,
              *     `too_costly`, `servers`, `slowed`, `reserved`, `failures`, `denials`, `tenant_memory`, `mixed_limits` or `queue_full`,
-             *     and for an event also `disabled`, `last_failed` or `step_unavailable`. More may follow.
+             *     and for an event also `disabled`, `last_failed`, `step_unavailable` or `cannot_notify`. More may follow.
              */
             code: string;
             /**

@@ -46,9 +46,8 @@ async fn scheduled_job_belongs_to_the_events_owner_or_to_nobody() {
         json!(["sales", "acme"])
     );
 
-    let shown = node
-        .expect(200, &other, "GET /v1/events/stock?status=true", json!({}))
-        .await;
+    let read = "GET /v1/events/stock?status=true&condition=true";
+    let shown = node.expect(200, &other, read, json!({})).await;
     assert_eq!(shown["schedule_status"]["submitted"], 2);
     for hidden in ["sales", "acme", "alert"] {
         assert!(!shown.to_string().contains(hidden), "{shown}");
