@@ -102,6 +102,7 @@ class Triggers:
         handled = [json.loads(line) for line in lines]
         for event in SCHEDULED:
             yield from self._check_due_times(event, ended_at)
+        self._print_failures()
         yield from self._check_handlers(Counter(record["job"] for record in handled))
         yield from self._check_steps([record["job"] for record in handled])
         yield from self._check_notifications({it["job"]: it["cases"] for it in handled})
@@ -131,6 +132,13 @@ class Triggers:
         # A notification may have come and gone since the first look.
         self.observe()
         return True
+
+    def _print_failures(self) -> None:
+        """A job whose handler is killed may fail, so the reasons are shown but not checked."""
+        failed = [job for job in self._jobs.values() if job["result"] == "failed"]
+        reasons = Counter((job["event"], job.get("error")) for job in failed)
+        for (event, error), count in reasons.items():
+            print(f"{event}: {count} failed with: {error}")
 
     def _check_due_times(self, event: str, ended_at: datetime) -> Iterator[str]:
         status, first = self._status(event)["schedule_status"], self._first_due[event]
