@@ -67,7 +67,7 @@ pub(crate) fn step_will_fail(node: &str, event: &str, problem: &str) -> String {
 }
 
 /// Why the cluster could not submit a notification to this event now (S203).
-pub(crate) fn cannot_notify(pool: &Pool, id: &str) -> Option<String> {
+pub(crate) fn why_cannot_notify(pool: &Pool, id: &str) -> Option<String> {
     let problem = match pool.event(id).map(|stored| stored.definition) {
         None => &format!("does not exist; create it with `fermata event set {id}`"),
         Some(target) if !target.enabled => "is disabled",
@@ -191,11 +191,13 @@ impl Reader<'_> {
 
     fn of_notify_target(self, event: &Event) -> Option<Reason> {
         let target = self.pool.event_triggers(&event.id).notify?;
-        let message = cannot_notify(self.pool, target)?;
+        if !self.visibility.sees_event(self.pool, target) {
+            return None;
+        }
+        let message = why_cannot_notify(self.pool, target)?;
         let mut shown = reason("cannot_notify", State::Blocked, Severity::Warning);
-        (shown.message, shown.label) = (message, Some(shown.code.clone()));
-        let is_visible = self.visibility.sees_event(self.pool, target);
-        is_visible.then_some(shown)
+        shown.message = message;
+        Some(shown)
     }
 
     fn last_failure(self, event: &Event) -> Option<Reason> {

@@ -110,7 +110,7 @@ fn label(reason: &Reason) -> String {
         ("backoff", ConditionState::Paused) => "backing_off".to_owned(),
         (reasons::NO_SERVER, _) => "no_worker".to_owned(),
         ("failures", ConditionState::Ok) => "failed_permits".to_owned(),
-        (code @ (full_queue::CODE | "disabled"), _) => code.to_owned(),
+        (code @ (full_queue::CODE | "disabled" | "cannot_notify"), _) => code.to_owned(),
         (_, state) => {
             let name = serde_json::json!(state);
             name.as_str().unwrap_or_default().to_owned()

@@ -3,7 +3,7 @@
 use fermata_pool::Pool;
 use fermata_pool::command::{Event, EventKind};
 
-use crate::convert::event_condition::cannot_notify;
+use crate::convert::event_condition::why_cannot_notify;
 
 pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
     let triggers = pool.event_triggers(&event.id);
@@ -37,16 +37,18 @@ pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
 
 /// Why the notifications to an event may not arrive.
 fn of_target(pool: &Pool, id: &str) -> Option<String> {
-    cannot_notify(pool, id).or_else(|| {
-        let target = pool.event(id)?.definition;
-        let needs_worker = target.kind != EventKind::Workflow;
-        let worker = pool
-            .unfiltered_server_for(target)
-            .filter(|_| needs_worker)?;
-        Some(format!(
-            "worker \"{worker}\" has no --event, so it can take the notifications to event \
-             \"{id}\" and run its own command instead; start it with --event, or give \
-             \"{id}\" targets that exclude it"
-        ))
-    })
+    if let Some(problem) = why_cannot_notify(pool, id) {
+        return Some(problem);
+    }
+    let target = pool.event(id)?.definition;
+    // The cluster runs a workflow itself, so no worker can take it.
+    if target.kind == EventKind::Workflow {
+        return None;
+    }
+    let worker = pool.unfiltered_server_for(target)?;
+    Some(format!(
+        "worker \"{worker}\" has no --event, so it can take the notifications to event \
+         \"{id}\" and run its own command instead; start it with --event, or give \
+         \"{id}\" targets that exclude it"
+    ))
 }
