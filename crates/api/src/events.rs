@@ -25,7 +25,7 @@ pub use crate::compat::events::*;
 
 /// A named job definition. A `PUT` replaces it, and absent fields take their defaults. The exceptions are
 /// `schedule`, `time_zone`, `notify`, `owner` and `tenant`, which older clients do not know: an absent one
-/// keeps its stored value, and `null` removes it.
+/// keeps its stored value, and `null` removes it. An absent `enabled` keeps its stored value too.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an event: an object")]
 #[serde(rename = "Event")]
@@ -72,6 +72,10 @@ pub struct EventDefinition {
     /// Who submits a workflow's steps (S206). Defaults to `caller`, which responses omit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<Runner>,
+    /// With `run: cluster`, true counts each step in its node and run even if its event has a `job` limit, as
+    /// xyOps does (S219). Defaults to false, which responses omit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub node_pools: bool,
     /// When a job's limits are resolved (S8).
     #[serde(default)]
     pub resolve_limits: ResolveLimits,
@@ -144,10 +148,14 @@ pub struct EventDefinition {
     )]
     #[schema(value_type = Option<String>)]
     pub tenant: Option<Option<String>>,
-    /// Its jobs in `starting` and `active`. This and the next six fields are returned only with
+    /// Its jobs in `starting` and `active`. This and the next seven fields are returned only with
     /// `status=true`, and are ignored in a `PUT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<u64>,
+    /// Whether a worker has named it, so that workers without an event filter get its jobs only through
+    /// targets (S218). Absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dedicated: bool,
     /// Its jobs in `queued`, in up to 1,000 lanes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued: Option<u64>,

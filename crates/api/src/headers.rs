@@ -32,6 +32,9 @@ pub const RETURN_MINIMAL: &str = "return=minimal";
 pub const RETURN_REPRESENTATION: &str = "return=representation";
 /// The value of [`PREFER`] with which a worker defines its own server, which may then expire (S77).
 pub const EPHEMERAL: &str = "ephemeral";
+/// The value of [`PREFER`] with which a client says that it generated all job IDs and idempotency keys of the
+/// request, only to make its own retries safe. They are then held for `retention_s` alone (S220).
+pub const GENERATED_IDS: &str = "generated-ids";
 /// Request header for `PUT` and `DELETE` of a definition: the expected revision, in quotes.
 pub const IF_MATCH: &str = "if-match";
 /// Request header for `PUT` of a definition: `*` requires that it does not exist yet.

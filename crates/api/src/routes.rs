@@ -8,6 +8,8 @@
 pub const EVENT: &str = "/v1/events/{id}";
 /// `GET`: the last results of an event.
 pub const EVENT_RESULTS: &str = "/v1/events/{id}/results";
+/// `POST`: lets workers without an event filter run a dedicated event's jobs again.
+pub const EVENT_RELEASE: &str = "/v1/events/{id}/release";
 /// All events: `GET`.
 pub const EVENTS: &str = "/v1/events";
 /// One category: `PUT`, `GET`, `DELETE`.

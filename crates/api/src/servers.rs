@@ -174,6 +174,18 @@ pub struct WorkerPoll {
     /// this incarnation gets no more offers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
+    /// With `draining`: if the worker is lost or restarts before it has reported its attempts, they are
+    /// requeued as interrupted (S217). Ignored before format 8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub requeue: bool,
+    /// Running attempts that have declined a retry. A draining worker lists them, since it may be killed
+    /// before it can report them (S217). Ignored before format 8.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>"
+    )]
+    pub no_retry: Vec<AttemptRef>,
 }
 
 impl WorkerPoll {
@@ -240,8 +252,8 @@ pub struct CompletedAttempt {
     )]
     pub throttled: Option<Throttled>,
     /// The worker interrupted the attempt, for example to shut down. The job is requeued without
-    /// using a retry, up to 10 times and from format 3. Otherwise it fails, with code 75 instead of
-    /// 0 (S75).
+    /// using a retry, up to 10 times, unless its retry limit is 0. Otherwise it fails, with code 75
+    /// instead of 0 (S75).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requeue: bool,
     /// False ends the job with this attempt: it is neither retried nor requeued (S188).
