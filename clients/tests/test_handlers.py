@@ -57,6 +57,17 @@ def test_handler_returns_or_fails_and_is_retried(each: Each, cluster):
         assert "account 7 is gone" in worker.log()
 
 
+def test_error_that_cannot_be_formatted_fails_only_its_job(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event = Event(case)
+        worker = event.worker(max_jobs=1)
+        failed = event.wait_for(event.submit({"raise": "account 7 is gone", "broken": True}))
+        assert (failed["code"], failed["error"]) == (1, "BrokenError: account 7 is gone")
+        assert event.wait_for(event.submit())["code"] == 0
+        assert "account 7 is gone" in worker.log()
+
+
 def test_report_settles_declines_a_retry_and_throttles(each: Each, cluster):
     @each
     def _(case: Case):

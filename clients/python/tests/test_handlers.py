@@ -1,9 +1,13 @@
 """What a worker and its job check by themselves. clients/tests runs workers against real nodes."""
 
+import asyncio
+import queue
+from unittest.mock import Mock
+
 import pytest
 
-from fermata_client import AsyncFermata, Fermata, RunningJob
-from fermata_client._worker.handlers import describe
+from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
+from fermata_client._worker.handlers import Execution, Tasks, Threads, describe
 
 
 def handle(job): ...
@@ -76,3 +80,98 @@ def test_bad_report_records_nothing(report):
 def test_description_fits_and_ends_with_the_exception(error, line):
     description = describe(error)
     assert description.splitlines()[-1] == line and len(description.encode()) <= 4096
+
+
+class BadAttributes(Exception):
+    def __getattr__(self, name):
+        raise KeyError(name)
+
+
+class BadText(BadAttributes):
+    def __str__(self):
+        raise SystemExit(0)
+
+
+class Opaque(BaseException):
+    def __getattribute__(self, name):
+        raise KeyError(name)
+
+
+class Falsy(Exception):
+    def __bool__(self):
+        return False
+
+
+class Awaitable:
+    def __await__(self):
+        yield
+
+
+async def agenerate(job):
+    yield
+
+
+def raising(kind, *args):
+    def handler(job):
+        raise kind(*args)
+
+    return handler
+
+
+def result_of(handler, executor):
+    """Calls a handler as a worker does."""
+    ended = queue.SimpleQueue()
+    execution = Execution(RunningJob(), Mock(), ended.put)
+
+    async def call():
+        executor({"test": handler}).start([execution], 1)
+        return await asyncio.to_thread(ended.get, timeout=20)
+
+    return asyncio.run(call()).result
+
+
+@pytest.mark.parametrize("executor", [Threads, Tasks])
+@pytest.mark.parametrize(
+    ("handler", "line"),
+    [
+        (raising(BadAttributes, "gone"), "BadAttributes: gone"),
+        (raising(BadText), "BadText"),
+        (raising(Opaque, "gone"), "Opaque: gone"),
+        (raising(Falsy), "Falsy"),
+        (raising(GeneratorExit), "GeneratorExit"),
+        (raising(StopIteration), "StopIteration"),
+        (raising(KeyboardInterrupt), "KeyboardInterrupt"),
+        (raising(asyncio.CancelledError), "CancelledError"),
+        (raising(JobStopped, "made up"), "JobStopped: made up"),
+        (raising(SystemExit, 2), "SystemExit: 2"),
+        (raising(SystemExit, ""), "SystemExit"),
+        (lambda job: generate(job), "does not yield"),
+        (lambda job: agenerate(job), "does not yield"),
+    ],
+)
+def test_handler_that_did_not_return_fails(executor, handler, line, caplog):
+    result = result_of(handler, executor)
+    assert result["code"] == 1 and line in result["description"].splitlines()[-1]
+    assert "job test of event 'test' failed" in caplog.text
+
+
+@pytest.mark.parametrize("executor", [Threads, Tasks])
+@pytest.mark.parametrize("handler", [handle, raising(SystemExit), raising(SystemExit, 0)])
+def test_return_or_clean_exit_succeeds(executor, handler):
+    assert result_of(handler, executor) == {"code": 0}
+
+
+@pytest.mark.parametrize("handler", [lambda job: ahandle(job), lambda job: Awaitable()])
+def test_returned_awaitable_needs_an_event_loop(handler):
+    assert "needs AsyncFermata" in result_of(handler, Threads)["description"]
+    assert result_of(handler, Tasks) == {"code": 0}
+
+
+def test_coroutine_that_a_coroutine_returns_is_awaited():
+    async def work():
+        raise LookupError("ran")
+
+    async def handler(job):
+        return work()
+
+    assert result_of(handler, Tasks)["description"].endswith("LookupError: ran")

@@ -10,6 +10,13 @@ const ms = (seconds) => (seconds === undefined ? undefined : seconds * 1000);
 
 class WorkError extends Error {}
 
+class BrokenError extends Error {
+  constructor(message) {
+    super(message);
+    Object.defineProperty(this, "stack", { get: () => this.missing.stack });
+  }
+}
+
 function note(what, job, fields) {
   const at_us = Math.round((performance.timeOrigin + performance.now()) * 1000);
   writeSync(1, `${JSON.stringify({ [what]: job.id, attempt: job.attempt, at_us, ...fields })}\n`);
@@ -30,7 +37,7 @@ async function work(job, params) {
       params.on_stop = "deaf";
     }
   }
-  if (params.raise) throw new WorkError(params.raise);
+  if (params.raise) throw new (params.broken ? BrokenError : WorkError)(params.raise);
 }
 
 async function handle(job) {

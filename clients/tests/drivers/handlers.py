@@ -26,6 +26,11 @@ class WorkError(Exception):
     pass
 
 
+class BrokenError(Exception):
+    def __getattr__(self, name):
+        raise KeyError(name)
+
+
 def note(what, job, **fields):
     line = {what: job.id, "attempt": job.attempt, "at_us": time.time_ns() // 1000, **fields}
     os.write(1, f"{json.dumps(line)}\n".encode())
@@ -39,7 +44,7 @@ def handling(job):
             job.report(**job.params.get("report", {}))
         yield job.params
         if "raise" in job.params:
-            raise WorkError(job.params["raise"])
+            raise (BrokenError if job.params.get("broken") else WorkError)(job.params["raise"])
     finally:
         note("end", job)
 

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Fermata, RunningJob } from "fermata-client";
+import { eventually, HANG, node } from "./stand-in.mjs";
 
 const a = async () => {};
 
@@ -38,4 +39,64 @@ test("made-up job stops with its signal", () => {
   job.check();
   controller.abort();
   assert.throws(() => job.check(), { name: "AbortError" });
+});
+
+/** Runs a worker whose node offers one job for each handler, and ends the jobs in `state`. */
+async function working(t, handlers, { format = 8, state = "complete", ...options } = {}) {
+  const launches = Object.keys(handlers).map((event) => ({ job: event, event, attempt: 1 }));
+  const respond = ({ path, body }) => {
+    if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
+    const results = (list = [], state) => list.map(({ job, attempt }) => ({ job, attempt, state }));
+    const [started, completed] = [results(body.started, "active"), results(body.completed, state)];
+    const lease = { lease_ms: 150_000, server_timeout_ms: 30_000 };
+    const response = [
+      200,
+      { ...lease, launches: launches.splice(0), started, completed, stop: [] },
+    ];
+    return body.wait_ms ? HANG : response;
+  };
+  const headers = { "fermata-members": "http://127.0.0.1:0", "fermata-format": format };
+  const cluster = await node(t, respond, headers);
+  const logger = { warn() {} };
+  const worker = new Fermata({ url: cluster.url, logger }).worker(handlers, options);
+  const polls = () => cluster.bodies("/poll");
+  const completions = () => polls().flatMap(({ completed = [] }) => completed);
+  const result = (job) => eventually(() => completions().find((it) => it.job === job));
+  t.after(() => worker.drain());
+  return { worker, ran: worker.run(), polls, result };
+}
+
+test("a handler that did not return fails, and the worker goes on", async (t) => {
+  const throwing = (value) => () => {
+    throw value;
+  };
+  const broken = (field) =>
+    Object.defineProperty(new RangeError("gone"), field, { get: throwing(new Error("getter")) });
+  const { proxy, revoke } = Proxy.revocable({}, {});
+  revoke();
+  const cases = [
+    [throwing(broken("stack")), /^RangeError: gone$/],
+    [throwing(broken("message")), /^RangeError/],
+    [throwing(broken("cause")), /^RangeError: gone$/],
+    [throwing(broken("constructor")), /Error: gone$/],
+    [throwing({ stack: "", toString: throwing(1) }), /^Object$/],
+    [throwing({ [Symbol.for("nodejs.util.inspect.custom")]: throwing(1) }), /^Object/],
+    [throwing(proxy), /Revoked Proxy/],
+    [throwing(undefined), /^undefined$/],
+    [throwing(Symbol("odd")), /^Symbol\(odd\)$/],
+    [throwing(new Error("\ud800")), /^Error: \ufffd$/],
+    [() => (function* () {})(), /does not yield/],
+    [async () => (async function* () {})(), /does not yield/],
+  ];
+  const handlers = Object.fromEntries(cases.map(([handler], at) => [at, handler]));
+  const { worker, ran, result } = await working(t, { ...handlers, a });
+  for (const [at, [, line]] of cases.entries()) {
+    const { code, description } = await result(String(at));
+    assert.equal(code, 1);
+    assert.match(description.split("\n").at(-1), line);
+    assert(description.isWellFormed());
+  }
+  assert.equal((await result("a")).code, 0);
+  worker.drain();
+  await ran;
 });

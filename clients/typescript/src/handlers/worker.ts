@@ -1,5 +1,5 @@
 // Runs handlers on the application's thread. The worker thread polls, so none can delay the lease.
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 import { JobLender } from "../borrowing";
 import { ApiError, FermataError, JobStopped, messageOf, shown } from "../errors";
 import { Job } from "../job";
@@ -122,15 +122,25 @@ export class Worker {
     const fields = { id, event, params, tenant, attempt: offer.attempt, scheduledAt };
     const job = new RunningJob(fields, attempt);
     const lender = new JobLender(this.#session, offer);
-    const result: Result = { code: 0 };
+    const result: Result = { code: 1 };
     this.#attempts.set(call, attempt);
     try {
       job.check();
-      await lender.run(() => currentAttempt.run(attempt, this.#handlers.get(event)!, job));
+      const handler = this.#handlers.get(event)!;
+      const value = await lender.run(() => currentAttempt.run(attempt, handler, job));
+      // A wrapper can hide that a handler is a generator, whose body has then not run.
+      if (types.isGeneratorObject(value)) {
+        throw new TypeError(
+          "the handler returned a generator; expected a function that does not yield",
+        );
+      }
+      result.code = 0;
     } catch (error) {
-      if (!(attempt.interruptedBy && isStop(error))) {
-        Object.assign(result, { code: 1, description: describe(error) });
-        this.#session.warn(`job ${id} of event "${event}" failed: ${inspect(error)}`);
+      if (attempt.interruptedBy && guarded(() => isStop(error))) result.code = 0;
+      else {
+        result.description = describe(error);
+        const details = guarded(() => inspect(error)) ?? result.description;
+        guarded(() => this.#session.warn(`job ${id} of event "${event}" failed: ${details}`));
       }
     }
     lender.close();
@@ -143,11 +153,27 @@ export class Worker {
 const isStop = (error: unknown) =>
   error instanceof JobStopped || pick(error, "cause") instanceof JobStopped;
 
+/** Any use of a thrown value can run the application's code, which can throw another. */
+function guarded<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
+
 /** The start of the stack. The cluster groups failures by the last line, so that names the error. */
 function describe(error: unknown): string {
-  const stack = inspect(error);
-  const type = typeof pick(error, "stack") === "string" && pick(error, "constructor", "name");
-  const line = typeof type === "string" ? `${type}: ${messageOf(error)}` : stack;
+  const text = (...path: string[]) => {
+    const value = guarded(() => pick(error, ...path));
+    return typeof value === "string" ? value : undefined;
+  };
+  const inspected = guarded(() => inspect(error));
+  const type = text("constructor", "name") || "Error";
+  const message = guarded(() => `: ${messageOf(error)}`) ?? "";
+  const isError = text("stack") !== undefined || types.isNativeError(error);
+  const line = isError || !inspected ? type + message : inspected;
+  const stack = inspected ?? text("stack") ?? line;
   const summary = line.split("\n", 1)[0]!.slice(0, SUMMARY_LENGTH_MAX);
   // A cut character becomes one of 3 bytes.
   const room = DESCRIPTION_BYTES_MAX - Buffer.byteLength(summary) - 4;

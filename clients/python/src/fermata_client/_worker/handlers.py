@@ -8,9 +8,9 @@ import inspect
 import queue
 import threading
 import traceback
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from .. import _attempt, _green
 from .._call import Json
@@ -33,37 +33,76 @@ class Execution:
     def __init__(self, job: RunningJob, lender: Lender, on_end: Callable[["Execution"], None]) -> None:
         self.job = job
         self.attempt = job._attempt
-        self.result: Json = {"code": 0}
+        self.result: Json = {"code": 1, "description": "the handler raised an exception"}
+        """A failure, until the handler is known to have returned."""
         self._lender = lender
         self._on_end = on_end
 
-    @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        """Encloses the handler, in a context of its own, and records how it ends."""
+    def __enter__(self) -> None:
+        """Encloses the handler, which has a context of its own."""
         _attempt.current.set(self.attempt)
         self._lender.enter()
-        try:
-            yield
-        except BaseException as error:
-            is_stop = self.attempt.is_interrupted and isinstance(error, JobStopped | asyncio.CancelledError)
-            if not (is_stop or (isinstance(error, SystemExit) and not error.code)):
-                self.result = {"code": 1, "description": describe(error)}
-                log.error("job %s of event %r failed", self.job.id, self.job.event, exc_info=error)
-        finally:
-            self._lender.leave()
-            loop().post(self._end)
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        # Any use of an exception can run the application's code, which can raise another.
+        with contextlib.suppress(BaseException):
+            if error is None or self._is_return(error):
+                self.result = {"code": 0}
+            else:
+                self._fail(error)
+        self._lender.leave()
+        loop().post(self._end)
+        return True
+
+    def _is_return(self, error: BaseException) -> bool:
+        # Not `isinstance`, which reads an attribute of the exception.
+        if issubclass(type(error), SystemExit):
+            return cast(SystemExit, error).code in (None, 0)
+        return self.attempt.is_interrupted and issubclass(type(error), JobStopped | asyncio.CancelledError)
+
+    def _fail(self, error: BaseException) -> None:
+        description = self.result["description"] = describe(error)
+        if _or_empty(lambda: "".join(traceback.format_exception(error))):
+            exc_info = (type(error), error, error.__traceback__)
+            log.error("job %s of event %r failed", self.job.id, self.job.event, exc_info=exc_info)
+        else:
+            log.error("job %s of event %r failed\n%s", self.job.id, self.job.event, description)
 
     def _end(self) -> None:
         self._lender.end(lambda: None)
         self._on_end(self)
 
 
+def _reject_unfinished(result: object) -> None:
+    """A wrapper can hide that a handler is a generator or a coroutine, whose body has then not run."""
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the handler returned a generator; expected a function that does not yield")
+    if inspect.isawaitable(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError("the handler returned an awaitable, which needs AsyncFermata")
+
+
+def _or_empty(render: Callable[[], str]) -> str:
+    try:
+        return render()
+    except BaseException:
+        return ""
+
+
 def describe(error: BaseException) -> str:
     """The end of the traceback. The cluster groups failures by the last line, so that names the exception."""
-    text = "".join(traceback.format_exception(error)).rstrip()
-    # A syntax error's own line follows some that are indented.
-    lines = traceback.format_exception_only(error)
-    summary = next((line for line in lines if line[:1].strip()), "").splitlines()[0][:SUMMARY_LENGTH_MAX]
+    name = type(error).__name__
+    text = (
+        _or_empty(lambda: "".join(traceback.format_exception(error)))
+        or _or_empty(lambda: "".join(traceback.format_tb(error.__traceback__)))
+    ).rstrip()
+    summary = (
+        # A syntax error's own line follows some that are indented.
+        _or_empty(lambda: next(line for line in traceback.format_exception_only(error) if line[:1].strip()))
+        or _or_empty(lambda: f"{name}: {error}")
+        or name
+    ).splitlines()[0][:SUMMARY_LENGTH_MAX]
     if not text.endswith(f"\n{summary}"):
         text += f"\n{summary}"
     encoded = text.encode(errors="replace")
@@ -109,12 +148,9 @@ class Threads:
             self._context.copy().run(self._call, execution)
 
     def _call(self, execution: Execution) -> None:
-        with execution.running():
+        with execution:
             execution.job.check()
-            result = self._handlers[execution.job.event](execution.job)
-            if inspect.iscoroutine(result):
-                result.close()
-                raise TypeError("the handler returned a coroutine, which needs AsyncFermata")
+            _reject_unfinished(self._handlers[execution.job.event](execution.job))
 
 
 class Tasks:
@@ -147,12 +183,13 @@ class Tasks:
 
         # Before the check, so that no stop is missed.
         attempt.on_stop.add(on_stop)
-        with execution.running():
+        with execution:
             try:
                 execution.job.check()
                 result = self._handlers[execution.job.event](execution.job)
-                if inspect.isawaitable(result):
-                    await result
+                while inspect.isawaitable(result):
+                    result = await result
+                _reject_unfinished(result)
             finally:
                 attempt.on_stop.discard(on_stop)
                 # Cancelling `to_thread` does not stop its thread, which still uses the job's slot.
