@@ -222,10 +222,102 @@ def test_drain_that_requeues_its_jobs_is_no_error(each: Each, cluster):
     @each
     def _(case: Case):
         event = Event(case)
-        worker = event.worker(drain_timeout=0.2, requeue_interrupted=True)
+        worker = event.worker(drain_timeout=0.2)
         job = event.running(worker)
         worker.process.terminate()
         assert worker.exit_code() == 0 and cluster.job(job)["state"] == "queued"
+
+
+@pytest.mark.parametrize(
+    ("retries", "report"), [(0, {}), (None, {"retry": False})], ids=["no_retries", "declined"]
+)
+def test_drain_whose_job_is_not_requeued_is_an_error(each: Each, cluster, retries, report):
+    @each
+    def _(case: Case):
+        event = Event(case, retries=retries)
+        worker = event.worker(drain_timeout=0.2)
+        job = event.running(worker, report=report)
+        worker.process.terminate()
+        assert worker.exit_code() == 1 and "not requeued: 1" in worker.log()
+        assert cluster.job(job)["code"] == 75
+
+
+def reported_drain(relay, declined: list[str]) -> bool:
+    polls = [it for it in relay.requests if it.path.endswith("/poll") and it.status == 200]
+    lists = [json.loads(poll.body).get("no_retry") for poll in polls]
+    return [{"job": job, "attempt": 1} for job in declined] in lists
+
+
+@pytest.mark.parametrize("requeue", [{}, {"requeue_interrupted": False}], ids=["default", "off"])
+def test_kill_during_a_drain_requeues_jobs_that_allow_it(each: Each, cluster, requeue):
+    @each
+    def _(case: Case):
+        event, relay, server = Event(case), case.relay(), case.name()
+        worker = event.worker({"FERMATA_URL": relay.url}, server=server, **requeue)
+        decline = event.gate.with_name("decline")
+        job = event.running(worker)
+        early = event.running(worker, report={"retry": False})
+        late = event.running(worker, decline_at=str(decline))
+        worker.process.terminate()
+        wait_for(lambda: reported_drain(relay, [early]), "the drain")
+        decline.touch()
+        wait_for(lambda: reported_drain(relay, [early, late]), "the declined retry")
+        worker.process.kill()
+        for lost in [early, late, job] if requeue else [early, late]:
+            assert event.wait_for(lost)["reason"] == "server_lost"
+        if not requeue:
+            event.release()
+            event.worker(server=server)
+            assert event.wait_for(job)["result"] == "succeeded"
+
+
+@pytest.mark.parametrize("how", ["raise", "block", "wait"])
+@pytest.mark.parametrize("first", ["worker", "child"])
+def test_signal_to_all_processes_requeues_the_job_of_a_child(each: Each, cluster, how, first):
+    @each
+    def _(case: Case):
+        event = Event(case)
+        worker = event.worker()
+        job = event.submit({"child": how})
+        child = worker.wait_for("child", job)["pid"]
+        if first == "child":
+            os.kill(child, signal.SIGTERM)
+            worker.wait_for("end", job)
+        worker.process.terminate()
+        if first == "worker":
+            os.kill(child, signal.SIGTERM)
+        assert worker.exit_code() == 0 and cluster.job(job)["state"] == "queued"
+
+
+def test_failure_without_both_a_signal_and_a_child_is_ordinary(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event = Event(case)
+        worker = event.worker()
+        killed, failing = event.submit({"child": "wait"}), {"raise": "bad"}
+        os.kill(worker.wait_for("child", killed)["pid"], signal.SIGTERM)
+        assert event.wait_for(killed)["code"] == 1
+        job = event.running(worker, **failing)
+        worker.process.terminate()
+        worker.wait_for_log("draining 1 jobs")
+        event.release()
+        assert worker.exit_code() == 0 and cluster.job(job)["code"] == 1
+
+
+def test_job_that_an_outage_stops_is_requeued(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event, relay = Event(case), case.relay()
+        worker = event.worker({"FERMATA_URL": relay.url})
+        job = event.running(worker)
+        with relay.partitioned():
+            worker.wait_for("end", job)
+
+        def completions() -> list:
+            polls = [json.loads(it.body) for it in relay.requests if it.path.endswith("/poll")]
+            return [result for poll in polls for result in poll.get("completed", [])]
+
+        assert wait_for(completions, "the completion")[0]["requeue"]
 
 
 def test_cancelled_coroutine_keeps_its_slot_until_its_thread_ends(cluster, installed):

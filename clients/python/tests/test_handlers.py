@@ -2,9 +2,12 @@
 
 import asyncio
 import queue
+import subprocess
 from unittest.mock import Mock
 
+import httpx2
 import pytest
+from conftest import wait_for
 
 from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
 from fermata_client._worker.handlers import Execution, Tasks, Threads, describe
@@ -175,3 +178,48 @@ def test_coroutine_that_a_coroutine_returns_is_awaited():
         return work()
 
     assert result_of(handler, Tasks)["description"].endswith("LookupError: ran")
+
+
+def drained(node, handler):
+    """Runs a worker whose node offers one job and drains meanwhile. Returns the completion."""
+    launches = [{"job": "j", "event": "a", "attempt": 1}]
+
+    async def respond(request, body):
+        if not request.url.path.endswith("/poll"):
+            return httpx2.Response(200, json={"enabled": True, **body})
+        await asyncio.sleep(3600 if body["wait_ms"] else 0)
+        started = [it | {"state": "active"} for it in body.get("started", [])]
+        completed = [it | {"state": "queued"} for it in body.get("completed", [])]
+        updates = {"launches": launches[:], "started": started, "completed": completed, "stop": []}
+        launches.clear()
+        return httpx2.Response(200, json={"lease_ms": 150_000, "server_timeout_ms": 30_000, **updates})
+
+    def draining(job):
+        worker.drain()
+        wait_for(lambda: any(poll["draining"] for poll in node.bodies("/poll")))
+        handler(job)
+
+    node.intercept = respond
+    worker = Fermata().worker({"a": draining})
+    worker.run()
+    return next(poll["completed"][0] for poll in node.bodies("/poll") if poll.get("completed"))
+
+
+@pytest.mark.parametrize("format", [7, 8])
+def test_drain_and_declined_retry_are_reported_at_once(node, format):
+    def handler(job):
+        job.report(retry=False)
+        if format == 8:
+            wait_for(lambda: node.bodies("/poll")[-1]["no_retry"] == [{"job": "j", "attempt": 1}])
+
+    node.format = format
+    assert drained(node, handler)["code"] == 0
+    for poll in node.bodies("/poll"):
+        assert poll.get("requeue", False) == ("no_retry" in poll) == (poll["draining"] and format == 8)
+
+
+def test_error_of_a_child_is_an_interruption_however_late_it_is_raised(node):
+    def handler(job):
+        raise RuntimeError("cleaned up") from subprocess.CalledProcessError(-15, "backup")
+
+    assert drained(node, handler)["requeue"]

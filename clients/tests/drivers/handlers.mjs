@@ -1,5 +1,7 @@
 // Runs a worker whose handlers do what each job's params say: `node handlers.mjs OPTIONS`.
 // The README describes the params.
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Fermata } from "fermata-client";
@@ -22,12 +24,24 @@ function note(what, job, fields) {
   writeSync(1, `${JSON.stringify({ [what]: job.id, attempt: job.attempt, at_us, ...fields })}\n`);
 }
 
+/** The child notes its own ID, because a blocked handler cannot. */
+async function runChild(job, how) {
+  const script = `printf '{"child": "${job.id}", "pid": %s}\\n' $$; exec sleep 600`;
+  const command = ["sh", ["-c", script], { stdio: "inherit" }];
+  if (how === "raise") execFileSync(...command);
+  else if (how === "block") spawnSync(...command);
+  else await once(spawn(...command), "exit");
+  throw new WorkError("the child ended");
+}
+
 async function work(job, params) {
   const { tenant_only: tenantOnly, ...report } = params.report ?? {};
   if (job.attempt === 1) job.report({ tenantOnly, ...report });
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms(params.block_s ?? 0));
   if (params.permit) await permits.quota(params.permit).run(({ id }) => note("permit", job, { id }));
+  if (params.child) await runChild(job, params.child);
   while (!existsSync(params.until ?? "/")) {
+    if (existsSync(params.decline_at ?? "") && !("retry" in job.reported)) job.report({ retry: false });
     try {
       await sleep(20, undefined, params.on_stop === "deaf" ? {} : { signal: job.signal });
     } catch (error) {

@@ -14,6 +14,7 @@ import asyncio
 import contextlib
 import json
 import os
+import subprocess
 import time
 
 from fermata_client import AsyncFermata, Fermata
@@ -49,6 +50,18 @@ def handling(job):
         note("end", job)
 
 
+def run_child(job):
+    """The child notes its own ID, because a blocked handler cannot."""
+    script = f"""printf '{{"child": "{job.id}", "pid": %s}}\\n' $$; exec sleep 600"""
+    child = subprocess.run(["sh", "-c", script], check=job.params["child"] == "raise")
+    raise WorkError(f"the child ended with {child.returncode}")
+
+
+def decline_retry(job):
+    if os.path.exists(job.params.get("decline_at", "")) and "retry" not in job.reported:
+        job.report(retry=False)
+
+
 def is_released(params):
     return os.path.exists(params.get("until", "/"))
 
@@ -64,7 +77,10 @@ def handle(job):
         if "permit" in params:
             with permits.quota(params["permit"]).permit() as permit:
                 note("permit", job, id=permit.id)
+        if "child" in params:
+            run_child(job)
         while not is_released(params):
+            decline_retry(job)
             try:
                 if params.get("on_stop") != "deaf":
                     job.check()
@@ -86,7 +102,10 @@ async def ahandle(job):
                 note("permit", job, id=permit.id)
         if params.get("in_thread"):
             await asyncio.to_thread(wait_for_release, params)
+        if "child" in params:
+            await asyncio.to_thread(run_child, job)
         while not is_released(params):
+            decline_retry(job)
             try:
                 await asyncio.sleep(0.02)
             except asyncio.CancelledError as error:

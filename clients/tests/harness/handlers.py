@@ -43,10 +43,11 @@ def new_key(case: Case, role: str, **fields: Any) -> str:
 
 
 class Event:
-    def __init__(self, case: Case, retries: int = 0, **fields: Any) -> None:
+    def __init__(self, case: Case, retries: int | None = None, **fields: Any) -> None:
         self.case, self.id = case, case.name()
         limits = [{"type": "queue", "amount": 1000}, *fields.pop("limits", [])]
-        limits.append({"type": "retry", "amount": retries, "duration": 0})
+        if retries is not None:
+            limits.append({"type": "retry", "amount": retries, "duration": 0})
         case.cluster.api("PUT", f"/v1/events/{self.id}", {"limits": limits, **fields})
         self.gate = Path(case.cleanup.enter_context(tempfile.TemporaryDirectory())) / "go"
 

@@ -17,7 +17,7 @@ const isGuard = (listener: object) =>
   GUARD in listener || Function.prototype.toString.call(listener).includes("this.#wasHandled");
 
 /** Waits for the event loop to poll. Fake timers would hold up `setImmediate` for good. */
-function nextPoll(): Promise<void> {
+export function nextPoll(): Promise<void> {
   const { port1, port2 } = new MessageChannel();
   port2.postMessage(0);
   return new Promise((resolve) => port1.once("message", () => resolve(port1.close())));

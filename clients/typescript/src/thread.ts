@@ -173,7 +173,7 @@ export function flushIfAlone(): void {
   if (pending.size === 1 && outbox.length > 0) flush();
 }
 
-function flush(): void {
+export function flush(): void {
   isGuardChecked = false;
   if (unposted.size > 0) unposted = new Map();
   if (outbox.length > 0) worker?.postMessage(outbox.splice(0));

@@ -1,6 +1,8 @@
 // What a worker and its job check by themselves. clients/tests runs workers against real nodes.
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { test } from "node:test";
+import { promisify } from "node:util";
 import { Fermata, RunningJob } from "fermata-client";
 import { eventually, HANG, node } from "./stand-in.mjs";
 
@@ -99,4 +101,39 @@ test("a handler that did not return fails, and the worker goes on", async (t) =>
   assert.equal((await result("a")).code, 0);
   worker.drain();
   await ran;
+});
+
+for (const format of [7, 8]) {
+  test(`a drain and a declined retry are reported at once, in format ${format}`, async (t) => {
+    let job, end;
+    const waits = (running) => new Promise((resolve) => ([job, end] = [running, resolve]));
+    const { worker, ran, polls } = await working(t, { waits }, { format });
+    await eventually(() => job);
+    worker.drain();
+    await eventually(() => polls().some((poll) => poll.draining));
+    job.report({ retry: false });
+    if (format === 8)
+      await eventually(() => polls().some((poll) => poll.no_retry?.[0]?.job === "waits"));
+    end();
+    await ran;
+    for (const { draining, requeue, no_retry } of polls()) {
+      assert.equal(requeue, (draining && format === 8) || undefined);
+      assert.equal(no_retry !== undefined, draining && format === 8);
+    }
+  });
+}
+
+test("a child's error is an interruption, however late it is thrown", async (t) => {
+  const cause = await promisify(execFile)("false").catch((error) => error);
+  let drained;
+  const late = async () => {
+    await new Promise((resolve) => (drained = resolve));
+    throw new Error("cleaned up", { cause });
+  };
+  const { worker, ran, result } = await working(t, { late }, { state: "queued" });
+  await eventually(() => drained);
+  worker.drain();
+  drained();
+  await ran;
+  assert.equal((await result("late")).requeue, true);
 });

@@ -25,6 +25,7 @@ class Attempt:
         self.is_interrupted = False
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
         self.on_stop: set[Callable[[], object]] = set()
+        self.on_retry_report: Callable[[], object] = lambda: None
         self.threads: set[Future[Any]] = set()
         """What an asyncio handler runs on other threads."""
 

@@ -16,6 +16,7 @@ export class Attempt {
     private readonly job: string,
     readonly traceparent: string | undefined,
     private readonly readStop: () => Stop | undefined,
+    readonly onRetryReport: (retry: boolean) => void,
   ) {}
 
   get interruptedBy(): Stop | undefined {

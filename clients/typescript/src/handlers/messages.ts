@@ -42,6 +42,11 @@ export const STOP_REASONS = {
 export type Stop = keyof typeof STOP_REASONS;
 const STOPS = Object.keys(STOP_REASONS) as Stop[];
 
+/** What ended a handler: a stop that it learned of, or perhaps the end of a child process. */
+export type Cause = Stop | "child";
+/** The most that a child's end, its handler's failure and the worker's own signal lie apart. */
+export const CHILD_WINDOW_MS = 1000;
+
 /** A call of a handler is known by its number. `id` is that of the operation `work`. */
 export type ToHandlers =
   | [type: "run", id: number, call: number, Offer, traceparent: string | undefined]
@@ -49,7 +54,8 @@ export type ToHandlers =
   | [type: "halt", id: number];
 
 export type FromHandlers =
-  | [type: "ended", id: number, call: number, Result, interruptedBy: Stop | undefined]
+  | [type: "ended", id: number, call: number, Result, cause: Cause | undefined]
+  | [type: "retry", id: number, call: number, retry: boolean]
   | [type: "drain" | "signal", id: number];
 
 const SLOTS = 4096;

@@ -23,7 +23,7 @@ export interface WorkerOptions {
   graceMs?: number;
   /** When a drain stops the remaining jobs. Default: an hour. 0 waits for ever. */
   drainTimeoutMs?: number;
-  /** Whether the jobs that a drain stops are requeued, without using a retry. */
+  /** Whether the jobs that a shutdown interrupts are requeued, without using a retry. Default: true. */
   requeueInterrupted?: boolean;
 }
 const OPTIONS = ["maxJobs", "server", "groups", "graceMs", "drainTimeoutMs", "requeueInterrupted"];
@@ -60,6 +60,6 @@ export function checkWorker(
     groups: [groups].flat().map(String),
     graceMs: checkMs("graceMs", options.graceMs ?? 10_000),
     drainTimeoutMs: checkMs("drainTimeoutMs", options.drainTimeoutMs ?? 3_600_000) || Infinity,
-    requeueInterrupted: checkBoolean("requeueInterrupted", options.requeueInterrupted) ?? false,
+    requeueInterrupted: checkBoolean("requeueInterrupted", options.requeueInterrupted) ?? true,
   };
 }

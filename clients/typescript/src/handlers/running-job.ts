@@ -106,7 +106,9 @@ export class RunningJob<Params = AnyParams> {
       this.reported.throttled = { retry_after_s: delayS(throttled), ...scope };
     }
     if (cost) this.reported.cost = cost;
-    if (retry !== undefined) this.reported.retry = retry;
+    if (retry === undefined) return;
+    this.reported.retry = retry;
+    this.#attempt?.onRetryReport(retry);
   }
 }
 

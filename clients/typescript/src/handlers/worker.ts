@@ -8,10 +8,17 @@ import { checkNoOptions } from "../options";
 import { decodeError, jobPath } from "../protocol";
 import type { Session } from "../session";
 import { SIGNALS } from "../signals";
-import { post, type Reply } from "../thread";
+import { flush, post, type Reply } from "../thread";
 import { now } from "../time";
 import { Attempt, currentAttempt } from "./attempt";
-import { type Offer, type Result, SharedStopState, type WorkerSettings } from "./messages";
+import { Children, isChildError } from "./children";
+import {
+  type Cause,
+  type Offer,
+  type Result,
+  SharedStopState,
+  type WorkerSettings,
+} from "./messages";
 import { checkWorker, type Handler, type WorkerOptions } from "./options";
 import { RunningJob } from "./running-job";
 
@@ -24,6 +31,7 @@ export class Worker {
   readonly #handlers: Map<string | undefined, Handler>;
   readonly #settings: WorkerSettings;
   readonly #stopState = new SharedStopState();
+  readonly #children = new Children();
   readonly #attempts = new Map<number, Attempt>();
   /** The ID of its operation on the worker thread, once it runs. */
   #id: number | undefined;
@@ -37,8 +45,9 @@ export class Worker {
   }
 
   /**
-   * Works until it has drained, after SIGTERM, Ctrl-C or `fermata workers drain`. Rejects if it had to
-   * stop jobs, or the cluster rejects it. If a handler does not stop when it must, the process exits.
+   * Works until it has drained, after SIGTERM, Ctrl-C or `fermata workers drain`. Rejects if a job
+   * that it interrupted was not requeued, or the cluster rejects it. If a handler does not stop when it
+   * must, the process exits.
    */
   run(): Promise<void>;
   async run(options?: unknown): Promise<void> {
@@ -86,7 +95,9 @@ export class Worker {
           else if (reply[0] === "error") reject(decodeError(reply[2]));
           else this.#onReply(reply);
         });
-        for (const signal of SIGNALS) process.on(signal, onSignal);
+        // First, because a listener of the application may end the process.
+        for (const signal of SIGNALS) process.prependListener(signal, onSignal);
+        process.on("SIGCHLD", this.#children.onEnd);
         void until
           ?.wait({ signal: ended.signal })
           .catch((error: Error) => (waitError = error))
@@ -96,6 +107,7 @@ export class Worker {
     } finally {
       ended.abort();
       for (const signal of SIGNALS) process.off(signal, onSignal);
+      process.off("SIGCHLD", this.#children.onEnd);
       // Some are left only if the worker thread has failed.
       for (const attempt of this.#attempts.values()) attempt.stop("lease");
     }
@@ -117,12 +129,18 @@ export class Worker {
 
   async #call(call: number, offer: Offer, traceparent: string | undefined): Promise<void> {
     const { job: id, event, params, tenant, scheduled_at: due } = offer;
-    const attempt = new Attempt(id, traceparent, () => this.#stopState.stopOf(call, now()));
+    const readStop = () => this.#stopState.stopOf(call, now());
+    const attempt = new Attempt(id, traceparent, readStop, (retry) => {
+      post(["retry", this.#id!, call, retry]);
+      // The handler may go on to block the event loop.
+      flush();
+    });
     const scheduledAt = due ? new Date(due) : undefined;
     const fields = { id, event, params, tenant, attempt: offer.attempt, scheduledAt };
     const job = new RunningJob(fields, attempt);
     const lender = new JobLender(this.#session, offer);
     const result: Result = { code: 1 };
+    let hasChildError: boolean | undefined;
     this.#attempts.set(call, attempt);
     try {
       job.check();
@@ -139,13 +157,22 @@ export class Worker {
       if (attempt.interruptedBy && guarded(() => isStop(error))) result.code = 0;
       else {
         result.description = describe(error);
+        hasChildError = guarded(() => isChildError(error));
         const details = guarded(() => inspect(error)) ?? result.description;
         guarded(() => this.#session.warn(`job ${id} of event "${event}" failed: ${details}`));
       }
     }
     lender.close();
     this.#attempts.delete(call);
-    post(["ended", this.#id!, call, { ...job.reported, ...result }, attempt.interruptedBy]);
+    let cause: Cause | undefined = attempt.interruptedBy;
+    if (
+      !cause &&
+      result.code !== 0 &&
+      (hasChildError || (await this.#children.hasOneJustEnded()))
+    ) {
+      cause = "child";
+    }
+    post(["ended", this.#id!, call, { ...job.reported, ...result }, cause]);
   }
 }
 

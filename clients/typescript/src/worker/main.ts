@@ -82,7 +82,10 @@ const granter = (id: number) => (call: number, rate: RateLeft | undefined) => {
 };
 
 const isFromHandlers = (message: ToWorker): message is FromHandlers =>
-  message[0] === "ended" || message[0] === "drain" || message[0] === "signal";
+  message[0] === "ended" ||
+  message[0] === "retry" ||
+  message[0] === "drain" ||
+  message[0] === "signal";
 
 parentPort?.on("message", (messages: ToWorker[]) => {
   for (const message of messages) {

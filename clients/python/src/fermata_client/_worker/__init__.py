@@ -33,7 +33,7 @@ class _Worker:
 
     def drain(self) -> None:
         """Accepts no more jobs, so that `run` returns once the running ones have ended. It is thread-safe."""
-        loop().post(self._worker_loop.drain)
+        loop().post(self._worker_loop.shut_down)
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[None]:
@@ -102,8 +102,8 @@ class Worker(_Worker):
     def run(self) -> None:
         """Works until it has drained, after SIGTERM, Ctrl-C or `fermata workers drain`.
 
-        Raises `FermataError` if it had to stop jobs, or the cluster rejects it. If a handler does not stop
-        when it must, the process exits.
+        Raises `FermataError` if a job that it interrupted was not requeued, or the cluster rejects it.
+        If a handler does not stop when it must, the process exits.
         """
         self._cluster.run(self._prepare())
         self._run(None)

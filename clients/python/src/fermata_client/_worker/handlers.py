@@ -18,6 +18,7 @@ from .._errors import JobStopped
 from .._lending import Lender
 from .._running_job import RunningJob
 from .._runtime import log, loop
+from .children import is_child_error
 
 CODE_INTERRUPTED = 75
 DESCRIPTION_BYTES_MAX = 4096
@@ -35,6 +36,7 @@ class Execution:
         self.attempt = job._attempt
         self.result: Json = {"code": 1, "description": "the handler raised an exception"}
         """A failure, until the handler is known to have returned."""
+        self.has_child_error = False
         self._lender = lender
         self._on_end = on_end
 
@@ -50,6 +52,7 @@ class Execution:
                 self.result = {"code": 0}
             else:
                 self._fail(error)
+                self.has_child_error = is_child_error(error)
         self._lender.leave()
         loop().post(self._end)
         return True

@@ -1,5 +1,6 @@
 """Tracks each attempt from its offer until its completion is acknowledged."""
 
+import math
 from itertools import islice
 
 from .._call import Json
@@ -25,6 +26,8 @@ class Ledger:
         self.running: dict[str, Execution] = {}
         """By job, because a job's next attempt waits for the handler of its last."""
         self.ended: dict[Key, Json] = {}
+        self.withheld: dict[Key, float] = {}
+        """Failures in `ended` that a signal may yet turn into interruptions, and until when."""
         self.watchers: list[set[Key]] = []
         """For each poll in flight, what was forgotten since. Its response may still offer or stop those."""
         self._confirming: set[Key] = set()
@@ -46,16 +49,27 @@ class Ledger:
             self.offers.setdefault(key, offer)
 
     def has_reports(self) -> bool:
-        return bool(self.ended) or any(job not in self.running for job, _ in self.offers)
+        has_results = len(self.ended) > len(self.withheld)
+        return has_results or any(job not in self.running for job, _ in self.offers)
 
     def reports(self) -> Json:
         """The confirmations and completions for the next poll."""
         started = [key for key in self.offers if key[0] not in self.running]
         self._confirming.update(started)
-        return {
-            "started": references(started),
-            "completed": list(islice(self.ended.values(), COMPLETIONS_MAX)),
-        }
+        completed = (result for key, result in self.ended.items() if key not in self.withheld)
+        return {"started": references(started), "completed": list(islice(completed, COMPLETIONS_MAX))}
+
+    def release_withheld(self, time: float) -> float:
+        """Returns when the next one is due."""
+        self.withheld = {key: until for key, until in self.withheld.items() if time < until}
+        return min(self.withheld.values(), default=math.inf)
+
+    def declining_retry(self) -> list[Key]:
+        jobs = (execution.job for execution in self.running.values())
+        return [(job.id, job.attempt) for job in jobs if job.reported.get("retry") is False]
+
+    def awaits_requeue(self, key: Key) -> bool:
+        return "requeue" in self.ended.get(key, {})
 
     def take_offer(self, key: Key) -> Json | None:
         self._confirming.discard(key)
@@ -68,6 +82,7 @@ class Ledger:
     def forget(self, key: Key) -> None:
         self.take_offer(key)
         self.ended.pop(key, None)
+        self.withheld.pop(key, None)
         for forgotten in self.watchers:
             forgotten.add(key)
 

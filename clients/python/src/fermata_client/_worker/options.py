@@ -25,7 +25,7 @@ class WorkerOptions(TypedDict, total=False):
     drain_timeout: float | None
     """Seconds after which a drain stops the remaining jobs. The default is an hour. None waits for ever."""
     requeue_interrupted: bool
-    """Whether the jobs that a drain stops are requeued, without using a retry."""
+    """Whether the jobs that a shutdown interrupts are requeued, without using a retry. True by default."""
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool)
         _duration("grace", options.get("grace", 10)),
         # As in the CLI, 0 is no timeout.
         _duration("drain_timeout", drain_timeout or math.inf),
-        boolean("requeue_interrupted", options.get("requeue_interrupted", False)),
+        boolean("requeue_interrupted", options.get("requeue_interrupted", True)),
     )
 
 

@@ -26,6 +26,8 @@ QUIET_S = 0.005
 SLOW_REPORT_S = 0.25
 # Another node may accept a key that is being replaced.
 DENIALS_MAX = 5
+# The first that requeues the jobs of a worker that is killed while it drains.
+REQUEUE_FORMAT = 8
 
 # Applies a response, except for the attempts given. Returns whether it changed anything.
 OnResponse = Callable[[Json, set[Key]], bool]
@@ -67,14 +69,14 @@ class Polls:
         self._long_poll_at = -math.inf
         self._renewed_at = -math.inf
         self._server_timeout = 0.0
-        self._is_drain_reported = False
+        self._reported_drain: Json = {"draining": False}
         self._failing_since = math.inf
         self._has_warned = False
         self._denials = 0
 
     def send(self) -> float:
         """Starts the polls that are due. Returns when to call it again, unless it wakes the worker first."""
-        must_report = self._ledger.has_reports() or (self.is_draining and not self._is_drain_reported)
+        must_report = self._ledger.has_reports() or self._drain() != self._reported_drain
         if must_report and PollKind.REPORT not in self._tasks:
             self._tasks[PollKind.REPORT] = spawn(self._poll(PollKind.REPORT))
             self._long_poll_at = now() + SLOW_REPORT_S
@@ -89,12 +91,14 @@ class Polls:
     def body(self) -> Json:
         self.number += 1
         holds = references(self._ledger.holds())
-        return {
-            "incarnation": self.incarnation,
-            "number": self.number,
-            "holds": holds,
-            "draining": self.is_draining,
-        }
+        return {"incarnation": self.incarnation, "number": self.number, "holds": holds, **self._drain()}
+
+    def _drain(self) -> Json:
+        """The fields that tell the cluster what to do if the worker is killed before it has drained."""
+        if not self.is_draining or self._sender.cluster_format < REQUEUE_FORMAT:
+            return {"draining": self.is_draining}
+        no_retry = references(self._ledger.declining_retry())
+        return {"draining": True, "requeue": self._settings.requeue_interrupted, "no_retry": no_retry}
 
     async def _poll(self, kind: PollKind) -> None:
         if pause := self._pauses[kind]:
@@ -121,6 +125,7 @@ class Polls:
         interval = min(self._server_timeout / 3, WAIT_MAX_S)
         # After a failure, the lease needs a quick renewal.
         wait = 0 if is_report or self._failing_since < math.inf else interval
+        drain = self._drain()
         body = self.body() | {"wait_ms": round(wait * 1000)} | (self._ledger.reports() if is_report else {})
         call = Call("POST", path("servers", self.server, "poll"), body, hold=wait)
         # The worker's jobs belong to this cluster, and not to one that replaces it.
@@ -141,12 +146,12 @@ class Polls:
         self.is_on_standby = bool(response.get("standby"))
         is_first_response = not interval
         has_recovered = self._failing_since < math.inf
-        is_first_drain_report = bool(body["draining"]) and not self._is_drain_reported
-        if is_first_drain_report:
-            self._is_drain_reported = True
+        is_drain_report = is_report and drain != self._reported_drain
+        if is_drain_report:
+            self._reported_drain = drain
         self._failing_since, self._has_warned, self._denials = math.inf, False, 0
         has_changes = self._on_response(response, forgotten)
-        return has_changes or is_first_response or has_recovered or is_first_drain_report
+        return has_changes or is_first_response or has_recovered or is_drain_report
 
     def _renew(self, response: Json, sent_at: float) -> bool:
         """Returns false if the response is so late, as in a paused process, that no job may start."""

@@ -16,6 +16,7 @@ from .._running_job import RunningJob
 from .._runtime import log, loop, now, resolve, spawn, wait_until
 from .._sender import Sender
 from . import shutdown
+from .children import WINDOW_S, Children
 from .handlers import CODE_INTERRUPTED, Execution, Executor
 from .ledger import Key, Ledger, key_of
 from .options import Settings
@@ -32,6 +33,8 @@ DEBOUNCE_S = 0.2
 SHUTDOWN = "the worker is shutting down"
 STALE = "the attempt is no longer current"
 _STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": "it exceeded its time limit", "stale": STALE}
+# The cluster has not asked for these. A handler can notice the lease's end before a reason is set.
+_OWN_STOPS = (SHUTDOWN, LEASE_ENDING, None)
 
 
 class WorkerLoop:
@@ -46,7 +49,9 @@ class WorkerLoop:
         self._grace_ends: dict[Execution, float] = {}
         self._stale: set[Execution] = set()
         self._failure: str | None = None
-        self._interrupted = 0
+        self._children = Children()
+        self._is_shutting_down = False
+        self._not_requeued = 0
         self._signals = 0
         self._signalled_at = -math.inf
 
@@ -57,6 +62,14 @@ class WorkerLoop:
             if self._registering:
                 self._registering.cancel()
             self._wake()
+
+    def shut_down(self) -> None:
+        """Drains because the process is to end. Its children may have got the same signal."""
+        self._is_shutting_down = True
+        self.drain()
+        while self._ledger.withheld:
+            self._interrupt(self._ledger.withheld.popitem()[0])
+        self._wake()
 
     def stop(self, why: str) -> None:
         self.drain()
@@ -75,7 +88,7 @@ class WorkerLoop:
         if self._signals == 1:
             if self._ledger.running:
                 log.warning("draining %d jobs; signal again to stop them", len(self._ledger.running))
-            self.drain()
+            self.shut_down()
         elif self._signals == 2:
             self.stop("a second signal; signal again to exit at once")
         else:
@@ -107,8 +120,10 @@ class WorkerLoop:
         finally:
             sender.close()
         unreported = len(self._ledger.ended)
-        if self._failure or self._interrupted or unreported:
-            counts = f"jobs stopped: {self._interrupted}, results not reported: {unreported}"
+        if self._failure or self._not_requeued or unreported:
+            counts = (
+                f"jobs stopped and not requeued: {self._not_requeued}, results not reported: {unreported}"
+            )
             raise FermataError(f"{self._failure or 'the drain was incomplete'}; {counts}")
 
     async def _work(self) -> None:
@@ -116,7 +131,8 @@ class WorkerLoop:
         while True:
             if polls.error:
                 self.stop(str(polls.error))
-            next_at = self._enforce_deadlines()
+            self._children.observe()
+            next_at = min(self._enforce_deadlines(), self._ledger.release_withheld(now()))
             polls.is_draining = self._drain_ends is not None
             gives_up = polls.error or (self._reports_end is not None and now() >= self._reports_end)
             if polls.is_draining and (ledger.is_empty() or (gives_up and not ledger.running)):
@@ -163,7 +179,8 @@ class WorkerLoop:
                 execution.attempt.is_interrupted = True
                 self._on_end(execution)
             polls = self._polls
-            report = polls.body() | {"draining": True, "completed": list(self._ledger.ended.values())}
+            polls.is_draining = True
+            report = polls.body() | {"completed": list(self._ledger.ended.values())}
             shutdown.exit_and_report(why, self._config, polls.server, report)
 
     def _tell(self, execution: Execution, reason: str) -> bool:
@@ -203,6 +220,10 @@ class WorkerLoop:
         if error == "invalid_request" and self._ledger.drop_cost(key):
             log.warning("the cluster rejected the cost of job %s; reporting its result without it", key[0])
         elif error is None or error in (*ENDED_CODES, "not_active", "invalid_request"):
+            # A repeated completion is stale if the first one has requeued the job.
+            has_ended = error != "stale_attempt" and result.get("state") in ("complete", "aborted")
+            if has_ended and self._ledger.awaits_requeue(key):
+                self._note_not_requeued()
             self._ledger.forget(key)
         else:
             return False
@@ -233,6 +254,7 @@ class WorkerLoop:
         )
         job._attempt.traceparent = traceparent
         job._attempt.usable_until = lambda: self._polls.usable_until
+        job._attempt.on_retry_report = lambda: loop().post(self._wake)
         return Execution(job, JobLender(self._config, job.id, job.attempt, job.tenant), self._on_end)
 
     def _on_stop_order(self, order: Json) -> bool:
@@ -242,9 +264,11 @@ class WorkerLoop:
             if is_stale:
                 self._stale.add(execution)
             return self._tell(execution, _STOP_REASONS.get(reason, reason))
-        if is_stale:
-            self._ledger.forget(key)
-        return is_stale
+        # Only the completion's result says whether the job was requeued.
+        if not is_stale or self._ledger.awaits_requeue(key):
+            return False
+        self._ledger.forget(key)
+        return True
 
     def _on_end(self, execution: Execution) -> None:
         job, attempt, result = execution.job, execution.attempt, execution.result
@@ -258,15 +282,31 @@ class WorkerLoop:
         elif "throttled" in job.reported and result["code"] == 0:
             # It is the job's error if the cluster cannot requeue it.
             result["description"] = "refused by the vendor"
-        is_shut_down = attempt.is_interrupted and attempt.stop_reason == SHUTDOWN
-        if is_shut_down and self._settings.requeue_interrupted:
-            result["requeue"] = True
-        elif is_shut_down:
-            self._interrupted += 1
+        key = job.id, job.attempt
+        self._ledger.ended[key] = job.reported | {"job": job.id, "attempt": job.attempt} | result
         if execution in self._stale:
             self._stale.remove(execution)
-            self._ledger.forget((job.id, job.attempt))
-        else:
-            reference = {"job": job.id, "attempt": job.attempt}
-            self._ledger.ended[job.id, job.attempt] = job.reported | reference | result
+            self._ledger.forget(key)
+        elif attempt.is_interrupted:
+            if attempt.stop_reason in _OWN_STOPS:
+                self._interrupt(key)
+        elif result["code"] and attempt.stop_reason in _OWN_STOPS and self._suspects_child(execution):
+            if self._is_shutting_down:
+                self._interrupt(key)
+            else:
+                self._ledger.withheld[key] = now() + WINDOW_S
         self._wake()
+
+    def _suspects_child(self, execution: Execution) -> bool:
+        return execution.has_child_error or self._children.has_one_just_ended()
+
+    def _interrupt(self, key: Key) -> None:
+        if self._settings.requeue_interrupted:
+            self._ledger.ended[key]["requeue"] = True
+        else:
+            self._note_not_requeued()
+
+    def _note_not_requeued(self) -> None:
+        # What an earlier outage has interrupted says nothing about the drain.
+        if self._drain_ends is not None:
+            self._not_requeued += 1

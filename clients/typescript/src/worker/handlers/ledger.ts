@@ -14,6 +14,7 @@ export interface Running extends Reference {
   stop?: Stop;
   graceEnds?: number;
   isStale?: boolean;
+  declinesRetry?: boolean;
 }
 
 export const keyOf = ({ job, attempt }: Reference) => `${attempt} ${job}`;
@@ -24,6 +25,8 @@ export class Ledger {
   /** By job, because a job's next attempt waits for the handler of its last. */
   readonly running = new Map<string, Running>();
   readonly ended = new Map<string, Reference & Result & { requeue?: boolean }>();
+  /** Failures in `ended` that a signal may yet turn into interruptions, and until when. */
+  readonly withheld = new Map<string, number>();
   /** For each poll in flight, what was forgotten since. Its response may still offer or stop those. */
   readonly watchers = new Set<Set<string>>();
   readonly #confirming = new Set<string>();
@@ -33,7 +36,7 @@ export class Ledger {
   }
 
   get hasReports(): boolean {
-    return this.ended.size > 0 || this.#confirmable().length > 0;
+    return this.ended.size > this.withheld.size || this.#confirmable().length > 0;
   }
 
   holds(): Reference[] {
@@ -56,7 +59,26 @@ export class Ledger {
   reports() {
     const started = this.#confirmable().map(referenceTo);
     for (const reference of started) this.#confirming.add(keyOf(reference));
-    return { started, completed: [...this.ended.values()].slice(0, COMPLETIONS_MAX) };
+    const due = [...this.ended].filter(([key]) => !this.withheld.has(key));
+    return { started, completed: due.slice(0, COMPLETIONS_MAX).map(([, result]) => result) };
+  }
+
+  /** Returns when the next one is due. */
+  releaseWithheld(time: number): number {
+    // They are in the order of their times.
+    for (const [key, until] of this.withheld) {
+      if (time < until) return until;
+      this.withheld.delete(key);
+    }
+    return Infinity;
+  }
+
+  decliningRetry(): Reference[] {
+    return [...this.running.values()].filter((it) => it.declinesRetry).map(referenceTo);
+  }
+
+  awaitsRequeue(key: string): boolean {
+    return this.ended.get(key)?.requeue === true;
   }
 
   takeOffer(key: string): Offer | undefined {
@@ -74,6 +96,7 @@ export class Ledger {
   forget(key: string): void {
     this.takeOffer(key);
     this.ended.delete(key);
+    this.withheld.delete(key);
     for (const forgotten of this.watchers) forgotten.add(key);
   }
 

@@ -1,6 +1,6 @@
 // Sends a worker's polls, and keeps its lease.
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Offer } from "../../handlers/messages";
+import type { Offer, WorkerSettings } from "../../handlers/messages";
 import { decodeError } from "../../protocol";
 import { now } from "../../time";
 import { type Answer, isSuccess, rejection } from "../answer";
@@ -21,6 +21,8 @@ const QUIET_MS = 5;
 const SLOW_REPORT_MS = 250;
 /** Another node may accept a key that is being replaced. */
 const DENIALS_MAX = 5;
+/** The first that requeues the jobs of a worker that is killed while it drains. */
+const REQUEUE_FORMAT = 8;
 
 export interface AttemptResult extends Reference {
   state?: string;
@@ -71,13 +73,14 @@ export class Polls {
   #longPollAt = -Infinity;
   #renewedAt = -Infinity;
   #serverTimeoutMs = 0;
-  #isDrainReported = false;
+  #reportedDrain = JSON.stringify({ draining: false });
   #failingSince = Infinity;
   #hasWarned = false;
   #denials = 0;
 
   constructor(
     private readonly sender: Sender,
+    private readonly settings: WorkerSettings,
     readonly server: string,
     private readonly ledger: Ledger,
     private readonly listener: Listener,
@@ -85,7 +88,8 @@ export class Polls {
 
   /** Starts the polls that are due. Returns when to call it again, unless it wakes the worker first. */
   send(): number {
-    const mustReport = () => this.ledger.hasReports || (this.isDraining && !this.#isDrainReported);
+    const mustReport = () =>
+      this.ledger.hasReports || JSON.stringify(this.#drain()) !== this.#reportedDrain;
     if (!this.#report.signal && mustReport()) {
       void this.#poll(this.#report);
       this.#longPollAt = now() + SLOW_REPORT_MS;
@@ -96,6 +100,14 @@ export class Polls {
 
   close(): void {
     for (const slot of [this.#longPoll, this.#report]) slot.signal?.abort(ABORTED);
+  }
+
+  /** The fields that tell the cluster what to do if the worker is killed before it has drained. */
+  #drain(): object {
+    const draining = this.isDraining;
+    if (!draining || this.sender.format < REQUEUE_FORMAT) return { draining };
+    const requeue = this.settings.requeueInterrupted;
+    return { draining, requeue, no_retry: this.ledger.decliningRetry() };
   }
 
   async #poll(slot: Slot): Promise<void> {
@@ -127,9 +139,10 @@ export class Polls {
     const wasFailing = this.#failingSince < Infinity;
     // After a failure, the lease needs a quick renewal.
     const waitMs = isReport || wasFailing ? 0 : intervalMs;
-    const { incarnation, isDraining: draining } = this;
+    const { incarnation } = this;
+    const drain = this.#drain();
     const reports = isReport ? this.ledger.reports() : undefined;
-    const poll = { incarnation, number: ++this.#number, holds: this.ledger.holds(), draining };
+    const poll = { incarnation, number: ++this.#number, holds: this.ledger.holds(), ...drain };
     const body = JSON.stringify({ ...poll, ...reports, wait_ms: waitMs });
     // A report waits for a commit.
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
@@ -148,11 +161,11 @@ export class Polls {
     }
     this.isOnStandby = response.standby === true;
     const isFirstResponse = !intervalMs;
-    const isFirstDrainReport = draining && !this.#isDrainReported;
-    this.#isDrainReported ||= draining;
+    const isDrainReport = isReport && JSON.stringify(drain) !== this.#reportedDrain;
+    if (isDrainReport) this.#reportedDrain = JSON.stringify(drain);
     [this.#failingSince, this.#hasWarned, this.#denials] = [Infinity, false, 0];
     const hasChanges = this.listener.apply(response, forgotten);
-    return hasChanges || isFirstResponse || wasFailing || isFirstDrainReport;
+    return hasChanges || isFirstResponse || wasFailing || isDrainReport;
   }
 
   /** Returns false if the response is so late, as in a paused process, that no job may start. */

@@ -3,8 +3,15 @@
 // working ──► draining: jobs finish ──► stopping: handlers are told ──► the process exits if one goes on
 import { writeSync } from "node:fs";
 import { FermataError, messageOf } from "../../errors";
-import type { FromHandlers, Result, Stop, ToHandlers } from "../../handlers/messages";
-import { STOP_REASONS, SharedStopState, type WorkerSettings } from "../../handlers/messages";
+import type {
+  Cause,
+  FromHandlers,
+  Result,
+  Stop,
+  ToHandlers,
+  WorkerSettings,
+} from "../../handlers/messages";
+import { CHILD_WINDOW_MS, STOP_REASONS, SharedStopState } from "../../handlers/messages";
 import { now } from "../../time";
 import { bodyOf } from "../answer";
 import { ENDED_CODES } from "../renewal";
@@ -25,6 +32,8 @@ const SLEEP_MS_MAX = 1000;
 /** A wrapper such as npm forwards a signal, so that it arrives twice. */
 const DEBOUNCE_MS = 200;
 
+/** The cluster has not asked for these. */
+const isOwn = (stop: Stop) => stop === "shutdown" || stop === "lease";
 const kill = () => process.kill(process.pid, "SIGKILL");
 
 export class WorkerLoop {
@@ -44,7 +53,8 @@ export class WorkerLoop {
   #killAt: number | undefined;
   #isExiting = false;
   #failure: string | undefined;
-  #interrupted = 0;
+  #isShuttingDown = false;
+  #notRequeued = 0;
   #signals = 0;
   #signalledAt = -Infinity;
 
@@ -60,9 +70,10 @@ export class WorkerLoop {
   }
 
   receive(message: FromHandlers): void {
-    if (message[0] === "drain") this.#drain();
+    if (message[0] === "drain") this.#shutDown();
     else if (message[0] === "signal") this.#onSignal();
     else if (message[0] === "ended") this.#onEnd(message[2], message[3], message[4]);
+    else if (message[0] === "retry") this.#onRetryReport(message[2], message[3]);
     this.#wake();
   }
 
@@ -79,7 +90,7 @@ export class WorkerLoop {
       if (error !== ABORTED) throw error;
     });
     if (!server) return;
-    const polls = (this.#polls = new Polls(this.sender, server, this.#ledger, {
+    const polls = (this.#polls = new Polls(this.sender, this.settings, server, this.#ledger, {
       apply: (response, forgotten) => this.#apply(response, forgotten),
       register: () => define(server),
       wake: () => this.#wake(),
@@ -89,8 +100,8 @@ export class WorkerLoop {
     if (polls.error) throw polls.error;
     if (!polls.isOnStandby) await this.#leave();
     const unreported = this.#ledger.ended.size;
-    if (this.#failure || this.#interrupted || unreported) {
-      const counts = `jobs stopped: ${this.#interrupted}, results not reported: ${unreported}`;
+    if (this.#failure || this.#notRequeued || unreported) {
+      const counts = `jobs stopped and not requeued: ${this.#notRequeued}, results not reported: ${unreported}`;
       throw new FermataError(`${this.#failure ?? "the drain was incomplete"}; ${counts}`);
     }
   }
@@ -98,7 +109,7 @@ export class WorkerLoop {
   async #work(): Promise<void> {
     for (const [ledger, polls] = [this.#ledger, this.#polls]; ;) {
       if (polls.error) this.#stop(polls.error.message);
-      let nextAt = this.#enforceDeadlines();
+      let nextAt = Math.min(this.#enforceDeadlines(), ledger.releaseWithheld(now()));
       polls.isDraining = this.#drainEnds !== undefined;
       const givesUp = polls.error ?? now() >= (this.#reportsEnd ?? Infinity);
       if (polls.isDraining && (ledger.isEmpty || (givesUp && ledger.running.size === 0))) return;
@@ -129,6 +140,14 @@ export class WorkerLoop {
     this.#registering.abort(ABORTED);
   }
 
+  /** Drains because the process is to end. Its children may have got the same signal. */
+  #shutDown(): void {
+    this.#isShuttingDown = true;
+    this.#drain();
+    for (const key of this.#ledger.withheld.keys()) this.#interrupt(key);
+    this.#ledger.withheld.clear();
+  }
+
   #stop(why: string): void {
     this.#drain();
     if (this.#reportsEnd !== undefined) return;
@@ -143,7 +162,7 @@ export class WorkerLoop {
     if (++this.#signals === 1) {
       const jobs = this.#calls.size;
       if (jobs > 0) this.warn(`draining ${jobs} jobs; signal again to stop them`);
-      this.#drain();
+      this.#shutDown();
     } else if (this.#signals === 2) {
       this.#stop("a second signal; signal again to exit at once");
     } else {
@@ -160,10 +179,17 @@ export class WorkerLoop {
       setTimeout(kill, Math.min(this.#polls.killAt - now(), REPORT_MS));
       if (now() >= this.#polls.exitAt) this.#polls.error = new FermataError(STOP_REASONS.lease);
     }
-    for (const { call, stop } of this.#calls.values()) {
+    for (const { call, stop, declinesRetry } of this.#calls.values()) {
       const why = stop ? "the handler did not stop, so its worker exited" : "the process exited";
-      this.#onEnd(call, { code: 1, description: why }, stop);
+      // An application may exit from a signal listener of its own.
+      const cause = stop ?? (this.#isShuttingDown ? "shutdown" : undefined);
+      this.#onEnd(
+        call,
+        { code: 1, description: why, retry: declinesRetry ? false : undefined },
+        cause,
+      );
     }
+    this.#ledger.withheld.clear();
     this.#wake();
   }
 
@@ -249,6 +275,9 @@ export class WorkerLoop {
         `the cluster rejected the cost of job ${result.job}; reporting its result without it`,
       );
     } else if (!error || [...ENDED_CODES, "not_active", "invalid_request"].includes(error)) {
+      // A repeated completion is stale if the first one has requeued the job.
+      const hasEnded = error !== "stale_attempt" && ["complete", "aborted"].includes(result.state!);
+      if (hasEnded && this.#ledger.awaitsRequeue(keyOf(result))) this.#noteNotRequeued();
       this.#ledger.forget(keyOf(result));
     } else return false;
     return true;
@@ -287,17 +316,25 @@ export class WorkerLoop {
         order.reason in STOP_REASONS ? (order.reason as Stop) : "cancelled",
       );
     }
-    if (isStale) this.#ledger.forget(keyOf(order));
-    return isStale;
+    // Only the completion's result says whether the job was requeued.
+    if (!isStale || this.#ledger.awaitsRequeue(keyOf(order))) return false;
+    this.#ledger.forget(keyOf(order));
+    return true;
   }
 
-  #onEnd(call: number, result: Result, interruptedBy: Stop | undefined): void {
+  #onRetryReport(call: number, retry: boolean): void {
+    const running = this.#calls.get(call);
+    if (running) running.declinesRetry = !retry;
+  }
+
+  #onEnd(call: number, result: Result, cause: Cause | undefined): void {
     const running = this.#calls.get(call);
     if (!running) return;
     const { job, attempt } = running;
     this.#calls.delete(call);
     this.#told.delete(running);
     this.#ledger.running.delete(job);
+    const interruptedBy = cause === "child" ? undefined : cause;
     if (interruptedBy && result.code === 0) {
       result.code = CODE_INTERRUPTED;
       result.description = `stopped: ${STOP_REASONS[interruptedBy]}`;
@@ -305,10 +342,23 @@ export class WorkerLoop {
       // It is the job's error if the cluster cannot requeue it.
       result.description = "refused by the vendor";
     }
-    const isShutDown = interruptedBy === "shutdown";
-    const requeue = (isShutDown && this.settings.requeueInterrupted) || undefined;
-    if (isShutDown && !requeue) this.#interrupted++;
-    if (running.isStale) this.#ledger.forget(keyOf(running));
-    else this.#ledger.ended.set(keyOf(running), { job, attempt, ...result, requeue });
+    const key = keyOf(running);
+    this.#ledger.ended.set(key, { job, attempt, ...result });
+    if (running.isStale) this.#ledger.forget(key);
+    else if (interruptedBy && isOwn(interruptedBy)) this.#interrupt(key);
+    else if (cause === "child" && (!running.stop || isOwn(running.stop))) {
+      if (this.#isShuttingDown) this.#interrupt(key);
+      else this.#ledger.withheld.set(key, now() + CHILD_WINDOW_MS);
+    }
+  }
+
+  #interrupt(key: string): void {
+    if (this.settings.requeueInterrupted) this.#ledger.ended.get(key)!.requeue = true;
+    else this.#noteNotRequeued();
+  }
+
+  #noteNotRequeued(): void {
+    // What an earlier outage has interrupted says nothing about the drain.
+    if (this.#drainEnds !== undefined) this.#notRequeued++;
   }
 }
