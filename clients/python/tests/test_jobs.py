@@ -4,6 +4,7 @@ import asyncio
 
 import httpx2
 import pytest
+from conftest import together
 
 from fermata_client import AsyncFermata, Fermata
 
@@ -49,3 +50,23 @@ def test_promoting_an_ended_job_returns_it(node):
     problem = {"code": "final", "job": {**QUEUED, "state": "complete", "code": 0}}
     node.intercept = lambda *_: httpx2.Response(409, json=problem)
     assert job.promote().state == "complete"
+
+
+@pytest.mark.parametrize("size", [1, 100_000], ids=["batched", "alone"])
+def test_only_generated_ids_are_marked(node, size):
+    fermata = Fermata()
+    for id in (None, "import-monday"):
+        fermata.submit("import", id=id, params={"text": "a" * size})
+    fermata.quota("q").charge()
+    marked = ["generated-ids" in request.headers.get("prefer", "") for request, _ in node.requests]
+    assert marked == [True, False, True]
+
+
+def test_batch_with_a_chosen_id_is_not_marked(node):
+    async def submit():
+        fermata = AsyncFermata()
+        await asyncio.gather(*await together(fermata.submit("import", id=id) for id in (None, "a", None)))
+
+    asyncio.run(submit())
+    assert len(node.batches) == 1
+    assert {request.headers["prefer"] for request, _ in node.requests} == {"return=minimal"}

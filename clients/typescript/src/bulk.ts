@@ -28,8 +28,12 @@ function settle<K extends keyof Outcomes>(
   }
 }
 
-export function launch(settings: string, body: string): Promise<Outcomes["submit"]> {
-  return joinable(settings, "/v1/jobs", Launches).add(body);
+export function launch(
+  settings: string,
+  body: string,
+  hasChosenId: boolean,
+): Promise<Outcomes["submit"]> {
+  return joinable(settings, "/v1/jobs", Launches).add(body, hasChosenId);
 }
 
 /** `done` is called once. */
@@ -73,15 +77,17 @@ function joinable<T>(
 /** One client's launches. */
 class Launches {
   readonly #bodies: string[] = [];
+  readonly #chosen: number[] = [];
   readonly #waiters: Waiter<"submit">[] = [];
 
   constructor(settings: string) {
-    begin(settings, "submit", [this.#bodies], undefined, (reply) =>
+    begin(settings, "submit", [this.#bodies, this.#chosen], undefined, (reply) =>
       settle(this.#waiters, reply, (error) => ({ error })),
     );
   }
 
-  add(body: string): Promise<Outcomes["submit"]> {
+  add(body: string, hasChosenId: boolean): Promise<Outcomes["submit"]> {
+    if (hasChosenId) this.#chosen.push(this.#bodies.length);
     this.#bodies.push(body);
     return new Promise((resolve) => this.#waiters.push(resolve));
   }

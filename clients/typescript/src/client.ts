@@ -69,7 +69,7 @@ export class Fermata {
     const id = options.id ?? randomUUID();
     const body = JSON.stringify(encodeLaunch(id, event, inContext(options)));
     return this.#session.declared.withQuota(options.quota ?? "", async () => {
-      const outcome = await this.#session.launch(body);
+      const outcome = await this.#session.launch(body, id === options.id);
       if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
       if ("error" in outcome) throw decodeError(outcome.error);
       for (const text of outcome.warnings ?? []) this.#session.warn(`event "${event}": ${text}`);

@@ -224,7 +224,8 @@ export interface RawResponse {
 export interface Operations {
   /** Sends a request on its own route. */
   request: [[ApiRequest], unknown];
-  submit: [[bodies: string[]], void];
+  /** `chosen` has the positions of the jobs whose ID the application chose. */
+  submit: [[bodies: string[], chosen: number[]], void];
   cancel: [[job: string], JobView];
   wait: [[job: string], JobView];
   charge: [[path: string, body: string], void];

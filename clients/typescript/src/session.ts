@@ -120,8 +120,8 @@ export class Session {
     release(this.#routed?.settings ?? this.#ownSettings, lease, report, done);
   }
 
-  launch(body: string) {
-    return launch(this.#settings, body);
+  launch(body: string, hasChosenId: boolean) {
+    return launch(this.#settings, body, hasChosenId);
   }
 
   takeNow(path: string, demand: Demand, signal?: AbortSignal) {

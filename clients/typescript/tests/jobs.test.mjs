@@ -50,3 +50,25 @@ test("promoting an ended job returns it", async (t) => {
   const job = await new Fermata(cluster.url).submit("deploy", { id: "a" });
   assert((await job.promote()).succeeded);
 });
+
+test("only generated IDs are marked, in a batch or alone", async (t) => {
+  for (const size of [1, 100_000]) {
+    const cluster = await node(t);
+    const fermata = new Fermata(cluster.url);
+    for (const id of [undefined, "import-monday"])
+      await fermata.submit("import", { id, params: { text: "a".repeat(size) } });
+    await fermata.quota("q").charge();
+    const marked = cluster.exchanges.map(({ headers }) => /generated-ids/.test(headers.prefer));
+    assert.deepEqual(marked, [true, false, true]);
+  }
+});
+
+test("a batch with a chosen ID is not marked", async (t) => {
+  const cluster = await node(t);
+  const fermata = new Fermata(cluster.url);
+  await Promise.all([undefined, "a", undefined].map((id) => fermata.submit("import", { id })));
+  assert.deepEqual(
+    cluster.exchanges.map(({ headers }) => headers.prefer),
+    ["return=minimal"],
+  );
+});

@@ -104,7 +104,8 @@ class Batcher:
         if not items:
             return
         first = items[0][0]
-        batch = batch_call(b",".join([item[1] for item in items]), first.response_timeout)
+        has_chosen_id = any(call.has_chosen_id for call, _, _ in items)
+        batch = batch_call(b",".join([item[1] for item in items]), first.response_timeout, has_chosen_id)
         batch.exchange, first.exchange = first.exchange, None
         new = [call for call, _, _ in items if not call.may_be_applied]
         task, epoch = asyncio.current_task(), self._http.nodes.epoch

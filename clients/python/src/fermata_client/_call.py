@@ -18,6 +18,8 @@ Response = tuple[int, Json]
 
 RESPONSE_TIMEOUT_S = 3.0
 REPLACED = "the cluster was replaced by another at the same address"
+# The cluster holds the IDs and keys of a request for 20 hours, unless it has this preference.
+GENERATED_IDS = "generated-ids"
 
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
@@ -48,6 +50,8 @@ class Call:
     idempotency_key: str | None = None
     is_batched: bool = False
     """Whether it goes in a batch, whose responses have only a summary of each job."""
+    has_chosen_id: bool = False
+    """Whether the application chose its job's ID. Every other ID or key of a batched call is generated."""
     is_renewal: bool = False
     fail_open_quota: str | None = None
     """With `fail_open`, it raises `Unavailable` at once during an outage, and this quota is probed."""
@@ -81,6 +85,10 @@ class Call:
         self.epoch, self.may_be_applied = earlier.epoch, True
         return self
 
+    def preferences(self) -> str | None:
+        """The header `Prefer`, if the call is sent on its own route."""
+        return GENERATED_IDS if self.is_batched and not self.has_chosen_id else self.prefer
+
     def content(self) -> bytes:
         if isinstance(self.body, dict):
             return _encode(self.body).encode() if self.body else b"{}"
@@ -94,8 +102,9 @@ class Call:
         return b'{"path":"%b"%b,"body":%b}' % (self.path.encode(), key.encode(), self.content() or b"{}")
 
 
-def batch_call(items: bytes, timeout: float = RESPONSE_TIMEOUT_S) -> Call:
-    return Call("POST", "/v1/batch", batch_body(items), response_timeout=timeout, prefer="return=minimal")
+def batch_call(items: bytes, timeout: float = RESPONSE_TIMEOUT_S, has_chosen_id: bool = False) -> Call:
+    prefer = "return=minimal" if has_chosen_id else f"return=minimal, {GENERATED_IDS}"
+    return Call("POST", "/v1/batch", batch_body(items), response_timeout=timeout, prefer=prefer)
 
 
 def batch_body(items: bytes) -> bytes:

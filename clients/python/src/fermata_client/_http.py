@@ -157,7 +157,7 @@ class Http:
             "fermata-cluster": self.nodes.cluster_id,
             "fermata-timeout-ms": str(math.ceil(timeout * 1000)),
             "idempotency-key": call.idempotency_key,
-            "prefer": call.prefer,
+            "prefer": call.preferences(),
             "traceparent": call.traceparent,
         }
         headers = {name: value for name, value in fields.items() if value}

@@ -73,7 +73,7 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
         if name in body:
             body[f"{name}_s"] = math.ceil(body.pop(name))
     try:
-        launch = Call("POST", "/v1/jobs", body, is_batched=True)
+        launch = Call("POST", "/v1/jobs", body, is_batched=True, has_chosen_id=options.get("id") is not None)
         job = await _declared.with_quota(cluster, body.get("quota", ""), lambda: cluster.send(launch))
     except Unavailable as error:
         error.job_id = body["id"]

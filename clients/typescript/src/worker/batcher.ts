@@ -2,7 +2,14 @@
 import { pick } from "../json";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
-import { batchBody, ITEM_LENGTH_MAX, needsOwnRoute, type Post } from "./post";
+import {
+  batchBody,
+  batchPreferences,
+  GENERATED_IDS,
+  ITEM_LENGTH_MAX,
+  needsOwnRoute,
+  type Post,
+} from "./post";
 import type { Sender, SentRequest } from "./sender";
 import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import type { Signal } from "./signal";
@@ -105,7 +112,8 @@ export class Batcher {
   #sendAlone(post: Post, { delivery, follows, ...options }: PostOptions): Promise<Answer> {
     const epoch = (follows ?? delivery)?.epoch;
     const onSent = delivery && (() => (delivery.wasSent = true));
-    return this.#sender.send({ ...post, method: "POST" }, { ...options, onSent, epoch });
+    const prefer = post.hasChosenId ? undefined : GENERATED_IDS;
+    return this.#sender.send({ ...post, method: "POST", prefer }, { ...options, onSent, epoch });
   }
 
   readonly #flush = coalesced(() => {
@@ -169,12 +177,13 @@ export class Batcher {
         timers.push(setTimeout(() => abandon(item, this.#sender.unavailable()), leftMs));
     }
     const body = batchBody(items.map((it) => it.post));
+    const prefer = batchPreferences(items.some((it) => it.post.hasChosenId));
     const onSent = () => {
       for (const { options } of items) if (options.delivery) options.delivery.wasSent = true;
     };
     try {
       const outcome = await this.#sender.attempt(
-        { method: "POST", path: "/v1/batch", body, prefer: "return=minimal" },
+        { method: "POST", path: "/v1/batch", body, prefer },
         // A full batch gets one more second.
         { responseMs: (this.#renewalMs ?? RESPONSE_MS) + weight, onSent, hedgedMs, sent },
       );

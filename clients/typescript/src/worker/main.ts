@@ -130,7 +130,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
         return isDeleted ? undefined : bodyOf(answer);
       });
     case "submit":
-      return submit(cluster, call[3], settler(call[1]));
+      return submit(cluster, call[3], new Set(call[4]), settler(call[1]));
     case "cancel":
       return cluster.calls.send({ path: `${jobPath(call[3])}/cancel` }).then(bodyOf);
     case "wait":

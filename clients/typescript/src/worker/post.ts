@@ -11,6 +11,8 @@ export interface Post {
   /** JSON text. */
   body?: string;
   idempotencyKey?: string;
+  /** Whether the application chose its job's ID. Every other ID or key is generated. */
+  hasChosenId?: boolean;
   traceparent?: string;
   /** How many items it counts as, if it is a list of takes. */
   weight?: number;
@@ -37,6 +39,12 @@ export function newJobId(): string {
 
 export const needsOwnRoute = ({ path, body = "" }: Post) =>
   path.length + body.length > ITEM_LENGTH_MAX || hasLoneSurrogate(body);
+
+/** The cluster holds the IDs and keys of a request for 20 hours, unless it has this preference. */
+export const GENERATED_IDS = "generated-ids";
+
+export const batchPreferences = (hasChosenId: boolean) =>
+  hasChosenId ? "return=minimal" : `return=minimal, ${GENERATED_IDS}`;
 
 export const batchBody = (posts: Post[]) => `{"requests":[${posts.map(encode).join()}]}`;
 

@@ -17,6 +17,7 @@ import { hedged } from "./hedge";
 import { HandshakeError, Http, type HttpResponse } from "./http";
 import { Nodes } from "./nodes";
 import { Outage, unavailable } from "./outage";
+import { batchPreferences } from "./post";
 import { ATTEMPT_MS_MIN, ELECTION_MS, FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs } from "./retry";
 import { REPLACED, RESPONSE_MS, type Retry } from "./retry";
 import { Semaphore } from "./semaphore";
@@ -311,7 +312,7 @@ export class Sender {
       return this.#setRoute(undefined);
     const view = clusterView(header);
     if (this.#route?.url === url && this.#route.view === view) return;
-    const headers = this.#headers({ body: "{}", prefer: "return=minimal" }, this.hedgedMs);
+    const headers = this.#headers({ body: "{}", prefer: batchPreferences(false) }, this.hedgedMs);
     this.#setRoute({
       url,
       headers,

@@ -7,6 +7,7 @@ import type { Cluster } from "./cluster";
 export function submit(
   cluster: Cluster,
   bodies: string[],
+  chosen: Set<number>,
   report: (call: number, outcome: Outcomes["submit"]) => void,
 ): Promise<void> {
   return new Promise((resolve) => {
@@ -18,7 +19,7 @@ export function submit(
     const options = { began: now() };
     bodies.forEach((body, at) =>
       cluster.calls.add(
-        { path: "/v1/jobs", body },
+        { path: "/v1/jobs", body, hasChosenId: chosen.has(at) },
         options,
         (answer) => settle(at, launched(answer)),
         (error) => settle(at, { error: encodeError(error) }),
