@@ -1,32 +1,54 @@
 //! Replays case files and reports mismatches.
 //!
-//! `cargo run -q -p fermata-pool --example run_cases -- [--format N] FILE…` prints a line per file,
-//! any expected and actual values that differ, and `N passed, N failed`. It fails if any case does.
+//! `cargo run -q -p fermata-pool --example run_cases -- [--format N] [--differences FILE] FILE…` prints a
+//! line per file, any expected and actual values that differ, and `N passed, N failed`. It fails if any case does.
 //!
-//! The default format is 1. A case that does not apply to the format is skipped.
+//! The default format is 1, and `newest` names the newest. A case that does not apply to the format is skipped.
+//! The differences are lines of a case's name, a tab and the rule that has changed its result. Such a case must differ.
 
 mod scenario;
 
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::ExitCode;
 
+#[derive(Default)]
+struct Arguments {
+    format: Option<u32>,
+    /// The rule that changes each case, by the name of its file without the extension.
+    differences: BTreeMap<String, String>,
+    files: Vec<String>,
+}
+
 fn main() -> ExitCode {
-    let (format, files) = match parse_arguments(std::env::args().skip(1)) {
+    let arguments = match parse_arguments(std::env::args().skip(1)) {
         Ok(arguments) => arguments,
         Err(error) => {
-            eprintln!("error: {error}\nusage: run_cases [--format N] FILE…");
+            eprintln!("error: {error}\nusage: run_cases [--format N] [--differences FILE] FILE…");
             return ExitCode::from(2);
         }
     };
+    let format = arguments.format.unwrap_or(FORMAT_FIRST);
     let (mut passed, mut failed) = (0, 0);
-    for file in files {
-        match run(&file, format) {
-            Ok(None) => println!("skipped {file} (does not apply to format {format})"),
-            Ok(Some(entries)) => {
+    for file in &arguments.files {
+        let name = Path::new(file).file_stem().unwrap_or_default();
+        let rule = arguments.differences.get(&*name.to_string_lossy());
+        match (run(file, format), rule) {
+            (Ok(None), _) => println!("skipped {file} (does not apply to format {format})"),
+            (Ok(Some(entries)), None) => {
                 passed += 1;
                 println!("ok      {file} ({entries} entries)");
             }
-            Err(differences) => {
+            (Ok(Some(_)), Some(rule)) => {
+                failed += 1;
+                println!("FAILED  {file} is listed as changed by {rule}, but is not");
+            }
+            (Err(_), Some(rule)) => {
+                passed += 1;
+                println!("differs {file} ({rule})");
+            }
+            (Err(differences), None) => {
                 failed += 1;
                 println!("FAILED  {file}");
                 for difference in differences {
@@ -43,35 +65,50 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns the format and the files.
-fn parse_arguments(
-    mut arguments: impl Iterator<Item = String>,
-) -> Result<(u32, Vec<String>), String> {
-    let (mut format, mut files) = (FORMAT_FIRST, Vec::new());
-    while let Some(argument) = arguments.next() {
+fn parse_arguments(mut given: impl Iterator<Item = String>) -> Result<Arguments, String> {
+    let mut arguments = Arguments::default();
+    while let Some(argument) = given.next() {
+        let mut value = || given.next().ok_or(format!("{argument} needs a value"));
         if argument == "--format" {
-            format = parse_format(&arguments.next().ok_or("--format needs a value")?)?;
+            arguments.format = Some(parse_format(&value()?)?);
         } else if let Some(value) = argument.strip_prefix("--format=") {
-            format = parse_format(value)?;
+            arguments.format = Some(parse_format(value)?);
+        } else if argument == "--differences" {
+            arguments.differences = read_differences(&value()?)?;
         } else if argument.starts_with("--") {
             return Err(format!("unknown option {argument}"));
         } else {
-            files.push(argument);
+            arguments.files.push(argument);
         }
     }
-    if files.is_empty() {
+    if arguments.files.is_empty() {
         return Err("no case files given".to_owned());
     }
-    Ok((format, files))
+    Ok(arguments)
 }
 
 fn parse_format(value: &str) -> Result<u32, String> {
     match value.parse() {
         Ok(format @ FORMAT_FIRST..=FORMAT_LATEST) => Ok(format),
+        _ if value == "newest" => Ok(FORMAT_LATEST),
         _ => Err(format!(
-            "invalid --format: got {value:?}, expected {FORMAT_FIRST} to {FORMAT_LATEST}"
+            "invalid --format: got {value:?}, expected {FORMAT_FIRST} to {FORMAT_LATEST} or newest"
         )),
     }
+}
+
+fn read_differences(path: &str) -> Result<BTreeMap<String, String>, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
+    let lines = text
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let entries = lines.map(|line| match line.split_once('\t') {
+        Some((name, rule)) => Ok((name.to_owned(), rule.to_owned())),
+        None => Err(format!(
+            "{path}: expected a name, a tab and a rule, got {line:?}"
+        )),
+    });
+    entries.collect()
 }
 
 /// Replays one file. Returns the number of entries, or `None` if the format does not apply.

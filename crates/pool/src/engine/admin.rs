@@ -14,11 +14,15 @@ impl Pool {
         if_revision: Option<u64>,
         attributes: &[Attribute],
     ) -> Result<Outcome, Refusal> {
+        let is_new = self.definitions.event(&event.id).is_none();
         let old_max = self.definitions.event_max(&event.id);
         let outcome = self
             .definitions
             .put_event(event, if_revision, attributes, &self.header)?;
         self.event_max_changed(&event.id, old_max);
+        if is_new {
+            self.dedicate_if_named(&event.id);
+        }
         Ok(outcome)
     }
 
@@ -49,6 +53,7 @@ impl Pool {
         if had_gate {
             self.scheduler().reindex_event(&event.into());
         }
+        self.fleet.set_dedicated(event, false);
         self.usage.remove_event_results(event);
         self.jobs.forget_results(event);
         Ok(outcome)

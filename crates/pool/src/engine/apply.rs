@@ -50,6 +50,7 @@ macro_rules! dispatched_earlier {
             | Command::Completed { .. }
             | Command::Cancel { .. }
             | Command::AttemptMissing { .. }
+            | Command::DeclineRetry { .. }
             | Command::CallerSeen { .. }
             | Command::LeaseExpired { .. }
             | Command::StartActionFailed { .. }
@@ -283,6 +284,7 @@ impl Pool {
             Command::AttemptMissing { job, attempt, from } => {
                 self.attempt_missing(job, *attempt, from, context)
             }
+            Command::DeclineRetry { job, attempt, from } => self.decline_retry(job, *attempt, from),
             Command::UseQuota(request) => match find_attribute!(attributes, UsageId) {
                 Some(id) => self
                     .charge_usage(request, id, attributes)
@@ -348,6 +350,7 @@ impl Pool {
             Command::DeleteEvent { event, if_revision } => {
                 self.edit_event(event, |pool| pool.delete_event(event, *if_revision))
             }
+            Command::ReleaseEvent { event } => self.release_event(event),
             Command::PutCategory {
                 category,
                 if_revision,
@@ -412,7 +415,7 @@ impl Pool {
                 settings_revision,
             } => self.acknowledge_settings(worker, *settings_revision),
             Command::DrainServer { server } => self.drain_server(server, context),
-            Command::ServerDraining(holder) => self.server_draining(holder, context),
+            Command::ServerDraining(holder) => self.server_draining(holder, attributes, context),
             // The takeover ran before the commands, and Raft applies membership changes.
             Command::Takeover | Command::MembersChanged(_) => Ok(Outcome::Done),
             Command::By { .. } => Err(nested("two actors", "one actor")),

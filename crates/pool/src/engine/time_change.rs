@@ -75,6 +75,8 @@ macro_rules! unshifted_row {
             | Row::Nesting(..)
             | Row::ResultJobs(..)
             | Row::KeptJob(..)
+            | Row::RequeueIfLost(..)
+            | Row::DedicatedEvent(..)
             | Row::HeadAccount(..)
             | Row::BatchPace(..)
             | Row::DormantQueue(..)
@@ -203,7 +205,9 @@ impl Pool {
             Row::Notifications(_, state) => rewind.shift([&mut state.to_mut().not_before]),
             Row::ScheduledRuns(totals) => rewind.shift(&mut totals.not_run_at),
             Row::ServerExpiry(_, at) => rewind.shift(at),
-            Row::Receipt(_, receipt) => rewind.shift([&mut receipt.at]),
+            Row::Receipt(_, receipt) | Row::ChosenReceipt(_, receipt) => {
+                rewind.shift([&mut receipt.at])
+            }
             Row::Slowdown(_, slowdown) => slowdown.to_mut().rewind(rewind),
             Row::DeferredUsage(_, usage) => usage.to_mut().at = usage.at.min(to.at),
             Row::Pace(_, pace) => {

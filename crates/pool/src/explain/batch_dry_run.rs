@@ -91,11 +91,11 @@ impl DryRunner<'_> {
         let mut pool = self
             .copy_of(&touched)
             .map_err(RehearsalError::Inconsistent)?;
-        for receipt in batch
+        for (receipt, kind) in batch
             .iter()
             .filter_map(|one| self.pool.receipt_of(&one.launch.id, one.attributes))
         {
-            pool.receipts.insert(*receipt, None);
+            pool.receipts.insert(*receipt, kind, None);
         }
         advance_copy(&mut pool, at, calendar);
         Ok(Rehearsal {
@@ -267,7 +267,7 @@ impl DryRunner<'_> {
             // Without one, the event's heads would wait for the same servers as those of other events.
             touched
                 .servers
-                .extend(self.pool.fleet.dedicated_to(&Arc::from(&**event)));
+                .extend(self.pool.fleet.dedicated_to(&Arc::from(&**event)).next());
         }
         Ok(())
     }

@@ -45,6 +45,9 @@ impl<'a> DryRunner<'a> {
             restore.push(Row::Event(Cow::Borrowed(event)))?;
             // The heads are indexed by whether their event has a gate.
             let id = &event.event.id;
+            if self.pool.fleet.is_dedicated(id) {
+                restore.push(Row::DedicatedEvent(Arc::from(&**id)))?;
+            }
             if let Some(max) = self.pool.definitions.event_max(id) {
                 let attributes = Arc::from([Attribute::Max(max)]);
                 restore.push(Row::DefinitionAttributes(

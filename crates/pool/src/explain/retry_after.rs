@@ -5,7 +5,6 @@ use crate::explain::openings::Forecaster;
 use crate::explain::stall::Stalls;
 use crate::model::attribute::find_attribute;
 use crate::model::id::{ScopeId, bucket_name};
-use crate::model::interned_spec::pool_name_of;
 use crate::model::named_quota::QuotaUse;
 use crate::model::quota::Take;
 use crate::model::rate::{Rate, RateOverride};
@@ -179,7 +178,7 @@ impl<'a> RetryAdvisor<'a> {
         let number = self.gates.jobs.number_of_job(id)?;
         let job = self.gates.jobs.get(number)?;
         let interned = self.gates.jobs.interned(job);
-        let name = pool_name_of(job, &interned);
+        let name = self.gates.jobs.pool_name(number, job, &interned);
         // A relaunch gets a new `job:` pool.
         let shared =
             Some(&*name).filter(|name| !matches!(ScopeId::parse(name), Some(ScopeId::Job(_))));
@@ -192,8 +191,7 @@ impl<'a> RetryAdvisor<'a> {
         }
         let relaunch = self.gates.applicant_in(pool, number, job);
         let forecast = self.forecaster().forecast(&relaunch, 0, at, calendar);
-        let has_queue =
-            interned.queue_limit(self.gates.features()).is_some() || interned.names_quota;
+        let has_queue = interned.has_queue(self.gates.features());
         // A job that may time out again is not helped by a place in the queue.
         let may_time_out =
             find_attribute!(self.gates.jobs.attributes(number), QueueTimeout).is_some();

@@ -5,7 +5,6 @@
 
 use crate::explain::prediction::{Predictor, Subject};
 use crate::explain::report::Why;
-use crate::model::interned_spec::pool_name_of;
 use crate::model::job::State;
 use crate::model::scope::Gate;
 use crate::model::time::{Calendar, Instant};
@@ -18,7 +17,7 @@ impl<'a> Predictor<'a> {
         let number = self.gates.jobs.number_of_job(id)?;
         let job = self.gates.jobs.get(number)?;
         let interned = self.gates.jobs.interned(job);
-        let name = pool_name_of(job, &interned);
+        let name = self.gates.jobs.pool_name(number, job, &interned);
         let is_fixed = job.unresolved.is_none();
         let mut why = Why::new(
             self.gates.status_of(job),

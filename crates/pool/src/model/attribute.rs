@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, CLUSTER_WORKFLOWS, EVENT_CONTROLS, FAILED_JOBS,
-    INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS,
-    QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, TRIGGERS,
-    VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, CHOSEN_IDS, CLUSTER_WORKFLOWS, EVENT_CONTROLS,
+    FAILED_JOBS, INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS,
+    NESTED_WORK, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -154,6 +154,14 @@ pub enum Attribute {
     Step(StepId),
     /// A job's targets are its event's, so a rerun inherits the current ones. Only stored jobs have it (S100).
     InheritedTargets,
+    /// A draining worker asks that its attempts be requeued if it is lost (S217).
+    RequeueIfLost,
+    /// A workflow's steps are in their nodes' pools, whatever their events' limits. Each run keeps a copy (S219).
+    NodePools,
+    /// A step is in its event's pool. Only stored jobs have it (S219).
+    EventPool,
+    /// The sender chose the ID of a launch or charge. A waiting job that such a launch joins gets this too (S220).
+    ChosenId,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -182,14 +190,15 @@ enum Target {
     Takeover,
     ResetAll,
     Promotion,
+    Drain,
 }
 
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::{
-            Assignment, Backoff, Cancel, Completion, Event, Launch, NewKey, Override, Promotion,
-            Quota, QuotaUse, ResetAll, Server, TakeBatch, Takeover,
+            Assignment, Backoff, Cancel, Completion, Drain, Event, Launch, NewKey, Override,
+            Promotion, Quota, QuotaUse, ResetAll, Server, TakeBatch, Takeover,
         };
         match self {
             Self::Key(_) => (
@@ -267,6 +276,10 @@ impl Attribute {
             Self::Graph(_) => ("run", CLUSTER_WORKFLOWS, &[Event]),
             Self::Step(_) => ("step", CLUSTER_WORKFLOWS, &[]),
             Self::InheritedTargets => ("inherited targets", KEPT_RESULTS, &[]),
+            Self::RequeueIfLost => ("requeue", KILLED_DRAINS, &[Drain]),
+            Self::NodePools => ("node_pools", STEPS_IN_EVENT_POOLS, &[Event]),
+            Self::EventPool => ("event pool", STEPS_IN_EVENT_POOLS, &[]),
+            Self::ChosenId => ("chosen id", CHOSEN_IDS, &[Launch, QuotaUse]),
         }
     }
 
@@ -339,6 +352,7 @@ pub(crate) fn check_attributes(
         Command::Takeover => Some(Target::Takeover),
         Command::ResetAll => Some(Target::ResetAll),
         Command::Promote { .. } => Some(Target::Promotion),
+        Command::ServerDraining(_) => Some(Target::Drain),
         _ => None,
     };
     for (position, attribute) in attributes.iter().enumerate() {

@@ -184,6 +184,8 @@ pub enum Field {
     Run,
     NodesAfter,
     NodesParams,
+    NodePools,
+    Dedicated,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

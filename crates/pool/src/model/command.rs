@@ -400,6 +400,20 @@ pub enum Command {
     Notify(Box<Notification>),
     /// Launches a step of a run (S207). Since format 7.
     Step(Box<StepLaunch>),
+    /// Makes a running attempt its job's last, ahead of its completion (S217). Since format 8.
+    DeclineRetry {
+        /// The job.
+        job: Box<str>,
+        /// The attempt.
+        attempt: u32,
+        /// The worker that runs it.
+        from: Holder,
+    },
+    /// Lets workers without an event filter run a dedicated event's jobs again (S218). Since format 8.
+    ReleaseEvent {
+        /// The event.
+        event: Box<str>,
+    },
 }
 
 /// A change of membership or leadership.

@@ -1,17 +1,17 @@
 //! A job spec with the values derived from it, such as its pool's name and its rates.
 
 use crate::collections::digest::hash_of;
+use crate::model::attribute::Attribute;
 use crate::model::command::{Executor, Parent};
 use crate::model::format::Features;
 use crate::model::id::ScopeId;
-use crate::model::job::Job;
 use crate::model::job_spec::{Bucket, JobSpec, Rules, Source, SourcedLimit};
 use crate::model::limits::{Limit, LimitKind, Mode};
 use crate::model::memory::spec_bytes;
 use crate::model::rate::{Rate, saturate};
 use crate::model::resource::Resource;
 use crate::model::retention::RetentionGroup;
-use crate::model::server::event_targets;
+use crate::model::server::{dedicated_targets, event_targets};
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -40,7 +40,7 @@ pub(crate) struct InternedSpec {
     pub(crate) is_take: bool,
     pub(crate) group: RetentionGroup,
     pub(crate) has_job_limit: bool,
-    /// The `queue` limit, which `rules` has only beside another limit.
+    /// The amount of the `queue` limit, which `rules` has only beside another limit and above 0.
     queue: Option<u32>,
     /// A hash of the gates that its jobs need, apart from those of every job in their pool (S169).
     pub(crate) gates: u64,
@@ -49,6 +49,8 @@ pub(crate) struct InternedSpec {
     pub(crate) targets: Arc<[Box<str>]>,
     /// Its targets if they are to match the servers that are dedicated to its event too (S184).
     pub(crate) event_targets: Arc<[Box<str>]>,
+    /// Its targets while its event is dedicated (S218).
+    pub(crate) dedicated_targets: Arc<[Box<str>]>,
 }
 
 impl InternedSpec {
@@ -76,18 +78,20 @@ impl InternedSpec {
         let targets = Arc::from(&*spec.targets);
         let servers = (spec.executor == Executor::Server)
             .then(|| Resource::Servers(Arc::clone(&targets), rules.weight));
+        let for_event = |convert: fn(&str, &[Box<str>]) -> Vec<Box<str>>| match &spec.event {
+            Some(event) => convert(event, &spec.targets).into(),
+            None => Arc::clone(&targets),
+        };
         InternedSpec {
             event: spec.event.as_deref().map(Arc::from),
-            event_targets: (spec.event.as_ref()).map_or_else(
-                || Arc::clone(&targets),
-                |event| event_targets(event, &spec.targets).into(),
-            ),
+            event_targets: for_event(event_targets),
+            dedicated_targets: for_event(dedicated_targets),
             targets,
             bytes: spec_bytes(&spec),
             group: RetentionGroup::of(&spec),
             shared: buckets.chain(servers).collect(),
             has_job_limit,
-            queue: queue.filter(|amount| *amount > 0),
+            queue,
             // A quota's rates replace the job's own.
             gates: hash_gates(&spec, &rules, pool_rate.is_some() && !names_quota),
             spec,
@@ -115,10 +119,18 @@ impl InternedSpec {
     /// The `queue` limit. Before format 6, it counts only beside a limit that could block the job (S4).
     pub(crate) fn queue_limit(&self, features: Features) -> Option<u32> {
         if features.waits_for_servers() {
-            self.queue
+            self.queue.filter(|amount| *amount > 0)
         } else {
             self.rules.queue
         }
+    }
+
+    /// Whether its jobs may wait at any gate. xyOps aborts those that have a `job` limit and no queue, and a
+    /// queue of 0 asks for the same (S16, S216).
+    pub(crate) fn has_queue(&self, features: Features) -> bool {
+        let has_default_queue =
+            features.waits_by_default() && !self.has_job_limit && self.queue.is_none();
+        has_default_queue || self.names_quota || self.queue_limit(features).is_some()
     }
 
     /// Whether its jobs wait for a server even without a queue, as they do in Warp (S174).
@@ -194,7 +206,10 @@ pub(crate) fn pool_name<'a>(
     }
 }
 
-/// The name of a job's pool (S9).
-pub(crate) fn pool_name_of<'a>(job: &Job, interned: &'a InternedSpec) -> Cow<'a, str> {
-    pool_name(interned, job.parent.as_deref(), &job.id)
+/// The parent whose node's pool a job with these attributes is in, unless it has a capacity key (S9, S219).
+pub(crate) fn pool_parent<'a>(
+    parent: Option<&'a Parent>,
+    attributes: &[Attribute],
+) -> Option<&'a Parent> {
+    parent.filter(|_| !attributes.contains(&Attribute::EventPool))
 }

@@ -2,6 +2,7 @@
 
 use crate::collections::digest::hash_of;
 use crate::model::outcome::Outcome;
+use crate::model::retention::CHOSEN_ID_S;
 use crate::model::time::Instant;
 use alloc::boxed::Box;
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,27 @@ pub struct Receipt {
     /// The hash of its quota's name.
     pub(crate) quota: u64,
     pub(crate) at: Instant,
+}
+
+impl Receipt {
+    pub(crate) fn expires_at(&self, kind: IdKind, retention_s: u32) -> Instant {
+        self.at.plus_s(match kind {
+            IdKind::Ordinary => retention_s.into(),
+            IdKind::Chosen => CHOSEN_ID_S.max(retention_s.into()),
+        })
+    }
+}
+
+/// Decides how long a receipt is kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum IdKind {
+    Ordinary,
+    /// The sender of a charge chose its ID (S220).
+    Chosen,
+}
+
+impl IdKind {
+    pub(crate) const ALL: [IdKind; 2] = [IdKind::Ordinary, IdKind::Chosen];
 }
 
 /// The hashes of a request's id and owner.

@@ -9,6 +9,10 @@ use alloc::sync::Arc;
 /// How long failed jobs are kept until an operator sets it: 7 days.
 pub const FAILED_RETENTION_S_DEFAULT: u64 = 7 * 86_400;
 
+/// How long an ID that its sender chose is held after its submission. It is under a day, so that a nightly job
+/// can reuse its ID (S220).
+pub(crate) const CHOSEN_ID_S: u64 = 20 * 3_600;
+
 /// A failure counts as recent for this long.
 pub const RECENT_FAILURES_S: u64 = 86_400;
 
@@ -89,12 +93,20 @@ pub(crate) enum Tier {
     Failure,
     /// The successes among an event's last results and their steps, which last as long as failures (S212).
     Result,
+    /// The jobs that would be ordinary, but hold a chosen ID (S220).
+    ChosenId,
 }
 
 impl Tier {
-    pub(crate) const ALL: [Tier; 4] = [Tier::Ordinary, Tier::Dropped, Tier::Failure, Tier::Result];
+    pub(crate) const ALL: [Tier; 5] = [
+        Tier::Ordinary,
+        Tier::Dropped,
+        Tier::Failure,
+        Tier::Result,
+        Tier::ChosenId,
+    ];
 
-    pub(crate) fn of(job: &Job, spec: &JobSpec, is_kept: bool) -> Tier {
+    pub(crate) fn of(job: &Job, spec: &JobSpec, is_kept: bool, has_chosen_id: bool) -> Tier {
         let is_skipped = || {
             matches!(&job.state, State::Ended(end) if end.result == Err(Reason::RateLimited))
                 && job.attempt == 0
@@ -103,9 +115,27 @@ impl Tier {
         match JobResult::of(job).filter(|_| is_kept || spec.executor != Executor::Caller) {
             Some(JobResult::Failed) if !is_skipped() => Tier::Failure,
             Some(JobResult::Succeeded) if is_kept => Tier::Result,
+            Some(JobResult::Succeeded) if has_chosen_id => Tier::ChosenId,
             None | Some(JobResult::Succeeded) => Tier::Ordinary,
             Some(_) => Tier::Dropped,
         }
+    }
+}
+
+/// The finished jobs that are all kept for the same time after their end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RetentionClass {
+    pub(crate) tier: Tier,
+    /// Such a job must outlast a `failed_retention_s` of under 20 hours too (S220).
+    pub(crate) has_chosen_id: bool,
+}
+
+impl RetentionClass {
+    pub(crate) fn of_tier(tier: Tier) -> [Self; 2] {
+        [false, true].map(|has_chosen_id| Self {
+            tier,
+            has_chosen_id,
+        })
     }
 }
 

@@ -111,6 +111,15 @@ pub(crate) fn event_targets(event: &str, targets: &[Box<str>]) -> Vec<Box<str>> 
         .collect()
 }
 
+/// The targets of a dedicated event's job. Without any of its own, it matches only the servers that list the event (S218).
+pub(crate) fn dedicated_targets(event: &str, targets: &[Box<str>]) -> Vec<Box<str>> {
+    if targets.is_empty() {
+        Vec::from([event_target(event, ANY_SERVER)])
+    } else {
+        event_targets(event, targets)
+    }
+}
+
 pub(crate) fn is_event_target(target: &str) -> bool {
     target.contains('/')
 }

@@ -3,9 +3,10 @@
 use alloc::boxed::Box;
 
 use crate::engine::Pool;
+use crate::model::attribute::Attribute;
 use crate::model::definitions::Event;
 use crate::model::event_results::{EventResults, ResultJobs};
-use crate::model::job::JobNumber;
+use crate::model::job::{JobNumber, State};
 use crate::model::server::{EventFilters, is_targeted};
 use crate::model::time::Instant;
 use crate::query::JobView;
@@ -85,10 +86,39 @@ impl Pool {
         self.fleet.has_server_for(event, targets)
     }
 
-    /// An enabled server without an event filter that the event's targets allow.
+    /// Whether servers without an event filter get the event's jobs only through targets (S218).
+    #[must_use]
+    pub fn is_dedicated(&self, event: &str) -> bool {
+        self.fleet.is_dedicated(event)
+    }
+
+    /// Whether a server's active jobs are requeued if its worker is lost (S217).
+    #[must_use]
+    pub fn requeues_if_lost(&self, server: &str) -> bool {
+        let number = self.fleet.capacity().number(server);
+        number.is_some_and(|number| self.fleet.requeues_if_lost(number))
+    }
+
+    /// Whether an attempt is active on this server, and has not declined a retry yet (S217).
+    #[must_use]
+    pub fn may_decline_retry(&self, server: &str, job: &str, attempt: u32) -> bool {
+        self.job(job).is_some_and(|view| {
+            matches!(view.job.state, State::Active(_))
+                && (view.server, view.job.attempt) == (Some(server), attempt)
+                && !self
+                    .jobs
+                    .attributes(view.number)
+                    .contains(&Attribute::NoRetry)
+        })
+    }
+
+    /// An enabled server without an event filter that could get the event's jobs.
     #[doc(hidden)]
     #[must_use]
     pub fn unfiltered_server_for(&self, event: &Event) -> Option<&str> {
+        if event.targets.is_empty() && self.is_dedicated(&event.id) {
+            return None;
+        }
         let (_, server) = self.fleet.iter().find(|(number, server)| {
             server.definition.enabled
                 && is_targeted(server, &event.targets)

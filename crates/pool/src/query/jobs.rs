@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::model::attribute::Attribute;
-use crate::model::interned_spec::pool_name_of;
 use crate::model::job::{Job, JobNumber, State};
 use crate::model::job_spec::JobSpec;
 use crate::model::memory::MemoryUsage;
@@ -278,7 +277,12 @@ impl<'a> QueryView<'a> {
             return None;
         }
         let interned = self.gates.jobs.interned(view.job);
-        Some(pool_name_of(view.job, &interned).into_owned())
+        Some(
+            self.gates
+                .jobs
+                .pool_name(view.number, view.job, &interned)
+                .into_owned(),
+        )
     }
 }
 

@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::model::definitions::Override;
-use crate::model::interned_spec::pool_name_of;
 use crate::model::limits::Style;
 use crate::model::named_quota::{QuotaRate, QuotaUse, pool_of};
 use crate::model::rate::Rate;
@@ -143,7 +142,7 @@ impl Pool {
     #[must_use]
     pub fn job_rates(&self, view: &JobView<'_>, at: Instant) -> Vec<JobRate> {
         let interned = self.jobs.interned(view.job);
-        let name = pool_name_of(view.job, &interned);
+        let name = self.jobs.pool_name(view.number, view.job, &interned);
         let quota = self
             .definitions
             .quota_of_pool(&name)

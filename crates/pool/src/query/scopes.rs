@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::model::id::ScopeId;
-use crate::model::interned_spec::pool_name_of;
 use crate::model::job::{Difference, ScopeNumber, SpecNumber};
 use crate::model::limits::Style;
 use crate::model::rate::saturate;
@@ -109,11 +108,12 @@ impl Pool {
 
     /// Visits the names of the pool and the buckets that a job's starts count against.
     pub fn visit_scopes_of(&self, id: &str, mut visit: impl FnMut(&str)) {
-        let Some(job) = self.jobs.number_of_job(id).and_then(|it| self.jobs.get(it)) else {
+        let number = self.jobs.number_of_job(id);
+        let Some((number, job)) = number.and_then(|it| Some((it, self.jobs.get(it)?))) else {
             return;
         };
         let spec = self.jobs.interned(job);
-        let pool = pool_name_of(job, &spec);
+        let pool = self.jobs.pool_name(number, job, &spec);
         visit(&pool);
         let quota = self
             .definitions

@@ -4,6 +4,7 @@ use alloc::sync::Arc;
 
 use crate::engine::Pool;
 use crate::model::attribute::find_attribute;
+use crate::model::definitions::Node;
 use crate::model::job::JobNumber;
 use crate::model::pause::Pause;
 use crate::model::workflow::{Graph, Run, StepId};
@@ -14,6 +15,14 @@ impl Pool {
     #[must_use]
     pub fn event_graph(&self, event: &str) -> Option<&Graph> {
         find_attribute!(self.definitions.event_attributes(event), Graph).map(|graph| &**graph)
+    }
+
+    /// Whether a step from this node of a workflow would be in its event's pool, unless it has a capacity key (S219).
+    #[must_use]
+    pub fn step_uses_event_pool(&self, workflow: &str, node: &Node) -> bool {
+        let attributes = self.definitions.event_attributes(workflow);
+        self.definitions
+            .uses_event_pool(node, attributes, &self.header)
     }
 
     /// `None` unless the job is a run.

@@ -12,12 +12,12 @@ use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, CLUSTER_WORKFLOWS, COMPACT_TENANTS,
-    EVENT_CONTROLS, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, KEPT_RESULTS,
-    LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
-    PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, SHARED_PARAMS, TENANT_MONTHS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY,
-    VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, CHOSEN_IDS, CLUSTER_WORKFLOWS, COMPACT_TENANTS,
+    DEDICATED_EVENTS, EVENT_CONTROLS, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES,
+    KEPT_RESULTS, KILLED_DRAINS, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET,
+    NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TENANT_MONTHS, TIME_CHANGES,
+    TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ResultJobs,
@@ -296,4 +296,10 @@ rows! {
     KeptJob(JobNumber, u32) since KEPT_RESULTS;
     /// When the months began that a reset of all tenants covers, by its book and sequence number (S150).
     ResetMonths((u32, u64), MonthStarts) since TENANT_MONTHS;
+    /// A draining server whose active jobs are requeued if its worker is lost (S217).
+    RequeueIfLost(ServerNumber) since KILLED_DRAINS;
+    /// An event whose jobs go to servers without an event filter only through targets (S218).
+    DedicatedEvent(Arc<str>) since DEDICATED_EVENTS;
+    /// The receipt of a charge whose sender chose its ID (S220).
+    ChosenReceipt(u64, Receipt) since CHOSEN_IDS;
 }

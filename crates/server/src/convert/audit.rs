@@ -478,6 +478,8 @@ fn name(field: Field) -> &'static str {
         Field::Run => "run",
         Field::NodesAfter => "nodes.after",
         Field::NodesParams => "nodes.params",
+        Field::NodePools => "node_pools",
+        Field::Dedicated => "dedicated",
         Field::Tenant => "tenant",
         Field::Queue => "queue",
         Field::Rates => "rates",

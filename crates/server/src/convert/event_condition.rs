@@ -81,21 +81,15 @@ pub(crate) fn why_cannot_notify(pool: &Pool, id: &str) -> Option<String> {
     ))
 }
 
-pub(crate) fn has_step_of(workflow: &Event, event: &str) -> bool {
+/// Whether a workflow runs the event outside the event's own pool (S9, S219).
+pub(crate) fn has_step_in_node_pool(pool: &Pool, workflow: &Event, event: &str) -> bool {
     let mut nodes = workflow.nodes.iter();
-    nodes.any(|node| node.event.as_deref() == Some(event))
+    nodes.any(|node| {
+        node.event.as_deref() == Some(event) && !pool.step_uses_event_pool(&workflow.id, node)
+    })
 }
 
-pub(crate) fn workflows_with_step<'a>(
-    pool: &'a Pool,
-    event: &'a str,
-) -> impl Iterator<Item = &'a Event> {
-    let events = pool.events("").take(WORKFLOWS_SEARCHED_MAX);
-    let events = events.map(|it| it.definition);
-    events.filter(move |workflow| has_step_of(workflow, event))
-}
-
-/// Whether an override or backoff is on the event's own pool, which its steps do not use (S9).
+/// Whether an override or backoff is on the event's own pool.
 fn is_of_own_pool(event: &Event, reason: &Reason) -> bool {
     reason.code != "pause" && reason.scope == Some(ScopeId::Event(&event.id).name())
 }
@@ -137,8 +131,9 @@ impl Reader<'_> {
             let mut lack = reason(reasons::NO_SERVER, State::Blocked, Severity::Warning);
             lack.targets = Vec::from_iter(targets.iter().map(ToString::to_string));
             lack.message = format!(
-                "its next run needs a worker{}, and none is available",
-                reasons::in_targets(&lack.targets)
+                "its next run needs a worker{}, and none is available{}",
+                reasons::in_targets(&lack.targets),
+                reasons::idle_workers(pool, &event.id, targets)
             );
             found.push(lack);
         }
@@ -146,9 +141,12 @@ impl Reader<'_> {
     }
 
     fn note_spared_steps(self, event: &Event, reason: &mut Reason) {
+        let events = self.pool.events("").take(WORKFLOWS_SEARCHED_MAX);
+        let mut events = events.map(|it| it.definition);
         if reason.code == "override"
             && is_of_own_pool(event, reason)
-            && let Some(workflow) = workflows_with_step(self.pool, &event.id).next()
+            && let Some(workflow) =
+                events.find(|it| has_step_in_node_pool(self.pool, it, &event.id))
             && self.visibility.sees_event(self.pool, &workflow.id)
         {
             let id = &workflow.id;
@@ -165,14 +163,14 @@ impl Reader<'_> {
         let steps = nodes.into_iter().flatten().filter_map(|node| {
             let id = node.event.as_deref().filter(|id| seen.insert(*id))?;
             let is_visible = self.visibility.sees_event(pool, id);
-            is_visible.then_some((&node.id, id))
+            is_visible.then_some((node, id))
         });
         for (node, id) in steps.take(STEP_EVENTS_MAX) {
             let event = match step_event(pool, id) {
                 Ok(event) => event,
                 Err(problem) => {
                     let mut broken = reason("step_unavailable", State::Blocked, Severity::Warning);
-                    broken.message = step_will_fail(node, id, problem);
+                    broken.message = step_will_fail(&node.id, id, problem);
                     found.push(broken);
                     continue;
                 }
@@ -180,9 +178,12 @@ impl Reader<'_> {
             let inherits_targets = event.targets.is_empty();
             let targets = &if inherits_targets { workflow } else { event }.targets;
             let mut holds = self.obstacles(event, is_scheduled.then_some(targets));
-            holds.retain(|it| it.severity < Severity::Info && !is_of_own_pool(event, it));
+            holds.retain(|it| it.severity < Severity::Info);
+            if !pool.step_uses_event_pool(&workflow.id, node) {
+                holds.retain(|it| !is_of_own_pool(event, it));
+            }
             for hold in holds.iter_mut().filter(|it| it.code == reasons::NO_SERVER) {
-                hold.message = format!("step \"{node}\": {}", hold.message);
+                hold.message = format!("step \"{}\": {}", node.id, hold.message);
             }
             found.extend(holds);
         }

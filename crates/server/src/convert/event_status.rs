@@ -26,6 +26,7 @@ pub(crate) fn add_status(
     shown: &mut EventDefinition,
 ) {
     shown.running = Some(pool.event_running(id).into());
+    shown.dedicated = pool.is_dedicated(id);
     shown.queued = Some(pool.event_queued(id));
     shown.pause = pauses::of_scope(pool, &ScopeId::Event(id).name(), visibility, at);
     shown.last_result = recent(pool, id, visibility).next().map(result);

@@ -99,7 +99,8 @@ pub(crate) fn event_attributes(
     let timeout = body.queue_timeout_s.map(Attribute::QueueTimeout);
     let max = body.max.map(|max| number("max", max)).transpose()?;
     let graph = super::workflows::graph(body).map_err(invalid)?;
-    Ok([rates, timeout, max.map(Attribute::Max), graph]
+    let node_pools = super::workflows::node_pools(body).map_err(invalid)?;
+    Ok([rates, timeout, max.map(Attribute::Max), graph, node_pools]
         .into_iter()
         .flatten()
         .chain(super::triggers::attributes(body, format >= TRIGGERS))

@@ -5,7 +5,6 @@ use fermata_api::limits::Limit;
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::settings::Settings;
-use fermata_pool::find_attribute;
 pub use fermata_pool::format::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
 pub use fermata_pool::named_quota::PLANS_MAX;
@@ -34,9 +33,7 @@ pub fn event_definition(event: EventDefinition) -> Result<EventDefinition, Probl
     from_api::check_event_attributes(&event, &attributes)?;
     let mut event = to_api::event_fields(&stored(&event));
     triggers::show(EventTriggers::of(&attributes), &mut event);
-    if let Some(graph) = find_attribute!(attributes, Graph) {
-        workflows::show(graph, &mut event);
-    }
+    workflows::show(&attributes, &mut event);
     event.inherit_rates = inherit_rates;
     event.queue_timeout_s = queue_timeout_s;
     event.max = max;

@@ -13,6 +13,7 @@ use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::outlook::Stall;
 use fermata_pool::query::JobRate;
 use fermata_pool::scope::Pause;
+use fermata_pool::server::Server;
 
 use super::to_api::time;
 use super::visibility::Visibility;
@@ -123,18 +124,43 @@ pub(crate) fn convert(
         shown.job = Some(job.job.id.to_string());
         shown.targets = Vec::from_iter(job.terms.targets.iter().map(ToString::to_string));
         shown.message = lacks_worker(reason, &job.job.id, &shown.targets);
-        if let (Cause::Stalled(Stall::NoServer), Some(event)) = (&reason.cause, &job.terms.event)
-            && visibility.is_all()
-            && are_all_dedicated_to_others(pool, event)
-        {
-            shown.message += &format!("; the online workers do not take event {event:?}");
+        if let Some(event) = job.terms.event.as_ref().filter(|_| visibility.is_all()) {
+            let targets = &job.terms.targets;
+            shown.message += &match reason.cause {
+                Cause::Stalled(Stall::NoServer) => idle_workers(pool, event, targets),
+                _ => excluded_worker(pool, event, targets).unwrap_or_default(),
+            };
         }
     }
     (status, shown)
 }
 
-/// Whether servers are online, but their filters exclude an event. A user who sees them idle would
-/// expect them to run the job.
+/// Why the online workers do not run an event's job, as a clause to append. A user who sees them idle would
+/// expect them to.
+pub(super) fn idle_workers(pool: &Pool, event: &str, targets: &[Box<str>]) -> String {
+    let filtered = || {
+        are_all_dedicated_to_others(pool, event)
+            .then(|| format!("; the online workers do not take event {event:?}"))
+    };
+    excluded_worker(pool, event, targets)
+        .or_else(filtered)
+        .unwrap_or_default()
+}
+
+/// Says so if a worker could run the job now, were its event not dedicated (S218).
+fn excluded_worker(pool: &Pool, event: &str, targets: &[Box<str>]) -> Option<String> {
+    let is_free = |it: &Server| it.room() > 0 && pool.server_events(&it.definition.id).is_empty();
+    let is_excluded = targets.is_empty()
+        && pool.is_dedicated(event)
+        && pool.servers("").take(SERVERS_SEARCHED_MAX).any(is_free);
+    is_excluded.then(|| {
+        format!(
+            "; a worker without --event is free, but event {event:?} is dedicated to the workers that \
+             name it; to let any worker run it, use `fermata event release {event}`"
+        )
+    })
+}
+
 fn are_all_dedicated_to_others(pool: &Pool, event: &str) -> bool {
     let servers = Vec::from_iter(pool.servers("").take(SERVERS_SEARCHED_MAX + 1));
     let mut online = servers.iter().filter(|it| it.online).peekable();

@@ -6,7 +6,7 @@ use fermata_api::jobs;
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::{Command, Launch, Submission};
+use fermata_pool::command::{Command, Executor, Launch, Submission};
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::Refusal;
 
@@ -62,6 +62,13 @@ impl NewJob {
             Some(params) if self.has_new_id => params.len(),
             _ => pool.params_len(&self.launch),
         }
+    }
+
+    /// Whether the request gave the id or an idempotency key, and is no permit (S220).
+    pub(crate) fn may_hold_id(&self) -> bool {
+        let is_permit =
+            self.launch.executor == Some(Executor::Caller) || self.has(&Attribute::Confirm);
+        !self.has_new_id && !is_permit
     }
 
     pub(crate) fn has_cost_max(&self) -> bool {

@@ -231,9 +231,7 @@ pub(crate) fn event(pool: &Pool, stored: &Stored<'_, Event>) -> EventDefinition 
     shown.queue_timeout_s = queue_timeout_s(pool.event_attributes(&stored.definition.id));
     shown.max = pool.event_max(&stored.definition.id).map(u64::from);
     super::triggers::show(pool.event_triggers(&stored.definition.id), &mut shown);
-    if let Some(graph) = pool.event_graph(&stored.definition.id) {
-        super::workflows::show(graph, &mut shown);
-    }
+    super::workflows::show(pool.event_attributes(&stored.definition.id), &mut shown);
     shown
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fermata_api::events::{EventDefinition, NodeDefinition};
 use fermata_api::workflows::Runner;
 use fermata_pool::Pool;
-use fermata_pool::attribute::Attribute;
+use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::workflow::{Graph, GraphNode, StepId};
 use serde_json::value::RawValue;
@@ -26,6 +26,15 @@ pub(super) fn graph(body: &EventDefinition) -> Result<Option<Attribute>, Invalid
         }
     }
     Ok(is_cluster.then(|| Attribute::Graph(Arc::new(graph))))
+}
+
+/// The steps that a script submits are in their nodes' pools anyway.
+pub(super) fn node_pools(body: &EventDefinition) -> Result<Option<Attribute>, InvalidField> {
+    if body.node_pools && body.run != Some(Runner::Cluster) {
+        let allowed = "no value unless the workflow has `run: cluster`";
+        return Err(InvalidField::new("node_pools", true, allowed));
+    }
+    Ok(body.node_pools.then_some(Attribute::NodePools))
 }
 
 fn check_script_node(node: &NodeDefinition) -> Result<(), InvalidField> {
@@ -54,8 +63,12 @@ fn graph_node(node: &NodeDefinition, nodes: &[NodeDefinition]) -> Result<GraphNo
     Ok(converted)
 }
 
-/// Released clients reject these fields, so they appear only while they are in use.
-pub(super) fn show(graph: &Graph, shown: &mut EventDefinition) {
+/// Adds what the attributes of a workflow with `run: cluster` say.
+pub(super) fn show(attributes: &[Attribute], shown: &mut EventDefinition) {
+    let Some(graph) = find_attribute!(attributes, Graph) else {
+        return;
+    };
+    shown.node_pools = attributes.contains(&Attribute::NodePools);
     let ids = Vec::from_iter(shown.nodes.iter().map(|node| node.id.clone()));
     shown.run = Some(Runner::Cluster);
     for (shown, node) in shown.nodes.iter_mut().zip(&graph.nodes) {

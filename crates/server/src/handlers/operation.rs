@@ -13,7 +13,7 @@ use fermata_api::jobs::{AttemptAnswer, CancelOptions, CompletionReport};
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, PermitBatch};
-use fermata_pool::format::{BATCHES, FORMAT_FIRST};
+use fermata_pool::format::{BATCHES, CHOSEN_IDS, FORMAT_FIRST};
 use fermata_pool::outcome::{JobOutcome, Outcome, Refusal};
 use fermata_pool::quota::Take;
 use futures_util::future::join;
@@ -108,6 +108,8 @@ pub(super) struct Runner<'a> {
     pub(super) principal: &'a Principal,
     /// Where the request came from, for the audit record of a launch that replaces jobs.
     pub(super) origin: Option<&'a Actor>,
+    /// Whether the request says that its client generated its IDs (S220).
+    pub(super) has_generated_ids: bool,
     pub(super) visibility: Visibility,
     pub(super) deadline: Deadline,
     pub(super) confirmation: Confirmation,
@@ -169,6 +171,7 @@ impl<'a> Runner<'a> {
             app,
             principal,
             origin: None,
+            has_generated_ids: false,
             visibility: principal.visibility(),
             deadline,
             confirmation: Confirmation::new(deadline),
@@ -181,6 +184,12 @@ impl<'a> Runner<'a> {
             format: FORMAT_FIRST,
             missing_formats: Vec::new(),
         }
+    }
+
+    /// The attribute of a job or charge whose ID came with the request, unless its client generated that (S220).
+    pub(super) fn chosen_id(&self) -> Option<Attribute> {
+        (!self.has_generated_ids && self.app.replica.applied_format() >= CHOSEN_IDS)
+            .then_some(Attribute::ChosenId)
     }
 
     /// Runs a request on its own route. `form` applies only to a launch.

@@ -355,6 +355,11 @@ pub(crate) fn prefers_ephemeral(headers: &HeaderMap) -> bool {
     preferences(headers).any(|it| it.trim().eq_ignore_ascii_case(headers::EPHEMERAL))
 }
 
+/// Whether the client generated the request's job IDs and idempotency keys itself (S220).
+pub(crate) fn prefers_generated_ids(headers: &HeaderMap) -> bool {
+    preferences(headers).any(|it| it.trim().eq_ignore_ascii_case(headers::GENERATED_IDS))
+}
+
 /// The items of `Prefer`, without their parameters.
 fn preferences(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(header_names::PREFER).into_iter();

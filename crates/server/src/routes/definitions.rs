@@ -4,9 +4,9 @@ use fermata_api::events::{Category, EventDefinition, EventQuery, EventResults, E
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
-use fermata_pool::format::{EVENT_CONTROLS, FAILED_JOBS, MEMORY_BUDGET};
+use fermata_pool::format::{DEDICATED_EVENTS, EVENT_CONTROLS, FAILED_JOBS, MEMORY_BUDGET};
 
-use super::route::{Route, delete, get, put};
+use super::route::{Route, delete, get, post, put};
 use crate::handlers::definitions::{categories, events, memory, retention, settings};
 use crate::middleware::auth::policy::Access::{Admin, Viewer};
 use crate::openapi::schemas::{inline, of, page};
@@ -47,6 +47,13 @@ pub(super) fn event_routes() -> Vec<Route> {
                 "get_event_results",
                 "Get the last results of an event",
                 |it| it.ok(&[of::<EventResults>]),
+            ),
+        post(routes::EVENT_RELEASE, Admin, events::release)
+            .needs_format(DEDICATED_EVENTS)
+            .describe(
+                "release_event",
+                "Let workers without an event filter run an event's jobs again",
+                |it| it.no_content(),
             ),
         delete(routes::EVENT, Admin, events::delete)
             .preconditions()

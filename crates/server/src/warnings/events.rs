@@ -1,23 +1,19 @@
 //! Warnings about the definition of an event.
 
-use std::collections::BTreeSet;
-
 use fermata_ids::amount::plural;
 use fermata_pool::Pool;
 use fermata_pool::command::Event;
-use fermata_pool::id::ScopeId;
 use fermata_pool::limits::{Limit, LimitKind};
 
 use super::limits::NAMED_MAX;
 use super::triggers;
-use crate::convert::event_condition::{step_event, step_will_fail, workflows_with_step};
+use crate::convert::event_condition::{step_event, step_will_fail};
 
 pub(crate) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
     [
         replaced_limits(pool, event),
         triggers::warnings(pool, event),
         unavailable_steps(pool, event),
-        unshared_limits(pool, event),
     ]
     .concat()
 }
@@ -46,35 +42,6 @@ fn unavailable_steps(pool: &Pool, event: &Event) -> Vec<String> {
         Some(step_will_fail(&node.id, id, step_event(pool, id).err()?))
     });
     warnings.take(NAMED_MAX).collect()
-}
-
-/// Each step has a pool of its own (S9), so its event's `job` limit holds only if it has a capacity key.
-/// Either the workflow or the step's event may be saved last, so both get the warning.
-fn unshared_limits(pool: &Pool, event: &Event) -> Vec<String> {
-    let is_run = |workflow: &Event| pool.event_graph(&workflow.id).is_some();
-    let mut ids = BTreeSet::new();
-    if is_run(event) {
-        let steps = event.nodes.iter().filter_map(|node| node.event.as_deref());
-        ids.extend(steps.filter(|id| step_event(pool, id).is_ok_and(|it| has_own_limit(pool, it))));
-    } else if has_own_limit(pool, event) && workflows_with_step(pool, &event.id).any(is_run) {
-        ids.insert(&*event.id);
-    }
-    let warnings = ids.into_iter().take(NAMED_MAX).map(|id| {
-        format!(
-            "the job limit of event \"{id}\" does not hold for its workflow steps, because each step \
-             is counted alone; give that limit a cap_key, or use a quota"
-        )
-    });
-    warnings.collect()
-}
-
-/// Whether the event or its category limits the event's own pool.
-fn has_own_limit(pool: &Pool, event: &Event) -> bool {
-    let category = event.category.as_ref().and_then(|id| pool.category(id));
-    let inherited = category.map_or(&[][..], |it| &it.definition.limits);
-    let own_pool = pool.scopes_of_event(event).into_iter().next();
-    own_pool.is_some_and(|(id, _)| id == ScopeId::Event(&event.id).name())
-        && job_limit(event.limits.iter().chain(inherited)) != (0, 0)
 }
 
 /// Names each `job` limit whose amount or rate a quota replaces (S80).
@@ -113,8 +80,8 @@ fn replaced_limits(pool: &Pool, event: &Event) -> Vec<String> {
 }
 
 /// The amount and rate of the first enabled `job` limit; 0 means unlimited.
-fn job_limit<'a>(limits: impl IntoIterator<Item = &'a Limit>) -> (u64, u64) {
-    let found = limits.into_iter().find_map(|limit| match &limit.kind {
+fn job_limit(limits: &[Limit]) -> (u64, u64) {
+    let found = limits.iter().find_map(|limit| match &limit.kind {
         LimitKind::Job(job) if limit.enabled => Some((job.amount, job.rate)),
         _ => None,
     });

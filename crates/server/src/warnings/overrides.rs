@@ -13,7 +13,7 @@ use fermata_replica::Replica;
 use tokio::task::yield_now;
 
 use super::limits::{below_usage, tiny_amount};
-use crate::convert::event_condition::has_step_of;
+use crate::convert::event_condition::has_step_in_node_pool;
 use crate::convert::names;
 use crate::convert::reasons::message;
 
@@ -39,7 +39,7 @@ pub(crate) fn warnings(
         .collect()
 }
 
-/// The steps of a workflow have pools of their own (S9), so an override of their event's pool misses them.
+/// An override of an event's pool misses the steps that have pools of their own (S9, S219).
 pub(crate) async fn missed_steps(replica: &Replica, id: &str) -> Option<EditWarning> {
     let event = ScopeId::parse(id)?.event()?;
     let mut after = Box::<str>::default();
@@ -48,7 +48,7 @@ pub(crate) async fn missed_steps(replica: &Replica, id: &str) -> Option<EditWarn
             let mut last = None;
             let has_step = pool.events(&after).take(EVENTS_PER_STEP).any(|it| {
                 last = Some(&it.definition.id);
-                has_step_of(it.definition, event)
+                has_step_in_node_pool(pool, it.definition, event)
             });
             Some((last?.clone(), has_step))
         })?;

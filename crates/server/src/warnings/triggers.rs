@@ -46,9 +46,13 @@ fn of_target(pool: &Pool, id: &str) -> Option<String> {
         return None;
     }
     let worker = pool.unfiltered_server_for(target)?;
+    let remedy = if target.targets.is_empty() {
+        format!("start the worker that sends them with --event {id}")
+    } else {
+        format!("give \"{id}\" targets that exclude it, or none")
+    };
     Some(format!(
         "worker \"{worker}\" has no --event, so it can take the notifications to event \
-         \"{id}\" and run its own command instead; start it with --event, or give \
-         \"{id}\" targets that exclude it"
+         \"{id}\" and run its own command instead; {remedy}"
     ))
 }

@@ -191,3 +191,28 @@ async fn older_format_registers_workers_and_fails_interrupted_jobs() {
     let job = node.get("/v1/jobs/active").await.json();
     assert_eq!(json!([job["state"], job["code"]]), json!(["complete", 75]));
 }
+
+#[tokio::test]
+async fn job_of_a_worker_that_is_lost_while_draining_is_requeued_on_request() {
+    for (drain, state) in [
+        (json!({"requeue": true}), "queued"),
+        (json!({"requeue": true, "no_retry": held()}), "aborted"),
+        (
+            json!({"requeue": true, "no_retry": [{"job": "gone", "attempt": 1}]}),
+            "queued",
+        ),
+        (json!({}), "aborted"),
+    ] {
+        let node = node().await;
+        // An admin's drain is in the state before the worker reports it.
+        node.call(200, "POST /v1/servers/s1/drain", json!({})).await;
+        let mut poll = drain.clone();
+        (poll["holds"], poll["draining"]) = (held(), true.into());
+        for _ in 0..2 {
+            node.poll(poll.clone()).await;
+        }
+        node.call(200, "POST /v1/servers/s1/leave", json!({"incarnation": 1}))
+            .await;
+        assert_eq!(states(&node).await[0], state, "{drain}");
+    }
+}

@@ -232,3 +232,19 @@ async fn older_format_rejects_the_new_controls() {
         );
     }
 }
+
+#[tokio::test]
+async fn put_that_omits_enabled_keeps_it() {
+    let node = harness::single_node().await;
+    for (body, is_enabled) in [
+        (json!({}), true),
+        (json!({"enabled": false}), false),
+        (json!({"priority": 1}), false),
+        (json!({"enabled": true}), true),
+    ] {
+        assert_eq!(
+            node.call(200, "PUT /v1/events/e", body).await["enabled"],
+            is_enabled
+        );
+    }
+}

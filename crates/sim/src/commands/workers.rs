@@ -1,9 +1,9 @@
 //! Short-lived workers whose jobs end in every way, and the handling of the jobs that failed
-//! (S42, S75, S77, S100, S101, S127).
+//! (S42, S75, S77, S100, S101, S127, S217, S218, S220).
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, Launch, ServerDefinition};
-use fermata_pool::format::WORKER_CHURN;
+use fermata_pool::format::{CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS, WORKER_CHURN};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::rerun::{BulkKind, BulkStep};
@@ -12,7 +12,7 @@ use super::admin::WORKER_KEY;
 use super::client::{Client, completed, started};
 use crate::protocol::Request;
 
-const ENDINGS: u64 = 5;
+const ENDINGS: u64 = 7;
 
 pub(super) async fn run(client: Client) {
     // Most of their attributes need this format.
@@ -48,7 +48,10 @@ async fn register(client: &Client, worker: &Holder) {
         server,
         if_revision,
     };
-    let attributes = vec![Attribute::Key(WORKER_KEY.into()), Attribute::SelfRegistered];
+    let mut attributes = vec![Attribute::Key(WORKER_KEY.into()), Attribute::SelfRegistered];
+    if client.has_format(DEDICATED_EVENTS) {
+        attributes.push(Attribute::Events(vec![worker.server.clone()]));
+    }
     client.commit(put.with(attributes)).await;
     let (server, key) = (worker.server.clone(), WORKER_KEY.into());
     client.commit(Command::ClaimServer { server, key }).await;
@@ -85,11 +88,12 @@ async fn submit(client: &Client, server: &str) -> String {
             event: Some(server.into()),
             ..Launch::default()
         };
-        let attributes = vec![
+        let mut attributes = vec![
             Attribute::DedupKey(server.into()),
             Attribute::BackoffMax(1),
             Attribute::QueueTimeout(10),
         ];
+        attributes.extend(client.has_format(CHOSEN_IDS).then_some(Attribute::ChosenId));
         let command = Command::Launch(Box::new(launch)).with(attributes);
         client.commit(command).await;
     }
@@ -116,6 +120,17 @@ async fn execute(client: &Client, worker: &Holder, (job, attempt): (&str, u32), 
                 from: worker.clone(),
             },
         ],
+        // The worker is killed during its drain.
+        5 | 6 if client.has_format(KILLED_DRAINS) => {
+            let decline = (ending == 5).then(|| Command::DeclineRetry {
+                job: job.into(),
+                attempt,
+                from: worker.clone(),
+            });
+            let drain =
+                Command::ServerDraining(worker.clone()).with(vec![Attribute::RequeueIfLost]);
+            Vec::from_iter([start].into_iter().chain(decline).chain([drain]))
+        }
         _ => vec![Command::StartActionFailed {
             job: job.into(),
             attempt,
@@ -144,6 +159,10 @@ async fn retire(client: &Client, worker: &Holder) {
         if_revision: None,
     };
     client.commit_audited(delete).await;
+    if client.has_format(DEDICATED_EVENTS) {
+        let event = server();
+        client.commit_audited(Command::ReleaseEvent { event }).await;
+    }
 }
 
 /// Dismisses a job if it has failed, and then reruns it after all.

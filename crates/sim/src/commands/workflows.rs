@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, EventKind, Launch, Node};
-use fermata_pool::format::TRIGGERS;
+use fermata_pool::format::{STEPS_IN_EVENT_POOLS, TRIGGERS};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::workflow::{Graph, GraphNode};
 
@@ -21,10 +21,13 @@ pub(super) async fn run(client: Client) {
     if client.wait_for_format(TRIGGERS).await.is_err() {
         return;
     }
-    define(&client).await;
+    define(&client, false).await;
     let worker = holder(SERVER);
     let mut runs: Vec<Box<str>> = Vec::new();
-    while client.continues() {
+    for round in (0_u64..).take_while(|_| client.continues()) {
+        if client.has_format(STEPS_IN_EVENT_POOLS) {
+            define(&client, round % 3 == 0).await;
+        }
         let id = client.new_id();
         let ended = |run: &mut Box<str>| {
             client.read(|pool| pool.standing(run).is_none_or(|it| it.is_final()))
@@ -57,7 +60,7 @@ fn launch(id: &str) -> Launch {
     }
 }
 
-async fn define(client: &Client) {
+async fn define(client: &Client, has_node_pools: bool) {
     let put = put_server(SERVER);
     client
         .commit(put.with(vec![Attribute::Events(vec![STEP.into()])]))
@@ -77,9 +80,9 @@ async fn define(client: &Client) {
         graph.nodes.push(node);
     }
     let put = put_event(WORKFLOW, EventKind::Workflow, nodes);
-    client
-        .commit(put.with(vec![Attribute::Graph(Arc::new(graph))]))
-        .await;
+    let mut attributes = vec![Attribute::Graph(Arc::new(graph))];
+    attributes.extend(has_node_pools.then_some(Attribute::NodePools));
+    client.commit(put.with(attributes)).await;
 }
 
 /// Two runs hold every slot of the pool that they share with their steps.

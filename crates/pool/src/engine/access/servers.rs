@@ -170,6 +170,21 @@ impl Authorizer<'_> {
             .or(is_unapproved.then_some(GroupSource::Worker)))
     }
 
+    /// Whether an owner's worker may keep an event's jobs from other workers. A team with an isolated worker key
+    /// could otherwise stop another team's event by naming it (S218).
+    pub(crate) fn may_dedicate(self, owner: &str, event: &str) -> bool {
+        let of_owner = || {
+            let keys = self.access.keys("").map(|it| &*it.key);
+            keys.filter(|key| *key.owner == *owner)
+        };
+        let is_isolated = of_owner().any(|key| {
+            key.role == Role::Worker && self.access.restrictions(key).is_some_and(|it| it.reads_own)
+        });
+        let is_owners_event = self.gates.definitions.event_triggers(event).owner == Some(owner)
+            || of_owner().any(|key| key.events.iter().any(|it| **it == *event));
+        !is_isolated || is_owners_event
+    }
+
     /// Checks that a worker key may act for a server, which need not exist.
     pub(crate) fn authorize_server(self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
         if key.role == Role::Admin {

@@ -48,7 +48,7 @@ pub(super) enum Change<'a> {
     Settings(&'a Settings, &'a Settings),
     Setting(Field, u64, u64),
     Key(Option<KeyVersion<'a>>, Option<KeyVersion<'a>>),
-    KeysRequired(bool, bool),
+    Flag(Field, bool, bool),
     /// With the full count of each version.
     Override(
         Option<CountedOverride<'a>>,

@@ -108,10 +108,9 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
         ),
         Change::Setting(field, old, new) => (one(field, number(old)), one(field, number(new))),
         Change::Key(old, new) => (old.map(api_key), new.map(api_key)),
-        Change::KeysRequired(old, new) => (
-            one(Field::KeysRequired, Value::Bool(old)),
-            one(Field::KeysRequired, Value::Bool(new)),
-        ),
+        Change::Flag(field, old, new) => {
+            (one(field, Value::Bool(old)), one(field, Value::Bool(new)))
+        }
         Change::Drain(server) => (
             one(Field::Enabled, Value::Bool(server.enabled)),
             one(Field::Enabled, Value::Bool(false)),
@@ -151,6 +150,7 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
     let triggers = EventTriggers::of(attributes);
     let schedule = (!triggers.schedule.is_empty()).then(|| triggers.schedule.to_vec());
     let graph = find_attribute!(attributes, Graph);
+    let node_pools = attributes.contains(&Attribute::NodePools).then_some(true);
     let after = node_lines(&event.nodes, graph, |node| {
         let ids = node.predecessors().filter_map(|at| event.nodes.get(at));
         Vec::from_iter(ids.map(|it| &*it.id)).join(", ")
@@ -189,6 +189,7 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
         (Field::Run, optional(graph.map(|_| "cluster"), text)),
         (Field::NodesAfter, optional(after, Value::Texts)),
         (Field::NodesParams, optional(params, Value::Texts)),
+        (Field::NodePools, optional(node_pools, Value::Bool)),
     ]
 }
 

@@ -228,6 +228,11 @@ impl<'a> Auditor<'a> {
         (Action::ClearBackoff, scope.into(), change)
     }
 
+    fn audit_release(self, event: &str) -> Option<Audited<'a>> {
+        let change = Change::Flag(Field::Dedicated, true, false);
+        (self.gates.fleet.is_dedicated(event)).then(|| (Action::PutEvent, event.into(), change))
+    }
+
     fn audit_time(self, change: &TimeChange) -> Audited<'a> {
         (
             Action::SetTime,
@@ -253,6 +258,7 @@ impl<'a> Auditor<'a> {
                 let change = Change::Event(self.audited_event(event), None);
                 (Action::DeleteEvent, event.clone(), change)
             }
+            Command::ReleaseEvent { event } => self.audit_release(event)?,
             Command::PutCategory { category, .. } => {
                 let change = Change::Category(category_of(&category.id), Some(category));
                 (Action::PutCategory, category.id.clone(), change)
@@ -322,6 +328,7 @@ impl<'a> Auditor<'a> {
             | Command::ServerOffline(_)
             | Command::ServerLost(_)
             | Command::AttemptMissing { .. }
+            | Command::DeclineRetry { .. }
             | Command::CallerSeen { .. }
             | Command::LeaseExpired { .. }
             | Command::ServerDraining(_)
@@ -416,7 +423,8 @@ impl<'a> Auditor<'a> {
                 (Action::RevokeKey, key.clone(), change)
             }
             Command::RequireKeys(required) if *required != self.access.requires_keys() => {
-                let change = Change::KeysRequired(self.access.requires_keys(), *required);
+                let change =
+                    Change::Flag(Field::KeysRequired, self.access.requires_keys(), *required);
                 (Action::PutSettings, "auth".into(), change)
             }
             _ => return None,

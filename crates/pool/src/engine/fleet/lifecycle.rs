@@ -31,9 +31,13 @@ impl Pool {
     pub(crate) fn server_draining(
         &mut self,
         holder: &Holder,
+        attributes: &[Attribute],
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
         let number = self.fleet.check_incarnation(holder)?;
+        if attributes.contains(&Attribute::RequeueIfLost) {
+            self.fleet.set_requeues_if_lost(number, true);
+        }
         Ok(self.drain(number, context))
     }
 
@@ -70,10 +74,16 @@ impl Pool {
         self.jobs.states().on_server(server).filter(is_active)
     }
 
-    fn abort_active(&mut self, server: ServerNumber, context: &mut ApplyContext) {
-        let active: Vec<JobNumber> = self.active_at(server).collect();
-        for number in active {
-            self.end(number, Err(Reason::ServerLost), "".into(), context);
+    /// Ends the attempts of a worker that is gone.
+    fn end_active(&mut self, server: ServerNumber, context: &mut ApplyContext) {
+        let requeues = self.fleet.requeues_if_lost(server);
+        self.fleet.set_requeues_if_lost(server, false);
+        for number in Vec::from_iter(self.active_at(server)) {
+            if requeues {
+                self.interrupt_lost(number, context);
+            } else {
+                self.end(number, Err(Reason::ServerLost), "".into(), context);
+            }
         }
     }
 
@@ -87,16 +97,20 @@ impl Pool {
         if server.superseded.contains(&holder.incarnation) {
             return Err(Refusal::Superseded);
         }
-        if server.incarnation.as_ref() != Some(&holder.incarnation) {
+        let is_new = server.incarnation.as_ref() != Some(&holder.incarnation);
+        if is_new {
             // Go offline first, so that requeued jobs are not assigned to the old incarnation.
             self.fleet
                 .apply(number, ServerChange::Offline, &self.header);
             self.requeue_starting(number, RequeueCause::ServerOffline, context);
-            self.abort_active(number, context);
+            self.end_active(number, context);
         }
         let incarnation = &holder.incarnation;
         self.fleet
             .apply(number, ServerChange::Seen { incarnation }, &self.header);
+        if is_new {
+            self.dedicate_events_of(number);
+        }
         self.scheduler().offer_server(number);
         Ok(Outcome::Done)
     }
@@ -120,7 +134,7 @@ impl Pool {
     ) -> Result<Outcome, Refusal> {
         self.server_offline(holder, context)?;
         let number = self.fleet.check_incarnation(holder)?;
-        self.abort_active(number, context);
+        self.end_active(number, context);
         Ok(Outcome::Done)
     }
 
@@ -186,7 +200,9 @@ impl Pool {
         if takes_name {
             self.reserve_server_name(&definition.id);
         }
-        if !may_expire {
+        if may_expire {
+            self.dedicate_for_registration(number, attributes);
+        } else {
             self.fleet.pin_server(number);
         }
         self.scheduler().offer_server(number);

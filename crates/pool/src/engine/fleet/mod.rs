@@ -1,4 +1,5 @@
 //! Commands about servers.
 
+mod dedicated_events;
 mod lifecycle;
 mod ownership;

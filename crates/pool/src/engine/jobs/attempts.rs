@@ -183,6 +183,17 @@ impl Pool {
         }
     }
 
+    pub(crate) fn decline_retry(
+        &mut self,
+        job: &str,
+        attempt: u32,
+        from: &Holder,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(job, attempt, Some(from))?;
+        self.jobs.decline_retry(number, self.now());
+        Ok(PendingOutcome::first(number))
+    }
+
     /// Fails an undelivered attempt. It never became active, so its rates are refunded (S31).
     pub(crate) fn start_action_failed(
         &mut self,
@@ -240,9 +251,11 @@ impl Pool {
             if declines_retry {
                 self.jobs.decline_retry(number, self.now());
             }
-            if self.apply_report(number, &report, attributes, &mut code, context)
-                || (is_interrupted && self.requeue_interrupted(number, context))
-            {
+            if self.apply_report(number, &report, attributes, &mut code, context) {
+                return Ok(PendingOutcome::first(number));
+            }
+            if is_interrupted && self.jobs.count_interruption(number, self.features()) {
+                self.requeue(number, RequeueCause::Interrupted, context);
                 return Ok(PendingOutcome::first(number));
             }
         }
@@ -268,12 +281,17 @@ impl Pool {
         Ok(PendingOutcome::first(number))
     }
 
-    /// Requeues a job without using a retry, unless it has been interrupted too often (S75).
-    fn requeue_interrupted(&mut self, number: JobNumber, context: &mut ApplyContext) -> bool {
-        let may_requeue = self.jobs.count_interruption(number);
-        if may_requeue {
+    /// Ends an active attempt whose worker was killed during its drain (S217).
+    pub(in crate::engine) fn interrupt_lost(
+        &mut self,
+        number: JobNumber,
+        context: &mut ApplyContext,
+    ) {
+        if self.jobs.count_interruption(number, self.features()) {
+            self.settle_unreported(number);
             self.requeue(number, RequeueCause::Interrupted, context);
+        } else {
+            self.end(number, Err(Reason::ServerLost), "".into(), context);
         }
-        may_requeue
     }
 }

@@ -7,7 +7,7 @@ use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, ResolveLimits};
-use crate::model::interned_spec::{InternedSpec, pool_name_of};
+use crate::model::interned_spec::{InternedSpec, pool_name, pool_parent};
 use crate::model::job::{Job, JobNumber, Lease, Note, ScopeNumber, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::limits::Limit;
@@ -55,7 +55,7 @@ impl Pool {
         let priority = definition.priority(launch);
         let timeout_s = resolver.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(launch);
-        let graph = definition.graph.cloned().map(Attribute::Graph);
+        let of_run = definition.attributes_of_run();
         let inherits_all = definition
             .event
             .filter(|event| inherits_everything(submission, event));
@@ -84,10 +84,10 @@ impl Pool {
         (job.priority, job.unresolved) = (priority, unresolved);
         let options = resolved.and_then(|resolved| resolved.options);
         let owner = sender.owner;
-        let Some(graph) = graph else {
+        if of_run.is_empty() {
             return Ok(self.insert_and_admit(submission, job, owner, options, timeout_s, context));
-        };
-        let attributes = [submission.attributes, &[graph]].concat();
+        }
+        let attributes = [submission.attributes, &of_run].concat();
         let submission = Submission::new(launch, &attributes);
         let number = self.insert_and_admit(&submission, job, owner, options, timeout_s, context);
         self.jobs.set_step_targets(number, sender.step_targets);
@@ -121,7 +121,7 @@ impl Pool {
         let pool = job
             .unresolved
             .is_none()
-            .then(|| self.assign_pool(&mut job, &interned, &launch.limits));
+            .then(|| self.assign_pool(&mut job, &interned, &launch.limits, submission.attributes));
         // Only a job with options can be in a queue other than its pool's.
         let has_options = borrows || !submission.options.is_default();
         let options = options.or_else(|| has_options.then(|| Arc::new(submission.options.clone())));
@@ -210,9 +210,11 @@ impl Pool {
         job: &mut Job,
         interned: &InternedSpec,
         own: &[Limit],
+        attributes: &[Attribute],
     ) -> ScopeNumber {
-        let (pool, warnings) =
-            self.join_pool(&pool_name_of(job, interned), job.terms, interned, own);
+        let parent = pool_parent(job.parent.as_deref(), attributes);
+        let name = pool_name(interned, parent, &job.id);
+        let (pool, warnings) = self.join_pool(&name, job.terms, interned, own);
         job.assign_pool(pool, self.now(), warnings);
         pool
     }
@@ -247,7 +249,7 @@ impl Pool {
         }
         if let Some(spec) = self.late_spec(number, job) {
             let interned = self.jobs.interner().describe(spec);
-            let name = pool_name_of(job, &interned);
+            let name = self.jobs.pool_name(number, job, &interned);
             let own = job.unresolved.as_ref().map(|it| it.launch.clone());
             let spec = self
                 .jobs

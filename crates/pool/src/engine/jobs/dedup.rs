@@ -17,6 +17,7 @@ use crate::parts::gates::Applicant;
 use crate::parts::jobs::NewJob;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 impl Pool {
     /// Gives a waiting job the time and priority of a launch that joined it, where those are more
@@ -173,12 +174,20 @@ impl Pool {
         let mut job = Job::new(&submission.launch.id, spec, fingerprint, self.now());
         job.parent = submission.launch.parent.clone().map(Box::new);
         job.state = State::Ended(End::immediate(self.now()));
+        let mut attributes = Vec::from([Attribute::DuplicateOf(joined)]);
+        if submission.attributes.contains(&Attribute::ChosenId) {
+            attributes.push(Attribute::ChosenId);
+            // The ID is free once the joined job is evicted, so that one must stay as long (S220).
+            if !self.jobs.attributes(joined).contains(&Attribute::ChosenId) {
+                self.jobs.add_attribute(joined, Attribute::ChosenId);
+            }
+        }
         let new = NewJob {
             job,
             owner,
             options: None,
             params: None,
-            attributes: &[Attribute::DuplicateOf(joined)],
+            attributes: &attributes,
         };
         self.jobs.insert(new, &mut self.header);
     }

@@ -8,7 +8,6 @@ use crate::engine::context::ApplyContext;
 use crate::engine::scopes::BackoffSender;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::id::QuotaWindow;
-use crate::model::interned_spec::pool_name_of;
 use crate::model::job::{Attempt, JobNumber, Note, RequeueCause, State};
 use crate::model::limits::InvalidField;
 use crate::model::quota::{CODE_THROTTLED, Cost, Report, Throttle};
@@ -48,7 +47,10 @@ impl Pool {
     /// A job and the ID of its pool. A finished job has left its pool, but its completion may be repeated.
     fn reporting_job(&self, number: JobNumber) -> Option<(Applicant, Box<str>)> {
         let row = self.jobs.get(number)?;
-        let pool: Box<str> = pool_name_of(row, &self.jobs.interned(row)).into();
+        let pool: Box<str> = self
+            .jobs
+            .pool_name(number, row, &self.jobs.interned(row))
+            .into();
         let scope = self.windows.number(&pool).unwrap_or_default();
         Some((self.gates().applicant_in(scope, number, row), pool))
     }

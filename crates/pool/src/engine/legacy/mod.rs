@@ -59,6 +59,11 @@ pub(super) fn raise_format(pool: &mut Pool, to: u32) -> Outcome {
             pool.scopes().enqueue(job, scope);
         }
     }
+    if gains(Features::dedicates_events) {
+        for server in Vec::from_iter(pool.fleet.iter().map(|(number, _)| number)) {
+            pool.dedicate_events_of(server);
+        }
+    }
     migrate_lanes(pool);
     Outcome::Done
 }

@@ -6,7 +6,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, Launch};
 use crate::model::definitions::{Event, EventKind, Node, ResolveLimits};
 use crate::model::format::Features;
-use crate::model::interned_spec::{InternedSpec, pool_name};
+use crate::model::interned_spec::{InternedSpec, pool_name, pool_parent};
 use crate::model::job::{JobNumber, State, Unresolved};
 use crate::model::job_spec::{JobSpec, SourcedLimit};
 use crate::model::limits::{InvalidField, LIMITS_MAX};
@@ -35,6 +35,7 @@ pub(crate) struct Definition<'a> {
     workflow_targets: &'a [Box<str>],
     /// Set if the event is a workflow that the cluster runs.
     pub(crate) graph: Option<&'a Arc<Graph>>,
+    has_node_pools: bool,
     /// Whether the node's workflow job is such a run.
     is_in_run: bool,
 }
@@ -61,6 +62,19 @@ impl Definition<'_> {
                     .unwrap_or_default(),
             })
         })
+    }
+
+    /// What a run copies from its workflow. Empty for any other job.
+    pub(crate) fn attributes_of_run(&self) -> Vec<Attribute> {
+        let Some(graph) = self.graph else {
+            return Vec::new();
+        };
+        let node_pools = self.has_node_pools.then_some(Attribute::NodePools);
+        Vec::from_iter(
+            [Attribute::Graph(Arc::clone(graph))]
+                .into_iter()
+                .chain(node_pools),
+        )
     }
 
     pub(crate) fn executor(&self, launch: &Launch) -> Executor {
@@ -284,7 +298,8 @@ impl<'a> Resolver<'a> {
                 .interner()
                 .describe(self.resolve_spec(submission, definition)?),
         };
-        let pool_name = pool_name(&interned, launch.parent.as_ref(), &launch.id).into_owned();
+        let parent = pool_parent(launch.parent.as_ref(), submission.attributes);
+        let pool_name = pool_name(&interned, parent, &launch.id).into_owned();
         Ok(ResolvedLaunch {
             interned,
             options: (!options.is_default()).then(|| Arc::new(options.clone())),
@@ -391,6 +406,7 @@ impl<'a> Resolver<'a> {
             node,
             workflow_targets,
             graph: attributes.and_then(|it| find_attribute!(it, Graph)),
+            has_node_pools: attributes.is_some_and(|it| it.contains(&Attribute::NodePools)),
             is_in_run,
         })
     }

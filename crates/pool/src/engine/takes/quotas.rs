@@ -31,7 +31,7 @@ impl Pool {
         let count = find_attribute!(attributes, Takes).copied();
         let checked = count.map_or(Ok(()), |count| request.check_count(count));
         checked.map_err(Refusal::Invalid)?;
-        let keyed = KeyedUse::new(request, count, owner.as_deref())
+        let keyed = KeyedUse::of_single(request, attributes, owner.as_deref())
             .filter(|_| self.features().keeps_receipts());
         if let Some(keyed) = &keyed
             && let Some(outcome) = self.repeat_of(keyed)?
@@ -155,7 +155,7 @@ impl Pool {
 
         if waits {
             job.lease = find_attribute!(attributes, Lease).map(|lease_s| self.new_lease(*lease_s));
-            self.assign_pool(&mut job, &applicant.interned, &[]);
+            self.assign_pool(&mut job, &applicant.interned, &[], &[]);
         } else {
             // Joining the pool and leaving it again would give the same row, at twice the cost.
             job.log(self.now(), Note::Ended);

@@ -4,11 +4,11 @@ use crate::collections::digest::hash_of;
 use crate::engine::Pool;
 use crate::engine::access::derived_ids::shared_form;
 use crate::engine::context::ApplyContext;
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::batch::TakeBatch;
 use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{JobOutcome, JobStatus, Move, Outcome, Refusal};
-use crate::model::receipt::{Grants, Receipt, ReceiptKey};
+use crate::model::receipt::{Grants, IdKind, Receipt, ReceiptKey};
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
 use alloc::sync::Arc;
@@ -20,10 +20,11 @@ pub(super) struct KeyedUse {
     pub(super) key: ReceiptKey,
     quota: u64,
     fingerprint: u32,
+    kind: IdKind,
 }
 
 impl KeyedUse {
-    pub(super) fn new(request: &QuotaUse, count: Option<u32>, owner: Option<&str>) -> Option<Self> {
+    fn new(request: &QuotaUse, count: Option<u32>, owner: Option<&str>) -> Option<Self> {
         // A repeat may change the timeout.
         let QuotaUse {
             quota,
@@ -41,7 +42,20 @@ impl KeyedUse {
             count,
             key: ReceiptKey::new(shared_form(id), owner),
             fingerprint: hash_of(&(quota, costs, tenant, priority, is_charge, count)) as u32,
+            kind: IdKind::Ordinary,
         })
+    }
+
+    pub(super) fn of_single(
+        request: &QuotaUse,
+        attributes: &[Attribute],
+        owner: Option<&str>,
+    ) -> Option<Self> {
+        let mut keyed = Self::new(request, find_attribute!(attributes, Takes).copied(), owner)?;
+        if request.is_charge && attributes.contains(&Attribute::ChosenId) {
+            keyed.kind = IdKind::Chosen;
+        }
+        Some(keyed)
     }
 
     pub(super) fn of_batch(batch: &TakeBatch, owner: Option<&str>) -> Option<Self> {
@@ -70,11 +84,11 @@ impl Pool {
     pub fn takes_granted_to(&self, id: &str, sender: &[Attribute]) -> Option<u32> {
         let of_job = || self.granted(self.jobs.holder_of_id(id, &self.header)?);
         self.receipt_of(id, sender)
-            .map(|receipt| receipt.granted)
+            .map(|(receipt, _)| receipt.granted)
             .or_else(of_job)
     }
 
-    pub(crate) fn receipt_of(&self, id: &str, sender: &[Attribute]) -> Option<&Receipt> {
+    pub(crate) fn receipt_of(&self, id: &str, sender: &[Attribute]) -> Option<(&Receipt, IdKind)> {
         let key = || ReceiptKey::new(shared_form(id), self.resolver().owner_of_sender(sender));
         (self.receipts.bytes() > 0).then(|| self.receipts.find(key()))?
     }
@@ -85,16 +99,18 @@ impl Pool {
         submission: &Submission<'_>,
         at: Instant,
     ) -> Result<(), Refusal> {
-        let retention_s = self.header.settings.retention_s.into();
+        let retention_s = self.header.settings.retention_s;
         match self.receipt_of(&submission.launch.id, submission.attributes) {
-            Some(receipt) if at < receipt.at.plus_s(retention_s) => Err(Refusal::IdConflict),
+            Some((receipt, kind)) if at < receipt.expires_at(kind, retention_s) => {
+                Err(Refusal::IdConflict)
+            }
             _ => Ok(()),
         }
     }
 
     /// The outcome of the request that this one repeats, if that left a receipt.
     pub(super) fn repeat_of(&self, keyed: &KeyedUse) -> Result<Option<Outcome>, Refusal> {
-        match self.receipts.find(keyed.key) {
+        match self.receipts.find(keyed.key).map(|(receipt, _)| receipt) {
             Some(receipt) if receipt.fingerprint != keyed.fingerprint => Err(Refusal::IdConflict),
             found => Ok(found.map(|receipt| keyed.outcome(receipt.granted, true))),
         }
@@ -115,6 +131,7 @@ impl Pool {
                 quota: keyed.quota,
                 at: self.header.now(),
             },
+            keyed.kind,
             grants,
         );
         context.moves.push(Move {

@@ -91,7 +91,10 @@ impl Pool {
         let tenant = self.jobs.launch_options(id.run).tenant.clone();
         let own = [Attribute::Step(id), Attribute::Borrows(Arc::clone(&run.id))];
         let attributes = inherited.cloned().chain(tenant.map(Attribute::Tenant));
-        Some((launch, attributes.chain(own).collect()))
+        let event_pool = (self.definitions)
+            .uses_event_pool(node, self.jobs.attributes(id.run), &self.header)
+            .then_some(Attribute::EventPool);
+        Some((launch, attributes.chain(own).chain(event_pool).collect()))
     }
 
     /// Delays a step that is in no queue, so that it holds nothing while its workflow is paused.

@@ -8,9 +8,9 @@ use super::{
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
-    CLOSED_LEAKS, COUNTS_PER_JOB, EVENT_CONTROLS, INHERITED_PLACES, KEPT_RESULTS, LEDGER_ISOLATION,
-    NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, TENANT_MONTHS,
-    WORKER_SAFEGUARDS,
+    CLOSED_LEAKS, COUNTS_PER_JOB, DEDICATED_EVENTS, EVENT_CONTROLS, INHERITED_PLACES, KEPT_RESULTS,
+    KILLED_DRAINS, LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS,
+    QUOTA_OPTIONS, STEPS_IN_EVENT_POOLS, TENANT_MONTHS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -489,5 +489,27 @@ impl Features {
     #[must_use]
     pub fn separates_event_filters(self) -> bool {
         self.format >= WORKER_SAFEGUARDS
+    }
+
+    /// A job without a `job` or `queue` limit waits at any gate that does not skip it (S216).
+    pub(crate) fn waits_by_default(self) -> bool {
+        self.format >= WAITING_BY_DEFAULT
+    }
+
+    /// A draining worker can ask that its jobs be requeued if it is killed, and a retry limit of 0 forbids
+    /// requeueing an interrupted job (S217).
+    #[must_use]
+    pub fn requeues_after_killed_drain(self) -> bool {
+        self.format >= KILLED_DRAINS
+    }
+
+    /// Workers without an event filter get the jobs of a dedicated event only through targets (S218).
+    pub(crate) fn dedicates_events(self) -> bool {
+        self.format >= DEDICATED_EVENTS
+    }
+
+    /// A run's step is in its event's pool, unless its `job` limit is its node's or it has none (S219).
+    pub(crate) fn pools_steps_by_event(self) -> bool {
+        self.format >= STEPS_IN_EVENT_POOLS
     }
 }

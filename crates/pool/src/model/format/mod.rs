@@ -22,7 +22,7 @@ pub use features::Features;
 pub const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this binary supports.
-pub const FORMAT_LATEST: u32 = 7;
+pub const FORMAT_LATEST: u32 = 8;
 
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
@@ -195,6 +195,21 @@ pub(crate) const KEPT_RESULTS: u32 = 7;
 /// From this format on, resets and new ancestors respect each tenant's own months (S150).
 pub(crate) const TENANT_MONTHS: u32 = 7;
 
+/// From this format on, a job without a `job` or `queue` limit waits instead of being aborted (S216).
+const WAITING_BY_DEFAULT: u32 = 8;
+
+/// From this format on, the jobs of a worker that is killed during its drain are requeued (S217).
+pub const KILLED_DRAINS: u32 = 8;
+
+/// From this format on, an event that a worker has named is kept from workers without a filter (S218).
+pub const DEDICATED_EVENTS: u32 = 8;
+
+/// From this format on, a run's step counts in its event's pool under that event's `job` limit (S219).
+pub const STEPS_IN_EVENT_POOLS: u32 = 8;
+
+/// From this format on, an ID that its sender chose is held for longer than `retention_s` (S220).
+pub const CHOSEN_IDS: u32 = 8;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -270,6 +285,8 @@ impl Command {
             Command::Promote { .. } => EVENT_CONTROLS,
             Command::Fire(_) | Command::Notify(_) => TRIGGERS,
             Command::Step(_) => CLUSTER_WORKFLOWS,
+            Command::DeclineRetry { .. } => KILLED_DRAINS,
+            Command::ReleaseEvent { .. } => DEDICATED_EVENTS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

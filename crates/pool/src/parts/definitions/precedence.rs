@@ -1,6 +1,7 @@
 //! Combines the limits of a launch with those that it inherits (S7).
 
-use crate::model::definitions::{Event, EventKind};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::definitions::{Event, EventKind, Node};
 use crate::model::job::SpecNumber;
 use crate::model::job_spec::{Source, SourcedLimit, by_precedence};
 use crate::model::limits::{Limit, LimitKind};
@@ -55,6 +56,27 @@ impl Definitions {
             drop_rates_after(Source::Launch, &mut limits);
         }
         limits
+    }
+
+    /// Whether a node's step is in its event's pool, because a `job` limit other than the node's applies to it.
+    /// `workflow` has the attributes of its workflow or run (S219).
+    pub(crate) fn uses_event_pool(
+        &self,
+        node: &Node,
+        workflow: &[Attribute],
+        header: &Header,
+    ) -> bool {
+        let follows_events = header.features().pools_steps_by_event()
+            && find_attribute!(workflow, Graph).is_some()
+            && !workflow.contains(&Attribute::NodePools);
+        let event = node.event.as_ref().and_then(|id| self.event(id));
+        event.filter(|_| follows_events).is_some_and(|stored| {
+            let limits = self.resolve(&[], Some(&stored.event), &node.limits, header);
+            let mut job_limits = limits
+                .iter()
+                .filter(|it| matches!(it.limit.kind, LimitKind::Job(_)));
+            job_limits.any(|it| it.source != Source::Node)
+        })
     }
 
     /// The cached spec of a launch that inherits everything. Its last job may have been evicted since.

@@ -153,6 +153,14 @@ impl Fleet {
         self.tables.server_owners.insert(number, owner);
     }
 
+    pub(crate) fn set_requeues_if_lost(&mut self, number: ServerNumber, requeues: bool) {
+        if requeues {
+            self.tables.requeues_if_lost.insert(number, ());
+        } else {
+            self.tables.requeues_if_lost.remove(&number);
+        }
+    }
+
     pub(crate) fn set_group_source(&mut self, number: ServerNumber, source: Option<GroupSource>) {
         self.tables.group_sources.remove(&number);
         if let Some(source) = source {

@@ -2,6 +2,7 @@
 //!
 //! Such a server is indexed under names that include the event. Only the jobs of an event that has
 //! a dedicated server look for those names, so all other jobs still wait for servers as one group.
+//! The jobs of a *dedicated event* look only for those names, unless they have targets (S218).
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -24,29 +25,58 @@ impl Fleet {
         self.tables.event_filters.get(&number)
     }
 
-    /// Any server that is dedicated to an event, whether or not it is online.
-    pub(crate) fn dedicated_to(&self, event: &Arc<str>) -> Option<ServerNumber> {
-        if self.dedicated.is_empty() {
-            return None;
-        }
-        let (of, server) = self
-            .dedicated
-            .range((Arc::clone(event), ServerNumber(0))..)
-            .next()?;
-        (of == event).then_some(*server)
+    /// Whether its worker chose the server's filter, alone or within an admin's list.
+    pub(crate) fn is_filtered_by_worker(&self, number: ServerNumber) -> bool {
+        self.get(number)
+            .is_some_and(|server| match self.filters_of(number) {
+                Some(filters) => !filters.worker.is_empty(),
+                // A filter from format 6 has no author.
+                None => self.is_self_registered(&server.definition.id),
+            })
     }
 
+    /// The servers whose filters list an event, whether or not they are online.
+    pub(crate) fn dedicated_to<'a>(
+        &'a self,
+        event: &'a Arc<str>,
+    ) -> impl Iterator<Item = ServerNumber> + 'a {
+        let from = || self.listers.range((Arc::clone(event), ServerNumber(0))..);
+        let listers = (!self.listers.is_empty()).then(from).into_iter().flatten();
+        listers.map_while(move |(of, server)| (of == event).then_some(*server))
+    }
+
+    /// Whether servers without a filter get the event's jobs only through targets.
+    pub(crate) fn is_dedicated(&self, event: &str) -> bool {
+        let events = &self.tables.dedicated_events;
+        events.len() > 0 && events.find(event).is_some()
+    }
+
+    pub(crate) fn set_dedicated(&mut self, event: &str, is_dedicated: bool) {
+        if self.is_dedicated(event) == is_dedicated {
+            return;
+        }
+        let event = Arc::from(event);
+        if is_dedicated {
+            self.tables.dedicated_events.insert(Arc::clone(&event), ());
+            self.changes.push(Change::ServerWithdrawn);
+        } else {
+            self.tables.dedicated_events.remove(&event);
+        }
+        self.changes.push(Change::Event(event));
+    }
+
+    /// Whether these jobs may use other servers than those of other events with the same targets.
     pub(crate) fn has_dedicated(&self, interned: &InternedSpec) -> bool {
         let event = interned.event.as_ref();
-        event.is_some_and(|event| self.dedicated_to(event).is_some())
+        event.is_some_and(|it| self.is_dedicated(it) || self.dedicated_to(it).next().is_some())
     }
 
     /// The names under which the index has the servers that these jobs may use.
     pub(crate) fn targets_of<'a>(&self, interned: &'a InternedSpec) -> &'a Arc<[Box<str>]> {
-        if self.has_dedicated(interned) {
-            &interned.event_targets
-        } else {
-            &interned.targets
+        match &interned.event {
+            Some(event) if self.is_dedicated(event) => &interned.dedicated_targets,
+            _ if self.has_dedicated(interned) => &interned.event_targets,
+            _ => &interned.targets,
         }
     }
 
@@ -91,11 +121,10 @@ impl Fleet {
         }
         let left = old.iter().filter(|event| !events.contains(event));
         for event in Vec::from_iter(left.chain(events).map(|event| Arc::from(&**event))) {
-            let had_server = self.dedicated_to(&event).is_some();
+            let had_server = self.dedicated_to(&event).next().is_some();
             let is_listed = events.iter().any(|listed| **listed == *event);
-            self.dedicated
-                .toggle((Arc::clone(&event), number), is_listed);
-            if self.dedicated_to(&event).is_some() != had_server {
+            self.listers.toggle((Arc::clone(&event), number), is_listed);
+            if self.dedicated_to(&event).next().is_some() != had_server {
                 self.changes.push(Change::Event(event));
             }
         }

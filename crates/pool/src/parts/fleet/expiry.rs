@@ -65,6 +65,7 @@ impl Fleet {
         self.pin_server(number);
         self.tables.server_owners.remove(&number);
         self.tables.group_sources.remove(&number);
+        self.set_requeues_if_lost(number, false);
         self.set_events(number, &[], None);
         if let Some(gone) = self.tables.servers.remove(&number) {
             self.changes.push(Change::ServerWithdrawn);

@@ -18,7 +18,7 @@ use crate::model::definitions::{Algo, ServerDefinition};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ServerNumber;
 use crate::model::outcome::Refusal;
-use crate::model::server::{Server, event_targets};
+use crate::model::server::{Server, dedicated_targets, event_targets};
 use crate::model::time::Instant;
 use crate::parts::fleet::capacity::CapacityIndex;
 use crate::parts::fleet::tables::FleetTables;
@@ -47,8 +47,8 @@ pub(crate) struct Fleet {
     tables: FleetTables,
     capacity: CapacityIndex,
     server_expiries: SortedSet<(Instant, ServerNumber)>,
-    /// The servers that are dedicated to each event.
-    dedicated: SortedSet<(Arc<str>, ServerNumber)>,
+    /// The servers whose filters list each event.
+    listers: SortedSet<(Arc<str>, ServerNumber)>,
     pub(crate) changes: Vec<Change>,
 }
 
@@ -87,6 +87,11 @@ impl Fleet {
         } else {
             Err(Refusal::Superseded)
         }
+    }
+
+    /// Whether the server's worker has begun a drain, and wants its jobs requeued if it is lost (S217).
+    pub(crate) fn requeues_if_lost(&self, number: ServerNumber) -> bool {
+        self.tables.requeues_if_lost.get(&number).is_some()
     }
 
     /// The owner of the key that last claimed a server.
@@ -157,7 +162,11 @@ impl Fleet {
 
     /// Like [`Self::could_run`], for a job that does not exist yet.
     pub(crate) fn has_server_for(&self, event: &str, targets: &[Box<str>]) -> bool {
-        let targets = event_targets(event, targets);
+        let targets = if self.is_dedicated(event) {
+            dedicated_targets(event, targets)
+        } else {
+            event_targets(event, targets)
+        };
         self.any_of(self.capacity.targeted(&targets), Server::is_available)
     }
 
@@ -188,7 +197,7 @@ impl Fleet {
                 .server_events
                 .get(number)
                 .map_or(&[][..], |it| it);
-            self.dedicated
+            self.listers
                 .extend(events.iter().map(|event| (Arc::from(&**event), *number)));
             self.capacity.define(*number, &[], server, events);
             self.capacity

@@ -37,4 +37,12 @@ tables! {
     event_filters: Table<ServerNumber, EventFilters> as EventFilters(server, filters),
         write |server, filters| (*server, Cow::Borrowed(filters)),
         read (server, filters.into_owned());
+
+    requeues_if_lost: Table<ServerNumber, ()> as RequeueIfLost(server),
+        write |server, ()| (*server),
+        read (server, ());
+
+    dedicated_events: Table<Arc<str>, ()> as DedicatedEvent(event),
+        write |event, ()| (Arc::clone(event)),
+        read (event, ());
 }

@@ -5,7 +5,6 @@ use alloc::string::String;
 
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Executor;
-use crate::model::interned_spec::pool_name_of;
 use crate::model::job::{Job, JobNumber, State};
 use crate::model::retention::JobResult;
 use crate::model::time::Instant;
@@ -71,7 +70,7 @@ impl Jobs {
             return None;
         }
         let is_shared = job.unresolved.is_none() && !interned.has_own_pool(job.parent.as_deref());
-        let pool = is_shared.then(|| pool_name_of(job, interned));
+        let pool = is_shared.then(|| self.pool_name(number, job, interned));
         let labels = Labels::new([
             interned.spec.event.as_deref(),
             pool.as_deref(),

@@ -4,7 +4,7 @@ use crate::collections::digest::hash_of;
 use crate::model::id::ID_BYTES_MAX;
 use crate::model::job::{JobNumber, State};
 use crate::model::outcome::Refusal;
-use crate::model::retention::Tier;
+use crate::model::retention::{CHOSEN_ID_S, Tier};
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
 use crate::model::validation::truncate;
@@ -53,17 +53,20 @@ impl Jobs {
             .filter(|row| self.holds_id(*row, header.now(), header))
     }
 
-    /// Whether the row still reserves its id. A failure or a result of an event may be kept beyond
-    /// `retention_s`, but its id is free from then on (S98).
+    /// Whether the row still reserves its id. A job may be kept beyond `retention_s`, but its id is free from
+    /// then on, unless its sender chose it (S98, S220).
     pub(crate) fn holds_id(&self, row: JobNumber, at: Instant, header: &Header) -> bool {
         let Some(job) = self.job_behind(row).and(self.get(row)) else {
             return false;
         };
         let retention_s = u64::from(header.settings.retention_s);
         let is_old = matches!(&job.state, State::Ended(end) if end.at.plus_s(retention_s) <= at);
-        !(is_old
-            && header.features().retains_failures()
-            && self.tier_of(row, job) != Tier::Ordinary)
+        if !(is_old && header.features().retains_failures()) {
+            return true;
+        }
+        let class = self.retention_class(row, job);
+        class.tier == Tier::Ordinary
+            || (class.has_chosen_id && at < job.launched_at.plus_s(CHOSEN_ID_S))
     }
 
     /// The job to report for a launch whose id this row holds.

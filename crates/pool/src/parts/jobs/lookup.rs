@@ -3,19 +3,21 @@
 use crate::collections::digest::hash_of;
 use crate::collections::violations::Required;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::interned_spec::InternedSpec;
+use crate::model::command::Executor;
+use crate::model::interned_spec::{InternedSpec, pool_name, pool_parent};
 use crate::model::job::State;
 use crate::model::job::{Job, JobNumber, SpecNumber};
 use crate::model::job_spec::JobSpec;
 use crate::model::quota::LaunchOptions;
 use crate::model::rerun::JobLink;
-use crate::model::retention::Tier;
+use crate::model::retention::{JobResult, RetentionClass, Tier};
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use crate::parts::jobs::Jobs;
 use crate::parts::jobs::index::interner::Interner;
 use crate::parts::jobs::index::members::Members;
 use crate::parts::jobs::index::states::StateIndex;
+use alloc::borrow::Cow;
 use alloc::sync::Arc;
 
 impl Jobs {
@@ -92,12 +94,30 @@ impl Jobs {
         Some(JobLink::new(job, Arc::clone(&self.get(job)?.id)))
     }
 
-    pub(super) fn tier_of(&self, number: JobNumber, job: &Job) -> Tier {
+    /// The name of a job's pool (S9).
+    pub(crate) fn pool_name<'a>(
+        &self,
+        number: JobNumber,
+        job: &Job,
+        interned: &'a InternedSpec,
+    ) -> Cow<'a, str> {
+        let parent = pool_parent(job.parent.as_deref(), self.attributes(number));
+        pool_name(interned, parent, &job.id)
+    }
+
+    pub(super) fn retention_class(&self, number: JobNumber, job: &Job) -> RetentionClass {
         let is_kept = self.references_to(number) > 0;
-        let interned = self.interner.get(job.terms);
-        interned.required().map_or(Tier::Ordinary, |interned| {
-            Tier::of(job, &interned.spec, is_kept)
-        })
+        let spec = self.interner.get(job.terms).required().map(|it| &*it.spec);
+        // Neither a permit's ID nor that of a rejected job stands for work that must not be repeated (S220).
+        let has_chosen_id = spec.is_some_and(|spec| spec.executor != Executor::Caller)
+            && self.attributes(number).contains(&Attribute::ChosenId)
+            && JobResult::of(job) != Some(JobResult::Rejected);
+        RetentionClass {
+            tier: spec.map_or(Tier::Ordinary, |it| {
+                Tier::of(job, it, is_kept, has_chosen_id)
+            }),
+            has_chosen_id,
+        }
     }
 
     /// The costs and tenant that a job was launched with.

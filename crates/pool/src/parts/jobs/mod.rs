@@ -175,7 +175,7 @@ impl Jobs {
             if let State::Ended(end) = &job.state {
                 let is_listed = self
                     .finished
-                    .tier(self.tier_of(number, job))
+                    .class(self.retention_class(number, job))
                     .contains(&(end.at, number));
                 if !is_listed || job.pool.is_some() {
                     return Err(format!("{} is not indexed as finished", job.id));

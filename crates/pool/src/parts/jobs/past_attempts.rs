@@ -3,6 +3,7 @@
 use alloc::sync::Arc;
 
 use crate::model::attribute::Attribute;
+use crate::model::format::Features;
 use crate::model::job::{
     FAILED_SERVERS_MAX, INTERRUPTIONS_MAX, JobNumber, Note, PastAttempts, State,
 };
@@ -18,10 +19,9 @@ impl Jobs {
 
     /// Makes the attempt of an active job its last.
     pub(crate) fn decline_retry(&mut self, number: JobNumber, now: Instant) {
-        if matches!(
-            self.get(number).map(|job| &job.state),
-            Some(State::Active(_))
-        ) {
+        let state = self.get(number).map(|job| &job.state);
+        let has_declined = self.attributes(number).contains(&Attribute::NoRetry);
+        if matches!(state, Some(State::Active(_))) && !has_declined {
             self.add_attribute(number, Attribute::NoRetry);
             self.log(number, Note::RetryDeclined, now);
         }
@@ -42,15 +42,25 @@ impl Jobs {
     }
 
     /// Counts an interruption of an active job that was not told to stop. Returns whether it may be requeued.
-    pub(crate) fn count_interruption(&mut self, number: JobNumber) -> bool {
-        let state = self.get(number).map(|job| &job.state);
+    pub(crate) fn count_interruption(&mut self, number: JobNumber, features: Features) -> bool {
+        let Some(job) = self.get(number) else {
+            return false;
+        };
+        // A retry limit of 0 says that the job must not run twice (S217).
+        let runs_once = features.requeues_after_killed_drain()
+            && self
+                .interned(job)
+                .rules
+                .retry
+                .is_some_and(|it| it.amount == 0);
         let mut past = self
             .tables
             .past_attempts
             .get(&number)
             .cloned()
             .unwrap_or_default();
-        let may_requeue = matches!(state, Some(State::Active(it)) if it.stop.is_none())
+        let may_requeue = matches!(&job.state, State::Active(it) if it.stop.is_none())
+            && !runs_once
             && !self.is_last_attempt(number)
             && past.interruptions < INTERRUPTIONS_MAX;
         if may_requeue {

@@ -7,7 +7,9 @@ use crate::model::job::{JobNumber, SpecNumber, State};
 use crate::model::limits::{DURATION_S_MAX, within};
 use crate::model::memory::{GRACE_BYTES_MAX, GRACE_S};
 use crate::model::outcome::{Outcome, Refusal};
-use crate::model::retention::{FAILED_RETENTION_S_DEFAULT, SWEPT_PER_ENTRY_MAX, Tier};
+use crate::model::retention::{
+    CHOSEN_ID_S, FAILED_RETENTION_S_DEFAULT, RetentionClass, SWEPT_PER_ENTRY_MAX, Tier,
+};
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
 use crate::parts::jobs::index::finished::Ending;
@@ -49,15 +51,20 @@ impl Jobs {
 
     fn first_to_expire(&self, header: &Header) -> Option<(Instant, JobNumber)> {
         let ordinary_s = u64::from(header.settings.retention_s);
-        let expiry = |tier: Tier| {
-            let (ended, number) = self.finished.oldest(&[tier])?;
-            let kept_s = match tier {
-                Tier::Ordinary => ordinary_s,
+        let expiry = |class: RetentionClass| {
+            let jobs = Some(self.finished.class(class)).filter(|jobs| !jobs.is_empty())?;
+            let (ended, number) = *jobs.first()?;
+            let mut kept_s = match class.tier {
+                Tier::Ordinary | Tier::ChosenId => ordinary_s,
                 _ => ordinary_s.max(self.failed_retention_s(header.features()).unwrap_or(0)),
             };
+            if class.has_chosen_id {
+                kept_s = kept_s.max(CHOSEN_ID_S);
+            }
             Some((ended, ended.plus_s(kept_s), number))
         };
-        let expiries = Tier::ALL.into_iter().filter_map(expiry);
+        let classes = Tier::ALL.into_iter().flat_map(RetentionClass::of_tier);
+        let expiries = classes.filter_map(expiry);
         let (ended, at, number) = expiries.min_by_key(|(_, at, number)| (*at, *number))?;
         (ended > Instant::EPOCH).then_some((at, number))
     }
@@ -75,11 +82,11 @@ impl Jobs {
         if !header.features().retains_failures() {
             return finished.oldest(&Tier::ALL);
         }
-        let count = |tier: Tier| finished.tier(tier).len();
-        let is_majority = |tier: Tier| count(tier) * 2 > finished.len();
-        let mut order = [&[Tier::Ordinary, Tier::Dropped][..], &[Tier::Result]];
+        let is_majority = |tiers: &[Tier]| finished.count(tiers) * 2 > finished.len();
+        let long_lived = &[Tier::Result, Tier::ChosenId];
+        let mut order = [&[Tier::Ordinary, Tier::Dropped], long_lived];
         // The results of thousands of events would otherwise cut every other job's retention to a minute.
-        if is_majority(Tier::Result) {
+        if is_majority(long_lived) {
             order.reverse();
         }
         let mut others = order.into_iter().filter_map(|tiers| finished.oldest(tiers));
@@ -89,12 +96,12 @@ impl Jobs {
         let Some(failure) = finished.oldest(&[Tier::Failure]) else {
             return finished.oldest(&Tier::ALL);
         };
-        if count(Tier::Dropped) > finished.len() / DROPPED_SHARE + 1 {
+        if finished.count(&[Tier::Dropped]) > finished.len() / DROPPED_SHARE + 1 {
             finished.oldest(&[Tier::Dropped])
-        } else if is_past_grace(failure, header) || is_majority(Tier::Failure) {
+        } else if is_past_grace(failure, header) || is_majority(&[Tier::Failure]) {
             Some(failure)
         } else {
-            finished.oldest(&[Tier::Ordinary, Tier::Dropped, Tier::Result])
+            finished.oldest(&[Tier::Ordinary, Tier::Dropped, Tier::Result, Tier::ChosenId])
         }
     }
 
@@ -120,13 +127,13 @@ impl Jobs {
             && let State::Ended(end) = &job.state
             && let Some(interned) = self.interner.get(job.terms).required()
         {
-            let (tier, ending) = (self.tier_of(number, job), (end.at, number));
+            let (class, ending) = (self.retention_class(number, job), (end.at, number));
             if is_listed {
-                self.finished.insert(tier, ending);
-                self.finished_groups.insert(&interned.group, tier, ending);
+                self.finished.insert(class, ending);
+                self.finished_groups.insert(&interned.group, class, ending);
             } else {
-                self.finished.remove(tier, ending);
-                self.finished_groups.remove(&interned.group, tier, ending);
+                self.finished.remove(class, ending);
+                self.finished_groups.remove(&interned.group, class, ending);
             }
         }
     }

@@ -16,4 +16,8 @@ tables! {
     grants: Table<u64, Grants> as BatchGrants(number, grants),
         write |number, row| (*number, Cow::Borrowed(row)),
         read (number, grants.into_owned());
+
+    chosen: PagedTable<u64, Receipt> as ChosenReceipt(number, receipt),
+        write |number, receipt| (*number, *receipt),
+        read (number, receipt);
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::model::memory::BUDGET_BYTES_DEFAULT;
 use crate::parts::fixtures::{header, reloaded, second};
+use alloc::vec::Vec;
 
 fn receipts(rows: &[(&str, Option<&str>, u64)]) -> Receipts {
     let mut receipts = Receipts::default();
@@ -15,6 +16,7 @@ fn receipts(rows: &[(&str, Option<&str>, u64)]) -> Receipts {
                 quota: *quota,
                 at: second(0),
             },
+            IdKind::Ordinary,
             None,
         );
     }
@@ -30,7 +32,7 @@ fn owners_have_their_own_ids() {
         ("a", Some("blue"), 2),
         ("b", None, 3),
     ]);
-    let quota = |id, owner| Some(receipts.find(ReceiptKey::new(id, owner))?.quota);
+    let quota = |id, owner| Some(receipts.find(ReceiptKey::new(id, owner))?.0.quota);
     assert_eq!(quota("a", Some("blue")), Some(2));
     assert_eq!(quota("a", Some("green")), None);
     assert_eq!(quota("a", None), Some(1));

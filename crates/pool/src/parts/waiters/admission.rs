@@ -65,22 +65,20 @@ impl WaitersView<'_> {
                 .or_else(|| behind().map(|_| self.gates.blocked_at(job, Gate::Server)))
         };
         let features = self.gates.header.features();
-        let own_queue = job.interned.queue_limit(features);
         let is_at_wait = |blocked: Blocked| match blocked.gate {
             Gate::Server => job.interned.waits_for_server(features),
             gate => self.gates.mode_at(job, gate) == Some(Mode::Wait),
         };
         // The rate may be open for this job but not for a costlier head in front of it, so `wait`
         // mode at the head's gate counts too (S64).
-        let chooses_to_wait = own_queue.is_some()
-            || job.interned.names_quota
+        let chooses_to_wait = job.interned.has_queue(features)
             || job.is_triggered
             || self.gates.pause_for(job).is_some()
             || blocked.or_else(&mut head_blocker).is_some_and(is_at_wait);
-        let has_queue = self
+        let quotas_have_queues = self
             .queue_levels(job)
             .all(|level| level.stored.quota.queue > 0);
-        if !(chooses_to_wait && has_queue && job.may_wait) {
+        if !(chooses_to_wait && quotas_have_queues && job.may_wait) {
             let blocked = blocked.or_else(head_blocker);
             let reason = blocked.map_or(Reason::ConcurrencyLimited, Blocked::reason);
             return if job.may_wait {

@@ -1,10 +1,14 @@
 //! The gate, workers and results of events, pauses, changes to single jobs, schedules,
-//! notifications and workflows (S182–S213).
+//! notifications and workflows (S182–S220).
 
+mod chosen_ids;
 mod counts;
+mod dedicated;
+mod default_queue;
 mod gates;
 mod holds;
 mod kept_jobs;
+mod killed_drains;
 mod last_attempts;
 mod laws;
 mod nesting;
@@ -15,6 +19,7 @@ mod promotion;
 mod replacement;
 mod results;
 mod schedules;
+mod step_pools;
 mod workers;
 mod workflow_laws;
 pub(crate) mod workflows;

@@ -77,7 +77,9 @@ impl Model {
                 {
                     return self.register(&server.id, command, attributes);
                 }
-                Command::PutServer { .. } => return self.non_job_command(command, attributes),
+                Command::PutServer { .. } | Command::ServerDraining(_) => {
+                    return self.non_job_command(command, attributes);
+                }
                 Command::Completed {
                     job,
                     attempt,

@@ -22,6 +22,8 @@ impl Model {
         command: &Command,
         attributes: &[Attribute],
     ) -> Response {
+        let creates_event =
+            matches!(command, Command::PutEvent { event, .. } if self.event(&event.id).is_none());
         let response = match command {
             Command::PutEvent { event, if_revision } => {
                 let category = event.category.as_deref();
@@ -107,10 +109,15 @@ impl Model {
                 self.acknowledge(command)
             }
             Command::RaiseFormat { .. } => self.raise_format(command),
-            other => self.presence_command(other),
+            Command::ReleaseEvent { event } if self.event(event).is_none() => {
+                Response::Refused("event_missing")
+            }
+            Command::ReleaseEvent { .. } => Response::Done,
+            other => self.presence_command(other, attributes),
         };
         if !matches!(response, Response::Refused(_)) {
             self.store_controls(command, attributes);
+            self.store_dedication(command, creates_event);
         }
         self.schedule();
         response
@@ -163,7 +170,7 @@ impl Model {
     }
 
     /// Commands that change whether a server takes jobs.
-    fn presence_command(&mut self, command: &Command) -> Response {
+    fn presence_command(&mut self, command: &Command, attributes: &[Attribute]) -> Response {
         match command {
             Command::ServerSeen(holder) => self.worker_command(holder, true, Model::seen),
             Command::ServerOffline(holder) => {
@@ -188,6 +195,11 @@ impl Model {
             },
             Command::ServerDraining(holder) => {
                 self.worker_command(holder, false, |model, holder| {
+                    if attributes.contains(&Attribute::RequeueIfLost) {
+                        model
+                            .facts
+                            .push(Fact::RequeueIfLost(holder.server.clone(), true));
+                    }
                     model.push(Fact::Draining(holder.server.clone()));
                     model.release_server(&holder.server, false);
                 })
@@ -272,25 +284,38 @@ impl Model {
     fn seen(&mut self, holder: &Holder) {
         let last = self.server(&holder.server);
         let last = last.and_then(|server| server.incarnations.last().map(|it| (*it).to_string()));
-        if last.is_some_and(|last| *last != *holder.incarnation) {
+        let is_new = last.as_deref() != Some(&*holder.incarnation);
+        if is_new && last.is_some() {
             self.release_server(&holder.server, true);
         }
         self.push(Fact::Seen {
             server: holder.server.clone(),
             incarnation: holder.incarnation.clone(),
         });
+        for event in self.filter_of(&holder.server).to_vec() {
+            if is_new && self.names(&holder.server, &event) {
+                self.set_dedicated(&event, true);
+            }
+        }
     }
 
     /// Requeues a server's starting jobs, and aborts its active jobs if it is `lost`.
     fn release_server(&mut self, server: &str, lost: bool) {
+        let requeues = lost && self.requeues_if_lost(server);
+        if requeues {
+            self.facts.push(Fact::RequeueIfLost(server.into(), false));
+        }
         for number in self.unfinished() {
             let job = self.job(number);
             if job.server() != Some(server) {
                 continue;
             }
-            match job.phase {
+            let phase = job.phase;
+            match phase {
                 Phase::Starting => self.requeue(number, false),
-                Phase::Active if lost => self.end(number, Err(Reason::ServerLost)),
+                Phase::Active if lost && !(requeues && self.interrupt(number)) => {
+                    self.end(number, Err(Reason::ServerLost));
+                }
                 _ => {}
             }
         }

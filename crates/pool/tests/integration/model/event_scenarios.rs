@@ -5,6 +5,7 @@
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Executor};
 use fermata_pool::limits::{LimitKind, RetryLimit};
+use fermata_pool::server::EventFilters;
 use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
@@ -162,7 +163,18 @@ impl EventOperation {
             Self::Filter(choice, events) => {
                 let server = nth(model.servers(), *choice)?.definition.clone();
                 let events = Vec::from_iter(events.iter().map(|number| id("e", *number)));
-                let filter = (!events.is_empty()).then_some(Attribute::Events(events));
+                let filter = match &events[..] {
+                    [] => None,
+                    _ if !model.has_format(8) => Some(Attribute::Events(events)),
+                    [event, ..] if next.is_multiple_of(4) => {
+                        let event = event.clone();
+                        return Some(Command::ReleaseEvent { event });
+                    }
+                    _ => Some(Attribute::EventFilters(Box::new(EventFilters {
+                        admin: Vec::new(),
+                        worker: events,
+                    }))),
+                };
                 let put = Command::PutServer {
                     server,
                     if_revision,

@@ -32,6 +32,7 @@ pub(crate) struct Controls<'a> {
     maxes: BTreeMap<&'a str, Option<u32>>,
     pauses: BTreeMap<&'a str, Option<&'a Pause>>,
     filters: BTreeMap<&'a str, &'a [Box<str>]>,
+    dedicated: BTreeMap<&'a str, bool>,
 }
 
 impl<'a> Controls<'a> {
@@ -40,14 +41,15 @@ impl<'a> Controls<'a> {
             Fact::EventMax(event, max) => _ = self.maxes.insert(event, *max),
             Fact::Pause(scope, pause) => _ = self.pauses.insert(scope, pause.as_ref()),
             Fact::Filter(server, events) => _ = self.filters.insert(server, events),
+            Fact::Dedicated(event, is) => _ = self.dedicated.insert(event, *is),
             _ => {}
         }
     }
 
-    /// Whether a job's event has a `max`, a pause and a dedicated server.
-    fn of(&self, job: &Job<'_>) -> [bool; 3] {
+    /// Whether a job's event has a `max`, a pause and a dedicated server, and whether it is dedicated.
+    fn of(&self, job: &Job<'_>) -> [bool; 4] {
         let Some(event) = job.plan.event.as_deref() else {
-            return [false; 3];
+            return [false; 4];
         };
         let is_paused = |(scope, pause): (&&str, &Option<&Pause>)| {
             pause.is_some() && scope.strip_prefix("event:") == Some(event)
@@ -57,12 +59,14 @@ impl<'a> Controls<'a> {
             self.maxes.get(event).is_some_and(Option::is_some),
             self.pauses.iter().any(is_paused),
             filtered.any(|listed| **listed == *event),
+            self.dedicated.get(event) == Some(&true),
         ]
     }
 
     pub(crate) fn mark(&self, job: &mut Job<'_>) {
-        let [has_max, is_paused, has_dedicated] = self.of(job);
-        (job.has_event_gate, job.has_dedicated) = (has_max || is_paused, has_dedicated);
+        let [has_max, is_paused, has_server, is_dedicated] = self.of(job);
+        job.has_event_gate = has_max || is_paused;
+        job.has_dedicated = has_server || is_dedicated;
     }
 }
 
@@ -132,7 +136,54 @@ impl Model {
     pub(crate) fn may_run(&self, job: &Job<'_>, server: &ServerDefinition) -> bool {
         let filter = self.filter_of(&server.id);
         let is_listed = || job.plan.event.iter().any(|event| filter.contains(event));
-        job.targets(server) && (filter.is_empty() || is_listed())
+        job.targets(server) && (is_listed() || (filter.is_empty() && !self.needs_filter(job)))
+    }
+
+    fn is_dedicated(&self, event: &str) -> bool {
+        self.controls().dedicated.get(event) == Some(&true)
+    }
+
+    /// Whether only the servers that list the job's event may run it (S218).
+    pub(crate) fn needs_filter(&self, job: &Job<'_>) -> bool {
+        job.has_dedicated
+            && job.plan.targets.is_empty()
+            && job.plan.event.iter().any(|it| self.is_dedicated(it))
+    }
+
+    /// Whether a worker that has been seen names an event that exists (S218).
+    pub(crate) fn names(&self, server: &str, event: &str) -> bool {
+        let is_workers = self.facts.iter().rev().find_map(|fact| match fact {
+            Fact::FilteredByWorker(of, is) if **of == *server => Some(*is),
+            _ => None,
+        });
+        is_workers == Some(true)
+            && self.filter_of(server).iter().any(|it| **it == *event)
+            && self.event(event).is_some()
+            && self
+                .server(server)
+                .is_some_and(|it| !it.incarnations.is_empty())
+    }
+
+    pub(crate) fn set_dedicated(&mut self, event: &str, is_dedicated: bool) {
+        if self.is_dedicated(event) != is_dedicated {
+            self.control(Fact::Dedicated(event.into(), is_dedicated));
+        }
+    }
+
+    pub(crate) fn store_dedication(&mut self, command: &Command, creates_event: bool) {
+        match command {
+            Command::PutEvent { event, .. } if creates_event => {
+                let servers = self.servers();
+                let is_named = servers
+                    .iter()
+                    .any(|it| self.names(&it.definition.id, &event.id));
+                self.set_dedicated(&event.id, is_named);
+            }
+            Command::DeleteEvent { event, .. } | Command::ReleaseEvent { event } => {
+                self.set_dedicated(event, false);
+            }
+            _ => {}
+        }
     }
 
     /// Records a fact of [`Controls`]. A head whose event gains or loses one of them is due.
@@ -171,7 +222,13 @@ impl Model {
         if let Command::DeleteEvent { event, .. } = command {
             self.wake_paused_heads(event);
         }
-        let events = find_attribute!(attributes, Events).map_or(&[][..], |it| it);
+        let of_worker = find_attribute!(attributes, EventFilters).map(|it| &it.worker);
+        let events = of_worker.or(find_attribute!(attributes, Events));
+        let events = events.map_or(&[][..], |it| it);
+        if let Some(server) = server.filter(|_| self.has_format(8)) {
+            let fact = Fact::FilteredByWorker(server.into(), of_worker.is_some());
+            self.facts.push(fact);
+        }
         if let Some(server) = server.filter(|server| self.filter_of(server) != events) {
             self.control(Fact::Filter(server.into(), events.to_vec()));
         }

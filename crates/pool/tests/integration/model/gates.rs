@@ -431,6 +431,7 @@ impl Model {
         let own_max = own_max.map(u64::from);
         let waits = own_max.is_some()
             || job_spec::quota_name(limits).is_some()
+            || self.waits_by_default(job)
             || self.is_paused(job)
             || job.is_triggered()
             || blocked().mode == Some(Mode::Wait)

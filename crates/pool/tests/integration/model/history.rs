@@ -184,6 +184,12 @@ pub(crate) enum Fact {
     RequeuedByThrottle(Number),
     /// A job was requeued by an interruption (S75).
     Interrupted(Number),
+    /// Whether a server's active jobs are requeued if its worker is lost (S217).
+    RequeueIfLost(Box<str>, bool),
+    /// Whether an event is dedicated (S218).
+    Dedicated(Box<str>, bool),
+    /// Whether a server's worker chose its filter (S205).
+    FilteredByWorker(Box<str>, bool),
     /// A job's active attempt failed on this server, and is retried (S76).
     FailedOn(Number, Box<str>),
     /// A job's last attempt waits for another server, at most until `due` (S204).
@@ -645,7 +651,9 @@ impl Model {
                     (jobs[*job].phase, jobs[*job].in_queue) = (Phase::Ended(*result), false);
                     jobs[*job].ended_at = now;
                 }
-                Fact::EventMax(..) | Fact::Pause(..) | Fact::Filter(..) => controls.note(fact),
+                Fact::EventMax(..) | Fact::Pause(..) | Fact::Filter(..) | Fact::Dedicated(..) => {
+                    controls.note(fact)
+                }
                 other => note_change(&mut jobs, other, now),
             }
         }

@@ -266,6 +266,7 @@ impl Model {
             && !job.was_requeued
             && !job.is_triggered()
             && !waits_for_server(job)
+            && !self.waits_by_default(job)
             && job_spec::quota_name(limits).is_none()
             && job_spec::non_zero_queue(limits).is_none()
     }
@@ -518,7 +519,8 @@ impl Model {
             // The servers that are dedicated to its event count as other targets (S184).
             let event = job.plan.event.clone().filter(|_| job.has_dedicated);
             let dedicated = targets.iter().map(|name| (event.clone(), name.clone()));
-            Vec::from_iter(dedicated.chain(targets.iter().map(|name| (None, name.clone()))))
+            let shared = targets.iter().filter(|_| !self.needs_filter(job));
+            Vec::from_iter(dedicated.chain(shared.map(|name| (None, name.clone()))))
         };
         let is_offered = |head: &Head| {
             let job = &jobs[head.job];
@@ -560,5 +562,14 @@ impl Model {
             Fact::Contended(Gate::Server),
             Fact::Cleared(job, Gate::Server),
         ]);
+    }
+}
+
+impl Model {
+    /// Whether a job waits at any gate although it has no `queue` limit (S216).
+    pub(crate) fn waits_by_default(&self, job: &Job<'_>) -> bool {
+        let mut limits = job.limits.expect("resolved").iter();
+        self.has_format(8)
+            && !limits.any(|it| matches!(it.kind, LimitKind::Job(_) | LimitKind::Queue(_)))
     }
 }

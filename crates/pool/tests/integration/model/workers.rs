@@ -19,21 +19,42 @@ impl Model {
     /// Ends an active attempt that no throttle requeues (S75).
     pub(crate) fn end_attempt(&mut self, number: Number, code: i32, is_interrupted: bool) {
         if !is_interrupted {
-            return self.end(number, Ok(code));
+            self.end(number, Ok(code));
+        } else if !self.interrupt(number) {
+            self.end(number, Ok(if code == 0 { 75 } else { code }));
         }
+    }
+
+    /// Requeues an active job if it may run again (S75, S217).
+    pub(crate) fn interrupt(&mut self, number: Number) -> bool {
         let is_own = |fact: &&Fact| matches!(fact, Fact::Interrupted(job) if *job == number);
         let job = self.job(number);
+        let retry = job.limits.and_then(job_spec::retry);
         if job.stop.is_some()
             || job.is_last_attempt
+            || (self.has_format(8) && retry.is_some_and(|it| it.amount == 0))
             || self.facts.iter().filter(is_own).count() == 10
         {
-            return self.end(number, Ok(if code == 0 { 75 } else { code }));
+            return false;
         }
         self.push(Fact::Interrupted(number));
         self.push(Fact::Requeued {
             job: number,
             timeout: false,
         });
+        true
+    }
+
+    /// Whether a server's worker has asked for that since it was last lost (S217).
+    pub(crate) fn requeues_if_lost(&self, server: &str) -> bool {
+        let last = self.facts.iter().rev().find_map(|fact| match fact {
+            Fact::RequeueIfLost(of, requeues) if **of == *server => Some(*requeues),
+            Fact::Configured(Command::DeleteServer { server: of, .. }) if **of == *server => {
+                Some(false)
+            }
+            _ => None,
+        });
+        last.unwrap_or(false)
     }
 
     /// Records the server of a job that is about to be retried (S76).
@@ -225,6 +246,9 @@ pub(crate) fn add_attributes(commands: &mut [Command], mut format: u32, position
                 if format >= 4 && place % 5 == 1 =>
             {
                 exhausted_vendor()
+            }
+            Command::ServerDraining(_) if format >= 8 && !place.is_multiple_of(4) => {
+                Attribute::RequeueIfLost
             }
             Command::PutServer { .. } if !place.is_multiple_of(4) => Attribute::SelfRegistered,
             Command::Completed { .. } | Command::CompletedWithReport { .. }

@@ -202,6 +202,8 @@ fn ordinal(command: &Command) -> usize {
         Command::Fire(_) => 65,
         Command::Notify(_) => 66,
         Command::Step(_) => 67,
+        Command::DeclineRetry { .. } => 68,
+        Command::ReleaseEvent { .. } => 69,
     }
 }
 

@@ -79,21 +79,19 @@ pub(crate) async fn batch(
     // Reading the body drops the request, but the body must stay counted while it is in memory.
     let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();
     let origin = request.extensions().get::<Actor>().cloned();
+    let has_generated_ids = extract::prefers_generated_ids(request.headers());
     let items = parse_items(&parser, &extract::body(request).await?)?;
     // Leave half of the time for the commit.
     let until = Instant::now() + deadline.left() / 2;
     let bytes = app.replica.read(|pool| params_bytes(pool, &items));
     let reservation = app.capacity.reserve_response(bytes, until).await?;
     let mut output = Output::new(app, principal.visibility(), form, items.len());
-    run(
-        app,
-        principal,
-        origin.as_ref(),
-        deadline,
-        items,
-        &mut output,
-    )
-    .await?;
+    let new_runner = |bytes| {
+        let mut runner = Runner::new(app, principal, deadline, bytes);
+        (runner.origin, runner.has_generated_ids) = (origin.as_ref(), has_generated_ids);
+        runner
+    };
+    run(new_runner, deadline, items, &mut output).await?;
     reservation.attach(output.into_response()).await
 }
 
@@ -124,10 +122,8 @@ fn parse_items(parser: &Parser<'_>, body: &[u8]) -> Result<Vec<Item>, ProblemDet
 
 /// Fails if the key is revoked meanwhile. Without a leader, it fails only if no item had an effect, so that
 /// leader forwarding may retry the whole batch.
-async fn run(
-    app: &AppState,
-    principal: &Principal,
-    origin: Option<&Actor>,
+async fn run<'a>(
+    new_runner: impl Fn(usize) -> Runner<'a>,
     deadline: Deadline,
     items: Vec<Item>,
     output: &mut Output<'_>,
@@ -147,8 +143,7 @@ async fn run(
                 operation => operation,
             });
         }
-        let mut runner = Runner::new(app, principal, deadline, bytes);
-        runner.origin = origin;
+        let mut runner = new_runner(bytes);
         let replies = runner.run(operations).await;
         has_effect |= runner.has_effect;
         let fails_batch = |error: &&ApiError| {

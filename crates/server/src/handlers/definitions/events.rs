@@ -1,8 +1,9 @@
 //! `/v1/events`: the definitions from which jobs are launched, with their limits.
 
 use axum::Extension;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::response::Response;
+use fermata_api::decode::parse;
 use fermata_api::events::{EventDefinition, EventQuery, EventsQuery};
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, PageQuery};
@@ -13,13 +14,14 @@ use fermata_pool::query::Stored;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::EventTriggers;
 use http::{HeaderMap, StatusCode};
+use serde::Deserialize;
 
 use crate::convert::visibility::{Visibility, select};
 use crate::convert::{event_condition, event_status, from_api, rejections, to_api, triggers};
 use crate::handlers::revisions::{Resource, with_etag};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
-use crate::protocol::extract::{Id, Json, Query};
+use crate::protocol::extract::{self, EmptyBody, Id, OptionalJson, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json, no_content};
 use crate::state::AppState;
@@ -34,8 +36,9 @@ pub(crate) async fn put(
     Id(id): Id,
     Query(query): Query<EventQuery>,
     headers: HeaderMap,
-    Json(body): Json<EventDefinition>,
+    request: Request,
 ) -> Result<Response, ApiError> {
+    let body = definition(&app, &id, &extract::body(request).await?)?;
     let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
     app.check_params(body.params.as_ref())?;
@@ -58,6 +61,22 @@ pub(crate) async fn put(
     event.warnings = warnings_of(&app, &id);
     event.warnings.extend(of_backlog);
     Ok(with_etag(&event, event.revision))
+}
+
+/// Parses the body of a `PUT`. One that omits `enabled` keeps the stored value, so that a deploy does not
+/// undo what an operator has disabled.
+fn definition(app: &AppState, id: &str, json: &[u8]) -> Result<EventDefinition, ApiError> {
+    #[derive(Deserialize)]
+    struct Switch {
+        enabled: Option<bool>,
+    }
+
+    let mut event: EventDefinition = parse(json)?;
+    if parse::<Switch>(json)?.enabled.is_none() {
+        let stored = |pool: &Pool| pool.event(id).map(|it| it.definition.enabled);
+        event.enabled = app.replica.read(stored).unwrap_or(true);
+    }
+    Ok(event)
 }
 
 fn warnings_of(app: &AppState, id: &str) -> Vec<String> {
@@ -137,6 +156,19 @@ pub(crate) async fn delete(
     let if_revision = expected.revision;
     let command = Command::DeleteEvent { event, if_revision };
     app.edit(actor, deadline, expected, command).await?;
+    Ok(no_content())
+}
+
+pub(crate) async fn release(
+    State(app): State<AppState>,
+    Extension(deadline): Extension<Deadline>,
+    actor: Actor,
+    Id(event): Id,
+    Query(CallQuery { .. }): Query<CallQuery>,
+    OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
+) -> Result<Response, ApiError> {
+    app.propose_by(actor, deadline, Command::ReleaseEvent { event })
+        .await?;
     Ok(no_content())
 }
 

@@ -24,6 +24,7 @@ use http::HeaderMap;
 use super::list::TakeColumns;
 use crate::convert::from_api::invalid;
 use crate::convert::{takes, to_api};
+use crate::handlers::jobs::launch::response::Form;
 use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step, Unverified};
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
@@ -66,7 +67,10 @@ pub(crate) async fn charge(
 ) -> Result<Response, ApiError> {
     let key = extract::idempotency_key(&headers)?;
     let charge = QuotaRequest::charge(&app, &principal, &name, body, key);
-    app.run_alone(&principal, deadline, Operation::UseQuota(charge))
+    let mut runner = Runner::new(&app, &principal, deadline, 0);
+    runner.has_generated_ids = extract::prefers_generated_ids(&headers);
+    runner
+        .run_alone(Operation::UseQuota(charge), Form::Full)
         .await
 }
 
@@ -291,6 +295,9 @@ impl Runner<'_> {
 
     fn propose_use(&self, parsed: QuotaRequest, shared: Arc<SharedUse>) -> Step {
         let mut attributes = self.id_attributes(&parsed);
+        if parsed.request.is_charge && parsed.is_derived {
+            attributes.extend(self.chosen_id());
+        }
         attributes.extend(parsed.count.map(Attribute::Takes));
         attributes.extend(parsed.usage_id.map(|id| Attribute::UsageId(id.into())));
         attributes.extend(parsed.if_known.then_some(Attribute::IfKnown));

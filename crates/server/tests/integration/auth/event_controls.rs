@@ -103,3 +103,29 @@ async fn worker_key_keeps_the_filter_of_an_admin() {
         assert_eq!(edited["events"], json!([events]));
     }
 }
+
+#[tokio::test]
+async fn isolated_worker_dedicates_only_its_teams_events() {
+    let node = secured().await;
+    for (event, body) in [("ours", json!({"owner": "team"})), ("theirs", json!({}))] {
+        node.expect(200, ROOT, &format!("PUT /v1/events/{event}"), body)
+            .await;
+    }
+    let isolated = json!({"role": "worker", "read": "own", "owner": "team"});
+    let worker = node.create_key("w", isolated).await;
+    let server = json!({"events": ["ours", "theirs", "later"]});
+    node.expect(200, &worker, "PUT /v1/servers/s1", server)
+        .await;
+    let poll = json!({"incarnation": 1, "wait_ms": 0});
+    node.expect(200, &worker, "POST /v1/servers/s1/poll", poll)
+        .await;
+    node.expect(200, ROOT, "PUT /v1/events/later", json!({}))
+        .await;
+    for (event, is_dedicated) in [("ours", true), ("theirs", false), ("later", false)] {
+        let request = format!("GET /v1/events/{event}?status=true");
+        let shown = node.expect(200, ROOT, &request, json!({})).await;
+        assert_eq!(shown.get("dedicated").is_some(), is_dedicated, "{event}");
+    }
+    node.expect(403, &worker, "POST /v1/events/ours/release", json!({}))
+        .await;
+}

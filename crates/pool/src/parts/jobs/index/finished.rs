@@ -3,8 +3,7 @@
 use crate::collections::sorted::SortedMap;
 use crate::collections::sorted::SortedSet;
 use crate::model::job::JobNumber;
-use crate::model::retention::RetentionGroup;
-use crate::model::retention::Tier;
+use crate::model::retention::{RetentionClass, RetentionGroup, Tier};
 use crate::model::time::Instant;
 use core::cmp::Reverse;
 
@@ -12,30 +11,41 @@ use core::cmp::Reverse;
 pub(crate) type Ending = (Instant, JobNumber);
 
 #[derive(Debug, Default)]
-pub(crate) struct Finished([SortedSet<Ending>; Tier::ALL.len()]);
+pub(crate) struct Finished([[SortedSet<Ending>; 2]; Tier::ALL.len()]);
 
 impl Finished {
     pub(crate) fn len(&self) -> usize {
-        self.0.iter().map(SortedSet::len).sum()
+        self.count(&Tier::ALL)
     }
 
-    pub(crate) fn tier(&self, tier: Tier) -> &SortedSet<Ending> {
-        &self.0[tier as usize]
+    pub(crate) fn class(&self, class: RetentionClass) -> &SortedSet<Ending> {
+        &self.0[class.tier as usize][usize::from(class.has_chosen_id)]
+    }
+
+    fn class_mut(&mut self, class: RetentionClass) -> &mut SortedSet<Ending> {
+        &mut self.0[class.tier as usize][usize::from(class.has_chosen_id)]
+    }
+
+    fn sets<'a>(&'a self, tiers: &'a [Tier]) -> impl Iterator<Item = &'a SortedSet<Ending>> {
+        tiers.iter().flat_map(|tier| &self.0[*tier as usize])
+    }
+
+    pub(crate) fn count(&self, tiers: &[Tier]) -> usize {
+        self.sets(tiers).map(SortedSet::len).sum()
     }
 
     /// The job of these tiers that ended first.
     pub(crate) fn oldest(&self, tiers: &[Tier]) -> Option<Ending> {
-        let sets = tiers.iter().map(|tier| self.tier(*tier));
-        let used = sets.filter(|set| !set.is_empty());
+        let used = self.sets(tiers).filter(|set| !set.is_empty());
         used.filter_map(SortedSet::first).min().copied()
     }
 
-    pub(crate) fn insert(&mut self, tier: Tier, job: Ending) {
-        self.0[tier as usize].insert(job);
+    pub(crate) fn insert(&mut self, class: RetentionClass, job: Ending) {
+        self.class_mut(class).insert(job);
     }
 
-    pub(crate) fn remove(&mut self, tier: Tier, job: Ending) {
-        self.0[tier as usize].remove(&job);
+    pub(crate) fn remove(&mut self, class: RetentionClass, job: Ending) {
+        self.class_mut(class).remove(&job);
     }
 }
 
@@ -58,12 +68,12 @@ impl FinishedGroups {
         self.ranked.values().next_back()
     }
 
-    pub(crate) fn insert(&mut self, group: &RetentionGroup, tier: Tier, job: Ending) {
-        self.change(group, |finished| finished.insert(tier, job));
+    pub(crate) fn insert(&mut self, group: &RetentionGroup, class: RetentionClass, job: Ending) {
+        self.change(group, |finished| finished.insert(class, job));
     }
 
-    pub(crate) fn remove(&mut self, group: &RetentionGroup, tier: Tier, job: Ending) {
-        self.change(group, |finished| finished.remove(tier, job));
+    pub(crate) fn remove(&mut self, group: &RetentionGroup, class: RetentionClass, job: Ending) {
+        self.change(group, |finished| finished.remove(class, job));
     }
 
     fn change(&mut self, group: &RetentionGroup, change: impl FnOnce(&mut Finished)) {

@@ -65,9 +65,8 @@ impl<'a> WaitersView<'a> {
         let would_abort = features.has_lanes()
             && !job.is_requeued
             && !job.is_triggered
-            && !job.interned.names_quota
-            && !job.interned.waits_for_server(features)
-            && job.interned.queue_limit(features).is_none();
+            && !job.interned.has_queue(features)
+            && !job.interned.waits_for_server(features);
         let yields = |reserver: &Rank| {
             let head = managed.get(reserver.job);
             *reserver >= rank || head.is_some_and(|head| !head.job.is_ranked())

@@ -57,6 +57,7 @@ pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Res
     extract::is_json(&parts.headers)?;
     let mut runner = Runner::new(app, &principal, deadline, body.len());
     runner.origin = parts.extensions.get();
+    runner.has_generated_ids = extract::prefers_generated_ids(&parts.headers);
     match LaunchBody::decode(body)? {
         LaunchBody::One(request) => {
             let source = match key {

@@ -17,7 +17,10 @@ use crate::warnings::superseded::of_overlap;
 
 impl Runner<'_> {
     /// Proposes an authorized launch, with the attributes of its sender.
-    pub(super) fn launch_step(&mut self, job: NewJob, sender: &[Attribute]) -> Step {
+    pub(super) fn launch_step(&mut self, mut job: NewJob, sender: &[Attribute]) -> Step {
+        if job.may_hold_id() {
+            job.parts_mut().1.extend(self.chosen_id());
+        }
         let replaces = job.has(&Attribute::Replace);
         let joiner = || Box::new(Joiner::new(&job.submission()));
         let pending = Pending::Launch {

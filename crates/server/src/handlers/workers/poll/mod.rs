@@ -24,6 +24,7 @@
 //! - A worker that does not number its polls must have only one in flight.
 //! - Each notification scans all of the server's attempts, up to 100,000, under the replica's lock.
 
+mod drain;
 mod reports;
 mod standby;
 mod updates;
@@ -99,7 +100,10 @@ pub(crate) async fn poll(
     };
     let features = app.replica.read(Pool::features);
     let sender = |attributes: &_| app.reporter_attribute(&principal, attributes);
-    let reports = Reports::read(&poll, body.started, body.completed, features, sender)?;
+    let mut reports = Reports::read(&poll, body.started, body.completed, features, sender)?;
+    reports.drain = app
+        .replica
+        .read(|pool| drain::commands(pool, &poll, body.requeue, body.no_retry));
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);
     if poll.acknowledges_shorter_lease() && app.polls.is_newest(&poll) {

@@ -13,7 +13,7 @@ use fermata_pool::command::Command;
 use fermata_pool::format::Features;
 use fermata_pool::id::{QuotaWindow, check_scope_name, is_unit};
 use fermata_pool::job::CODE_INTERRUPTED;
-use fermata_pool::outcome::{JobStatus, Outcome};
+use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::{CODE_THROTTLED, Report};
 use fermata_replica::ServerLease;
 use tokio::time::timeout_at;
@@ -28,6 +28,8 @@ use crate::state::{AppState, unexpected};
 
 /// Confirmations and completions, each with its command.
 pub(super) struct Reports {
+    /// What the poll adds to the record of its worker's drain.
+    pub(super) drain: Vec<Command>,
     started: Vec<(AttemptRef, Command)>,
     completed: Vec<(AttemptRef, Command)>,
     /// Whether each completion is a success, or `None` if it says nothing about the worker's health.
@@ -68,6 +70,7 @@ impl Reports {
         sender: impl Fn(&[Attribute]) -> Option<Attribute>,
     ) -> Result<Self, ProblemDetails> {
         let mut reports = Self {
+            drain: Vec::new(),
             started: Vec::with_capacity(started.len()),
             completed: Vec::with_capacity(completed.len()),
             successes: Vec::with_capacity(completed.len()),
@@ -128,7 +131,7 @@ impl AppState {
         poll: &Poll,
         reports: Reports,
     ) -> Result<Renewal, ApiError> {
-        let count = reports.started.len() + reports.completed.len();
+        let count = reports.drain.len() + reports.started.len() + reports.completed.len();
         let _share = self
             .capacity
             .reserve_commands(principal, count, reports.bytes)?;
@@ -159,15 +162,12 @@ impl AppState {
                 .map(|AttemptRef { job, attempt }| self.not_ready(pool, poll.claim, job, *attempt));
             not_ready.collect()
         });
-        let draining = self
-            .starts_to_drain(poll)
-            .then(|| Command::ServerDraining(poll.holder.clone()));
-        let says_drain = draining.is_some();
+        let drain_len = reports.drain.len();
         let (started, confirmations): (Vec<_>, Vec<_>) = reports.started.into_iter().unzip();
         let (completed, ends): (Vec<_>, Vec<_>) = reports.completed.into_iter().unzip();
         let ready = confirmations.into_iter().zip(&not_ready);
         let ready = ready.filter_map(|(command, not_ready)| not_ready.is_none().then_some(command));
-        let commands: Vec<Command> = draining.into_iter().chain(ready).chain(ends).collect();
+        let commands: Vec<Command> = reports.drain.into_iter().chain(ready).chain(ends).collect();
         let late = if commands.is_empty() {
             ApiError::quorum_timeout
         } else {
@@ -183,8 +183,14 @@ impl AppState {
             results.filter_map(|(outcome, success)| success.filter(|_| is_own_result(outcome)));
         self.polls.record_results(poll, &Vec::from_iter(results));
         let mut outcomes = outcomes.into_iter();
-        if says_drain && let Some(Outcome::Refused(refusal)) = outcomes.next() {
-            return Err(rejections::refusal(refusal).into());
+        for outcome in outcomes.by_ref().take(drain_len) {
+            // An attempt that declined its retry may have ended meanwhile, which is no error.
+            if let Outcome::Refused(
+                refusal @ (Refusal::Superseded | Refusal::UnknownServer { .. }),
+            ) = outcome
+            {
+                return Err(rejections::refusal(refusal).into());
+            }
         }
         let mut result = |attempt: AttemptRef| match outcomes.next() {
             Some(outcome) => self.result(attempt, outcome),
@@ -204,15 +210,6 @@ impl AppState {
                 .map(result)
                 .collect::<Result<_, _>>()?,
         })
-    }
-
-    /// Whether the poll reports a drain that the state does not have yet.
-    fn starts_to_drain(&self, poll: &Poll) -> bool {
-        poll.draining
-            && self.replica.read(|pool| {
-                let server = pool.server(&poll.server);
-                server.is_some_and(|server| !server.draining)
-            })
     }
 
     fn result(&self, attempt: AttemptRef, outcome: Outcome) -> Result<AttemptResult, ApiError> {

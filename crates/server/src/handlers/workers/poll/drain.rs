@@ -1,0 +1,34 @@
+//! Turns what a poll says about its worker's drain into commands (S42, S217).
+
+use fermata_api::servers::AttemptRef;
+use fermata_pool::Pool;
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Command;
+
+use crate::state::polls::Poll;
+
+/// The commands for whatever the state does not have yet. A worker repeats all of it in each poll.
+pub(super) fn commands(
+    pool: &Pool,
+    poll: &Poll,
+    requeue: bool,
+    mut no_retry: Vec<AttemptRef>,
+) -> Vec<Command> {
+    let Some(server) = pool.server(&poll.server).filter(|_| poll.draining) else {
+        return Vec::new();
+    };
+    let is_supported = pool.features().requeues_after_killed_drain();
+    let asks_requeue = is_supported && requeue && !pool.requeues_if_lost(&poll.server);
+    no_retry.retain(|it| is_supported && pool.may_decline_retry(&poll.server, &it.job, it.attempt));
+    // These come first, so that no prefix of the commands requeues a job that has declined.
+    let declines = no_retry.into_iter().map(|it| Command::DeclineRetry {
+        job: it.job.into(),
+        attempt: it.attempt,
+        from: poll.holder.clone(),
+    });
+    let drain = (asks_requeue || !server.draining).then(|| {
+        let attributes = Vec::from_iter(asks_requeue.then_some(Attribute::RequeueIfLost));
+        Command::ServerDraining(poll.holder.clone()).with(attributes)
+    });
+    declines.chain(drain).collect()
+}
