@@ -12,7 +12,6 @@ PAGE = Page("handlers.md")
 def cluster(tmp_path_factory):
     """A cluster of its own, because other pages use the same event."""
     with running_cluster(tmp_path_factory.mktemp("handler-docs")) as cluster:
-        cluster.api("PUT", "/v1/servers/dev", {})
         yield cluster
 
 

@@ -294,14 +294,26 @@ def test_failure_without_both_a_signal_and_a_child_is_ordinary(each: Each, clust
     def _(case: Case):
         event = Event(case)
         worker = event.worker()
-        killed, failing = event.submit({"child": "wait"}), {"raise": "bad"}
+        killed = event.submit({"child": "wait"})
         os.kill(worker.wait_for("child", killed)["pid"], signal.SIGTERM)
         assert event.wait_for(killed)["code"] == 1
-        job = event.running(worker, **failing)
+        job = event.running(worker, **{"raise": "bad"})
         worker.process.terminate()
         worker.wait_for_log("draining 1 jobs")
         event.release()
         assert worker.exit_code() == 0 and cluster.job(job)["code"] == 1
+
+
+def test_exit_from_the_applications_signal_listener_requeues(cluster, installed):
+    """A Python worker replaces the application's handler."""
+    case = Case("typescript", installed.driver_command("typescript"), cluster)
+    with case.cleanup:
+        event = Event(case)
+        worker = event.worker(exit_on_signal=True)
+        job, declined = event.running(worker), event.running(worker, report={"retry": False})
+        worker.process.terminate()
+        assert worker.exit_code() == 0
+        assert [cluster.job(id)["state"] for id in (job, declined)] == ["queued", "complete"]
 
 
 def test_job_that_an_outage_stops_is_requeued(each: Each, cluster):

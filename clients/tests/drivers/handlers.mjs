@@ -59,6 +59,7 @@ async function handle(job) {
   await work(job, job.params).finally(() => note("end", job));
 }
 
+if (options.exit_on_signal) process.on("SIGTERM", () => process.exit(0));
 const handlers = Object.fromEntries(options.events.map((event) => [event, handle]));
 await new Fermata()
   .worker(handlers, {

@@ -45,7 +45,7 @@ def new_key(case: Case, role: str, **fields: Any) -> str:
 class Event:
     def __init__(self, case: Case, retries: int | None = None, **fields: Any) -> None:
         self.case, self.id = case, case.name()
-        limits = [{"type": "queue", "amount": 1000}, *fields.pop("limits", [])]
+        limits = list(fields.pop("limits", []))
         if retries is not None:
             limits.append({"type": "retry", "amount": retries, "duration": 0})
         case.cluster.api("PUT", f"/v1/events/{self.id}", {"limits": limits, **fields})

@@ -68,15 +68,17 @@ export class Worker {
     return new Job(this.#session, await this.#session.request(read));
   }
 
-  /** Disables the node's sample worker, which takes any job, and creates the events that are missing. */
+  /**
+   * Creates the missing events, and disables the sample worker. That would take the jobs that a test
+   * submits before this worker has named their events.
+   */
   async #prepareTestNode(): Promise<void> {
     if (!this.#session.usesTestNode) return;
     const put = (path: string, body: object) =>
       this.#session.request({ method: "PUT", path, body: JSON.stringify(body) });
     await put("/v1/servers/dev", { enabled: false });
-    const created = { limits: [{ type: "queue", amount: 10_000 }], revision: 0 };
     for (const event of this.#settings.events) {
-      await put(`/v1/events/${encodeURIComponent(event)}`, created).catch((error) => {
+      await put(`/v1/events/${encodeURIComponent(event)}`, { revision: 0 }).catch((error) => {
         if (!(error instanceof ApiError)) throw error;
       });
     }

@@ -63,8 +63,10 @@ async def _define(sender: Sender, settings: Settings, server: str) -> bool:
 
 
 async def prepare_test_node(sender: Sender, events: Iterable[str]) -> None:
-    """Disables the node's sample worker, which takes any job, and creates the events that are missing."""
+    """Creates the missing events, and disables the sample worker.
+
+    That would take the jobs that a test submits before this worker has named their events.
+    """
     await sender.send(Call("PUT", path("servers", "dev"), {"enabled": False}))
     for event in events:
-        created = {"limits": [{"type": "queue", "amount": 10_000}], "revision": 0}
-        await sender.request(Call("PUT", path("events", event), created))
+        await sender.request(Call("PUT", path("events", event), {"revision": 0}))
