@@ -1,0 +1,3 @@
+import { ask, openaiClient } from "./app.mjs";
+
+console.log(await ask(openaiClient(), "Say hello"));
