@@ -12,7 +12,7 @@ pub(crate) struct Release {
     pub(crate) newer_snapshot_error: &'static str,
 }
 
-static RELEASES: [Release; 6] = [
+static RELEASES: [Release; 7] = [
     Release {
         version: "0.1.0",
         format: 1,
@@ -51,6 +51,13 @@ static RELEASES: [Release; 6] = [
     Release {
         version: "0.6.0",
         format: 6,
+        rollback_flags: &["--hold-format"],
+        newer_log_error: "has format FORMAT",
+        newer_snapshot_error: "has format FORMAT",
+    },
+    Release {
+        version: "0.7.0",
+        format: 7,
         rollback_flags: &["--hold-format"],
         newer_log_error: "has format FORMAT",
         newer_snapshot_error: "has format FORMAT",
