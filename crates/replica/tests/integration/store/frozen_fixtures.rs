@@ -13,6 +13,7 @@ const FROZEN: &[(u32, u32)] = &[
     (4, 0x3dbe_0370),
     (5, 0xb8f0_4625),
     (6, 0x6dac_cbd6),
+    (7, 0xe55b_e1ce),
 ];
 
 fn checksum(directory: &Path) -> u32 {

@@ -41,6 +41,7 @@ mod release_0_3;
 mod release_0_4;
 mod release_0_5;
 mod release_0_6;
+mod release_0_7;
 mod released_data;
 mod snapshots;
 

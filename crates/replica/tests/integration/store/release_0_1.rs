@@ -121,7 +121,8 @@ fn replay_reaches_the_released_state_and_digest() {
 #[test]
 fn inspection_agrees_with_the_released_binary() {
     let directory = copy_release(VERSION);
-    assert_inspection(directory.path(), RELEASED_APPLIED, RELEASED_DIGEST);
+    let last = RELEASED_APPLIED;
+    assert_inspection(directory.path(), last, last, RELEASED_DIGEST);
 }
 
 #[test]

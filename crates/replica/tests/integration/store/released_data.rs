@@ -22,7 +22,7 @@ pub(super) struct Release {
     pub(super) format: u32,
     /// From `inspect.json`, the released binary's report.
     pub(super) digest: u64,
-    /// The last log index, from the same report.
+    /// The last applied log index, from the same report.
     pub(super) applied: u64,
     /// Checks what the run with the given prefix left in the state.
     pub(super) assert_scenario: fn(&Pool, &str),
@@ -60,8 +60,13 @@ impl Release {
     }
 
     pub(super) fn assert_inspection(&self) {
+        self.assert_inspection_ending_at(self.applied);
+    }
+
+    /// The log of a killed node can end after its stored commit index, where inspection stops applying.
+    pub(super) fn assert_inspection_ending_at(&self, last: u64) {
         let directory = copy_release(self.version);
-        assert_inspection(directory.path(), self.applied, self.digest);
+        assert_inspection(directory.path(), self.applied, last, self.digest);
     }
 
     /// Asserts that the state survives an upgrade to format `to`, a snapshot and a restart.
@@ -164,22 +169,26 @@ pub(super) fn reencode_log(store: &mut Store) -> Vec<Command> {
     commands
 }
 
-/// Asserts that inspection finds an intact directory with this last index and digest.
-pub(super) fn assert_inspection(directory: &Path, applied: u64, digest: u64) {
+/// Asserts that inspection finds an intact directory with this applied index, last index and digest.
+pub(super) fn assert_inspection(directory: &Path, applied: u64, last: u64, digest: u64) {
     let scratch = TempDir::new().unwrap();
     let found = run(inspect(directory, scratch.path())).unwrap();
     assert!(found.flaw.is_none(), "{:?}", found.flaw);
     assert_eq!(found.log.torn_bytes, 0);
-    assert_eq!(found.state.applied, found.log.last);
+    assert_eq!(found.log.last.unwrap().index, last);
     assert_eq!(found.state.applied.unwrap().index, applied);
     assert_eq!(found.state.digest, digest);
 }
 
-/// Applies commands after the released log, which ends at `applied`, and replaces the log with a
+/// Commits what the released log has after `applied`, applies commands, and replaces the log with a
 /// snapshot. Asserts that a restart reaches the same digest, and returns the restarted store.
 pub(super) fn apply_and_restart(directory: &Path, applied: u64, commands: Vec<Command>) -> Store {
     let mut store = open_release(directory);
     start(&mut store);
+    let mut tail = entries(&mut store.log);
+    tail.retain(|entry| entry.log_id.index > applied);
+    let next = applied + tail.len() as u64 + 1;
+    apply(&mut store.machine, tail);
     let (claim, stamp) = store
         .machine
         .shared()
@@ -189,7 +198,7 @@ pub(super) fn apply_and_restart(directory: &Path, applied: u64, commands: Vec<Co
         stamp,
         commands,
     };
-    let last = id(claim.0, applied + 1);
+    let last = id(claim.0, next);
     let entry = LogEntry::new(last, Payload::Normal(Proposal::new(entry).unwrap()));
     append(&mut store.log, vec![entry.clone()]);
     run(store.log.save_committed(Some(last))).unwrap();
