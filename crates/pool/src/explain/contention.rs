@@ -283,8 +283,7 @@ impl<'a> Contention<'a> {
         let wants = self.gates.jobs.interned(other);
         let awaits_slot =
             self.gates.features().has_slot_modes() && wants.slot_mode() == Some(Mode::Wait);
-        let may_queue = awaits_slot || wants.has_queue(self.gates.features());
-        let ends = !has_options && !other.put_back && wants.rules.never_waits() && !may_queue;
+        let ends = !has_options && !other.put_back && wants.rules.never_waits() && !awaits_slot;
         let takes = |bucket: &Bucket| {
             // A job that cannot wait is aborted if the bucket is exhausted when it is due.
             let opens = self.bucket_opens(forecast, &bucket.name, at);

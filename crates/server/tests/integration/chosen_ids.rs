@@ -7,10 +7,10 @@ use crate::harness::{self, Node};
 
 const GENERATED: (&str, &str) = ("prefer", "generated-ids");
 
-/// A node on which other IDs are free as soon as the next entry is applied.
+/// A node on which other IDs are free after a second.
 async fn node() -> Node {
     let node = harness::single_node().await;
-    node.call(200, "PUT /v1/settings", json!({"retention_s": 0}))
+    node.call(200, "PUT /v1/settings", json!({"retention_s": 1}))
         .await;
     node.call(
         200,
@@ -39,35 +39,44 @@ async fn job_is_repeated_unless_its_id_was_generated() {
         )
     };
     let forms: [&dyn Fn(&str) -> (&'static str, Value); 3] = [&alone, &listed, &batched];
-    for (number, form) in forms.into_iter().enumerate() {
-        for (id, headers, state) in [
-            ("chosen", &[][..], "aborted"),
-            ("generated", &[GENERATED], "queued"),
-        ] {
-            let id = format!("{id}-{number}");
-            let (path, body) = form(&id);
-            post(&node, path, headers, body.clone()).await;
-            post(&node, &format!("/v1/jobs/{id}/cancel"), &[], json!({})).await;
-            node.json(Method::POST, path, headers, body).await;
-            assert_eq!(
-                node.get(&format!("/v1/jobs/{id}")).await.json()["state"],
-                state,
-                "{id}"
-            );
+    // Returns the state of the job that the ID then stands for.
+    let submit = async |form: usize, kind: &str, headers: &[(&str, &str)]| {
+        let id = format!("{kind}-{form}");
+        let (path, body) = forms[form](&id);
+        node.json(Method::POST, path, headers, body).await;
+        node.get(&format!("/v1/jobs/{id}")).await.json()["state"].clone()
+    };
+    for form in 0..forms.len() {
+        for (kind, headers) in [("chosen", &[][..]), ("generated", &[GENERATED])] {
+            assert_eq!(submit(form, kind, headers).await, "queued");
+            post(
+                &node,
+                &format!("/v1/jobs/{kind}-{form}/cancel"),
+                &[],
+                json!({}),
+            )
+            .await;
         }
+    }
+    for form in 0..forms.len() {
+        let is_new =
+            async || (submit(form, "generated", &[GENERATED]).await == "queued").then_some(());
+        harness::until("the generated ID to be free", is_new).await;
+        assert_eq!(submit(form, "chosen", &[]).await, "aborted");
     }
 }
 
 #[tokio::test]
 async fn charge_counts_once_unless_its_key_was_generated() {
     let node = node().await;
+    let charge = async |headers: &[(&str, &str)]| {
+        post(&node, "/v1/quotas/q/charge", headers, json!({})).await;
+        node.get("/v1/pools/cap:q/impact").await.json()["used"].clone()
+    };
     let chosen = [("idempotency-key", "order-1041")];
     let generated = [("idempotency-key", "8f3a"), GENERATED];
-    for (headers, used) in [(&chosen[..], 1), (&generated, 3)] {
-        for _ in 0..2 {
-            post(&node, "/v1/quotas/q/charge", headers, json!({})).await;
-        }
-        let quota = node.get("/v1/quotas/q").await.json();
-        assert_eq!(quota["usage"]["rates"][0]["used"], used, "{quota}");
-    }
+    assert_eq!(charge(&chosen).await, 1);
+    let counts_again = async || (charge(&generated).await == 3).then_some(());
+    harness::until("the generated key to be free", counts_again).await;
+    assert_eq!(charge(&chosen).await, 3);
 }

@@ -56,8 +56,11 @@ async fn list_filters_by_result_tenant_and_displayed_time() {
     fail(&node, "bad").await;
     node.post(JOBS, json!({"id": "good", "event": "e"})).await;
     exit(&node, "good", 0).await;
-    node.post(JOBS, json!({"id": "lost", "targets": ["nowhere"]}))
-        .await;
+    node.post(
+        JOBS,
+        json!({"id": "lost", "targets": ["nowhere"], "queue_timeout_s": 0}),
+    )
+    .await;
     let bad = node.get("/v1/jobs/bad").await.json();
     assert_eq!(bad["result"], "failed");
     let ended = bad["ended_at"].as_str().expect("a time");

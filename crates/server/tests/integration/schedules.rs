@@ -228,7 +228,10 @@ async fn saving_warns_of_settings_that_cannot_work() {
     );
     node.call(200, "PUT /v1/servers/mailer", json!({"events": ["alert"]}))
         .await;
-    assert_eq!(warnings("alert", json!({"tenant": "ops"})).await, "null");
+    assert_eq!(
+        warnings("alert", json!({"enabled": true, "tenant": "ops"})).await,
+        "null"
+    );
     node.call(200, "PUT /v1/servers/any", json!({})).await;
     assert!(
         warnings("stock", json!({}))

@@ -41,7 +41,10 @@ async fn populated() -> Node {
         ("quotas/open", json!({})),
         ("quotas/other", json!({})),
         ("quotas/spent", json!({"rates": rates})),
-        ("events/mine", json!({"priority": 5})),
+        (
+            "events/mine",
+            json!({"priority": 5, "limits": [{"type": "queue", "amount": 0}]}),
+        ),
         ("events/other", json!({})),
         ("events/flow", flow),
     ] {

@@ -48,7 +48,11 @@ async fn a_group_cannot_name_another_server() {
     node.expect(201, ROOT, "POST /v1/jobs", json!({"targets": ["main"]}))
         .await;
     let problem = node
-        .try_as(ROOT, "POST /v1/jobs", json!({"targets": ["c1", "c2"]}))
+        .try_as(
+            ROOT,
+            "POST /v1/jobs",
+            json!({"targets": ["c1", "c2"], "queue_timeout_s": 0}),
+        )
         .await;
     assert_eq!(problem.json()["code"], "no_server");
 }
