@@ -2,8 +2,8 @@
 
 use fermata_api::bounds::{BATCH_JOBS_MAX, BODY_BYTES_MAX};
 use fermata_api::jobs::Launch;
-use uuid::Uuid;
 
+use crate::ids::with_id;
 use crate::size::take_batch;
 
 /// The body limit, minus room for the enclosing JSON.
@@ -19,10 +19,4 @@ pub fn split_batches(
         let batch = take_batch(&mut left, BATCH_JOBS_MAX, JOBS_BYTES_MAX);
         (!batch.is_empty()).then_some(batch)
     })
-}
-
-/// Assigns an id if there is none, so that retries are idempotent.
-pub(crate) fn with_id(mut launch: Launch) -> Launch {
-    launch.id.get_or_insert_with(|| Uuid::now_v7().to_string());
-    launch
 }

@@ -93,6 +93,7 @@ mod description;
 mod endpoints;
 mod error;
 mod formats;
+mod ids;
 mod notify;
 pub mod permit;
 mod response;

@@ -5,8 +5,8 @@ use fermata_api::routes;
 use fermata_api::why::DryRunResponse;
 use http::Method;
 
-use crate::batches::with_id;
 use crate::error::ClientError;
+use crate::ids::{has_generated_id, with_id};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
@@ -16,6 +16,7 @@ use crate::transport::request::ApiRequest;
 pub struct BatchBuilder {
     client: Client,
     launches: Vec<Launch>,
+    has_generated_ids: bool,
 }
 
 impl Client {
@@ -27,11 +28,19 @@ impl Client {
         BatchBuilder {
             client: self.clone(),
             launches,
+            has_generated_ids: false,
         }
     }
 }
 
 impl BatchBuilder {
+    /// Says that the caller generated all ids, only to make its retries safe (S220).
+    #[doc(hidden)]
+    pub fn generated_ids(mut self, are_generated: bool) -> Self {
+        self.has_generated_ids = are_generated;
+        self
+    }
+
     /// Launches the jobs.
     ///
     /// # Errors
@@ -39,6 +48,7 @@ impl BatchBuilder {
     pub async fn send(self) -> Result<BatchResponse, ClientError> {
         let batch: Batch = self.launches.into_iter().map(with_id).collect();
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&batch)?;
+        let call = call.with_ids(self.has_generated_ids || batch.jobs.iter().all(has_generated_id));
         let sent = self.client.send(&call).await;
         let ids = batch.jobs.into_iter().filter_map(|launch| launch.id);
         sent.map_err(|error| error.of_launch(ids))?.value()

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::query_string;
 use super::submit::log_warnings;
-use crate::batches::with_id;
 use crate::error::{Cause, ClientError};
+use crate::ids::{has_generated_id, with_id};
 use crate::transport::Client;
 use crate::transport::job_watch::Reported;
 use crate::transport::request::{ApiRequest, rounded_seconds, seconds_rounded_up};
@@ -105,6 +105,7 @@ impl Client {
     ) -> Result<Job, ClientError> {
         let launch = with_id(launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
+        let call = call.with_ids(has_generated_id(&launch));
         let waited = async {
             let own_poll = self.own_poll();
             let is_watched = own_poll.is_none();

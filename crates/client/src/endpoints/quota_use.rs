@@ -226,7 +226,7 @@ impl ChargeBuilder {
         self
     }
 
-    /// Makes it safe to repeat the charge after a crash. Defaults to a new UUID.
+    /// Makes it safe to repeat the charge after a crash, for 20 hours (S220). Defaults to a new UUID.
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
         self.key = Some(key.into());
         self
@@ -238,8 +238,11 @@ impl ChargeBuilder {
     /// Codes include `unknown_pool`, `invalid_request`, and `id_conflict` if the key was used for
     /// another request.
     pub async fn send(self) -> Result<QuotaReceipt, ClientError> {
+        let is_generated = self.key.is_none();
         let call = keyed(routes::QUOTA_CHARGE, &self.quota, &self.charge, self.key)?;
-        self.client.use_quota(&call.combinable()).await
+        self.client
+            .use_quota(&call.with_ids(is_generated).combinable())
+            .await
     }
 }
 

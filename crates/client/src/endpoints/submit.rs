@@ -12,8 +12,8 @@ use http::Method;
 use tracing::warn;
 
 use super::long_poll::{Subject, WaitBuilder};
-use crate::batches::with_id;
 use crate::error::ClientError;
+use crate::ids::{has_generated_id, with_id};
 use crate::transport::Client;
 use crate::transport::request::{ApiRequest, seconds_rounded_up};
 
@@ -64,8 +64,8 @@ impl Client {
 }
 
 impl SubmitBuilder {
-    /// Sets the job's id, which makes it safe to repeat the launch after a crash (S40). Defaults to
-    /// a new UUID.
+    /// Sets the job's id, which makes it safe to repeat the launch after a crash (S40), for 20
+    /// hours (S220). Defaults to a new UUID.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.launch.id = Some(id.into());
         self
@@ -213,6 +213,7 @@ impl SubmitBuilder {
     pub async fn send(self) -> Result<Job, ClientError> {
         let launch = with_id(self.launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
+        let call = call.with_ids(has_generated_id(&launch));
         let sent = self.client.send(&call.combinable()).await;
         let response = sent.map_err(|error| error.of_launch(launch.id))?;
         response.value().inspect(log_warnings)

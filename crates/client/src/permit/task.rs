@@ -22,13 +22,13 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, info, warn};
-use uuid::Uuid;
 
 use super::completion::withdraw;
 use super::held::{Grant, HeldPermit};
 use super::renewal::Renewal;
 use super::{AcquireError, PermitOptions};
 use crate::error::{Cause, ClientError};
+use crate::ids::new_id;
 use crate::transport::Client;
 use crate::transport::request::seconds_rounded_up;
 
@@ -224,7 +224,6 @@ impl PermitTask {
     /// Launches the job, retrying with the same id. Also returns when the first attempt was sent,
     /// because retries do not renew the lease.
     async fn launched(&mut self) -> Result<(Job, Instant), AcquireError> {
-        let new_id = || Uuid::now_v7().to_string();
         let sent = Instant::now();
         let mut is_unknown = false;
         loop {

@@ -62,7 +62,9 @@ pub(crate) struct ApiRequest {
     /// How many items of a batch it counts as: one for each take of a list.
     pub(super) weight: usize,
     /// The value of the `Prefer` header.
-    preference: Option<&'static str>,
+    pub(super) preference: Option<&'static str>,
+    /// Whether it has a job id or a charge's key that the caller chose.
+    pub(super) has_chosen_id: bool,
 }
 
 impl ApiRequest {
@@ -82,6 +84,7 @@ impl ApiRequest {
             is_combinable: false,
             weight: 1,
             preference: None,
+            has_chosen_id: false,
         }
     }
 
@@ -97,6 +100,13 @@ impl ApiRequest {
         self
     }
 
+    /// Says whether the client generated all of its job ids and charge keys (S220).
+    pub(crate) fn with_ids(mut self, are_generated: bool) -> Self {
+        self.has_chosen_id = !are_generated;
+        self.preference = are_generated.then_some(names::GENERATED_IDS);
+        self
+    }
+
     pub(crate) fn once_only(mut self) -> Self {
         self.repeat = RetryPolicy::OnceOnly;
         self
@@ -107,8 +117,8 @@ impl ApiRequest {
         self
     }
 
-    /// Lets the request share a batch with concurrent ones. It must not wait on the server, and an
-    /// idempotency key must be its only header.
+    /// Lets the request share a batch with concurrent ones. It must not wait on the server, and must
+    /// have no header but an idempotency key and that of [`Self::with_ids`].
     pub(crate) fn combinable(mut self) -> Self {
         self.is_combinable = true;
         self

@@ -35,7 +35,7 @@ pub(crate) async fn join<T>(task: JoinHandle<T>) -> T {
 }
 
 /// Holds the lone requests, so that further calls are combined.
-async fn occupy(node: &mut FakeNode, client: &Client) -> Vec<(Launching, Request)> {
+pub(crate) async fn occupy(node: &mut FakeNode, client: &Client) -> Vec<(Launching, Request)> {
     let mut held = Vec::new();
     for _ in 0..LONE {
         let call = launch(client, "held");

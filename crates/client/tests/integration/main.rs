@@ -7,6 +7,7 @@ mod combining;
 mod compat;
 mod confirmed_permits;
 mod fake_node;
+mod generated_ids;
 mod ledger;
 mod named_quotas;
 mod newer_servers;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use fermata_api::batch::{ItemRequest, ItemResponse, Requests, Responses};
+use fermata_api::headers::GENERATED_IDS;
 use fermata_api::routes;
 use http::{HeaderValue, Method, StatusCode};
 
@@ -30,7 +31,10 @@ pub(super) fn join<'a>(
     calls: impl Iterator<Item = (&'a ApiRequest, Option<&'a HeaderValue>)>,
 ) -> Option<ApiRequest> {
     let text = |header: &'a HeaderValue| header.to_str().ok().map(Into::into);
+    let (mut has_generated_id, mut has_chosen_id) = (false, false);
     let items = calls.map(|(call, traceparent)| {
+        has_generated_id |= call.preference == Some(GENERATED_IDS);
+        has_chosen_id |= call.has_chosen_id;
         let mut item = ItemRequest::new(call.target.as_str());
         let body = call.body.as_deref().map(serde_json::from_slice);
         item.body = body.transpose().ok()?;
@@ -40,7 +44,10 @@ pub(super) fn join<'a>(
     });
     let requests = Requests::new(items.collect::<Option<_>>()?);
     let batch = ApiRequest::new(Method::POST, routes::BATCH);
-    batch.json(&requests).ok()
+    batch
+        .with_ids(has_generated_id && !has_chosen_id)
+        .json(&requests)
+        .ok()
 }
 
 /// Returns the response to each item, or `None` if the body is not that of a batch of `count`.
