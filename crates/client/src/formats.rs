@@ -11,3 +11,5 @@ pub(crate) const LIMIT_OVERRIDES: u32 = 5;
 pub(crate) const BATCHES: u32 = 5;
 /// Pauses, promotions, event filters and results, and completions without a retry.
 pub(crate) const EVENT_CONTROLS: u32 = 6;
+/// Drains that requeue after a kill, and dedicated events.
+pub(crate) const SAFE_DEFAULTS: u32 = 8;

@@ -58,7 +58,7 @@ impl WorkerOptions {
 /// The summary of a worker's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Departure {
-    /// The number of executors that the shutdown stopped.
+    /// The number of jobs that the shutdown stopped and the cluster did not requeue.
     pub stopped: usize,
     /// The number of results that could not be reported. The cluster ends these attempts when the
     /// lease expires.
@@ -113,7 +113,7 @@ pub struct Worker {
 }
 
 /// What the worker does about interrupted jobs and an expired server.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Recovery {
     pub(super) requeues_interrupted: bool,
     pub(super) registration: Option<ServerDefinition>,
@@ -134,7 +134,10 @@ impl Client {
         Worker {
             client: self.clone(),
             options,
-            recovery: Recovery::default(),
+            recovery: Recovery {
+                requeues_interrupted: true,
+                registration: None,
+            },
             phase: watch::Sender::default(),
             lease: watch::Sender::default(),
         }
@@ -142,8 +145,9 @@ impl Client {
 }
 
 impl Worker {
-    /// Requeues the jobs that a shutdown stops, without using their retries (S75). By default, and
-    /// on a cluster below format 3, they fail and are retried.
+    /// Sets whether the jobs that a shutdown stops are requeued without using their retries (S75), also
+    /// if the process is killed during a drain (S217). Defaults to true. With false they fail, and are
+    /// retried if they have a retry limit.
     pub fn requeue_interrupted(mut self, requeues: bool) -> Self {
         self.recovery.requeues_interrupted = requeues;
         self

@@ -222,6 +222,13 @@ impl Ledger {
         take_batch(&mut ends.peekable(), usize::MAX, REPORTS_BYTES_MAX)
     }
 
+    /// The ended attempts whose completions decline a retry.
+    pub(super) fn without_retry(&self) -> impl Iterator<Item = &AttemptRef> {
+        self.attempts.iter().filter_map(|(attempt, state)| {
+            matches!(state, AttemptState::Ended(it) if it.retry == Some(false)).then_some(attempt)
+        })
+    }
+
     pub(super) fn has_reports(&self) -> bool {
         let has_ended = |state: &AttemptState| matches!(state, AttemptState::Ended(_));
         self.attempts.values().any(has_ended) || self.confirmable().next().is_some()

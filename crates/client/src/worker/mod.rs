@@ -14,7 +14,8 @@
 //! - A [`WorkerHandle`] or the cluster can start a drain. The worker then accepts no new jobs,
 //!   finishes the running ones and leaves, so the cluster need not wait for its lease.
 //! - An executor that receives a stop for a shutdown or an expiring lease never succeeds
-//!   ([`Stop::exit_code`]). Its job is retried, or [requeued](Worker::requeue_interrupted).
+//!   ([`Stop::exit_code`]). A shutdown [requeues](Worker::requeue_interrupted) its job, even if the
+//!   process is killed during the drain.
 //! - A response whose lease has already expired, for example after a pause, is ignored.
 //!
 //! Up to two polls are in flight. A long poll waits for updates, and a second poll sends

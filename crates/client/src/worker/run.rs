@@ -1,6 +1,7 @@
 //! The input and output of an executor.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -49,13 +50,37 @@ pub struct Run {
 }
 
 /// An attempt's report. It outlives the executor, which may panic or be dropped.
-#[derive(Clone, Debug, Default)]
-pub(super) struct SharedReport(Arc<Mutex<Report>>);
+#[derive(Clone, Default)]
+pub(super) struct SharedReport(Arc<ReportState>);
+
+#[derive(Default)]
+struct ReportState {
+    report: Mutex<Report>,
+    retry_probe: Mutex<Option<Box<dyn Fn() -> bool + Send>>>,
+}
 
 impl SharedReport {
     pub(super) fn lock(&self) -> MutexGuard<'_, Report> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.report)
     }
+
+    pub(super) fn declines_retry(&self) -> bool {
+        let is_reported = self.lock().retry == Some(false);
+        is_reported
+            || lock(&self.0.retry_probe)
+                .as_ref()
+                .is_some_and(|probe| probe())
+    }
+}
+
+impl fmt::Debug for SharedReport {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.report.fmt(formatter)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Controls a [`Run`] created by [`Run::for_test`]. Dropping it sends no signal.
@@ -145,16 +170,18 @@ impl Run {
         self.report.lock().merge(report);
     }
 
+    /// Lets a draining worker ask whether work that reports elsewhere has declined a retry. The probe
+    /// runs on the worker's task, so it must be quick.
+    #[doc(hidden)]
+    pub fn decline_retry_if(&self, probe: impl Fn() -> bool + Send + 'static) {
+        *lock(&self.report.0.retry_probe) = Some(Box::new(probe));
+    }
+
     /// Says that the system, and not this worker, told the work to stop. The attempt then ends like one
     /// that a drain's timeout has stopped.
     #[doc(hidden)]
     pub fn mark_interrupted(&self) {
-        let mut received = self
-            .stop
-            .received
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        received.get_or_insert(Stop::DrainEnded);
+        lock(&self.stop.received).get_or_insert(Stop::DrainEnded);
     }
 
     /// Returns the W3C `traceparent` of the job's launch, if it had one (S61).
@@ -291,7 +318,7 @@ impl StopSignal {
 
     /// The last stop that the executor received, through any clone.
     pub(super) fn received(&self) -> Option<Stop> {
-        *self.received.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.received)
     }
 
     /// Resolves when the work must stop. Later calls resolve if a more urgent reason arises. Cancel
@@ -301,7 +328,7 @@ impl StopSignal {
     pub async fn requested(&mut self) -> Stop {
         // If the worker is gone, this executor is about to be dropped.
         let stop = notify::next(&mut self.signal).await;
-        *self.received.lock().unwrap_or_else(PoisonError::into_inner) = Some(stop);
+        *lock(&self.received) = Some(stop);
         stop
     }
 }

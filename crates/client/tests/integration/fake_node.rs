@@ -50,35 +50,44 @@ pub(crate) struct Request {
 
 struct Reply {
     status: u16,
-    header: Option<(&'static str, String)>,
+    headers: Vec<(&'static str, String)>,
     cluster: &'static str,
     body: Vec<u8>,
 }
 
 impl Request {
     pub(crate) fn respond(self, status: u16, body: &Value) {
-        self.send(status, None, body.to_string().into_bytes());
+        self.send(status, Vec::new(), body.to_string().into_bytes());
     }
 
     pub(crate) fn respond_with_leader(self, status: u16, leader: &str, body: &Value) {
         let leader = ("fermata-leader", leader.to_owned());
-        self.send(status, Some(leader), body.to_string().into_bytes());
+        self.send(status, vec![leader], body.to_string().into_bytes());
     }
 
     pub(crate) fn respond_with_members(self, status: u16, members: &str, body: &Value) {
         let members = ("fermata-members", members.to_owned());
-        self.send(status, Some(members), body.to_string().into_bytes());
+        self.send(status, vec![members], body.to_string().into_bytes());
+    }
+
+    /// Responds as the leader at `url` of a cluster with this format.
+    pub(crate) fn respond_with_format(self, url: &str, format: u32, body: &Value) {
+        let headers = vec![
+            ("fermata-members", url.to_owned()),
+            ("fermata-format", format.to_string()),
+        ];
+        self.send(200, headers, body.to_string().into_bytes());
     }
 
     pub(crate) fn respond_text(self, status: u16, body: &str) {
-        self.send(status, None, body.as_bytes().to_vec());
+        self.send(status, Vec::new(), body.as_bytes().to_vec());
     }
 
     /// Responds as a node of another cluster.
     pub(crate) fn respond_as_other_cluster(self, status: u16, body: &Value) {
         let _ = self.reply.send(Reply {
             status,
-            header: None,
+            headers: Vec::new(),
             cluster: "elsewhere",
             body: body.to_string().into_bytes(),
         });
@@ -87,11 +96,11 @@ impl Request {
     /// Closes the connection without a response.
     pub(crate) fn disconnect(self) {}
 
-    fn send(self, status: u16, header: Option<(&'static str, String)>, body: Vec<u8>) {
+    fn send(self, status: u16, headers: Vec<(&'static str, String)>, body: Vec<u8>) {
         // Some tests drop the client first.
         let _ = self.reply.send(Reply {
             status,
-            header,
+            headers,
             cluster: "here",
             body,
         });
@@ -224,7 +233,7 @@ async fn exchange(
     let reply = replied.await?;
     let mut response = http::Response::builder().status(reply.status);
     response = response.header("fermata-cluster", reply.cluster);
-    if let Some((name, value)) = reply.header {
+    for (name, value) in reply.headers {
         response = response.header(name, value);
     }
     Ok(response.body(Full::from(reply.body))?)

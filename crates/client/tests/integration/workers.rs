@@ -11,7 +11,7 @@ use fermata_client::worker::{
     CODE_KILLED, Departure, Ending, LeaseEnd, Run, STOP_TIME_MAX, Stop, Worker, WorkerError,
     WorkerHandle, WorkerOptions,
 };
-use fermata_client::{Client, ClientOptions};
+use fermata_client::{Client, ClientOptions, Report};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -155,6 +155,18 @@ impl Harness {
             &response(&json!({"started": [accepted(job, 1, "active")]})),
         );
         self.running().await
+    }
+
+    /// Tells the worker the cluster's format, and waits until it has seen that.
+    async fn set_format(&mut self, format: u32) -> Request {
+        let poll = self.long_poll().await;
+        poll.respond_with_format(&self.node.url, format, &response(&json!({})));
+        self.long_poll().await
+    }
+
+    async fn draining_poll(&mut self) -> Request {
+        let is_draining = |it: &Request| it.body["draining"] == true && it.body["wait_ms"] == 0;
+        self.node.next_matching("a drain report", is_draining).await
     }
 
     async fn finished(self) -> Result<Departure, WorkerError> {
@@ -854,7 +866,7 @@ async fn drain_timeout_stops_and_reports_jobs() {
         .send(exit(137))
         .expect("the executor is running");
     let report = harness.report().await;
-    let end = json!([{"job": "j", "attempt": 1, "code": 137}]);
+    let end = json!([{"job": "j", "attempt": 1, "code": 137, "requeue": true}]);
     assert_eq!(report.body["completed"], end);
     report.respond(
         200,
@@ -887,7 +899,7 @@ async fn stop_with_code_0(harness: &mut Harness, receives_stop: bool) -> Request
 #[tokio::test]
 async fn executor_that_received_a_stop_does_not_succeed() {
     for (receives_stop, code) in [(true, 75), (false, 0)] {
-        let mut harness = Harness::start().await;
+        let mut harness = Harness::configured(None, |it| it.requeue_interrupted(false)).await;
         let report = stop_with_code_0(&mut harness, receives_stop).await;
         let end = json!([{"job": "j", "attempt": 1, "code": code}]);
         assert_eq!(report.body["completed"], end);
@@ -895,8 +907,77 @@ async fn executor_that_received_a_stop_does_not_succeed() {
 }
 
 #[tokio::test]
+async fn requeued_job_does_not_count_as_stopped() {
+    for (state, stopped) in [
+        ("queued", 0),
+        ("starting", 0),
+        ("delayed", 1),
+        ("complete", 1),
+    ] {
+        let mut harness = Harness::start().await;
+        let report = stop_with_code_0(&mut harness, true).await;
+        // The long poll may learn of the completion first.
+        let stale = json!({"stop": [{"job": "j", "attempt": 1, "reason": "stale"}]});
+        harness.long_poll().await.respond(200, &response(&stale));
+        let _next = harness.long_poll().await;
+        report.respond(
+            200,
+            &response(&json!({"completed": [accepted("j", 1, state)]})),
+        );
+        harness.leave().await;
+        assert_eq!(
+            harness.finished().await.expect("a clean exit").stopped,
+            stopped,
+            "{state}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn draining_polls_list_the_attempts_that_declined_a_retry() {
+    for is_requested_by_cluster in [false, true] {
+        let mut harness = Harness::start().await;
+        let (early, late) = (harness.run_one("a").await, harness.run_one("b").await);
+        early.run.report(Report::default().without_retry());
+        let long_poll = harness.set_format(8).await;
+        assert_eq!(long_poll.body.get("no_retry"), None);
+        if is_requested_by_cluster {
+            long_poll.respond(200, &response(&json!({"drain": true})));
+        } else {
+            harness.handle.drain();
+        }
+        let first = harness.draining_poll().await;
+        assert_eq!(first.body["requeue"], true);
+        assert_eq!(first.body["no_retry"], json!([attempt("a", 1)]));
+        first.respond(200, &response(&json!({})));
+
+        late.run.decline_retry_if(|| true);
+        let second = harness.draining_poll().await;
+        assert_eq!(
+            second.body["no_retry"],
+            json!([attempt("a", 1), attempt("b", 1)])
+        );
+    }
+}
+
+#[tokio::test]
+async fn drain_asks_for_no_requeue_on_an_old_format_or_after_an_opt_out() {
+    let opt_out: fn(Worker) -> Worker = |worker| worker.requeue_interrupted(false);
+    for (format, configure) in [(8, opt_out), (7, |worker| worker)] {
+        let mut harness = Harness::configured(None, configure).await;
+        let execution = harness.run_one("j").await;
+        execution.run.report(Report::default().without_retry());
+        let _long_poll = harness.set_format(format).await;
+        harness.handle.drain();
+        let poll = harness.draining_poll().await;
+        assert_eq!(poll.body.get("requeue"), None);
+        assert_eq!(poll.body.get("no_retry").is_some(), format == 8);
+    }
+}
+
+#[tokio::test]
 async fn requeue_becomes_a_failure_on_an_older_node() {
-    let mut harness = Harness::configured(None, |worker| worker.requeue_interrupted(true)).await;
+    let mut harness = Harness::start().await;
     let report = stop_with_code_0(&mut harness, true).await;
     let end = json!([{"job": "j", "attempt": 1, "code": 75, "requeue": true}]);
     assert_eq!(report.body["completed"], end);
@@ -975,7 +1056,8 @@ async fn attempt_confirmed_during_kill_does_not_run() {
     harness.drain_report().await;
     let report = harness.report().await;
     let why = "a stop was requested before the job began";
-    let end = json!([{"job": "j", "attempt": 1, "code": CODE_KILLED, "description": why}]);
+    let end = json!([{"job": "j", "attempt": 1, "code": CODE_KILLED, "description": why,
+        "requeue": true}]);
     assert_eq!(report.body["completed"], end);
     assert!(harness.nothing_runs());
     let ended = json!({"completed": [accepted("j", 1, "complete")]});

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_api::servers::{AttemptRef, PollResponse, StopReason};
+use fermata_api::servers::{AttemptRef, PollResponse, StopReason, WorkerPoll};
 use fermata_api::trace::PollTraces;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{error, info, warn};
 
 use crate::error::ClientError;
+use crate::formats::SAFE_DEFAULTS;
 use crate::transport::Client;
 use crate::transport::denial::Denials;
 use crate::worker::handle::{Departure, Recovery, WorkerError, WorkerOptions};
@@ -81,8 +82,7 @@ enum PollKind {
 enum TaskOutput {
     Polled {
         kind: PollKind,
-        /// Whether the poll reported a drain.
-        draining: bool,
+        poll: Box<WorkerPoll>,
         sent: Instant,
         result: Result<(PollResponse, PollTraces), ClientError>,
     },
@@ -152,6 +152,7 @@ where
             self.send_polls();
             let lapse = self.lease.as_ref().and_then(Lease::next);
             let next = self.shutdown.next();
+            let check = self.shutdown.retry_check_at;
             tokio::select! {
                 // Handle shutdown and lease expiry before new work.
                 biased;
@@ -166,13 +167,15 @@ where
                     }
                 }
                 Some(joined) = self.tasks.join_next_with_id() => self.joined(joined)?,
+                () = sleep_until(check.unwrap_or_else(Instant::now)), if check.is_some() => {
+                    self.find_declined_retries();
+                }
             }
         }
     }
 
     /// Advances the shutdown to `phase`.
     fn enter(&mut self, phase: Phase) {
-        let before = self.shutdown.phase();
         let timeout = match phase {
             Phase::Draining => self.options.drain_timeout,
             Phase::Stopping => self.options.stop_timeout,
@@ -189,15 +192,28 @@ where
             for executor in self.executors.values() {
                 executor.request_stop(stop);
             }
-            if before < Phase::Stopping {
-                self.shutdown.stopped += running;
-            }
         } else {
             info!(running, in_hand, "draining");
         }
         self.shutdown.ends_after(self.executors.is_empty());
         // Report the drain without backoff.
         self.report.pause = Duration::ZERO;
+        self.find_declined_retries();
+    }
+
+    /// Whether the cluster accepts `requeue` and `no_retry` in a poll. An older leader rejects them.
+    fn describes_drain(&self) -> bool {
+        self.shutdown.is_draining() && self.client.last_seen_format() >= Some(SAFE_DEFAULTS)
+    }
+
+    /// A draining worker may be killed at any time, and the cluster must not requeue these attempts then.
+    fn find_declined_retries(&mut self) {
+        let is_needed = self.describes_drain();
+        let running = self.executors.iter().filter_map(|(attempt, executor)| {
+            (is_needed && executor.report.declines_retry()).then_some(attempt)
+        });
+        let ended = self.ledger.without_retry().filter(|_| is_needed);
+        self.shutdown.set_no_retry(running.chain(ended).cloned());
     }
 
     /// Sends the leave request with a timeout, so that an unreachable cluster cannot block the
@@ -224,14 +240,11 @@ where
                 _,
                 TaskOutput::Polled {
                     kind,
-                    draining,
+                    poll,
                     sent,
                     result,
                 },
-            )) => {
-                self.shutdown.is_drain_reported |= draining && result.is_ok();
-                self.polled(kind, sent, result)
-            }
+            )) => self.polled(kind, &poll, sent, result),
             Ok((id, TaskOutput::Ended(attempt, ending))) => {
                 self.attempts.remove(&id);
                 self.ended(&attempt, ending);
@@ -256,15 +269,21 @@ where
     fn ended(&mut self, attempt: &AttemptRef, mut ending: Ending) {
         let executor = self.executors.remove(attempt);
         let stop = executor.as_ref().and_then(|it| it.stopped_by(&ending));
-        // A stop that the worker requested was counted then.
-        let was_requested = executor
-            .as_ref()
-            .is_some_and(|it| it.stop.borrow().is_some());
-        self.shutdown.stopped +=
-            usize::from(stop.is_some() && !was_requested && self.shutdown.is_draining());
         ending.code = stop.map_or(ending.code, |stop| stop.exit_code(ending.code));
-        let requeue = self.recovery.requeues_interrupted
-            && matches!(stop, Some(Stop::DrainEnded | Stop::Shutdown));
+        let is_draining = self.shutdown.is_draining();
+        let is_interrupted = match stop {
+            Some(Stop::DrainEnded | Stop::Shutdown) => true,
+            // The cluster would do the same a moment later, when the lease ends.
+            Some(Stop::LeaseExpired) => is_draining,
+            _ => false,
+        };
+        let requeue = is_interrupted && self.recovery.requeues_interrupted;
+        if is_interrupted && is_draining {
+            self.shutdown.stopped += 1;
+            self.shutdown
+                .requeueing
+                .extend(requeue.then(|| attempt.clone()));
+        }
         let report = executor.map(|it| std::mem::take(&mut *it.report.lock()));
         self.ledger
             .ended(attempt, ending, report.unwrap_or_default(), requeue);
@@ -283,7 +302,6 @@ where
         // An attempt that was confirmed during shutdown is committed, so it still needs a
         // completion.
         let told = self.shutdown.stop();
-        self.shutdown.stopped += usize::from(told.is_some());
         let (stop, signal) = watch::channel(told);
         let overdue = run::overdue(signal.clone());
         let signal = StopSignal::new(signal);
@@ -331,7 +349,10 @@ where
             StopReason::TimeLimit => Stop::TimeLimit,
             StopReason::Stale => Stop::Stale,
         };
-        let was_dropped = reason == StopReason::Stale && self.ledger.discard(attempt);
+        // A completion makes its own attempt stale. Only its result says whether the job was requeued.
+        let awaits_result = self.shutdown.requeueing.contains(attempt);
+        let was_dropped =
+            reason == StopReason::Stale && !awaits_result && self.ledger.discard(attempt);
         let was_told = self
             .executors
             .get(attempt)

@@ -37,7 +37,6 @@ where
     E: Future<Output = Ending> + Send + 'static,
 {
     pub(super) fn send_polls(&mut self) {
-        let draining = self.shutdown.is_draining();
         if !self.long_poll.is_taken {
             self.long_poll.is_taken = true;
             // After a failure, skip the wait to renew the lease quickly.
@@ -49,15 +48,14 @@ where
             // Another poll in flight may return a different lease.
             let is_sole = !self.report.is_taken && self.long_poll.pause.is_zero();
             let lease = self.lease.filter(|_| is_sole);
-            let mut poll = self.poll(draining);
+            let mut poll = self.poll();
             poll.wait_ms = Some(millis(wait));
             poll.lease_ms = lease.map(|lease| millis(lease.ends - lease.sent));
             self.send_poll(PollKind::LongPoll, poll, self.long_poll.pause);
         }
-        let must_report_drain = draining && !self.shutdown.is_drain_reported;
-        if !self.report.is_taken && (self.ledger.has_reports() || must_report_drain) {
+        if !self.report.is_taken && (self.ledger.has_reports() || self.shutdown.has_news()) {
             self.report.is_taken = true;
-            let mut poll = self.poll(draining);
+            let mut poll = self.poll();
             poll.wait_ms = Some(0);
             poll.started = self.ledger.confirm();
             poll.completed = self.ledger.completions();
@@ -73,12 +71,16 @@ where
     }
 
     /// Builds the next poll with the attempts currently held.
-    fn poll(&mut self, draining: bool) -> WorkerPoll {
+    fn poll(&mut self) -> WorkerPoll {
         self.polls += 1;
         let mut poll = WorkerPoll::new(self.options.incarnation);
         poll.number = Some(self.polls);
         poll.holds = self.ledger.holds();
-        poll.draining = draining;
+        poll.draining = self.shutdown.is_draining();
+        if self.describes_drain() {
+            poll.requeue = self.recovery.requeues_interrupted;
+            poll.no_retry = self.shutdown.no_retry();
+        }
         poll
     }
 
@@ -110,7 +112,6 @@ where
                 None => Ok(()),
             };
             let sent = Instant::now();
-            let draining = poll.draining;
             let result = match registered {
                 Ok(()) => {
                     client
@@ -121,7 +122,7 @@ where
             };
             TaskOutput::Polled {
                 kind,
-                draining,
+                poll: Box::new(poll),
                 sent,
                 result,
             }
@@ -131,6 +132,7 @@ where
     pub(super) fn polled(
         &mut self,
         kind: PollKind,
+        poll: &WorkerPoll,
         sent: Instant,
         result: Result<(PollResponse, PollTraces), ClientError>,
     ) -> Result<(), WorkerError> {
@@ -143,7 +145,8 @@ where
                 if std::mem::take(&mut self.has_warned) {
                     info!("polling recovered");
                 }
-                self.on_response(sent, answer, &traces) || was_failing
+                let had_news = self.shutdown.acknowledged(poll);
+                self.on_response(sent, answer, &traces) || was_failing || had_news
             }
             Err(error) => match error.into_problem() {
                 Ok(problem)
@@ -352,7 +355,16 @@ where
             }
             Some(_) => return false,
         }
-        self.ledger.acknowledged(&attempt_of(result));
+        let attempt = attempt_of(result);
+        // A job that failed instead has ended, or is delayed until its retry.
+        let is_requeued = matches!(
+            result.state,
+            Some(JobState::Queued | JobState::Starting | JobState::Active)
+        );
+        if self.shutdown.requeueing.remove(&attempt) && is_requeued {
+            self.shutdown.stopped -= 1;
+        }
+        self.ledger.acknowledged(&attempt);
         true
     }
 
