@@ -37,8 +37,10 @@ pub use parent::start_gate::StartGate;
 pub use parent::tree::ProcessTree;
 pub use parent::watchdog::Watchdog;
 pub use reaper::args::{ProcessGroup, ReaperArgs, command};
-pub use reaper::child::{LEFTOVER_WARNING, SPAWN_FAILED};
-pub use reaper::ending::{TERMINATED_NOTICE, killed_notice};
+pub use reaper::child::SPAWN_FAILED;
+pub use reaper::ending::{
+    CODE_ABANDONED, LEFTOVER_WARNING, TERMINATED_NOTICE, WORK_ABANDONED, killed_notice,
+};
 pub use reaper::request::ExecRequest;
 pub use reaper::run_reaper;
 pub use sys::lookup::check_executable;

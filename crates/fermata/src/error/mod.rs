@@ -118,8 +118,8 @@ pub(crate) enum CommandError {
         timeout_s: u64,
     },
     #[error(
-        "the worker exited before draining (jobs stopped: {stopped}, results not reported: \
-         {unreported})"
+        "the worker exited before draining (jobs stopped and not requeued: {stopped}, results not \
+         reported: {unreported})"
     )]
     DrainIncomplete { stopped: usize, unreported: usize },
     #[error("job {} {}", job.id, job_status(job))]

@@ -4,7 +4,7 @@
 //! creates the file. Other users can neither guess the path nor have a file of theirs accepted.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, BufReader, Read, Seek, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -39,6 +39,18 @@ impl ReportFile {
 
     pub(crate) fn path(&self) -> &str {
         &self.path
+    }
+
+    /// Returns a check of whether the running command has declined a retry. It logs nothing, because
+    /// it runs repeatedly and may see a partial write.
+    pub(crate) fn retry_probe(&self) -> impl Fn() -> bool + Send + 'static {
+        let path = self.path.clone();
+        move || {
+            open(Path::new(&path), false).is_ok_and(|file| {
+                let json = BufReader::new(file.take(REPORT_BYTES_MAX));
+                serde_json::from_reader(json).is_ok_and(|report: Value| report["retry"] == false)
+            })
+        }
     }
 
     /// Returns what the command reported. Of an invalid report, which is logged, only the throttle

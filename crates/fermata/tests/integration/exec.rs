@@ -482,7 +482,7 @@ pub(crate) fn leftover_processes_are_killed() {
     let cluster = Cluster::start();
     let left = cluster.path("left");
     let script = format!("sleep 600 & echo $! > {}", left.display());
-    exec(&cluster, &[], &script).assert_exit(0, "");
+    exec(&cluster, &[], &script).assert_exit(70, "");
     wait_for_exit(&wait_for_line(&left));
 }
 
@@ -817,7 +817,7 @@ fn terminal_with_tostop_shows_the_leftover_warning() {
     });
     let shown = std::fs::read_to_string(log).expect("a log");
     assert!(
-        status.success() && shown.contains("outlived the command"),
+        status.code() == Some(70) && shown.contains("outlived the command"),
         "{shown}"
     );
 }

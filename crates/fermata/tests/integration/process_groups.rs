@@ -36,7 +36,9 @@ on_process_groups! {
     #[ignore = "needs script"]
     exec::terminal_ctrl_c_before_the_spawn_is_delivered,
     leftover_processes::exec_lets_a_process_substitution_finish,
-    leftover_processes::exec_warns_about_a_killed_leftover_and_keeps_the_exit_code,
+    leftover_processes::exec_fails_if_it_kills_background_work,
+    leftover_processes::background_work_fails_the_job_without_a_retry,
+    leftover_processes::failed_command_keeps_its_code_error_and_retries,
     leftover_processes::the_watchdog_still_covers_leftovers,
     shutdown::worker_kills_its_jobs_when_its_lease_expires,
     shutdown::watchdog_kills_the_jobs_of_a_suspended_worker,

@@ -83,7 +83,7 @@ fn second_signal_kills_and_reports_running_jobs() {
     let cluster = Cluster::start();
     let (pids, go) = (cluster.path("pids"), cluster.path("go"));
     let script = format!("trap '' TERM; {}", until_go(&pids, &go));
-    let mut worker = cluster.worker("w1", &["--max-jobs", "1"], &script);
+    let mut worker = cluster.worker("w1", &["--requeue-interrupted=false"], &script);
     cluster
         .run(&["job", "submit", "--id", "j"])
         .assert_exit(0, "j");
@@ -94,7 +94,7 @@ fn second_signal_kills_and_reports_running_jobs() {
     assert!(is_alive(&command));
     worker.signal(Signal::TERM);
     worker.assert_exit(1);
-    worker.wait_for_log("jobs stopped: 1, results not reported: 0");
+    worker.wait_for_log("jobs stopped and not requeued: 1, results not reported: 0");
     wait_for_exit(&command);
     let shown = cluster.json(&["job", "show", "j"]);
     assert_eq!(
@@ -110,7 +110,7 @@ fn drain_timeout_stops_running_jobs() {
     let cluster = Cluster::start();
     let (pids, go) = (cluster.path("pids"), cluster.path("go"));
     let script = format!("trap 'echo bye; exit 9' TERM; {}", until_go(&pids, &go));
-    let options = ["--max-jobs", "1", "--drain-timeout-s", "1"];
+    let options = ["--requeue-interrupted=false", "--drain-timeout-s", "1"];
     let mut worker = cluster.worker("w1", &options, &script);
     cluster
         .run(&["job", "submit", "--id", "j"])
@@ -134,9 +134,9 @@ fn drain_timeout_stops_running_jobs() {
 #[test]
 fn interrupted_job_is_retried_or_requeued() {
     let cluster = Cluster::start();
-    for (job, option, retries) in [
-        ("retried", None, 1),
-        ("requeued", Some("--requeue-interrupted"), 0),
+    for (job, option, exit_code) in [
+        ("retried", Some("--requeue-interrupted=false"), 1),
+        ("requeued", None, 0),
     ] {
         let pids = cluster.path(job);
         let script = format!(
@@ -146,12 +146,12 @@ fn interrupted_job_is_retried_or_requeued() {
         let mut options = vec!["--drain-timeout-s", "1"];
         options.extend(option);
         let mut worker = cluster.worker(job, &options, &script);
-        let limits = format!(r#"[{{"type": "retry", "amount": {retries}, "duration": 0}}]"#);
-        let submit = ["job", "submit", "--id", job, "--limits", &limits];
+        let limits = r#"[{"type": "retry", "amount": 1, "duration": 0}]"#;
+        let submit = ["job", "submit", "--id", job, "--limits", limits];
         cluster.run(&submit).assert_exit(0, job);
         wait_for_line(&pids);
         worker.signal(Signal::TERM);
-        worker.assert_exit(1);
+        worker.assert_exit(exit_code);
         cluster.wait_for_state(job, "queued");
 
         let mut next = cluster.worker(&format!("{job}-next"), &[], "true");
@@ -179,7 +179,7 @@ fn worker_exits_while_the_cluster_is_down() {
         worker.wait_for_log("draining");
     }
     worker.assert_exit(1);
-    worker.wait_for_log("jobs stopped: 1, results not reported: 1");
+    worker.wait_for_log("jobs stopped and not requeued: 1, results not reported: 1");
     assert!(!is_alive(&command));
 }
 

@@ -195,10 +195,10 @@ fn cancelled_command_may_clean_up() {
 }
 
 #[test]
-fn leftover_processes_are_killed_with_a_warning() {
+fn daemon_is_killed_with_a_warning() {
     let cluster = Cluster::start();
     let pids = cluster.path("pids");
-    let script = format!("sleep 600 & echo $! > {}; echo done", pids.display());
+    let script = format!("setsid sleep 600 & echo $! > {}; echo done", pids.display());
     let worker = cluster.worker("w1", &[], &script);
     let shown = job(&cluster, "j", &[]);
     let description = "done\nfermata: warning: killed processes that outlived the command: sleep";

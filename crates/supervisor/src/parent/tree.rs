@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::watchdog::Watchdog;
 use crate::reaper::args::ProcessGroup;
+use crate::reaper::ending::WORK_ABANDONED;
 use crate::sys::backend::{Backend, backend};
 use crate::sys::os::KILL_ALL;
 use crate::sys::{rlimit, signals};
@@ -88,7 +89,8 @@ impl ProcessTree {
             // This process adopts no orphans. The guard of a killed reaper kills them.
             return;
         }
-        let ended_by_itself = matches!(reaper, Ok(status) if status.signal().is_none());
+        let is_own = |signal| signal == WORK_ABANDONED.as_raw();
+        let ended_by_itself = matches!(reaper, Ok(status) if status.signal().is_none_or(is_own));
         let children = self.watchdog.children();
         if ended_by_itself {
             children.reap_orphans();

@@ -14,6 +14,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::args::{ProcessGroup, ReaperArgs, StartMode};
+use super::ending::Leftovers;
 use super::gate;
 use super::group::GuardedGroup;
 use super::request::ExecRequest;
@@ -39,11 +40,7 @@ const OWN_SIGNAL_WAIT: Duration = Duration::from_millis(200);
 
 /// How long leftover processes get to finish after a command that exited by itself. A shell does
 /// not wait for `>(gzip >file)`, for example. It is short because a daemon holds the slot this long.
-const LEFTOVER_GRACE_MAX: Duration = Duration::from_secs(2);
-const LEFTOVER_NAMES_MAX: usize = 5;
-
-/// Starts the line that a reaper writes to the command's stderr after killing leftover processes.
-pub const LEFTOVER_WARNING: &str = "fermata: warning: killed processes that outlived the command";
+const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
 
 /// Rounds of killing direct children before each `/proc` scan. A process that forks and exits every
 /// few milliseconds would outrun the scan.
@@ -262,32 +259,37 @@ impl Supervised {
         }
     }
 
-    /// Ends the supervision of a command that has exited, once its descendants are gone.
+    /// Ends the supervision of a command that has exited, once its descendants are gone. Returns
+    /// those that it had to kill, unless it was told to kill at once.
     pub(super) async fn clean_up(
         self,
-        termination: Termination,
+        termination: &mut Termination,
         grace: Duration,
         signals: &mut Listeners,
-    ) {
-        self.end_leftovers(termination, grace, signals).await;
+    ) -> Option<Leftovers> {
+        let remain =
+            !termination.must_kill && self.await_leftovers(termination, grace, signals).await;
+        let leftovers = remain.then(|| self.leftovers());
+        if remain || termination.must_kill {
+            self.kill_descendants(&mut signals.ended).await;
+        }
         if let Some(guarded) = self.guarded {
             guarded.release();
         }
+        leftovers
     }
 
-    /// Waits for leftover processes, then kills them. After a termination signal they get all of
-    /// `grace`, because a shell exits immediately while its children are still shutting down.
+    /// Waits for leftover processes, and returns whether any remain. After a termination signal they
+    /// get all of `grace`, because a shell exits immediately while its children are still shutting
+    /// down.
     ///
     /// The parent and the watchdog still see a running command, so they enforce the lease.
-    async fn end_leftovers(
+    async fn await_leftovers(
         &self,
-        mut termination: Termination,
+        termination: &mut Termination,
         grace: Duration,
         signals: &mut Listeners,
-    ) {
-        if termination.must_kill {
-            return self.kill_descendants(&mut signals.ended).await;
-        }
+    ) -> bool {
         if termination.is_interrupted && !termination.is_terminating {
             // A shell's background jobs ignore SIGINT.
             termination.is_terminating = true;
@@ -295,27 +297,34 @@ impl Supervised {
         }
         let grace = match termination.is_terminating {
             true => grace,
-            false => grace.min(LEFTOVER_GRACE_MAX),
+            false => LEFTOVER_GRACE,
         };
         let until = Instant::now() + grace;
+        let mut is_over = false;
         while self.has_leftovers() {
-            if termination.must_kill {
-                return self.kill_leftovers(&mut signals.ended).await;
+            if is_over || termination.must_kill {
+                return true;
             }
             tokio::select! {
-                _ = signals.ended.recv() => {}
+                // A signal to all processes also ends the leftovers, whose SIGCHLD must not hide it.
+                biased;
                 _ = signals.kill_all.recv() => termination.must_kill = true,
                 // A termination signal ends the grace period.
-                signal = signals.passed.next() => termination.must_kill = is_termination(signal),
+                signal = signals.passed.next() => {
+                    is_over = is_termination(signal);
+                    termination.is_terminating |= is_over;
+                }
+                () = sleep_until(until) => is_over = true,
                 pending = termination.pending_due() => {
                     self.signal_descendants(pending);
                     termination.pending = None;
                 }
-                () = sleep_until(until) => termination.must_kill = true,
+                _ = signals.ended.recv() => {}
                 // Only a subreaper gets SIGCHLD for the command's orphans.
                 () = sleep(POLL_INTERVAL), if self.guarded.is_some() => {}
             }
         }
+        false
     }
 
     fn has_leftovers(&self) -> bool {
@@ -325,17 +334,22 @@ impl Supervised {
         }
     }
 
-    async fn kill_leftovers(&self, ended: &mut unix::Signal) {
-        let adopted = match self.guarded {
-            Some(_) => Vec::new(),
-            None => procfs::own_children(),
+    fn leftovers(&self) -> Leftovers {
+        if self.guarded.is_some() {
+            // A daemon has left the group. The names are unknown where there is no `/proc`.
+            let alive = procfs::members(self.command).filter(|process| !process.is_dead);
+            return Leftovers::new(alive.map(|process| process.pid), true);
+        }
+        let session = match self.process_group {
+            ProcessGroup::New => Some(self.command.as_raw_nonzero().get()),
+            ProcessGroup::Inherited => procfs::own_session(),
         };
-        let names = adopted.into_iter().filter_map(procfs::name);
-        let names: Vec<String> = names.take(LEFTOVER_NAMES_MAX).collect();
-        self.kill_descendants(ended).await;
-        match names.is_empty() {
-            true => report(LEFTOVER_WARNING),
-            false => report(&format!("{LEFTOVER_WARNING}: {}", names.join(", "))),
+        let mut work = procfs::descendants([getpid()], true);
+        work.retain(|process| Some(process.session) == session);
+        if work.is_empty() {
+            Leftovers::new(procfs::own_children(), false)
+        } else {
+            Leftovers::new(work.iter().map(|process| process.pid), true)
         }
     }
 

@@ -5,7 +5,8 @@
 //!
 //! # Caveats
 //!
-//! - A descendant that leaves the group (`setsid`, `timeout`, job control) is never signalled.
+//! - A descendant that leaves the group (`setsid`, `timeout`, job control) is never signalled, and
+//!   does not fail a command that it outlives.
 //! - A command in the terminal's process group has no group of its own, so only the command itself
 //!   is signalled.
 //! - Nothing waits for the guard, so a killed reaper's slot may be free a moment before its command

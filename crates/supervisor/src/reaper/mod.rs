@@ -98,17 +98,14 @@ pub fn run_reaper(args: &ReaperArgs<'_>) -> Result<ExitCode, Error> {
         let code = match started {
             Ok(child) => {
                 let (status, mut termination) = child.run(&mut signals).await;
-                // The output of a worker's command becomes the job's description. That of `exec` is the user's.
                 let is_job = args.mode != StartMode::Immediate;
                 if is_job {
                     termination.await_own_signal(status, &mut signals).await;
                 }
-                child.clean_up(termination, args.grace, &mut signals).await;
-                if is_job {
-                    ending::report(status, termination)
-                } else {
-                    shell_code(status.exit_status(), status.terminating_signal())
-                }
+                let leftovers = child
+                    .clean_up(&mut termination, args.grace, &mut signals)
+                    .await;
+                ending::report(status, termination, leftovers, is_job)
             }
             // Interrupted while retrying the spawn.
             Err(signal) => shell_code(None, Some(signal.as_raw())),

@@ -18,13 +18,15 @@ pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Fields between `pgrp` and `starttime` in `/proc/PID/stat`.
-const STARTED_AFTER_GROUP: usize = 16;
+/// Fields between `session` and `starttime` in `/proc/PID/stat`.
+const STARTED_AFTER_SESSION: usize = 15;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
     pub(crate) pid: Pid,
     pub(crate) group: Pid,
+    /// 0 if its leader is in another pid namespace.
+    pub(crate) session: i32,
     /// Whether it is a zombie.
     pub(crate) is_dead: bool,
     /// Start time in clock ticks since boot.
@@ -53,8 +55,9 @@ impl Process {
         let process = Self {
             pid: Pid::from_raw(pid)?,
             group: Pid::from_raw(group)?,
+            session: fields.next()?.parse().ok()?,
             is_dead: matches!(state, "Z" | "X"),
-            started: fields.nth(STARTED_AFTER_GROUP)?.parse().ok()?,
+            started: fields.nth(STARTED_AFTER_SESSION)?.parse().ok()?,
         };
         Some((parent, process))
     }
@@ -116,10 +119,24 @@ pub(crate) fn descendants(
     found
 }
 
+/// The members of a process group, including zombies.
+pub(crate) fn members(group: Pid) -> impl Iterator<Item = Process> {
+    all().filter_map(move |(_, process)| (process.group == group).then_some(process))
+}
+
 /// Whether a process group has members, and all of them are zombies.
 pub(crate) fn has_only_zombies(group: Pid) -> bool {
-    let mut members = all().filter(|(_, it)| it.group == group).peekable();
-    members.peek().is_some() && members.all(|(_, member)| member.is_dead)
+    let mut members = members(group).peekable();
+    members.peek().is_some() && members.all(|member| member.is_dead)
+}
+
+pub(crate) fn own_session() -> Option<i32> {
+    let stat = std::fs::read("/proc/self/stat").ok()?;
+    Some(
+        Process::from_stat(&String::from_utf8_lossy(&stat))?
+            .1
+            .session,
+    )
 }
 
 fn all() -> impl Iterator<Item = (i32, Process)> {
@@ -177,6 +194,7 @@ mod tests {
         let expected = Process {
             pid: pid(17),
             group: pid(15),
+            session: 9,
             is_dead: false,
             started: 777,
         };

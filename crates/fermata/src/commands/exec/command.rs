@@ -3,13 +3,15 @@
 use std::ffi::OsString;
 use std::future::pending;
 use std::io::{self, IsTerminal, stdin};
+use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use fermata_api::jobs::Job;
 use fermata_client::permit::PermitLease;
 use fermata_client::{Permit, PermitStop};
 use fermata_supervisor::{
-    ForwardedSignals, ProcessGroup, ProcessTree, StartGate, Watchdog, exit_code, is_termination,
+    CODE_ABANDONED, ForwardedSignals, ProcessGroup, ProcessTree, StartGate, WORK_ABANDONED,
+    Watchdog, exit_code, is_termination,
 };
 use rustix::process::Signal;
 use tokio::process::Child;
@@ -44,6 +46,8 @@ pub(super) struct Running {
 pub(super) struct Exit {
     /// The exit code, or 128 plus the signal number.
     pub(super) code: u8,
+    /// Whether it exited with 0 but left background work, which was killed.
+    pub(super) has_abandoned_work: bool,
     /// Whether it was stopped because the permit was lost or about to expire.
     pub(super) was_lost: bool,
     /// Whether a termination signal arrived, whose sender is now waiting for this process to exit.
@@ -140,8 +144,14 @@ impl Running {
             had_to_kill = self.watchdog.shutdown() => was_lost |= had_to_kill,
             _ = signals.interruption() => was_signalled = true,
         }
+        let has_abandoned_work = status.signal() == Some(WORK_ABANDONED.as_raw());
         Ok(Exit {
-            code: exit_code(status),
+            code: if has_abandoned_work {
+                CODE_ABANDONED
+            } else {
+                exit_code(status)
+            },
+            has_abandoned_work,
             was_lost,
             was_signalled,
         })

@@ -90,7 +90,9 @@ Signals:
 
   When the command exits, remaining descendants are killed within 2 s, or after --grace-s if they
   were signalled to terminate. The slot is then released. Processes of other users (sudo) and
-  processes started by a service (containers) cannot be killed and may outlive the permit.
+  processes started by a service (containers) cannot be killed and may outlive the permit. A command
+  that exits with 0 fails if its background work (`backup.sh &`) has to be killed. A daemon with its
+  own session, such as ssh-agent, is killed without a failure.
 
   If stdin is a terminal, the command stays in the terminal's process group: Ctrl-C and Ctrl-Z work
   as usual, and SIGINT sent to `fermata exec` counts as Ctrl-C. Otherwise the command has no
@@ -121,6 +123,7 @@ Waiting and failures:
 Exit codes (or the command's own; after a throttle, \"did not run\" means \"did not run again\"):
   2      usage error
   69     cluster unreachable (--if-unreachable); the command did not run
+  70     the command exited with 0, but its background work was killed
   75     no permit: limit reached (--skip), timeout (--wait, --queue-timeout), queue full, job
          cancelled or deadlock of nested permits; the command did not run. Also if its last run was
          throttled but exited with 0
@@ -461,9 +464,12 @@ async fn report_lost(permit: Permit, code: u8, report: Report) {
 async fn complete(
     permit: Permit,
     exit: Exit,
-    report: Report,
+    mut report: Report,
     signals: &mut ForwardedSignals,
 ) -> Next {
+    if exit.has_abandoned_work {
+        report = report.without_retry();
+    }
     let is_throttled = report.throttled.is_some();
     let code = exit_code(exit.code, is_throttled);
     let is_signalled = Cell::new(exit.was_signalled);

@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use fermata_api::servers::JobOffer;
-use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, StopSignal};
+use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, StopSignal, WorkerHandle};
 use fermata_supervisor::{
     CODE_NOT_RUN, ExecRequest, Process, ProcessTree, SPAWN_FAILED, Spawner, exit_code,
     is_resource_exhaustion,
@@ -52,7 +52,7 @@ impl Execution {
     }
 
     /// Executes a confirmed attempt.
-    pub(crate) async fn execute(&self, mut run: Run) -> Ending {
+    pub(crate) async fn execute(&self, mut run: Run, worker: &WorkerHandle) -> Ending {
         // The confirmation itself may have renewed an expired lease.
         self.set_deadline(run.lease());
         if let Some(journal) = &self.journal
@@ -71,7 +71,7 @@ impl Execution {
             Ok(_) if self.spawner.watchdog().is_expired() => {
                 not_started(&run, "the worker's lease expired before the job started")
             }
-            Ok(process) => self.supervise(process, &mut run).await,
+            Ok(process) => self.supervise(process, &mut run, worker).await,
             Err(error) => {
                 let error = CommandError::cannot("spawn a process for the command")(error);
                 self.give_up(&run, error)
@@ -119,7 +119,7 @@ impl Execution {
         ending
     }
 
-    async fn supervise(&self, process: Process, run: &mut Run) -> Ending {
+    async fn supervise(&self, process: Process, run: &mut Run, worker: &WorkerHandle) -> Ending {
         let Process {
             mut reaper,
             tree,
@@ -130,6 +130,7 @@ impl Execution {
         let echo = self.echo.as_ref().map(|it| it.of_job(&run.assignment.job));
         let mut tail = Tail::new(output, echo);
         let report_file = ReportFile::new();
+        run.decline_retry_if(report_file.retry_probe());
         let request = request(&self.server, run, &report_file);
         let input = feed(input, &request, &run.assignment);
         let mut stopping = Stopping::default();
@@ -163,7 +164,7 @@ impl Execution {
                 if exit_code(status) == CODE_SIGKILL && has_expired {
                     stopping.killed.get_or_insert(Stop::LeaseExpired);
                 }
-                stopping.into_ending(run, status, output)
+                stopping.into_ending(run, worker, status, output).await
             }
             Err(error) => not_started(run, &error_chain(&error)),
         }

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::ArgAction;
 use clap::builder::BoolishValueParser;
 use fermata_api::bounds::{DURATION_S_MAX, WEIGHT_MAX};
 use fermata_api::servers::ServerDefinition;
@@ -67,9 +68,13 @@ Result:
   --echo prints all of the output. If nothing reads the worker's stdout, commands block when they
   write, but the worker keeps its lease and reports the jobs that finish.
 
-  Before the result is reported, the command's parent process (keep-command) kills any remaining
-  descendants, even those in another process group or session (timeout, setsid). It waits up to 5 s
-  for processes that it cannot signal. The parent for the next job is started in advance.
+  Before the result is reported, the command's parent process (keep-command) gives its remaining
+  descendants 2 s and then kills them, even those in another process group or session. It waits up
+  to 5 s for processes that it cannot signal. The parent for the next job is started in advance.
+
+  If a command exits with 0 and its background work (`backup.sh &`) has to be killed, the job fails
+  with code 70 and is not retried. A daemon with its own session, such as ssh-agent, is killed
+  without a failure.
 
 Stopping jobs:
   If a job is cancelled or exceeds its time limit, all its processes get SIGTERM, then SIGKILL after
@@ -84,20 +89,21 @@ Shutdown:
   reports until the drain timeout. A second signal kills and reports running jobs, then exits. A
   third exits immediately.
 
-  A job that is stopped this way fails, with code 75 if its command exits with 0, and is retried if
-  it has a retry limit. So does a job whose keep-command process gets the signal too, as it does
-  on Heroku and with systemd's default KillMode. See also --requeue-interrupted.
+  A job that is stopped this way is requeued without using a retry, up to 10 times. So is a job whose
+  processes get the signal too, as on Heroku and with systemd's default KillMode. A job with a retry
+  limit of 0, or that ran `fermata report --no-retry`, fails instead, with code 75 if its command
+  exits with 0.
 
   The worker also drains if it cannot write its journal, spawn processes or find its command, since
   every job would fail. It then exits with 1, 126 or 127.
 
-  SIGKILL also kills the commands. Their jobs are aborted as server_lost when the lease expires or
-  the worker restarts. If the helper processes are signalled too (`pkill -KILL -f fermata`, or
-  -STOP), nothing is left to stop the jobs' processes.
+  SIGKILL also kills the commands. When the lease expires or the worker restarts, their jobs are
+  requeued as above if it was draining, and otherwise aborted as server_lost. If the helper processes
+  are signalled too (`pkill -KILL -f fermata`, or -STOP), nothing is left to stop the jobs' processes.
 
 Exit codes:
-  0         drained: all jobs finished and were reported
-  1         jobs were stopped, results were not reported, or the worker failed
+  0         drained: all jobs finished or were requeued
+  1         a stopped job was not requeued, results were not reported, or the worker failed
   4         superseded by a newer worker with the same id, or rejected by the cluster; running
             jobs were killed. Do not restart it (systemd: RestartPreventExitStatus=4), or the two
             workers will keep superseding each other
@@ -122,7 +128,8 @@ pub(crate) struct WorkerArgs {
         required_unless_present = "events"
     )]
     server: Option<String>,
-    /// Take only the jobs of this event, if its targets allow this worker; may be repeated
+    /// Take only the jobs of this event, if its targets allow this worker; may be repeated. Workers
+    /// without --event then get its jobs only through targets, until `fermata event release`
     #[arg(
         long = "event",
         env = "FERMATA_EVENTS",
@@ -160,9 +167,20 @@ pub(crate) struct WorkerArgs {
         value_parser = seconds(0..=DURATION_S_MAX)
     )]
     drain_timeout_s: u64,
-    /// Requeue the jobs that the drain timeout, a second signal or a signal to all processes stops,
-    /// without using their retries; up to 10 times per job
-    #[arg(long, env = "FERMATA_REQUEUE_INTERRUPTED", value_parser = BoolishValueParser::new())]
+    /// Requeue the jobs that a shutdown interrupts, without using their retries. With `false` they fail,
+    /// and are retried if they have a retry limit
+    #[arg(
+        long,
+        env = "FERMATA_REQUEUE_INTERRUPTED",
+        value_name = "BOOL",
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_value_t = true,
+        default_missing_value = "true",
+        hide_possible_values = true,
+        value_parser = BoolishValueParser::new()
+    )]
     requeue_interrupted: bool,
     /// Print the output of all jobs to stdout, with the job's id before each line
     #[arg(long, env = "FERMATA_ECHO", value_parser = BoolishValueParser::new())]
@@ -180,12 +198,6 @@ pub(crate) struct WorkerArgs {
 pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
     let _log = args.log.start()?;
     check_executable(&args.command)?;
-    if args.requeue_interrupted && !(1..DRAIN_TIMEOUT_S_DEFAULT).contains(&args.drain_timeout_s) {
-        warn!(
-            "--requeue-interrupted cannot save the jobs of a machine that is shut down before the drain \
-             times out; set --drain-timeout so that it and --grace fit into the machine's notice"
-        );
-    }
     raise_open_file_limit();
     open_files::check_available()?;
     let client = args.remote.client()?;
@@ -281,10 +293,10 @@ pub(crate) async fn work(
     notify::ready(&format!("registered as {}", execution.server));
     let execution = Arc::new(execution);
     let (mut fatal_error, mut has_failed) = (execution.fatal_error.subscribe(), false);
-    let executing = Arc::clone(&execution);
+    let executing = (Arc::clone(&execution), handle.clone());
     let execute = move |run| {
-        let execution = Arc::clone(&executing);
-        async move { execution.execute(run).await }
+        let (execution, handle) = executing.clone();
+        async move { execution.execute(run, &handle).await }
     };
     let mut working = std::pin::pin!(worker.reregister_as(body).run(execute));
     let departure = loop {

@@ -2,17 +2,23 @@
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use std::time::Duration;
 
-use fermata_client::worker::{Ending, Run, Stop};
+use fermata_client::Report;
+use fermata_client::worker::{Ending, Run, Stop, WorkerHandle};
 use fermata_supervisor::{
-    LEFTOVER_WARNING, TERMINATED_NOTICE, exit_code, is_termination, killed_notice,
+    CODE_ABANDONED, LEFTOVER_WARNING, TERMINATED_NOTICE, WORK_ABANDONED, exit_code, is_termination,
+    killed_notice,
 };
 use rustix::process::Signal;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 /// Exit codes from here up mean termination by a signal.
 const CODE_SIGNALLED: u8 = 128;
+const CODE_SIGTERM: u8 = 143;
+/// How long after a job's SIGTERM the worker's may come, if a service manager sends both.
+const OWN_SIGNAL_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Stopping {
@@ -25,18 +31,33 @@ pub(super) struct Stopping {
 
 impl Stopping {
     /// `status` is that of the reaper, which has a signal only if the reaper itself was killed.
-    pub(super) fn into_ending(
+    pub(super) async fn into_ending(
         self,
         run: &Run,
+        worker: &WorkerHandle,
         status: ExitStatus,
         output: Option<String>,
     ) -> Ending {
         let output = output.unwrap_or_default();
         let before_notice = output.strip_suffix(TERMINATED_NOTICE).map(str::trim_end);
-        let own_signal = status.signal().and_then(Signal::from_named_raw);
-        let was_terminated = before_notice.is_some() || own_signal.is_some_and(is_termination);
-        // A service manager has signalled every process, so even exit code 0 is no success.
-        let is_interrupted = was_terminated && self.requested.is_none();
+        let has_abandoned_work = status.signal() == Some(WORK_ABANDONED.as_raw());
+        let (code, own_signal) = if has_abandoned_work {
+            run.report(Report::default().without_retry());
+            (CODE_ABANDONED, None)
+        } else {
+            (exit_code(status), status.signal())
+        };
+        let was_terminated = before_notice.is_some()
+            || own_signal
+                .and_then(Signal::from_named_raw)
+                .is_some_and(is_termination);
+        let mut is_interrupted = false;
+        if self.requested.is_none() && (was_terminated || code == CODE_SIGTERM) {
+            // Without this wait, the requeued job could return to this worker just before it drains.
+            let is_shutdown = timeout(OWN_SIGNAL_WAIT, worker.told_to_end()).await.is_ok();
+            // A service manager has signalled every process, so even exit code 0 is no success.
+            is_interrupted = was_terminated || is_shutdown;
+        }
         let output = before_notice.unwrap_or(&output);
         if output
             .lines()
@@ -46,15 +67,16 @@ impl Stopping {
             let (job, attempt) = (&run.assignment.job, run.assignment.attempt);
             warn!(job, attempt, "killed processes that outlived the command");
         }
-        let code = exit_code(status);
         let cause = match self.killed {
             Some(stop) if code >= CODE_SIGNALLED => Some(kill_reason(stop).to_owned()),
+            // The reaper has named the processes.
+            _ if has_abandoned_work => None,
             _ if is_interrupted => Some(TERMINATED_NOTICE.to_owned()),
             // Cancellations and time limits already show in the job's abort reason.
             _ if self.requested == Some(Stop::DrainEnded) => {
                 Some("stopped by the worker: drain timeout expired".to_owned())
             }
-            _ => status.signal().map(killed_notice),
+            _ => own_signal.map(killed_notice),
         };
         let lines = [output, cause.as_deref().unwrap_or_default()];
         let lines = Vec::from_iter(lines.into_iter().filter(|line| !line.is_empty()));
