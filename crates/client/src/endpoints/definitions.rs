@@ -1,14 +1,19 @@
 //! Events, categories and settings.
 
+use std::collections::BTreeMap;
+
 use fermata_api::events::{Category, EventDefinition, EventResults, EventsQuery};
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
+use http::Method;
+use serde_json::value::RawValue;
 
 use crate::error::ClientError;
-use crate::formats::EVENT_CONTROLS;
+use crate::formats::{EVENT_CONTROLS, SAFE_DEFAULTS};
 use crate::transport::Client;
+use crate::transport::request::ApiRequest;
 
 /// Definitions.
 impl Client {
@@ -26,6 +31,38 @@ impl Client {
         self.check_replace::<EventDefinition>(&target, event.revision)
             .await?;
         self.put(target, event).await
+    }
+
+    /// Like [`Client::save_event`], but ignores `enabled`: a stored event keeps its value, and a new
+    /// one is enabled. Nodes before 0.8.0 enable the event.
+    ///
+    /// # Errors
+    /// As [`Client::save_event`].
+    pub async fn save_event_keeping_enabled(
+        &self,
+        id: &str,
+        event: &EventDefinition,
+    ) -> Result<EventDefinition, ClientError> {
+        // Raw values keep the parameters as they were written.
+        let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::to_string(event)
+            .and_then(|json| serde_json::from_str(&json))
+            .map_err(|error| ClientError::InvalidRequest(error.to_string()))?;
+        fields.remove("enabled");
+        let target = routes::path(routes::EVENT, id);
+        self.check_replace::<EventDefinition>(&target, event.revision)
+            .await?;
+        self.put(target, &fields).await
+    }
+
+    /// Lets workers without an event filter run the event's jobs again, until a worker that names it
+    /// starts (S218). Needs the admin role.
+    ///
+    /// # Errors
+    /// Codes include `event_missing`, and `membership_conflict` before format 8.
+    pub async fn release_event(&self, id: &str) -> Result<(), ClientError> {
+        let call = ApiRequest::new(Method::POST, routes::path(routes::EVENT_RELEASE, id));
+        let response = self.send(&call).await?.accepted();
+        self.explain_old_nodes(SAFE_DEFAULTS, response).await
     }
 
     /// Returns an event.

@@ -28,7 +28,8 @@ const GRACE: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --data, state is stored in a temporary directory that is deleted on exit. Without a command,
-each job prints its parameters.
+each job prints its parameters. The built-in worker leaves an event's jobs to your own worker once you
+have started that with `fermata worker --event`.
 
 Examples:
   fermata dev
@@ -130,6 +131,7 @@ fn welcome(addresses: &Addresses, data: &Path, is_temporary: bool, printer: Prin
         "\
 {title} {url}
 data in {data}{kept}; worker `{SERVER}`, group `main`; press Ctrl-C to stop
+worker `{SERVER}` runs all jobs, except those of events that a `fermata worker --event` has named
 dashboard: {url}/
 
 In another terminal:

@@ -10,9 +10,10 @@ use fermata_api::query::{Page, PageQuery};
 use fermata_api::settings::{MemoryBudget, Retention, Settings};
 use fermata_client::{Client, ClientError};
 use fermata_server::normalize::{BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT};
-use serde::Serialize;
+use serde::ser::Error;
+use serde::{Serialize, Serializer};
 
-use crate::config::definitions::{Assigned, Syntax};
+use crate::config::definitions::{Assigned, Syntax, listed_event};
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
 use crate::output::logging::warn;
@@ -27,8 +28,9 @@ pub(super) const LEDGER_FORMAT: u32 = 5;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The output has the settings, quotas, tenants' plans and billing days, categories and events, without
-revisions. It includes the headers of start actions, which may be secrets. Use `fermata backup` to
-save jobs, usage, credits, overrides and keys too.
+revisions. Only disabled events have `enabled`, so applying the file later enables none. It includes
+the headers of start actions, which may be secrets. Use `fermata backup` to save jobs, usage,
+credits, overrides and keys too.
 
 Examples:
   fermata export > cluster.json
@@ -60,7 +62,13 @@ struct Export {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     assignments: BTreeMap<String, AssignedByTenant>,
     categories: Vec<Category>,
+    #[serde(serialize_with = "list_events")]
     events: Vec<EventDefinition>,
+}
+
+fn list_events<S: Serializer>(events: &[EventDefinition], to: S) -> Result<S::Ok, S::Error> {
+    let listed: Result<Vec<_>, _> = events.iter().map(|it| listed_event(it, true)).collect();
+    listed.map_err(S::Error::custom)?.serialize(to)
 }
 
 impl Export {

@@ -1,8 +1,9 @@
 //! An event as a named job: `event set`, its `max`, its own workers and its results.
 
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
-use crate::harness::{Cluster, Process, ok, run, wait_for, words};
+use crate::harness::{Cluster, Node, Process, ok, run, wait_for, words};
 
 /// Starts a worker without `--server`.
 fn worker_of(cluster: &Cluster, event: &str, script: &str) -> Process {
@@ -19,7 +20,7 @@ fn set_changes_only_what_it_names() {
     assert_eq!(
         ok(&cluster, set, "").stdout,
         "event stock created\n  max: 1\n  retries: 2\n  retry delay: 10 s\n  time limit: 600 s\n  \
-         queue: 10000\n  targets: eu,us\n"
+         targets: eu,us\n"
     );
     assert_eq!(ok(&cluster, set, "").stdout, "event stock unchanged\n");
     assert_eq!(
@@ -117,4 +118,54 @@ fn restarted_worker_replaces_its_own_filter() {
             (cluster.json(&words("workers show w"))["events"] == filter).then_some(())
         });
     }
+}
+
+#[test]
+fn set_adds_a_queue_only_where_jobs_would_be_aborted() {
+    let cluster = Cluster::start();
+    assert_eq!(ok(&cluster, "event set e", "").stdout, "event e created\n");
+    ok(&cluster, "job submit e", "queued");
+    ok(&cluster, "event set e --queue 0", "");
+    cluster.run_line("job submit e").assert_exit(4, "");
+    cluster.apply_yaml(
+        "{quotas: [{name: q}], events: [{id: own, quota: q, limits: [{type: job, amount: 1}]}]}",
+    );
+    ok(
+        &cluster,
+        "event set own --quota none",
+        "queue: none -> 10000",
+    );
+
+    let directory = TempDir::new().expect("a directory");
+    let node = Node::start(directory.path(), 1, &["--bootstrap", "--hold-format"]);
+    ok(&Cluster { directory, node }, "event set e", "queue: 10000");
+}
+
+#[test]
+fn release_returns_a_dedicated_event_to_all_workers() {
+    let cluster = Cluster::start();
+    ok(&cluster, "event set alert", "");
+    let _general = cluster.worker("general", &[], "true");
+    let mut own = cluster.worker("own", &["--event", "alert"], "true");
+    own.signal(rustix::process::Signal::TERM);
+    own.assert_exit(0);
+    ok(&cluster, "job submit alert --id j", "queued");
+    ok(&cluster, "event show alert", "only through targets");
+    assert!(!ok(&cluster, "export", "alert").stdout.contains("dedicated"));
+    let shown = cluster.json(&words("event show alert"));
+    assert_eq!(shown["dedicated"], true);
+    let file = cluster.file("shown.json", &shown.to_string());
+    cluster
+        .run(&["apply", "--check", "-f", &file])
+        .assert_exit(0, "unchanged");
+
+    ok(&cluster, "event release alert", "alert released");
+    assert_eq!(cluster.wait_for_state("j", "complete")["server"], "general");
+    assert_eq!(
+        cluster.json(&words("event show alert")).get("dedicated"),
+        None
+    );
+    cluster
+        .run_line("event release typo")
+        .assert_exit(3, "typo");
 }

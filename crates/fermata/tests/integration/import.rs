@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
+use crate::compatibility::proxy;
 use crate::harness::{Cluster, Outcome, capture, fermata, wait_for};
 
 fn import(input: &impl ToString) -> Outcome {
@@ -205,6 +206,47 @@ fn success_wires_and_joins_become_after() {
         json!([nodes[0]["params"], nodes[2]["after"]]),
         json!([{"p": 2}, ["a", "b"]])
     );
+}
+
+#[test]
+fn converted_workflow_keeps_its_node_pools() {
+    let outcome = import_with(&workflow(&[]), &["--run", "cluster"]);
+    let cluster = Cluster::start();
+    let file = cluster.file("events.json", &outcome.stdout);
+    cluster.apply_yaml("id: other");
+    cluster
+        .run(&["apply", "-f", &file])
+        .assert_exit(0, "event w created");
+    assert_eq!(cluster.json(&["event", "show", "w"])["node_pools"], true);
+    cluster
+        .run_line("event show w")
+        .assert_exit(0, "node_pools");
+    assert_eq!(
+        import(&workflow(&[])).json()["events"][0].get("node_pools"),
+        None
+    );
+
+    let older = proxy(&cluster, |body| {
+        let body = body.replace(r#""node_pools":true,"#, "");
+        body.replace(r#""format":8"#, r#""format":7"#)
+    });
+    cluster
+        .run(&["apply", "--check", "--url", &older, "-f", &file])
+        .assert_exit(0, "event w unchanged");
+    cluster.run(&["event", "apply", "--url", &older, "-f", &cluster.file("w.yaml",
+        "{id: w, type: workflow, run: cluster, node_pools: true, nodes: [{id: a, event: other}]}")]).assert_exit(0, "w applied");
+    assert_eq!(
+        cluster.json(&["event", "show", "w"]).get("node_pools"),
+        None
+    );
+}
+
+#[test]
+fn result_enables_an_event_only_if_the_input_does() {
+    let input = json!([{"id": "a"}, {"id": "b", "enabled": true}, {"id": "c", "enabled": false}]);
+    let result = import(&input).json();
+    let enabled = [0, 1, 2].map(|index| &result["events"][index]["enabled"]);
+    assert_eq!(json!(enabled), json!([null, true, false]));
 }
 
 #[test]

@@ -14,6 +14,14 @@ use crate::config::definitions::{Definition, Entry};
 use crate::output::logging::warn;
 use crate::output::printer::Format;
 
+/// The first format in which jobs without a `job` limit wait, and steps may count in their event's pool.
+pub(crate) const SAFE_DEFAULTS_FORMAT: u32 = 8;
+
+/// Removes what an older cluster does not accept but does anyway: each of its workflows has node pools.
+pub(super) fn fit_to_format(event: &mut EventDefinition, state_format: u32) {
+    event.node_pools &= state_format >= SAFE_DEFAULTS_FORMAT;
+}
+
 /// The first field of an event that needs [`TRIGGERS`].
 pub(super) fn field_needing_newer_format(event: &EventDefinition) -> Option<&'static str> {
     let fields = [
@@ -75,8 +83,7 @@ pub(super) fn check_steps(
 pub(crate) struct EventWriter<'a> {
     client: &'a Client,
     format: Format,
-    /// Whether the cluster keeps some omitted fields unless they are null. Older nodes reject the nulls.
-    needs_nulls: bool,
+    state_format: u32,
     /// The events whose warnings a later write may settle, as by creating their `notify` target.
     deferred: RefCell<Vec<String>>,
 }
@@ -87,7 +94,7 @@ impl<'a> EventWriter<'a> {
         Ok(Self {
             client,
             format,
-            needs_nulls: cluster.is_some_and(|view| view.format >= TRIGGERS),
+            state_format: cluster.map_or(1, |view| view.format),
             deferred: RefCell::default(),
         })
     }
@@ -96,11 +103,18 @@ impl<'a> EventWriter<'a> {
         &self,
         id: &str,
         mut event: EventDefinition,
+        keeps_enabled: bool,
     ) -> Result<EventDefinition, ClientError> {
-        if self.needs_nulls {
+        fit_to_format(&mut event, self.state_format);
+        // The cluster keeps some omitted fields unless they are null. Older nodes reject the nulls.
+        if self.state_format >= TRIGGERS {
             event.remove_absent_fields();
         }
-        let stored = self.client.save_event(id, &event).await?;
+        let stored = if keeps_enabled {
+            self.client.save_event_keeping_enabled(id, &event).await?
+        } else {
+            self.client.save_event(id, &event).await?
+        };
         if !stored.warnings.is_empty() && field_needing_newer_format(&stored).is_some() {
             self.deferred.borrow_mut().push(id.to_owned());
         } else {

@@ -19,7 +19,7 @@ use serde::Serialize;
 use self::plan::Change;
 use self::warnings::{Warnings, warn_about_reassignments};
 
-pub(super) use self::events::EventWriter;
+pub(super) use self::events::{EventWriter, SAFE_DEFAULTS_FORMAT};
 pub(super) use self::plan::{Outcome, found};
 pub(super) use self::stored::{KnownTargets, warn_about};
 pub(super) use self::write::{WRITES_MAX, progress};
@@ -40,8 +40,8 @@ a plan's name, or an object with `plan`, `starts_on` or both. A rate may be writ
 `fermata quota set`, such as tokens=90k/1m or 500usd/month.
 
 Everything but time zones and the nodes' --start-action-hosts is checked before the first change.
-Each definition replaces the stored one, so omitted fields get their defaults. Other definitions
-are kept.
+Each definition replaces the stored one, so omitted fields get their defaults, except that an
+event without `enabled` stays enabled or disabled. Other definitions are kept.
 
 Examples:
   fermata apply -f cluster.yaml --dry-run

@@ -9,7 +9,9 @@ use fermata_client::{Client, ClientError};
 use fermata_server::normalize::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS, large_count};
 use serde::Serialize;
 
-use super::events::{check_steps, field_needing_newer_format, workflows_among_steps};
+use super::events::{
+    check_steps, field_needing_newer_format, fit_to_format, workflows_among_steps,
+};
 use super::stored::Stored;
 use crate::commands::export::LEDGER_FORMAT;
 use crate::config::definitions::{Definition, Entry, Kind, all_valid};
@@ -32,6 +34,8 @@ pub(super) struct Change {
     pub(super) old: Option<Definition>,
     pub(super) new: Definition,
     pub(super) if_revision: Option<u64>,
+    /// Whether the write leaves an event's `enabled` alone, which may have changed since it was read.
+    pub(super) keeps_enabled: bool,
     pub(super) outcome: Outcome,
     /// The fields that an update changes.
     pub(super) fields: Vec<String>,
@@ -76,7 +80,11 @@ pub(super) async fn plan(
     let mut quotas = stored.quotas;
     // A released node has no such route.
     let state_format = found(client.cluster_format().await)?.map_or(1, |view| view.format);
-    let changes = entries.into_iter().map(|Entry { definition, origin }| {
+    let changes = entries.into_iter().map(|entry| {
+        let Entry {
+            mut definition,
+            origin,
+        } = entry;
         match &definition {
             Definition::Settings(settings) => params_bytes_max = settings.params_bytes_max,
             Definition::Quota(quota) => quotas.extend(quota.name.clone()),
@@ -88,12 +96,19 @@ pub(super) async fn plan(
         }
         let old = stored.replaced.remove(&definition.name());
         let old = old.or_else(|| stored.assignments.replaced_by(&definition));
+        let keeps_enabled = origin.omits_enabled();
+        if let Definition::Event(event) = &mut definition {
+            fit_to_format(event, state_format);
+            if keeps_enabled && let Some(Definition::Event(old)) = &old {
+                event.enabled = old.enabled;
+            }
+        }
         let change = check_counts(&definition, state_format)
             .and_then(|()| check_ledger_fields(&definition, state_format))
             .and_then(|()| stored.parents.check(&definition, state_format))
             .and_then(|()| stored.assignments.check(&definition))
             .and_then(|()| check_steps(&definition, &workflows))
-            .and_then(|()| compare(old, definition));
+            .and_then(|()| compare(old, definition, keeps_enabled));
         let change = change.and_then(|change| match &change.new {
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
                 check_event(event, &categories, params_bytes_max, state_format)
@@ -157,7 +172,11 @@ pub(crate) fn found<T>(read: Result<T, ClientError>) -> Result<Option<T>, Client
     }
 }
 
-fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, ProblemDetails> {
+fn compare(
+    mut old: Option<Definition>,
+    mut new: Definition,
+    keeps_enabled: bool,
+) -> Result<Change, ProblemDetails> {
     let expected = new.replace_revision(None);
     let stored = old
         .as_mut()
@@ -186,6 +205,7 @@ fn compare(mut old: Option<Definition>, mut new: Definition) -> Result<Change, P
         old,
         new,
         if_revision: expected.map(|_| stored),
+        keeps_enabled,
         outcome,
         fields,
         ancestors: Vec::new(),

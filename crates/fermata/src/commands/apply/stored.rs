@@ -88,9 +88,10 @@ impl Stored {
                 (definition, self.replaced.get(&name))
                 && new.enabled
                 && !old.enabled
+                && !origin.omits_enabled()
             {
                 let message = format!(
-                    "{}: {name} is disabled, and this file enables it; set `enabled` to false to \
+                    "{}: {name} is disabled, and this file enables it; remove `enabled` to \
                      keep it disabled",
                     origin.place
                 );

@@ -130,6 +130,9 @@ async fn write(
                 .map(|usage| warnings.print_for_assignment(&id, usage.warnings))
         }
         Definition::Category(category) => client.put_category(&id, category).await.map(drop),
-        Definition::Event(event) => events.replace(&id, *event.clone()).await.map(drop),
+        Definition::Event(event) => events
+            .replace(&id, *event.clone(), change.keeps_enabled)
+            .await
+            .map(drop),
     }
 }

@@ -59,8 +59,9 @@ In TOML:
   type = \"job\"
   amount = 5
 
-Each event replaces the stored one entirely, so omitted fields get their defaults. Other events are
-unchanged. All files are read and validated before the first event is sent.
+Each event replaces the stored one entirely, so omitted fields get their defaults, except that one
+without `enabled` stays enabled or disabled. Other events are unchanged. All files are read and
+validated before the first event is sent.
 
 `targets` lists workers or groups (`fermata worker --group main`). Without it, any worker may run
 the jobs. With `revision`, a stored event is replaced only if its revision matches.
@@ -98,6 +99,15 @@ Examples:
         #[arg(required = true, value_parser = id)]
         id: Vec<String>,
     },
+    /// Let workers without --event run the jobs of dedicated events again
+    ///
+    /// An event is dedicated once a worker has named it with --event. Workers without --event then get
+    /// its jobs only through targets. A release lasts until a worker that names the event starts.
+    Release {
+        /// Event ids
+        #[arg(required = true, value_parser = id)]
+        id: Vec<String>,
+    },
     /// Delete events and abort their waiting jobs; running jobs continue
     Delete {
         /// Event ids
@@ -117,6 +127,7 @@ pub(crate) fn run(args: &EventArgs, printer: Printer) -> Result<(), CommandError
             EventAction::Show { id } => view::show(&client, id, printer).await,
             EventAction::Enable { id } => set_enabled(&client, id, true, printer).await,
             EventAction::Disable { id } => set_enabled(&client, id, false, printer).await,
+            EventAction::Release { id } => release(&client, id, printer).await,
             EventAction::Delete { id } => {
                 for_each(id, printer.format, async |id| {
                     delete::run(&client, id, printer).await
@@ -136,19 +147,26 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
             let detail = format!("{name} is not an event; use `fermata apply`");
             return Err(origin.invalid(ProblemDetails::new(ErrorCode::InvalidRequest, detail)));
         };
-        events.push((name.id.unwrap_or_default(), event.as_ref()));
+        events.push((
+            name.id.unwrap_or_default(),
+            event.as_ref(),
+            origin.omits_enabled(),
+        ));
     }
     warn_about(client, &entries, printer.format).await?;
     let writer = &EventWriter::new(client, printer.format).await?;
     // Of several events with one id, the last must win.
-    let ids: BTreeSet<_> = events.iter().map(|(id, _)| id).collect();
+    let ids: BTreeSet<_> = events.iter().map(|(id, ..)| id).collect();
     let writes_max = if ids.len() == events.len() {
         WRITES_MAX
     } else {
         1
     };
     let mut writes = stream::iter(&events)
-        .map(|(id, event)| async move { (id, put(client, writer, id, (*event).clone()).await) })
+        .map(|(id, event, keeps_enabled)| async move {
+            let stored = put(client, writer, id, (*event).clone(), *keeps_enabled).await;
+            (id, stored)
+        })
         .buffered(writes_max)
         .enumerate();
     let mut exit_codes = Vec::new();
@@ -185,11 +203,22 @@ async fn put(
     writer: &EventWriter<'_>,
     id: &str,
     mut event: EventDefinition,
+    keeps_enabled: bool,
 ) -> Result<EventDefinition, ClientError> {
     if event.revision.is_some() && found(client.get_event(id).await)?.is_none() {
         event.revision = Some(0);
     }
-    writer.replace(id, event).await
+    writer.replace(id, event, keeps_enabled).await
+}
+
+async fn release(client: &Client, ids: &[String], printer: Printer) -> Result<(), CommandError> {
+    for_each(ids, printer.format, async |id| {
+        let released = client.release_event(id).await;
+        released.map_err(|error| CommandError::for_item("event", id, error))?;
+        let response = serde_json::json!({ "released": id });
+        printer.show_next(&response, |_| format!("{id} released\n"))
+    })
+    .await
 }
 
 async fn set_enabled(

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::schedule;
 use crate::commands::apply::KnownTargets;
-use crate::commands::apply::{Outcome, found};
+use crate::commands::apply::{Outcome, SAFE_DEFAULTS_FORMAT, found};
 use crate::config::arguments::{Clearable, id, key, number, or_none, priority};
 use crate::config::definitions::read_params;
 use crate::config::duration::seconds;
@@ -57,7 +57,7 @@ pub(super) struct SetArgs {
     /// Stop a job that has run for this long
     #[arg(long, value_name = "DURATION|none", value_parser = or_none(seconds(1..=DURATION_S_MAX)))]
     time_limit: Option<Clearable<u64>>,
-    /// Jobs that may wait, unless it has a quota; 10000 in a new event without one
+    /// Jobs that may wait, unless it has a quota; 0 means that none waits
     #[arg(long, value_name = "NUMBER|none", value_parser = or_none(number(0..=AMOUNT_MAX)))]
     queue: Option<Clearable<u64>>,
     /// Abort a job that has not started after this time; 0 means now or never
@@ -121,7 +121,12 @@ pub(super) async fn run(
     let mut attempt = 1;
     let (old, mut event) = loop {
         let old = found(client.get_event(&args.id).await)?;
-        let mut new = merge(old.as_ref(), args, params.as_ref())?;
+        let mut new = merge(
+            old.as_ref(),
+            args,
+            params.as_ref(),
+            client.last_seen_format(),
+        )?;
         if old.as_ref() == Some(&new) {
             break (old, new);
         }
@@ -173,6 +178,7 @@ fn merge(
     old: Option<&EventDefinition>,
     args: &SetArgs,
     params: Option<&Params>,
+    state_format: Option<u32>,
 ) -> Result<EventDefinition, CommandError> {
     let mut event = old.map_or_else(|| EventDefinition::new(&args.id), Clone::clone);
     if let Some(Clearable(quota)) = &args.quota {
@@ -192,8 +198,13 @@ fn merge(
     if let Some(title) = &args.title {
         event.title = Some(title.clone()).filter(|it| !it.is_empty() && it != "none");
     }
-    // With neither a quota nor a queue limit, a job is aborted instead of waiting for a worker.
-    let needs_queue = event.quota.is_none()
+    // A `job` limit that takes over from a quota aborts the jobs that would have waited. An older cluster
+    // aborts them even without one.
+    let has_job_limit =
+        (event.limits.iter()).any(|it| matches!(it, Limit::Job(job) if job.enabled));
+    let aborts_without_queue = has_job_limit || state_format < Some(SAFE_DEFAULTS_FORMAT);
+    let needs_queue = aborts_without_queue
+        && event.quota.is_none()
         && old.is_none_or(|old| old.quota.is_some())
         && event.category.is_none()
         && queue(&event).is_none();

@@ -17,6 +17,8 @@ use crate::output::table::{Cell, Line, cell, enabled, fields, maybe, of, table};
 use crate::output::{flow, pauses};
 use crate::text::json_name;
 
+const DEDICATED: &str = "yes: workers without --event get its jobs only through targets";
+
 pub(super) async fn list(
     client: &Client,
     list: &ListArgs,
@@ -162,6 +164,7 @@ fn details(event: &EventDefinition, quotas: &Quotas, printer: Printer) -> String
         ("title", event.title.as_ref().map(cell)),
         ("type", Some(cell(json_name(&event.r#type)))),
         ("run", event.run.map(|run| cell(json_name(&run)))),
+        ("node_pools", event.node_pools.then(|| enabled(true))),
         ("enabled", Some(enabled(event.enabled))),
     ];
     lines.extend(status_lines(event));
@@ -239,6 +242,7 @@ fn status_lines(event: &EventDefinition) -> Vec<Line> {
     let warnings = event.warnings.iter().filter(is_new);
     lines.extend(warnings.map(|it| ("warning", Some(Cell::new(Tone::Busy, it)))));
     lines.extend([
+        ("dedicated", event.dedicated.then(|| cell(DEDICATED))),
         ("running", running(event)),
         ("queued", event.queued.map(cell)),
         ("last result", last_result),

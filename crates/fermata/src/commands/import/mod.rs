@@ -9,17 +9,18 @@ mod workflow;
 use std::path::PathBuf;
 
 use fermata_api::decode;
-use fermata_api::events::{Category, EventDefinition};
+use fermata_api::events::Category;
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::ProblemDetails;
 use fermata_server::normalize;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use self::convert::Converter;
 use self::input::{Input, Item, Object};
-use crate::config::definitions::{Syntax, all_valid};
+use crate::config::definitions::{Syntax, all_valid, listed_event};
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::{Format, Printer, print_document};
@@ -67,7 +68,7 @@ enum RunArg {
 #[derive(Serialize)]
 struct Definitions {
     categories: Vec<Category>,
-    events: Vec<EventDefinition>,
+    events: Vec<Box<RawValue>>,
 }
 
 pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandError> {
@@ -100,7 +101,7 @@ fn events(
     input: &Input,
     args: &ImportArgs,
     format: Format,
-) -> Vec<Result<EventDefinition, CommandError>> {
+) -> Vec<Result<Box<RawValue>, CommandError>> {
     let mut converter = Converter {
         has_schedules: args.schedules,
         runs_in_cluster: args.run == RunArg::Cluster,
@@ -108,13 +109,9 @@ fn events(
     };
     let event = converter.event(item.fields.clone(), input);
     let job_nodes = std::mem::take(&mut converter.job_nodes);
-    let mut all = vec![finish(
-        item,
-        converter,
-        event,
-        normalize::event_definition,
-        format,
-    )];
+    let event = finish(item, converter, event, normalize::event_definition, format);
+    let omits_enabled = !item.fields.contains_key("enabled");
+    let mut all = vec![event.and_then(|event| listed_event(&event, omits_enabled))];
     for (node, fields) in job_nodes {
         let place = format!("{}, node {}", item.place, excerpt(&node));
         all.extend(events(&Item { place, fields }, input, args, format));

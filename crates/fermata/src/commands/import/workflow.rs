@@ -53,11 +53,13 @@ impl Converter {
             }
         }
         self.drop_rest("workflow.", &graph);
-        let run = order.map(|_| ("run".to_owned(), "cluster".into()));
-        Ok(run
-            .into_iter()
-            .chain([("nodes".to_owned(), nodes.into())])
-            .collect())
+        let mut fields = Object::from_iter([("nodes".to_owned(), nodes.into())]);
+        if order.is_some() {
+            fields.insert("run".into(), "cluster".into());
+            // xyOps counts a step in its node, whatever limits its event has.
+            fields.insert("node_pools".into(), true.into());
+        }
+        Ok(fields)
     }
 
     fn order<'a>(

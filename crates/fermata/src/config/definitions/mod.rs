@@ -25,6 +25,7 @@ pub(crate) use self::assignment::{Assigned, Assignment};
 pub(crate) use self::definition::{Definition, Kind, Name};
 pub(crate) use self::files::read_text;
 pub(crate) use self::keys::Keys;
+pub(crate) use self::render::listed_event;
 pub(crate) use self::size::{FILE_BYTES_MAX, MIB, json_values};
 pub(crate) use self::syntax::Syntax;
 use self::tree::{Content, Tree};
@@ -70,6 +71,11 @@ impl Origin {
     /// An error with which the cluster would reject the definition.
     pub(crate) fn rejected(&self, problem: ProblemDetails) -> CommandError {
         self.error(problem, true)
+    }
+
+    /// Whether the file leaves an event's `enabled` to the cluster.
+    pub(crate) fn omits_enabled(&self) -> bool {
+        self.tree.get("enabled").is_none()
     }
 
     pub(crate) fn warn_about_nulls(&self, format: Format) {

@@ -1,10 +1,28 @@
 //! Writes definitions so that reading them back gives the same values.
 
+use fermata_api::events::EventDefinition;
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use super::syntax::Syntax;
 use super::tree::{Content, PARAMS, PARAMS_JSON, Tree, canonical};
 use crate::error::CommandError;
+
+/// An item of a file's `events` list. Without `enabled: true`, the file never undoes `event disable`.
+pub(crate) fn listed_event(
+    event: &EventDefinition,
+    omits_enabled: bool,
+) -> Result<Box<RawValue>, CommandError> {
+    // Editing the text keeps the order of the fields, and the parameters as they were written. The two
+    // lists only indent it as in the file.
+    let edited = serde_json::to_string_pretty(&[[event]]).and_then(|mut json| {
+        if event.enabled && omits_enabled {
+            json = json.replacen("\n      \"enabled\": true,", "", 1);
+        }
+        RawValue::from_string(json.trim_matches(['[', ']', ' ', '\n']).to_owned())
+    });
+    edited.map_err(|error| CommandError::Failed(error.to_string().into()))
+}
 
 impl Syntax {
     /// Renders one definition, or an object with an `events` list.

@@ -9,7 +9,7 @@ use crate::harness::{Cluster, Node, Outcome, words};
 
 /// The cluster sets these, and a write ignores them. `id` and `revision` select what is written.
 const NOT_STORED: &str = "id revision running queued pause last_result last_success condition \
-                          schedule_status unreported warnings";
+                          schedule_status unreported warnings dedicated";
 
 /// A null in these changes no limit, so `apply` does not warn of it.
 const HARMLESS_NULLS: &str = "title params on_start owner tenant run nodes.title nodes.params";
@@ -27,10 +27,11 @@ fn samples() -> Vec<(&'static str, Value, Value)> {
     vec![
         ("algo", json!("round_robin"), plain()),
         ("category", json!("reports"), plain()),
-        ("enabled", json!(false), plain()),
+        ("enabled", json!(false), json!({"enabled": true})),
         ("inherit_rates", json!(false), plain()),
         ("limits", limits.clone(), plain()),
         ("max", json!(3), plain()),
+        ("node_pools", json!(true), run()),
         ("nodes", nodes.clone(), workflow()),
         ("nodes.after", json!(["a"]), run()),
         ("nodes.event", json!("third"), scripted()),

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::{COMMANDS, apply};
+use crate::compatibility::proxy;
 use crate::harness::Cluster;
 
 fn with_key(id: &str, key: &str) -> String {
@@ -55,7 +56,7 @@ fn rate_keys_are_compared_within_the_files() {
 #[test]
 fn apply_names_changed_fields_and_warns_when_it_enables() {
     let cluster = Cluster::start();
-    let file = cluster.file("e.yaml", "id: e\ntitle: one");
+    let file = cluster.file("e.yaml", "id: e\ntitle: one\nenabled: true");
     cluster
         .run(&["apply", "-f", &file])
         .assert_exit(0, "created");
@@ -77,6 +78,49 @@ fn apply_names_changed_fields_and_warns_when_it_enables() {
     let file = cluster.file("e.yaml", "id: e\npriority: 1");
     let report = cluster.json(&["apply", "-f", &file]);
     assert_eq!(report["changed_fields"], json!(["priority", "title"]));
+}
+
+#[test]
+fn file_without_enabled_leaves_it_alone() {
+    let cluster = Cluster::start();
+    let is_enabled = || cluster.json(&["event", "show", "e"])["enabled"] == true;
+    cluster.apply_yaml("{id: e, params: {enabled: true}}");
+    assert!(is_enabled());
+    let export = cluster.run(&["export"]);
+    assert_eq!(export.json()["events"][0].get("enabled"), None);
+    assert_eq!(export.json()["events"][0]["params"]["enabled"], true);
+    let export = cluster.file("export.json", &export.stdout);
+    let edited = |title| cluster.file(title, &format!("id: e\ntitle: {title}"));
+    let (one, two) = (edited("one"), edited("two"));
+    cluster.json(&["event", "disable", "e"]);
+    for (command, file, result) in [
+        (&["apply", "--check"][..], &export, "event e unchanged"),
+        (&["apply"], &export, "event e unchanged"),
+        (&["apply", "--dry-run"], &one, "updated: params, title\n"),
+        (&["apply"], &one, "updated: params, title\n"),
+        (&["event", "apply"], &two, "e applied"),
+    ] {
+        let outcome = cluster.run(&[command, &["-f", file]].concat());
+        assert_eq!(outcome.assert_exit(0, result).stderr, "");
+        assert!(!is_enabled(), "{command:?}");
+    }
+    assert_eq!(
+        cluster.run(&["export"]).json()["events"][0]["enabled"],
+        false
+    );
+}
+
+#[test]
+fn apply_keeps_a_disable_that_came_after_its_read() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml("{id: e, enabled: false}");
+    let stale = proxy(&cluster, |body| {
+        body.replace(r#""enabled":false"#, r#""enabled":true"#)
+    });
+    let file = cluster.file("e.yaml", "id: e\ntitle: one");
+    let applied = cluster.run(&["apply", "--url", &stale, "-f", &file]);
+    applied.assert_exit(0, "updated: title\n");
+    assert_eq!(cluster.json(&["event", "show", "e"])["enabled"], false);
 }
 
 #[test]
