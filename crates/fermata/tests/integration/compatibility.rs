@@ -17,7 +17,7 @@ const EVENT: &str = r#"{"id": "e", "limits": [{"type": "job", "amount": 1, "rate
     {"type": "rate", "key": "r", "count": 9, "per_seconds": 60}]}"#;
 
 /// Reads one HTTP message. Drops its length and the headers that would lead around the proxy.
-fn receive(stream: &TcpStream) -> io::Result<(String, String)> {
+pub(crate) fn receive(stream: &TcpStream) -> io::Result<(String, String)> {
     let mut reader = BufReader::new(stream);
     let (mut head, mut body, mut length) = (String::new(), String::new(), 0);
     loop {

@@ -25,6 +25,7 @@ mod exec_nesting;
 mod exec_quotas;
 mod failed_jobs;
 mod failover;
+mod generated_ids;
 mod harness;
 mod help;
 mod import;

@@ -134,9 +134,10 @@ fn drain_timeout_stops_running_jobs() {
 #[test]
 fn interrupted_job_is_retried_or_requeued() {
     let cluster = Cluster::start();
-    for (job, option, exit_code) in [
-        ("retried", Some("--requeue-interrupted=false"), 1),
-        ("requeued", None, 0),
+    let one_retry = r#"[{"type": "retry", "amount": 1, "duration": 0}]"#;
+    for (job, option, limits, exit_code) in [
+        ("retried", Some("--requeue-interrupted=false"), one_retry, 1),
+        ("requeued", None, "[]", 0),
     ] {
         let pids = cluster.path(job);
         let script = format!(
@@ -146,7 +147,6 @@ fn interrupted_job_is_retried_or_requeued() {
         let mut options = vec!["--drain-timeout-s", "1"];
         options.extend(option);
         let mut worker = cluster.worker(job, &options, &script);
-        let limits = r#"[{"type": "retry", "amount": 1, "duration": 0}]"#;
         let submit = ["job", "submit", "--id", job, "--limits", limits];
         cluster.run(&submit).assert_exit(0, job);
         wait_for_line(&pids);
