@@ -82,7 +82,10 @@ const granter = (id: number) => (call: number, rate: RateLeft | undefined) => {
 };
 
 const isFromHandlers = (message: ToWorker): message is FromHandlers =>
-  message[0] === "ended" || message[0] === "drain" || message[0] === "signal";
+  message[0] === "ended" ||
+  message[0] === "retry" ||
+  message[0] === "drain" ||
+  message[0] === "signal";
 
 parentPort?.on("message", (messages: ToWorker[]) => {
   for (const message of messages) {
@@ -127,7 +130,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
         return isDeleted ? undefined : bodyOf(answer);
       });
     case "submit":
-      return submit(cluster, call[3], settler(call[1]));
+      return submit(cluster, call[3], new Set(call[4]), settler(call[1]));
     case "cancel":
       return cluster.calls.send({ path: `${jobPath(call[3])}/cancel` }).then(bodyOf);
     case "wait":
