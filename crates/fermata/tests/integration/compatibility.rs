@@ -126,7 +126,9 @@ fn violated_invariant_warns_without_failing_health() {
 #[test]
 fn a_dry_run_fails_for_an_unknown_abort_reason() {
     let cluster = Cluster::start();
-    run_at(&newer_server(&cluster), &["job", "submit", "--dry-run"]).assert_exit(4, "no_region");
+    let without_queue = r#"[{"type": "job", "amount": 1}]"#;
+    let submit = ["job", "submit", "--dry-run", "--limits", without_queue];
+    run_at(&newer_server(&cluster), &submit).assert_exit(4, "no_region");
 }
 
 #[test]

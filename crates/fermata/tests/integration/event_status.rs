@@ -117,28 +117,12 @@ fn step_that_never_started_says_what_held_it_up() {
 }
 
 #[test]
-fn job_limit_that_steps_do_not_share_gets_a_warning() {
+fn step_of_an_event_with_a_job_limit_gets_no_warning() {
     let cluster = Cluster::start();
-    let warns = |yaml: &str| {
-        let file = cluster.file("events.yaml", yaml);
-        let applied = cluster.run(&["apply", "-f", &file]).assert_exit(0, "");
-        applied
-            .stderr
-            .contains("the job limit of event \"a\" does not hold")
-    };
-    assert!(!warns("{id: a, limits: [{type: job, amount: 1}]}"));
-    let workflow = "id: run, type: workflow, nodes: [{id: a, event: a}]";
-    assert!(!warns(&format!("{{{workflow}}}")));
-    assert!(warns(&format!("{{{workflow}, run: cluster}}")));
-    assert!(!warns(
-        "{id: a, limits: [{type: job, amount: 1, cap_key: a}]}"
-    ));
-    assert!(!warns("{id: a, max: 1}"));
-    assert!(warns(
-        "{id: a, limits: [{type: job, amount: 0, rate: 5, window: 60}]}"
-    ));
-    cluster.apply_yaml("categories: [{id: c, limits: [{type: job, amount: 2}]}]");
-    assert!(warns("{id: a, category: c}"));
+    cluster.apply_yaml("{id: a, limits: [{type: job, amount: 1}, {type: queue, amount: 9}]}");
+    let workflow = "{id: run, type: workflow, run: cluster, nodes: [{id: a, event: a}]}";
+    let applied = cluster.run(&["apply", "-f", &cluster.file("events.yaml", workflow)]);
+    assert_eq!(applied.assert_exit(0, "created").stderr, "");
 }
 
 #[test]
@@ -163,11 +147,22 @@ fn result_says_when_its_job_is_gone() {
     ok(&cluster, "event set stock", "");
     ok(&cluster, "settings set retention_s=1", "");
     let _worker = cluster.worker("w1", &[], "true");
+    // A chosen ID would be held for 20 hours.
+    let submit = || {
+        let job = cluster.json(&words("job submit stock --wait end"));
+        job["id"].as_str().expect("an ID").to_owned()
+    };
+    let id = submit();
     wait_for("a job that takes the ID", || {
-        ok(&cluster, "job submit stock --id nightly --wait end", "");
+        ok(
+            &cluster,
+            &format!("job submit stock --id {id} --wait end"),
+            "",
+        );
         let shown = ok(&cluster, "event show stock", "").stdout;
-        shown.contains("nightly:1  succeeded").then_some(())
+        shown.contains(&format!("{id}:1  succeeded")).then_some(())
     });
+    let id = submit();
     ok(&cluster, "settings set failed_retention_s=0", "");
     wait_for("the eviction", || {
         // Only an entry evicts jobs.
@@ -175,7 +170,7 @@ fn result_says_when_its_job_is_gone() {
         let event = cluster.json(&words("event show stock"));
         (event["last_result"]["expired"] == true).then_some(())
     });
-    ok(&cluster, "event show stock", "job nightly (expired)");
+    ok(&cluster, "event show stock", &format!("job {id} (expired)"));
 }
 
 #[test]

@@ -53,7 +53,10 @@ fn exit_codes_match_the_outcome() {
         .run(&["server", "enable", "no"])
         .assert_exit(3, "unknown_server");
     submit(&["--id", "a b"]).assert_exit(4, "field   id");
-    submit(&["--target", "nobody"]).assert_exit(4, "no worker matching nobody is online");
+    submit(&["--target", "nobody"]).assert_exit(0, "queued");
+    let without_queue = r#"[{"type": "job", "amount": 1}]"#;
+    submit(&["--target", "nobody", "--limits", without_queue])
+        .assert_exit(4, "no worker matching nobody is online");
     submit(&["--limits", r#"[{"type": "job", "rate": 1}]"#]).assert_exit(4, "limits[0].window");
     submit(&["--id", "once", "--params", "0"]).assert_exit(0, "once");
     submit(&["--id", "once", "--params", "0"]).assert_exit(0, "once");
