@@ -17,7 +17,7 @@ const EVENT: &str = r#"{"id": "e", "limits": [{"type": "job", "amount": 1, "rate
     {"type": "rate", "key": "r", "count": 9, "per_seconds": 60}]}"#;
 
 /// Reads one HTTP message. Drops its length and the headers that would lead around the proxy.
-fn receive(stream: &TcpStream) -> io::Result<(String, String)> {
+pub(crate) fn receive(stream: &TcpStream) -> io::Result<(String, String)> {
     let mut reader = BufReader::new(stream);
     let (mut head, mut body, mut length) = (String::new(), String::new(), 0);
     loop {
@@ -126,7 +126,9 @@ fn violated_invariant_warns_without_failing_health() {
 #[test]
 fn a_dry_run_fails_for_an_unknown_abort_reason() {
     let cluster = Cluster::start();
-    run_at(&newer_server(&cluster), &["job", "submit", "--dry-run"]).assert_exit(4, "no_region");
+    let without_queue = r#"[{"type": "job", "amount": 1}]"#;
+    let submit = ["job", "submit", "--dry-run", "--limits", without_queue];
+    run_at(&newer_server(&cluster), &submit).assert_exit(4, "no_region");
 }
 
 #[test]
