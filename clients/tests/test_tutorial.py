@@ -11,7 +11,7 @@ from harness.wait import wait_for
 
 
 def start_with_worker(terminal, command="fermata dev"):
-    """Returns once the sample worker has registered, so that the page can disable it."""
+    """Returns once the sample worker has registered, so that it competes for the jobs."""
     terminal.start_node(command)
     wait_for(lambda: terminal.query("workers list")["items"], "the sample worker")
 
@@ -44,7 +44,6 @@ def test_schedules_page(terminal):
     schedule, _, check, notify, work, own = blocks(page, "sh")
     (terminal.directory / "alert.py").write_text(blocks(page, "python")[0])
     start_with_worker(terminal)
-    terminal.run("fermata workers disable dev")
     assert terminal.run(schedule).splitlines()[:5] == blocks(page, "text")[0].splitlines()[:5]
     assert "0 2 * * * (Europe/Berlin)" in terminal.run(check)
 
@@ -207,7 +206,7 @@ def test_workflows_page(terminal):
     page = "docs/workflows.md"
     define, work, show, rerun, work_on_steps, workflow = blocks(page, "sh")
     start_with_worker(terminal)
-    terminal.run(f"fermata workers disable dev\n{define}")
+    terminal.run(define)
     terminal.start(f"exec {work}")
 
     # The submission exits with an error, because the run fails.

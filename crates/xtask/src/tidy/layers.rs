@@ -74,6 +74,7 @@ const CRATES: &[Crate] = &[
             "size",
             "error",
             "batches",
+            "ids",
             "response",
             "transport",
             "endpoints",

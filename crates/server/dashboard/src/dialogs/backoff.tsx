@@ -20,8 +20,8 @@ function BackoffDialog({ id, name }: { id: string; name: string }) {
       onSubmit={() => request("POST", backoffPath(id), draft)}
     >
       <p class="muted">
-        No job starts until the backoff ends. New jobs are aborted unless their limits let them
-        wait. Running jobs continue. A longer backoff stays in effect, and so does an override.
+        No job starts until the backoff ends. New jobs wait, unless a job limit has no queue.
+        Running jobs continue. A longer backoff stays in effect, and so does an override.
       </p>
       <Fields
         value={draft}

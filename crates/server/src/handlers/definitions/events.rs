@@ -38,9 +38,10 @@ pub(crate) async fn put(
     headers: HeaderMap,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let body = definition(&app, &id, &extract::body(request).await?)?;
+    let json = extract::body(request).await?;
+    let body: EventDefinition = parse(&json)?;
+    let keeps_enabled = parse::<Switch>(&json)?.enabled.is_none();
     let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
-    let if_revision = expected.revision;
     app.check_params(body.params.as_ref())?;
     let attributes = from_api::event_attributes(&body, app.replica.applied_format())?;
     let quotas = named_quotas(&body);
@@ -54,8 +55,22 @@ pub(crate) async fn put(
         app.options.start_action_hosts.check(&action.url)?;
     }
     let of_backlog = app.replica.read(|pool| backlog_keeps_targets(pool, &event));
-    let command = Command::PutEvent { event, if_revision }.with(attributes);
-    let edited = app.edit(actor, deadline, expected, command).await;
+    let edited = loop {
+        let (mut event, mut if_revision) = (event.clone(), expected.revision);
+        if keeps_enabled {
+            let stored = |pool: &Pool| pool.event(&id).map(|it| (it.definition.enabled, it.revision));
+            let (enabled, revision) = app.replica.read(stored).unwrap_or((true, 0));
+            event.enabled = enabled;
+            // The write must not undo a change of `enabled` that commits after this read.
+            if_revision = if_revision.or(Some(revision));
+        }
+        let command = Command::PutEvent { event, if_revision }.with(attributes.clone());
+        let edited = app.edit(actor.clone(), deadline, expected, command).await;
+        let is_conflict = |error: &ApiError| error.problem.code == ErrorCode::RevisionConflict;
+        if expected.revision.is_some() || !edited.as_ref().is_err_and(is_conflict) {
+            break edited;
+        }
+    };
     edited.map_err(|error| locate_unknown_quota(&app, quotas, error))?;
     let mut event = read(&app, &principal, &id, query)?;
     event.warnings = warnings_of(&app, &id);
@@ -63,20 +78,10 @@ pub(crate) async fn put(
     Ok(with_etag(&event, event.revision))
 }
 
-/// Parses the body of a `PUT`. One that omits `enabled` keeps the stored value, so that a deploy does not
-/// undo what an operator has disabled.
-fn definition(app: &AppState, id: &str, json: &[u8]) -> Result<EventDefinition, ApiError> {
-    #[derive(Deserialize)]
-    struct Switch {
-        enabled: Option<bool>,
-    }
-
-    let mut event: EventDefinition = parse(json)?;
-    if parse::<Switch>(json)?.enabled.is_none() {
-        let stored = |pool: &Pool| pool.event(id).map(|it| it.definition.enabled);
-        event.enabled = app.replica.read(stored).unwrap_or(true);
-    }
-    Ok(event)
+/// A `PUT` that omits `enabled` keeps the stored value, so that a deploy does not undo what an operator has disabled.
+#[derive(Deserialize)]
+struct Switch {
+    enabled: Option<bool>,
 }
 
 fn warnings_of(app: &AppState, id: &str) -> Vec<String> {
