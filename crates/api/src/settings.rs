@@ -29,7 +29,7 @@ pub struct Settings {
     /// The lease of a permit that does not set its own, in seconds (S46).
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub lease_s: u64,
-    /// Seconds for which finished jobs and receipts are kept and their IDs stay reserved (S47).
+    /// Seconds for which finished jobs and receipts are kept and their IDs stay reserved (S47). A chosen ID holds for at least 20 hours (S220).
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub retention_s: u64,
     /// Maximum finished jobs kept (S47), and separately the maximum receipts older than a minute.

@@ -206,7 +206,7 @@ impl Pool {
             Row::ScheduledRuns(totals) => rewind.shift(&mut totals.not_run_at),
             Row::ServerExpiry(_, at) => rewind.shift(at),
             Row::Receipt(_, receipt) | Row::ChosenReceipt(_, receipt) => {
-                rewind.shift([&mut receipt.at])
+                rewind.shift([&mut receipt.at]);
             }
             Row::Slowdown(_, slowdown) => slowdown.to_mut().rewind(rewind),
             Row::DeferredUsage(_, usage) => usage.to_mut().at = usage.at.min(to.at),

@@ -78,7 +78,7 @@ impl InternedSpec {
         let targets = Arc::from(&*spec.targets);
         let servers = (spec.executor == Executor::Server)
             .then(|| Resource::Servers(Arc::clone(&targets), rules.weight));
-        let for_event = |convert: fn(&str, &[Box<str>]) -> Vec<Box<str>>| match &spec.event {
+        let for_event = |convert: fn(&str, &[Box<str>]) -> Vec<_>| match &spec.event {
             Some(event) => convert(event, &spec.targets).into(),
             None => Arc::clone(&targets),
         };

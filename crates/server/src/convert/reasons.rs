@@ -137,7 +137,7 @@ pub(crate) fn convert(
 
 /// Why the online workers do not run an event's job, as a clause to append. A user who sees them idle would
 /// expect them to.
-pub(super) fn idle_workers(pool: &Pool, event: &str, targets: &[Box<str>]) -> String {
+pub(crate) fn idle_workers(pool: &Pool, event: &str, targets: &[Box<str>]) -> String {
     let filtered = || {
         are_all_dedicated_to_others(pool, event)
             .then(|| format!("; the online workers do not take event {event:?}"))

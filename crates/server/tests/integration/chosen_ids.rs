@@ -38,7 +38,7 @@ async fn job_is_repeated_unless_its_id_was_generated() {
             json!({"requests": [{"path": "/v1/jobs", "body": {"id": id}}]}),
         )
     };
-    let forms: [&dyn Fn(&str) -> (&'static str, Value); 3] = [&alone, &listed, &batched];
+    let forms: [&dyn Fn(&str) -> _; 3] = [&alone, &listed, &batched];
     // Returns the state of the job that the ID then stands for.
     let submit = async |form: usize, kind: &str, headers: &[(&str, &str)]| {
         let id = format!("{kind}-{form}");

@@ -34,7 +34,14 @@ async fn waiting_job_names_the_release_that_starts_it() {
         .json();
     let why = node.get("/v1/jobs/j/why").await.json();
     assert_eq!(event["dedicated"], true);
-    for message in [&event["condition"], &why["cause"]["message"]] {
+    let limited =
+        json!({"event": "alert", "limits": [{"type": "job", "amount": 1, "cap_key": "k"}]});
+    let aborted = node.call(503, "POST /v1/jobs", limited).await;
+    for message in [
+        &event["condition"],
+        &why["cause"]["message"],
+        &aborted["detail"],
+    ] {
         assert!(
             message.to_string().contains("fermata event release alert"),
             "{message}"

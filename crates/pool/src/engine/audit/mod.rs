@@ -228,9 +228,23 @@ impl<'a> Auditor<'a> {
         (Action::ClearBackoff, scope.into(), change)
     }
 
-    fn audit_release(self, event: &str) -> Option<Audited<'a>> {
-        let change = Change::Flag(Field::Dedicated, true, false);
-        (self.gates.fleet.is_dedicated(event)).then(|| (Action::PutEvent, event.into(), change))
+    fn audit_event(self, command: &'a Command, attributes: &'a [Attribute]) -> Option<Audited<'a>> {
+        Some(match command {
+            Command::PutEvent { event, .. } => {
+                let old = self.audited_event(&event.id);
+                let change = Change::Event(old, Some((event, attributes)));
+                (Action::PutEvent, event.id.clone(), change)
+            }
+            Command::DeleteEvent { event, .. } => {
+                let change = Change::Event(self.audited_event(event), None);
+                (Action::DeleteEvent, event.clone(), change)
+            }
+            Command::ReleaseEvent { event } if self.gates.fleet.is_dedicated(event) => {
+                let change = Change::Flag(Field::Dedicated, true, false);
+                (Action::PutEvent, event.clone(), change)
+            }
+            _ => return None,
+        })
     }
 
     fn audit_time(self, change: &TimeChange) -> Audited<'a> {
@@ -249,16 +263,9 @@ impl<'a> Auditor<'a> {
         let definitions = self.gates.definitions;
         let category_of = |id| definitions.category(id).map(|stored| &stored.category);
         Some(match command {
-            Command::PutEvent { event, .. } => {
-                let old = self.audited_event(&event.id);
-                let change = Change::Event(old, Some((event, attributes)));
-                (Action::PutEvent, event.id.clone(), change)
-            }
-            Command::DeleteEvent { event, .. } => {
-                let change = Change::Event(self.audited_event(event), None);
-                (Action::DeleteEvent, event.clone(), change)
-            }
-            Command::ReleaseEvent { event } => self.audit_release(event)?,
+            Command::PutEvent { .. }
+            | Command::DeleteEvent { .. }
+            | Command::ReleaseEvent { .. } => self.audit_event(command, attributes)?,
             Command::PutCategory { category, .. } => {
                 let change = Change::Category(category_of(&category.id), Some(category));
                 (Action::PutCategory, category.id.clone(), change)

@@ -62,7 +62,7 @@ fn job_waits_for_an_override_or_a_backoff() {
     let holds = [
         Command::PutOverride {
             scope: scope(),
-            sizes: sizes.into(),
+            sizes,
         },
         Command::BackOff {
             scope: scope(),

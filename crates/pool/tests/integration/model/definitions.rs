@@ -5,7 +5,7 @@ use super::history::{Fact, Model, Phase};
 use super::job_spec;
 use super::named_quotas::limit_lists;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Holder, Override};
+use fermata_pool::command::{Command, Event, Holder, Override};
 use fermata_pool::outcome::Reason;
 
 impl Model {
@@ -26,17 +26,7 @@ impl Model {
             matches!(command, Command::PutEvent { event, .. } if self.event(&event.id).is_none());
         let response = match command {
             Command::PutEvent { event, if_revision } => {
-                let category = event.category.as_deref();
-                if category.is_some_and(|id| self.category(id).is_none())
-                    || limit_lists(event).any(job_spec::has_conflict)
-                {
-                    return Response::Refused("invalid_request");
-                }
-                if limit_lists(event).any(|list| self.names_missing_quota(list)) {
-                    return Response::Refused("unknown_quota");
-                }
-                let revision = self.event(&event.id).map_or(0, |(_, revision)| revision);
-                self.store(command, *if_revision, revision)
+                self.put_event(event, command, *if_revision)
             }
             Command::DeleteEvent { event, if_revision } => match self.event(event) {
                 None => Response::Refused("event_missing"),
@@ -121,6 +111,25 @@ impl Model {
         }
         self.schedule();
         response
+    }
+
+    fn put_event(
+        &mut self,
+        event: &Event,
+        command: &Command,
+        if_revision: Option<u64>,
+    ) -> Response {
+        let category = event.category.as_deref();
+        if category.is_some_and(|id| self.category(id).is_none())
+            || limit_lists(event).any(job_spec::has_conflict)
+        {
+            return Response::Refused("invalid_request");
+        }
+        if limit_lists(event).any(|list| self.names_missing_quota(list)) {
+            return Response::Refused("unknown_quota");
+        }
+        let revision = self.event(&event.id).map_or(0, |(_, revision)| revision);
+        self.store(command, if_revision, revision)
     }
 
     fn put_server(

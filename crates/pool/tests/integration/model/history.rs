@@ -652,7 +652,7 @@ impl Model {
                     jobs[*job].ended_at = now;
                 }
                 Fact::EventMax(..) | Fact::Pause(..) | Fact::Filter(..) | Fact::Dedicated(..) => {
-                    controls.note(fact)
+                    controls.note(fact);
                 }
                 other => note_change(&mut jobs, other, now),
             }

@@ -480,6 +480,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/events/{id}/release": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Let workers without an event filter run an event's jobs again
+         * @description Role: admin.
+         */
+        post: operations["release_event"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/events/{id}/results": {
         parameters: {
             query?: never;
@@ -2089,8 +2109,8 @@ export interface components {
             job: string;
             /**
              * @description The worker interrupted the attempt, for example to shut down. The job is requeued without
-             *     using a retry, up to 10 times and from format 3. Otherwise it fails, with code 75 instead of
-             *     0 (S75).
+             *     using a retry, up to 10 times, unless its retry limit is 0. Otherwise it fails, with code 75
+             *     instead of 0 (S75).
              */
             requeue?: boolean;
             /** @description False ends the job with this attempt: it is neither retried nor requeued (S188). */
@@ -2228,7 +2248,7 @@ export interface components {
         /**
          * @description A named job definition. A `PUT` replaces it, and absent fields take their defaults. The exceptions are
          *     `schedule`, `time_zone`, `notify`, `owner` and `tenant`, which older clients do not know: an absent one
-         *     keeps its stored value, and `null` removes it.
+         *     keeps its stored value, and `null` removes it. An absent `enabled` keeps its stored value too.
          */
         Event: {
             /** @description How a server is picked among the eligible ones (S18). */
@@ -2236,6 +2256,11 @@ export interface components {
             /** @description The category that supplies the limit types that the event does not set (S7). */
             category?: string | null;
             condition?: components["schemas"]["Condition"] | null;
+            /**
+             * @description Whether a worker has named it, so that workers without an event filter get its jobs only through
+             *     targets (S218). Absent if not.
+             */
+            dedicated?: boolean;
             /** @description Whether it may be launched (S10). */
             enabled?: boolean;
             /** @description The id. Optional in a `PUT`, where it must match the path. */
@@ -2254,6 +2279,11 @@ export interface components {
              * @description Maximum starting and active jobs in all pools, on top of every other limit (S182).
              */
             max?: number | null;
+            /**
+             * @description With `run: cluster`, true counts each step in its node and run even if its event has a `job` limit, as
+             *     xyOps does (S219). Defaults to false, which responses omit.
+             */
+            node_pools?: boolean;
             /** @description The nodes of a workflow, at most 256. */
             nodes?: components["schemas"]["Node"][];
             /**
@@ -2290,7 +2320,7 @@ export interface components {
             run?: components["schemas"]["Runner"] | null;
             /**
              * Format: int64
-             * @description Its jobs in `starting` and `active`. This and the next six fields are returned only with
+             * @description Its jobs in `starting` and `active`. This and the next seven fields are returned only with
              *     `status=true`, and are ignored in a `PUT`.
              */
             running?: number | null;
@@ -3740,6 +3770,11 @@ export interface components {
              */
             lease_ms?: number | null;
             /**
+             * @description Running attempts that have declined a retry. A draining worker lists them, since it may be killed
+             *     before it can report them (S217). Ignored before format 8.
+             */
+            no_retry?: components["schemas"]["AttemptRef"][];
+            /**
              * Format: int64
              * @description A sequence number that increases in the order in which `holds` was collected. An
              *     out-of-order poll is not checked for missing attempts. Attempts confirmed under an earlier
@@ -3748,6 +3783,11 @@ export interface components {
              *     flight.
              */
             number?: number | null;
+            /**
+             * @description With `draining`: if the worker is lost or restarts before it has reported its attempts, they are
+             *     requeued as interrupted (S217). Ignored before format 8.
+             */
+            requeue?: boolean;
             /** @description Attempts that it confirms. */
             started?: components["schemas"]["AttemptRef"][];
             /**
@@ -6876,6 +6916,41 @@ export interface operations {
             404: components["responses"]["Status404"];
             409: components["responses"]["Status409"];
             412: components["responses"]["Status412"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    release_event: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             415: components["responses"]["Status415"];
             421: components["responses"]["Status421"];

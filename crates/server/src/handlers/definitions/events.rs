@@ -58,7 +58,10 @@ pub(crate) async fn put(
     let edited = loop {
         let (mut event, mut if_revision) = (event.clone(), expected.revision);
         if keeps_enabled {
-            let stored = |pool: &Pool| pool.event(&id).map(|it| (it.definition.enabled, it.revision));
+            let stored = |pool: &Pool| {
+                pool.event(&id)
+                    .map(|it| (it.definition.enabled, it.revision))
+            };
             let (enabled, revision) = app.replica.read(stored).unwrap_or((true, 0));
             event.enabled = enabled;
             // The write must not undo a change of `enabled` that commits after this read.

@@ -254,14 +254,18 @@ impl AppState {
                 .replica
                 .read(|pool| full_queue::no_slot(pool, name, job.tenant.as_deref())),
             AbortReason::NoServer => self.replica.read(|pool| {
-                let targets = pool.job(&job.id)?.terms.targets.join(", ");
+                let spec = pool.job(&job.id)?.terms;
+                let targets = spec.targets.join(", ");
+                let event = spec.event.as_ref().filter(|_| visibility.is_all());
+                let idle = event.map(|event| reasons::idle_workers(pool, event, &spec.targets));
                 let of = if targets.is_empty() {
                     String::new()
                 } else {
                     format!(" matching {targets}")
                 };
                 Some(format!(
-                    "no worker{of} is online and enabled with enough free capacity"
+                    "no worker{of} is online and enabled with enough free capacity{}",
+                    idle.unwrap_or_default()
                 ))
             })?,
             _ => return None,
