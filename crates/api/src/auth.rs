@@ -66,6 +66,8 @@ pub enum ReadScope {
     All,
     /// Its owner's jobs, and the events, quotas and pools that it is bound to.
     Own,
+    /// The same for a submitter, with every tenant of those quotas unless it lists some (S230).
+    Bound,
 }
 
 impl ReadScope {
@@ -143,13 +145,13 @@ pub struct KeyRequest {
     /// Makes the request safe to retry. If absent, the server generates the secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
-    /// What the key can read.
+    /// What the key can read. By default, a key with `events` or `capacity_keys` reads only those.
     #[serde(
         default,
-        skip_serializing_if = "ReadScope::is_all",
+        skip_serializing_if = "Option::is_none",
         deserialize_with = "read_scope"
     )]
-    pub read: ReadScope,
+    pub read: Option<ReadScope>,
     /// The servers and groups on which a submitter's jobs may run. Empty allows only permits.
     #[serde(
         default,
@@ -191,22 +193,22 @@ pub struct KeyRequest {
 }
 
 /// Null means absent. The derived parser would report any other type as a syntax error.
-fn read_scope<'de, D: Deserializer<'de>>(input: D) -> Result<ReadScope, D::Error> {
+fn read_scope<'de, D: Deserializer<'de>>(input: D) -> Result<Option<ReadScope>, D::Error> {
     struct Scope;
 
     impl Visitor<'_> for Scope {
-        type Value = ReadScope;
+        type Value = Option<ReadScope>;
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-            formatter.write_str("`all` or `own`")
+            formatter.write_str("`all`, `bound` or `own`")
         }
 
-        fn visit_unit<E: Error>(self) -> Result<ReadScope, E> {
-            Ok(ReadScope::default())
+        fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
+            Ok(None)
         }
 
-        fn visit_str<E: Error>(self, text: &str) -> Result<ReadScope, E> {
-            ReadScope::deserialize(serde::de::value::StrDeserializer::new(text))
+        fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
+            ReadScope::deserialize(serde::de::value::StrDeserializer::new(text)).map(Some)
         }
     }
 
@@ -237,7 +239,7 @@ impl KeyRequest {
             events: Vec::new(),
             capacity_keys: Vec::new(),
             server: None,
-            read: ReadScope::All,
+            read: None,
             targets: None,
             groups: None,
             tenants: None,

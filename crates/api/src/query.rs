@@ -44,7 +44,7 @@ pub struct CallQuery {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ResetQuery {
-    /// Keeps the quotas' rates of a day or longer. Needs format 6.
+    /// May only be true, because a quota's rates of a day or longer are reset only by name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_budgets: Option<bool>,
     /// Has no effect on this route.

@@ -86,6 +86,10 @@ pub const QUOTA_TENANTS: &str = "/v1/quotas/{id}/tenants";
 pub const QUOTA_SPENDING: &str = "/v1/quotas/{id}/spending";
 /// `POST`: validates a definition, and returns its warnings.
 pub const QUOTA_CHECK: &str = "/v1/quotas/{id}/check";
+/// `POST` applies the limits that code declares, where they are new and lower.
+pub const QUOTA_DECLARE: &str = "/v1/quotas/{id}/declare";
+/// `POST` makes the limits that belong to code those that it declares.
+pub const QUOTA_DEFINE: &str = "/v1/quotas/{id}/define";
 /// `GET`: the limits and spending of a tenant. `PUT`, `DELETE`: its plan.
 pub const QUOTA_TENANT: &str = "/v1/quotas/{id}/tenants/{tenant}";
 /// `POST`: takes units from all rates of a quota, optionally as a long poll.

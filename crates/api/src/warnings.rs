@@ -13,7 +13,7 @@ pub const PLAN_CHANGES_MAX: usize = 1_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct EditWarning {
-    /// `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
+    /// `below_usage`, `tiny_amount`, `similar_unit`, `not_applied`, `unprotected_budget`, `overridden`,
     /// `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets`,
     /// `unknown_name`, `replaces_override`, `too_many_units` or `misses_steps`. More may follow.
     pub code: String,

@@ -83,7 +83,7 @@ pub use model::{
     outcome, queue, quota, refund, rerun, scope, series, server, session, time, trace, window,
 };
 #[doc(hidden)]
-pub use model::{triggers, workflow};
+pub use model::{declaration, triggers, workflow};
 
 /// The replicated state, its header and its stored definitions.
 pub mod state {

@@ -87,8 +87,16 @@ pub struct Launch {
     )]
     pub cost: BTreeMap<String, u64>,
     /// The tenant. Tenants take turns within a priority (S69), and in a quota by cost (S95).
+    /// Defaults to the event's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// Marks `tenant` as that of the enclosing job. The event's then takes precedence, and the tenant is
+    /// ignored if the key may not name it (S224).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tenant_inherited: bool,
+    /// Takes no tenant from the event, the workflow or the lender. Not with `tenant`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_tenant: bool,
     /// False drops the `rate` limits of the event and all later sources (S73).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherit_rates: Option<bool>,
@@ -99,6 +107,10 @@ pub struct Launch {
     /// its caller executes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm: Option<bool>,
+    /// Like `confirm`, but only if the job starts at once. The caller confirms a start that it waited for, so
+    /// that one is refunded if the caller is gone (S221). Not with `confirm`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirm_immediate: bool,
     /// Seconds after which the job is aborted if it has not started; 0 means now or never (S88).
     /// Defaults to the event's.
     #[serde(

@@ -72,7 +72,7 @@ pub struct Quota {
     /// The quotas that its jobs and takes must also pass. It may have 4 ancestors (S131).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parents: Vec<String>,
-    /// Up to 16 named replacements for `per_tenant` (S132).
+    /// Up to 16 named variations of `per_tenant` (S132).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub plans: BTreeMap<String, Plan>,
     /// Whether reports of the vendor's limits may slow its rates for a while (S134).
@@ -128,6 +128,7 @@ impl Quota {
     pub fn normalized(mut self) -> Self {
         self.per_tenant.take_if(|it| *it == TenantLimits::default());
         self.units.sort();
+        self.plans.values_mut().for_each(|plan| plan.none.sort());
         let of_tenants = self.per_tenant.iter_mut().flat_map(|it| &mut it.rates);
         let of_plans = self.plans.values_mut().flat_map(|plan| &mut plan.rates);
         for rate in self.rates.iter_mut().chain(of_tenants).chain(of_plans) {
@@ -159,13 +160,10 @@ impl Quota {
     /// The limits of a tenant with this plan, or without one.
     #[must_use]
     pub fn limits_of(&self, plan: Option<&str>) -> TenantLimits {
+        let ordinary = self.per_tenant.clone().unwrap_or_default();
         match plan.and_then(|plan| self.plans.get(plan)) {
-            Some(plan) => TenantLimits {
-                max: plan.max,
-                queue: plan.queue,
-                rates: plan.rates.clone(),
-            },
-            None => self.per_tenant.clone().unwrap_or_default(),
+            Some(plan) => plan.limits_under(&ordinary),
+            None => ordinary,
         }
     }
 }
@@ -194,19 +192,19 @@ pub struct TenantLimits {
     pub rates: Vec<QuotaRate>,
 }
 
-/// The limits of each tenant that is assigned to it (S132).
+/// The limits of each tenant that is assigned to it (S132). It follows those of `per_tenant` that it omits (S226).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 #[serde(deny_unknown_fields, expecting = "a plan: an object")]
 pub struct Plan {
-    /// Maximum jobs running at once; absent if unlimited.
+    /// Maximum jobs running at once.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
         deserialize_with = "integer::optional::<_, _, 1, AMOUNT_MAX>"
     )]
     pub max: Option<u64>,
-    /// Maximum waiting jobs and takes; absent if only the quota limits them.
+    /// Maximum waiting jobs and takes.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -216,6 +214,9 @@ pub struct Plan {
     /// The rates, at most [`QUOTA_RATES_MAX`].
     #[serde(default, deserialize_with = "bounds::list::<_, _, QUOTA_RATES_MAX>")]
     pub rates: Vec<QuotaRate>,
+    /// The limits of `per_tenant` that do not apply: `max`, `queue`, or a rate such as `tokens/month` or `requests/1m`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub none: Vec<String>,
     /// Scales each tenant's share of a contended quota; 1 by default.
     #[serde(
         default = "weight_default",
@@ -230,12 +231,30 @@ impl Default for Plan {
             max: None,
             queue: None,
             rates: Vec::new(),
+            none: Vec::new(),
             weight: weight_default(),
         }
     }
 }
 
-/// The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs `plan`, `starts_on` or both.
+impl Plan {
+    /// Its own limits, and then the `ordinary` ones that it neither has nor lifts.
+    #[must_use]
+    pub fn limits_under(&self, ordinary: &TenantLimits) -> TenantLimits {
+        let follows = |name: &str| self.none.iter().all(|lifted| lifted != name);
+        let followed = ordinary.rates.iter().filter(|rate| {
+            let name = rate.name();
+            follows(&name) && self.rates.iter().all(|own| own.name() != name)
+        });
+        TenantLimits {
+            max: self.max.or(ordinary.max.filter(|_| follows("max"))),
+            queue: self.queue.or(ordinary.queue.filter(|_| follows("queue"))),
+            rates: self.rates.iter().chain(followed).cloned().collect(),
+        }
+    }
+}
+
+/// The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs `plan`, `no_plan` or `starts_on`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 #[serde(deny_unknown_fields, expecting = "an object with `plan`")]
@@ -243,6 +262,9 @@ pub struct PlanAssignment {
     /// One of the quota's plans.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub plan: String,
+    /// Returns the tenant to the ordinary limits, and keeps its billing day. Not with `plan`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_plan: bool,
     /// The day on which the tenant's months begin, or the last day of a shorter month (S152).
     #[serde(
         default,
@@ -324,6 +346,28 @@ impl QuotaRate {
         }
     }
 
+    /// Its unit and length, such as `tokens/1m` or `tokens/month`. No two rates of a list have the same.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let Some(seconds) = self.per_seconds else {
+            return format!("{}/{}", self.unit, self.period.map_or("?", Period::as_str));
+        };
+        let mut units = [("d", 86_400), ("h", 3_600), ("m", 60)].into_iter();
+        let unit = units.find(|(_, unit_s)| seconds.is_multiple_of(*unit_s));
+        let (suffix, unit_s) = unit.unwrap_or(("s", 1));
+        format!("{}/{}{suffix}", self.unit, seconds / unit_s)
+    }
+
+    /// Takes the count of a rate with the same name, and the options that it sets.
+    pub fn update(&mut self, new: &Self) {
+        self.count = new.count;
+        self.starts_on = new.starts_on.or(self.starts_on);
+        self.style = new.style.or(self.style);
+        let has_burst = self.style == Some(Style::TokenBucket);
+        self.burst = new.burst.or(self.burst.filter(|_| has_burst));
+        self.time_zone = new.time_zone.clone().or(self.time_zone.take());
+    }
+
     /// Counts `unit` instead of requests.
     #[must_use]
     pub fn with_unit(mut self, unit: impl Into<String>) -> Self {
@@ -379,6 +423,9 @@ pub struct QuotaTake {
     /// The tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// Marks the tenant as that of the enclosing job, so that it is ignored if the key may not name it (S224).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tenant_inherited: bool,
     /// The priority; 0 by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<Priority>,
@@ -440,6 +487,9 @@ pub struct QuotaCharge {
     /// The tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// Marks the tenant as that of the enclosing job, so that it is ignored if the key may not name it (S224).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tenant_inherited: bool,
     /// Identifies the work, in 1 to 128 bytes. `cost` is then its total by unit, which counts once and only in
     /// rates of a day or more (S162).
     #[serde(default, skip_serializing_if = "Option::is_none")]

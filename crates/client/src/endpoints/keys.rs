@@ -27,7 +27,7 @@ impl Client {
         key.secret
             .get_or_insert_with(|| Secret::from_random(rand::random()));
         let lists = [&key.targets, &key.groups, &key.tenants];
-        let is_restricted = !key.read.is_all()
+        let is_restricted = key.read.is_some_and(|it| !it.is_all())
             || lists.iter().any(|it| it.is_some())
             || key.priority_max.is_some()
             || key.unfinished_max.or(key.backoff_max_s).is_some();

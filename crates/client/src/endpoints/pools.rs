@@ -64,7 +64,7 @@ impl Client {
         self.send(&call).await?.accepted()
     }
 
-    /// Resets all windows (S32).
+    /// Resets all windows, except the quotas' rates of a day or longer (S32, S181).
     ///
     /// # Errors
     /// As [`Client::reset_window`].
@@ -73,7 +73,7 @@ impl Client {
         self.send(&call).await?.accepted()
     }
 
-    /// Like [`Client::reset_windows`], but keeps the quotas' rates of a day or longer.
+    /// Like [`Client::reset_windows`], but also tells nodes before 0.8.0 to keep those rates.
     ///
     /// # Errors
     /// As [`Client::reset_window`]. A cluster before format 6 refuses it.

@@ -111,7 +111,13 @@ impl TakeBuilder {
 
     /// Sets the tenant, whose own rates also apply (S84).
     pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
-        self.take.tenant = Some(tenant.into());
+        (self.take.tenant, self.take.tenant_inherited) = (Some(tenant.into()), false);
+        self
+    }
+
+    /// Sets the tenant of the enclosing job, which is ignored if the key may not name it (S224).
+    pub fn inherited_tenant(mut self, tenant: impl Into<String>) -> Self {
+        (self.take.tenant, self.take.tenant_inherited) = (Some(tenant.into()), true);
         self
     }
 
@@ -222,7 +228,13 @@ impl ChargeBuilder {
 
     /// Sets the tenant, whose own rates are also charged (S84).
     pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
-        self.charge.tenant = Some(tenant.into());
+        (self.charge.tenant, self.charge.tenant_inherited) = (Some(tenant.into()), false);
+        self
+    }
+
+    /// Sets the tenant of the enclosing job, which is ignored if the key may not name it (S224).
+    pub fn inherited_tenant(mut self, tenant: impl Into<String>) -> Self {
+        (self.charge.tenant, self.charge.tenant_inherited) = (Some(tenant.into()), true);
         self
     }
 

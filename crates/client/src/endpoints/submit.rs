@@ -127,7 +127,7 @@ impl SubmitBuilder {
     }
 
     /// Sets whether the cluster confirms each start of a caller's job by itself (S87). By default a
-    /// [permit](Self::permit) uses this where it can.
+    /// [permit](Self::permit) lets it confirm only a start that needed no wait (S221).
     pub fn confirm(mut self, confirm: bool) -> Self {
         self.launch.confirm = Some(confirm);
         self

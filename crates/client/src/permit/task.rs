@@ -6,8 +6,8 @@
 //!    └─────────┘                    └──► stop renewing, report the completion
 //! ```
 //!
-//! With `confirm` (S87), the cluster confirms the start by itself. The lease still counts from when
-//! the launch or the last renewal was sent, and a start that no one will use must be completed.
+//! With `confirm_immediate` (S221), the cluster confirms a start that needed no wait. The lease still counts
+//! from when the launch or the last renewal was sent, and a start that no one will use must be completed.
 //!
 //! After a throttle, a new task takes the job over and begins at `wait`.
 
@@ -55,8 +55,6 @@ pub(super) struct PermitTask {
     requeued: Option<(Job, Instant)>,
     /// Whether the caller chose the id, in which case it must not be replaced.
     has_own_id: bool,
-    /// Whether `confirm` was this task's choice, which it can take back.
-    may_drop_confirm: bool,
     options: PermitOptions,
     lease: Duration,
     begun: Instant,
@@ -90,15 +88,11 @@ impl PermitTask {
         }
         launch.executor = Some(Executor::Caller);
         launch.lease_s = Some(lease_s);
-        let may_drop_confirm = launch.confirm.is_none();
+        launch.confirm_immediate = launch.confirm.is_none() && client.may_support_confirm();
         // Older nodes reject even a false value.
-        launch.confirm = launch
-            .confirm
-            .unwrap_or_else(|| client.may_support_confirm())
-            .then_some(true);
+        launch.confirm.take_if(|confirm| !*confirm);
         Self {
             client,
-            may_drop_confirm,
             has_own_id: launch.id.is_some(),
             launch,
             requeued: None,
@@ -260,7 +254,7 @@ impl PermitTask {
         }
     }
 
-    /// Removes `confirm` if it may have caused the rejection, which did not use up the id.
+    /// Removes `confirm_immediate` if it may have caused the rejection, which did not use up the id.
     fn drops_confirm(&mut self, error: &ClientError) -> bool {
         let is_unsupported = matches!(
             error.code(),
@@ -270,13 +264,13 @@ impl PermitTask {
         let is_invalid = error
             .problem()
             .is_some_and(|it| it.field.as_deref() == Some("confirm"));
-        if !self.may_drop_confirm || !(is_unsupported || is_invalid) {
+        if !self.launch.confirm_immediate || !(is_unsupported || is_invalid) {
             return false;
         }
         if is_unsupported {
             self.client.record_unsupported_confirm();
         }
-        self.launch.confirm.take().is_some()
+        std::mem::take(&mut self.launch.confirm_immediate)
     }
 
     /// Waits for the start, confirms it, and waits until more than the stop margin is left of the

@@ -27,20 +27,22 @@ pub(super) const LEDGER_FORMAT: u32 = 5;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The output has the settings, quotas, tenants' plans and billing days, categories and events, without
-revisions. Only disabled events have `enabled`, so applying the file later enables none. It includes
-the headers of start actions, which may be secrets. Use `fermata backup` to save jobs, usage,
-credits, overrides and keys too.
+The output has the settings, quotas, categories and events, without revisions. Only disabled events
+have `enabled`, so applying the file later enables none. It includes the headers of start actions,
+which may be secrets. Use `fermata backup` to save jobs, usage, credits, overrides and keys too.
 
 Examples:
   fermata export > cluster.json
-  fermata export --no-assignments --format yaml > cluster.yaml")]
+  fermata export --assignments --format yaml > cluster.yaml")]
 pub(crate) struct ExportArgs {
     /// File format
     #[arg(long, value_enum, value_name = "FORMAT", default_value = "json")]
     format: Syntax,
-    /// Leave out the tenants' plans and billing days, so that applying the file later undoes no upgrade
+    /// Include the tenants' plans and billing days; applying the file later undoes changes to them
     #[arg(long)]
+    assignments: bool,
+    /// The default
+    #[arg(long, hide = true, conflicts_with = "assignments")]
     no_assignments: bool,
     #[command(flatten)]
     remote: RemoteArgs,
@@ -90,12 +92,6 @@ impl Export {
         } else if !secrets.is_empty() {
             warnings.push("the export has the URL queries and header values of start actions, which may be secrets");
         }
-        if !self.assignments.is_empty() {
-            warnings.push(
-                "the export has the tenants' plans, so applying it undoes later changes to them; \
-                 --no-assignments leaves them out",
-            );
-        }
         warnings
     }
 }
@@ -117,7 +113,7 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
         };
         for_each_quota(&client, |quota| export.quotas.push(quota.normalized())).await?;
         let has_billing_days = has_billing_days(&client).await?;
-        let quotas = export.quotas.iter().filter(|_| !args.no_assignments);
+        let quotas = export.quotas.iter().filter(|_| args.assignments);
         let assignable = quotas.filter(|it| !it.plans.is_empty() || has_billing_days);
         for name in assignable.filter_map(|quota| quota.name.clone()) {
             let assignments = assignments_of(&client, &name).await?;

@@ -30,7 +30,7 @@ lost response the take is repeated, so it may be charged twice.
 
 Examples:
   fermata take mail --rate 100/m && ./send-one
-  fermata take tokens --rate 90000/m --style sliding --cost 1200 --wait 5m")]
+  fermata take tokens --rate 90000/m --cost 1200 --wait 5m")]
 pub(crate) struct TakeArgs {
     /// Key of the bucket, without `rate:`
     #[arg(value_parser = key)]
@@ -38,7 +38,7 @@ pub(crate) struct TakeArgs {
     /// Units per window, such as 10/s, 100/m or 100/60 (seconds)
     #[arg(long, value_name = "UNITS/WINDOW", value_parser = rate)]
     rate: Rate,
-    /// Rate algorithm [default: fixed, aligned to the Unix epoch]
+    /// Rate algorithm [default: sliding, or token_bucket with --burst, or fixed per `day`]
     #[arg(long, value_enum, value_name = "STYLE")]
     style: Option<StyleArg>,
     /// Token bucket capacity [default: the number of units per window]
@@ -56,7 +56,7 @@ pub(crate) struct TakeArgs {
 
 pub(crate) fn run(args: &TakeArgs, printer: Printer) -> Result<(), CommandError> {
     if let Some(burst) = args.burst
-        && args.style != Some(StyleArg::TokenBucket)
+        && args.rate.style(args.style, true) != StyleArg::TokenBucket
     {
         return Err(CommandError::Setting {
             name: "--burst",
@@ -93,7 +93,7 @@ async fn warn_of_quota(client: &Client, name: &str, printer: Printer) {
 
 async fn take(client: &Client, args: &TakeArgs) -> Result<TakeView, CommandError> {
     let mut request = TakeRequest::new(args.rate.count, args.rate.window_s);
-    request.style = args.style.map(Into::into);
+    request.style = Some(args.rate.style(args.style, args.burst.is_some()).into());
     request.burst = args.burst;
     request.cost = args.cost;
     let (since, wait) = (Instant::now(), Duration::from_secs(args.wait.unwrap_or(0)));

@@ -26,9 +26,12 @@ pub(crate) struct LaunchArgs {
     /// [default: 1]
     #[arg(long, value_name = "[UNIT=]N", value_parser = launch_cost)]
     cost: Vec<(Option<String>, u64)>,
-    /// Tenant; tenants take turns within a priority
+    /// Tenant; tenants take turns within a priority [default: the event's, or else the enclosing job's]
     #[arg(long, value_name = "NAME", value_parser = key)]
     pub(crate) tenant: Option<String>,
+    /// Take no tenant from the event or the enclosing job
+    #[arg(long, conflicts_with = "tenant")]
+    no_tenant: bool,
     /// Abort the job if it has not started after this time; 0 means now or never
     #[arg(long, visible_alias = "queue-timeout-s", value_name = "DURATION", value_parser = seconds(0..=DURATION_S_MAX))]
     queue_timeout: Option<u64>,
@@ -44,6 +47,7 @@ impl LaunchArgs {
         launch.queue_timeout_s = self.queue_timeout;
         launch.priority = self.priority;
         launch.tenant.clone_from(&self.tenant);
+        launch.no_tenant = self.no_tenant;
         launch.inherit_rates = self.no_inherit_rates.then_some(false);
         self.add_costs(&mut launch)?;
         Ok(launch)

@@ -25,6 +25,15 @@ pub(crate) fn quota_rate(text: &str) -> Result<QuotaRate, String> {
     Ok(rate)
 }
 
+/// The name of the rate that a text such as `tokens=none/month` lifts. `None` if it has a count.
+pub(crate) fn lifted_rate(text: &str) -> Option<Result<String, String>> {
+    let (size, length) = split_rate(text)?;
+    let unit = size
+        .strip_suffix("none")
+        .filter(|it| it.is_empty() || it.ends_with('='))?;
+    Some(quota_rate(&format!("{unit}1/{length}")).map(|rate| rate.name()))
+}
+
 /// Parses the rate of an override, whose count may be 0.
 pub(crate) fn overriding_rate(text: &str) -> Result<QuotaRate, String> {
     let (rate, options) = split_options(text, 0)?;
@@ -110,7 +119,7 @@ pub(crate) fn format_rate(rate: &QuotaRate) -> String {
 
 /// The syntax that [`rate_name`] parses.
 pub(crate) fn format_rate_name(rate: &QuotaRate) -> String {
-    format!("{}/{}", rate.unit, length(rate))
+    rate.name()
 }
 
 fn split_unit(text: &str) -> Result<(String, &str), String> {
@@ -171,13 +180,7 @@ fn set_option(rate: &mut QuotaRate, option: &str) -> Result<(), String> {
 }
 
 fn length(rate: &QuotaRate) -> String {
-    let Some(seconds) = rate.per_seconds else {
-        return rate.period.map_or("?", Period::as_str).to_owned();
-    };
-    let mut units = [("d", 86_400), ("h", 3_600), ("m", 60)].into_iter();
-    let unit = units.find(|(_, unit_s)| seconds.is_multiple_of(*unit_s));
-    let (name, unit_s) = unit.unwrap_or(("s", 1));
-    format!("{}{name}", seconds / unit_s)
+    rate.name().split_off(rate.unit.len() + 1)
 }
 
 #[cfg(test)]

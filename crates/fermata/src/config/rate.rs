@@ -10,11 +10,23 @@ use super::duration::parse_s;
 pub(crate) struct Rate {
     pub(crate) count: u64,
     pub(crate) window_s: u64,
+    /// Whether the window was written as `day`, which in a quota ends at midnight UTC.
+    pub(crate) is_calendar_day: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+impl Rate {
+    /// The style that the same text has in a quota, unless `--style` says otherwise.
+    pub(crate) fn style(self, given: Option<StyleArg>, has_burst: bool) -> StyleArg {
+        given.unwrap_or(match (has_burst, self.is_calendar_day) {
+            (true, _) => StyleArg::TokenBucket,
+            (false, true) => StyleArg::Fixed,
+            (false, false) => StyleArg::Sliding,
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum StyleArg {
-    #[default]
     Fixed,
     Sliding,
     #[value(name = "token_bucket", alias = "token-bucket")]
@@ -55,6 +67,7 @@ pub(crate) fn rate(text: &str) -> Result<Rate, String> {
         Some(Rate {
             count: count(size, 1).ok()?,
             window_s: window_s(window)?,
+            is_calendar_day: window == "day",
         })
     };
     read().ok_or_else(|| {

@@ -1,9 +1,9 @@
-//! Tells a command which permits and job it runs under, so that its permits borrow their slots (S142, S196).
+//! Tells a command which permits and job it runs under, so that it borrows their slots and has their tenant (S142, S196, S224).
 //!
 //! `fermata exec` and `fermata worker` each pass the whole list. `FERMATA_PERMIT` is not enough: the
 //! innermost permit may be of another cluster or owner, and says nothing of tenants further out.
 
-use fermata_api::jobs::Job;
+use fermata_api::jobs::{Job, Launch};
 use fermata_api::problem::ErrorCode;
 use fermata_api::servers::JobOffer;
 use fermata_client::AcquireError;
@@ -45,10 +45,25 @@ impl Enclosing {
         }
     }
 
-    /// The tenant of the innermost level of this quota.
-    pub(crate) fn tenant(&self, quota: &str) -> Option<String> {
-        let level = self.0.iter().find(|level| level.quota == quota)?;
-        level.tenant.clone()
+    /// The tenant of work in this quota that names none: that of the quota's innermost level, or else of the
+    /// worker's job. A permit's tenant comes last, because it may have a meaning only in its own quota (S224).
+    pub(crate) fn tenant(&self, quota: Option<&str>) -> Option<String> {
+        let levels = || self.0.iter();
+        let level = levels().find(|level| Some(&*level.quota) == quota);
+        let level =
+            level.or_else(|| levels().find(|it| it.attempt.is_some() && it.tenant.is_some()));
+        level
+            .or_else(|| levels().find(|it| it.tenant.is_some()))?
+            .tenant
+            .clone()
+    }
+
+    /// Gives a launch the enclosing tenant, unless it names one or none.
+    pub(crate) fn pass_tenant_to(&self, launch: &mut Launch) {
+        if launch.tenant.is_none() && !launch.no_tenant {
+            launch.tenant = self.tenant(launch.quota.as_deref());
+            launch.tenant_inherited = launch.tenant.is_some();
+        }
     }
 
     /// The id of each lender, with its attempt if it is a worker's job.

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_server::ServeError;
 use fermata_server::member::{Config, FORMAT_LATEST, Replica, Start, Timing, automatic_id};
+use fermata_server::{PublicUrl, ServeError};
 use fermata_supervisor::ShutdownSignals;
 use serde::Serialize;
 use tokio::runtime::{Builder, Runtime};
@@ -148,7 +148,9 @@ impl Node {
         let client_url = with_port(&settings.advertise, client_address.port());
         let id = settings.id.map_or_else(|| automatic_id(&settings.data), Ok);
         let id = id.map_err(CommandError::replica)?;
-        let options = settings.server_options();
+        let mut options = settings.server_options();
+        // The node responds under its advertised name even before the membership has it.
+        options.public_urls.extend(client_url.parse::<PublicUrl>());
         if let Some(identity) = options.tls.clone() {
             http.spawn(identity.watch());
         }

@@ -47,6 +47,7 @@ mod quotas;
 mod reached_limits;
 mod recovery;
 mod refunds;
+mod safe_quotas;
 mod schedules;
 mod secure_setup;
 mod shared_cluster;

@@ -77,6 +77,7 @@ impl Pool {
         entry: &Entry,
     ) -> (Applied, Vec<Option<TraceContext>>) {
         let mut context = ApplyContext::new(index, entry.commands.len());
+        context.last_earlier_job = JobNumber(self.header.last.job);
         let takeover = self.takeover_in(entry);
         let outcomes = if takeover.is_some() || entry.claim == self.header.claim {
             self.advance_time(entry.stamp, &mut context);
@@ -369,6 +370,7 @@ impl Pool {
             Command::DeleteQuota { quota, if_revision } => {
                 self.quota_editor().delete_quota(quota, *if_revision)
             }
+            Command::Declare(declaration) => definitions.declare(declaration),
             Command::PrepareEdit { quota } => self.quota_editor().prepare_edit(quota),
             Command::SetCalendar(calendar) => self.quota_editor().set_calendar(calendar),
             Command::SetTime(change) => self.set_time(change, context),

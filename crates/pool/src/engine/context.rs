@@ -20,6 +20,8 @@ const DEADLOCK_VISITS_PER_ENTRY_MAX: usize = 100_000;
 pub(crate) struct ApplyContext {
     /// The entry's index in the log.
     pub(crate) index: u64,
+    /// The newest job of an earlier entry.
+    pub(crate) last_earlier_job: JobNumber,
     /// Starts so far.
     pub(crate) starts: u32,
     /// How many more heads and due jobs may be evaluated.
@@ -37,6 +39,7 @@ impl ApplyContext {
     pub(crate) fn new(index: u64, commands: usize) -> ApplyContext {
         ApplyContext {
             index,
+            last_earlier_job: JobNumber(0),
             starts: 0,
             budget: MOVES_PER_ENTRY_MAX,
             deadlock_budget: DEADLOCK_VISITS_PER_ENTRY_MAX,

@@ -63,13 +63,13 @@ use alloc::boxed::Box;
 #[derive(Debug, Default)]
 pub struct Pool {
     pub(crate) header: Header,
-    pub(crate) access: Access,
-    pub(crate) definitions: Definitions,
-    pub(crate) fleet: Fleet,
     pub(crate) jobs: Jobs,
-    pub(crate) usage: Usage,
     pub(crate) waiters: Waiters,
     // Boxed, because futures hold a `Pool` by value.
+    pub(crate) access: Box<Access>,
+    pub(crate) definitions: Box<Definitions>,
+    pub(crate) fleet: Box<Fleet>,
+    pub(crate) usage: Box<Usage>,
     pub(crate) windows: Box<Windows>,
     pub(crate) receipts: Box<Receipts>,
     pub(crate) ledger: Box<Ledger>,
@@ -120,11 +120,11 @@ impl Pool {
             &*self.receipts,
             &*self.windows,
             &self.waiters,
-            &self.usage,
+            &*self.usage,
             &*self.ledger,
-            &self.fleet,
-            &self.definitions,
-            &self.access,
+            &*self.fleet,
+            &*self.definitions,
+            &*self.access,
             &*self.triggers,
         ]
     }
@@ -135,11 +135,11 @@ impl Pool {
             &mut *self.receipts,
             &mut *self.windows,
             &mut self.waiters,
-            &mut self.usage,
+            &mut *self.usage,
             &mut *self.ledger,
-            &mut self.fleet,
-            &mut self.definitions,
-            &mut self.access,
+            &mut *self.fleet,
+            &mut *self.definitions,
+            &mut *self.access,
             &mut *self.triggers,
         ]
     }

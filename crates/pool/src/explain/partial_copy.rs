@@ -68,6 +68,9 @@ impl<'a> DryRunner<'a> {
             if let Some(server) = self.pool.fleet.get(*number) {
                 restore.push(Row::Server(*number, Cow::Borrowed(server)))?;
             }
+            if let Some(owner) = self.pool.fleet.isolated_owner(*number) {
+                restore.push(Row::IsolatedServer(*number, Arc::clone(owner)))?;
+            }
             if let events @ [_, ..] = self.pool.fleet.events_of(*number) {
                 restore.push(Row::ServerEvents(*number, events.into()))?;
             }

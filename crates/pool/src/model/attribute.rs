@@ -14,15 +14,16 @@ use serde::{Deserialize, Serialize};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::command::Command;
 use crate::model::format::{
-    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, CHOSEN_IDS, CLUSTER_WORKFLOWS, EVENT_CONTROLS,
-    FAILED_JOBS, INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS,
-    NESTED_WORK, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, BOUND_READS, CHOSEN_IDS, CLUSTER_WORKFLOWS,
+    DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, IMMEDIATE_CONFIRMATIONS, INHERITED_PLACES,
+    KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS,
+    QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS,
+    STEPS_IN_EVENT_POOLS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
 use crate::model::limits::{AMOUNT_MAX, DURATION_S_MAX, InvalidField, within};
-use crate::model::named_quota::{Quota, QuotaOptions};
+use crate::model::named_quota::{PlanInheritance, Quota, QuotaOptions};
 use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
@@ -162,6 +163,12 @@ pub enum Attribute {
     EventPool,
     /// The sender chose the ID of a launch or charge. A waiting job that such a launch joins gets this too (S220).
     ChosenId,
+    /// Limits `Confirm` to a start in the launch's own entry (S221).
+    OnlyImmediate,
+    /// What the plans of a quota take from its per-tenant limits (S226).
+    Inheritance(Vec<PlanInheritance>),
+    /// A new key reads only its bindings and its owner's jobs (S230).
+    ReadsBound,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -280,6 +287,9 @@ impl Attribute {
             Self::NodePools => ("node_pools", STEPS_IN_EVENT_POOLS, &[Event]),
             Self::EventPool => ("event pool", STEPS_IN_EVENT_POOLS, &[]),
             Self::ChosenId => ("chosen id", CHOSEN_IDS, &[Launch, QuotaUse]),
+            Self::OnlyImmediate => ("confirm_immediate", IMMEDIATE_CONFIRMATIONS, &[Launch]),
+            Self::Inheritance(_) => ("plans", DECLARED_LIMITS, &[Quota]),
+            Self::ReadsBound => ("read", BOUND_READS, &[NewKey]),
         }
     }
 
@@ -420,6 +430,8 @@ impl Command {
         let units = core::mem::take(&mut quota.units);
         attributes.extend((!units.is_empty()).then_some(Attribute::Units(units)));
         quota.former_units.clear();
+        let inheritance = core::mem::take(&mut quota.inheritance);
+        attributes.extend((!inheritance.is_empty()).then_some(Attribute::Inheritance(inheritance)));
         Command::PutQuota {
             quota: Box::new(quota),
             if_revision,
@@ -457,6 +469,9 @@ impl Quota {
                 .cloned()
                 .unwrap_or_default(),
             former_units: Vec::new(),
+            inheritance: find_attribute!(attributes, Inheritance)
+                .cloned()
+                .unwrap_or_default(),
             ..self.clone()
         }
     }

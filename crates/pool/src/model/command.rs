@@ -16,6 +16,7 @@ use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
 use crate::model::batch::{PermitBatch, TakeBatch};
 use crate::model::calendar::ZoneCalendar;
+use crate::model::declaration::Declaration;
 use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
 use crate::model::job::JobNumber;
 use crate::model::ledger::{Denials, QuotaCredit};
@@ -414,6 +415,8 @@ pub enum Command {
         /// The event.
         event: Box<str>,
     },
+    /// Records the limits of a quota that code has declared (S227). Since format 8.
+    Declare(Box<Declaration>),
 }
 
 /// A change of membership or leadership.

@@ -11,6 +11,7 @@ use crate::model::limits::{
 };
 use crate::model::outcome::Reason;
 use crate::model::rate::{Rate, saturate};
+use crate::model::server::named_targets;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -49,7 +50,7 @@ pub struct JobSpec {
     pub event: Option<Box<str>>,
     /// Its limits, with their sources.
     pub limits: Vec<SourcedLimit>,
-    /// Server ids and groups. Empty means any server.
+    /// Server ids and groups, or wildcards (S229). Empty means any server that is not isolated.
     pub targets: Vec<Box<str>>,
     /// How a server is picked.
     pub algo: Algo,
@@ -59,6 +60,14 @@ pub struct JobSpec {
     pub nodes: Vec<Node>,
     /// The request to send before a started job is delivered.
     pub on_start: Option<Box<StartAction>>,
+}
+
+impl JobSpec {
+    /// The servers and groups that its launch, event or workflow named.
+    #[must_use]
+    pub fn named_targets(&self) -> &[Box<str>] {
+        named_targets(&self.targets)
+    }
 }
 
 /// The settings of a rate, as declared (S26). Counts saturate; [`Rate`] has them in full.

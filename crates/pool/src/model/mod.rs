@@ -8,6 +8,7 @@ pub(crate) mod calendar;
 pub(crate) mod change;
 pub(crate) mod command;
 pub(crate) mod date;
+pub mod declaration;
 pub(crate) mod definitions;
 pub(crate) mod event_results;
 pub(crate) mod failure;

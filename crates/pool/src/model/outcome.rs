@@ -305,6 +305,8 @@ pub enum Refusal {
         /// The quota's name.
         quota: Box<str>,
     },
+    /// A charge names another tenant than the work with its usage ID (S223). Since format 8.
+    UsageOfOtherTenant,
 }
 
 /// The field that a refusal names if the sender's key was revoked.
@@ -353,7 +355,7 @@ impl Refusal {
             Refusal::StaleAttempt => "stale_attempt",
             Refusal::NotActive => "not_active",
             Refusal::Final => "final",
-            Refusal::IdConflict => "id_conflict",
+            Refusal::IdConflict | Refusal::UsageOfOtherTenant => "id_conflict",
             Refusal::EventMissing { .. } => "event_missing",
             Refusal::EventDisabled { .. } => "event_disabled",
             Refusal::UnknownParent { .. } => "unknown_parent",

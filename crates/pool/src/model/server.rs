@@ -84,6 +84,22 @@ impl Server {
 /// The target that matches every server.
 pub(crate) const ANY_SERVER: &str = "";
 
+/// The wildcard of an owner's isolated servers, which [`ANY_SERVER`] does not match (S229). No ID has an at sign.
+pub(crate) fn owner_target(owner: &str) -> Box<str> {
+    ["@", owner].concat().into()
+}
+
+/// The targets of a job that names none, and whose owner has isolated workers.
+pub(crate) fn wildcards_of(owner: &str) -> Vec<Box<str>> {
+    Vec::from([ANY_SERVER.into(), owner_target(owner)])
+}
+
+/// The servers and groups among a job's targets.
+pub(crate) fn named_targets(targets: &[Box<str>]) -> &[Box<str>] {
+    let are_wildcards = targets.first().is_some_and(|first| **first == *ANY_SERVER);
+    if are_wildcards { &[] } else { targets }
+}
+
 /// A job's targets, or the wildcard if it has none.
 pub(crate) fn job_targets(targets: &[Box<str>]) -> impl Iterator<Item = &str> {
     let every = targets.is_empty().then_some(ANY_SERVER);
@@ -113,8 +129,8 @@ pub(crate) fn event_targets(event: &str, targets: &[Box<str>]) -> Vec<Box<str>> 
 
 /// The targets of a dedicated event's job. Without any of its own, it matches only the servers that list the event (S218).
 pub(crate) fn dedicated_targets(event: &str, targets: &[Box<str>]) -> Vec<Box<str>> {
-    if targets.is_empty() {
-        Vec::from([event_target(event, ANY_SERVER)])
+    if named_targets(targets).is_empty() {
+        Vec::from_iter(job_targets(targets).map(|wildcard| event_target(event, wildcard)))
     } else {
         event_targets(event, targets)
     }

@@ -24,6 +24,26 @@ impl Pool {
         self.access.keys(after)
     }
 
+    /// Whether a key reads only its bindings and its owner's jobs (S230).
+    #[must_use]
+    pub fn reads_bound(&self, key: &ApiKey) -> bool {
+        self.access.reads_bound(key)
+    }
+
+    /// Whether a worker with this key must claim the server before it polls (S108, S229).
+    #[must_use]
+    pub fn must_claim(&self, key: &ApiKey, server: &str) -> bool {
+        let is_isolated = self.features().isolates_workers() && self.access.is_isolated_worker(key);
+        self.server_owner(server) != Some(&key.owner) || self.is_isolated(server) != is_isolated
+    }
+
+    /// Whether a server gets only its owner's jobs, and those that target it (S229).
+    #[must_use]
+    pub fn is_isolated(&self, server: &str) -> bool {
+        let number = self.fleet.capacity().number(server);
+        number.is_some_and(|number| self.fleet.isolated_owner(number).is_some())
+    }
+
     /// Each different quota and default tenant of an isolated submitter, among a quota and its descendants.
     #[doc(hidden)]
     pub fn isolated_uses<'a>(

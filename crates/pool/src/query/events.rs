@@ -7,7 +7,7 @@ use crate::model::attribute::Attribute;
 use crate::model::definitions::Event;
 use crate::model::event_results::{EventResults, ResultJobs};
 use crate::model::job::{JobNumber, State};
-use crate::model::server::{EventFilters, is_targeted};
+use crate::model::server::{EventFilters, is_targeted, wildcards_of};
 use crate::model::time::Instant;
 use crate::query::JobView;
 
@@ -83,7 +83,10 @@ impl Pool {
     #[doc(hidden)]
     #[must_use]
     pub fn has_server_for(&self, event: &str, targets: &[Box<str>]) -> bool {
-        self.fleet.has_server_for(event, targets)
+        let owner = self.definitions.event_triggers(event).owner;
+        let wildcards = owner.filter(|_| targets.is_empty()).map(wildcards_of);
+        self.fleet
+            .has_server_for(event, wildcards.as_deref().unwrap_or(targets))
     }
 
     /// Whether servers without an event filter get the event's jobs only through targets (S218).
@@ -123,6 +126,7 @@ impl Pool {
             server.definition.enabled
                 && is_targeted(server, &event.targets)
                 && self.fleet.events_of(*number).is_empty()
+                && !(event.targets.is_empty() && self.fleet.isolated_owner(*number).is_some())
         })?;
         Some(&server.definition.id)
     }

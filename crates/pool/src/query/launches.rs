@@ -46,9 +46,16 @@ impl Pool {
         self.resolver().params_len(launch)
     }
 
+    /// The tenant of a launch's event, or `None` if the launch is not valid in this state.
+    #[must_use]
+    pub fn event_tenant(&self, launch: &Launch) -> Option<Option<&str>> {
+        let event = self.resolver().definition_of(launch, None).ok()?.event;
+        Some(event.and_then(|it| self.definitions.event_triggers(&it.id).tenant))
+    }
+
     /// The tenant that a nested permit without one gets: its lender's, if a quota limits them both (S142).
     #[must_use]
-    pub fn inherited_tenant(&self, submission: &Submission<'_>) -> Option<Arc<str>> {
-        self.resolver().inherited_tenant(submission)
+    pub fn lender_tenant(&self, submission: &Submission<'_>) -> Option<Arc<str>> {
+        self.resolver().lender_tenant(submission)
     }
 }

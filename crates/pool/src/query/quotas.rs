@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::engine::Pool;
 use crate::model::attribute::find_attribute;
+use crate::model::declaration::Declarations;
 use crate::model::definitions::Override;
 use crate::model::id::QuotaWindow;
 use crate::model::job::ScopeNumber;
@@ -67,6 +68,16 @@ fn stored(it: &StoredQuota) -> Stored<'_, Quota> {
 }
 
 impl Pool {
+    /// What code has declared of a quota (S227).
+    #[must_use]
+    pub fn declarations(&self, quota: &str) -> Declarations {
+        if self.features().records_declarations() {
+            self.definitions.declarations(quota)
+        } else {
+            Declarations::INCOMPLETE
+        }
+    }
+
     /// A quota by its name.
     #[must_use]
     pub fn quota(&self, name: &str) -> Option<Stored<'_, Quota>> {

@@ -11,13 +11,15 @@ use crate::model::access::{GroupSource, JobOrigin, KeyHash, Restrictions, Stored
 use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
+use crate::model::declaration::Declarations;
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, CHOSEN_IDS, CLUSTER_WORKFLOWS, COMPACT_TENANTS,
-    DEDICATED_EVENTS, EVENT_CONTROLS, FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES,
-    KEPT_RESULTS, KILLED_DRAINS, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET,
-    NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
-    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, TENANT_MONTHS, TIME_CHANGES,
-    TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, BOUND_READS, CHOSEN_IDS, CLUSTER_WORKFLOWS,
+    COMPACT_TENANTS, DECLARED_LIMITS, DEDICATED_EVENTS, EVENT_CONTROLS, FAILED_JOBS,
+    FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS,
+    LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
+    PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, SHARED_PARAMS, TENANT_MONTHS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY,
+    VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ResultJobs,
@@ -28,6 +30,7 @@ use crate::model::ledger::{
     AccountKey, Adoption, AttemptCharge, Book, Cells, Compaction, DeferredUsage, Metadata,
     Migration, MonthStarts, Reset, Segment,
 };
+use crate::model::named_quota::PlanInheritance;
 use crate::model::named_quota::QuotaOptions;
 use crate::model::nesting::Nesting;
 use crate::model::pace::Pace;
@@ -302,4 +305,12 @@ rows! {
     DedicatedEvent(Arc<str>) since DEDICATED_EVENTS;
     /// The receipt of a charge whose sender chose its ID (S220).
     ChosenReceipt(u64, Receipt) since CHOSEN_IDS;
+    /// How the plans of a quota were written, unless each has only its own limits (S226).
+    PlanInheritance(ScopeNumber, Vec<PlanInheritance>) since DECLARED_LIMITS;
+    /// What code has declared of a quota (S227).
+    Declarations(ScopeNumber, Declarations) since DECLARED_LIMITS;
+    /// A server whose worker is isolated, with its owner (S229).
+    IsolatedServer(ServerNumber, Arc<str>) since ISOLATED_WORKERS;
+    /// A key that reads only its bindings and its owner's jobs (S230).
+    BoundReader(Arc<str>) since BOUND_READS;
 }

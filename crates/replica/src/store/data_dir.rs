@@ -10,10 +10,11 @@ use crate::format::raft::NodeId;
 use crate::format::snapshot::Identity;
 use crate::model::error::ReplicaError;
 use crate::platform::runtime::random;
+use rustix::process::geteuid;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -151,6 +152,7 @@ impl Store {
         let subdirectories = Subdirectories::under(folder);
         for folder in [folder, subdirectories.log.as_path()] {
             fs::create_dir_all(folder).map_err(ReplicaError::io("creating", folder))?;
+            make_private(folder)?;
         }
         let lock = Arc::new(DirectoryLock::take(folder)?);
         let ours = subdirectories.check(owner)?;
@@ -163,6 +165,7 @@ impl Store {
             None => None,
         };
         let mut database = Database::open(&subdirectories.state)?;
+        make_private(&subdirectories.state)?;
         let (identity, log) = match (database.identity()?, ours.zip(log)) {
             (Some((theirs, finished)), Some((ours, log))) if theirs == ours => {
                 if !finished {
@@ -198,6 +201,19 @@ impl Store {
             machine,
         })
     }
+}
+
+/// Keeps other users from the jobs' params. Another user's directory, such as a mounted volume, stays as it is.
+fn make_private(folder: &Path) -> Result<(), ReplicaError> {
+    let metadata = fs::metadata(folder).map_err(ReplicaError::io("reading", folder))?;
+    if metadata.uid() == geteuid().as_raw() && metadata.mode() & 0o077 != 0 {
+        let private = fs::Permissions::from_mode(metadata.mode() & 0o7700);
+        // Some filesystems have no permissions to set.
+        if let Err(error) = fs::set_permissions(folder, private) {
+            tracing::warn!(%error, directory = %folder.display(), "cannot keep other users from reading the data");
+        }
+    }
+    Ok(())
 }
 
 /// The log and snapshot directories.

@@ -107,6 +107,10 @@ impl PublicUrl {
         is_same_host && self.port == origin.port && (origin.is_https || !self.is_https)
     }
 
+    pub(crate) fn has_host(&self, name: &str) -> bool {
+        self.host.trim_end_matches('.').eq_ignore_ascii_case(name)
+    }
+
     fn is_localhost(&self) -> bool {
         matches!(&*self.host, "localhost" | "127.0.0.1" | "::1")
     }

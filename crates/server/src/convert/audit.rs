@@ -395,7 +395,12 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
         Value::Rates(rates) => {
             to_raw_value(&Vec::from_iter(rates.iter().filter_map(named_quotas::rate)))
         }
-        Value::Plans(plans) => to_raw_value(&named_quotas::plans(plans)),
+        Value::Plans(plans) => {
+            let plans = plans
+                .iter()
+                .map(|plan| (&plan.name, super::plans::in_effect(plan)));
+            to_raw_value(&std::collections::BTreeMap::from_iter(plans))
+        }
         Value::Amounts(amounts) => to_raw_value(&BTreeMap::from_iter(amounts.iter().cloned())),
         Value::StartAction(action) => {
             let mut action = to_api::start_action(action);

@@ -5,6 +5,8 @@ use fermata_api::jobs::Priority;
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, KeyHash, Restrictions, Role, StoredKey};
+use fermata_pool::attribute::Attribute;
+use fermata_pool::format::{BOUND_READS, SHARED_CLUSTERS};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::time::Instant;
 
@@ -13,12 +15,14 @@ use super::to_api::time;
 
 /// Sets the restrictions of a `KeyView` or `SessionView`, which have the same fields.
 macro_rules! show_restrictions {
-    ($view:ident, $restrictions:expr) => {{
+    ($view:ident, $restrictions:expr, $reads_bound:expr) => {{
         use fermata_api::{auth::ReadScope, jobs::Priority};
         use $crate::convert::keys::names;
         let it = $restrictions;
         $view.read = if it.reads_own {
             ReadScope::Own
+        } else if $reads_bound {
+            ReadScope::Bound
         } else {
             ReadScope::All
         };
@@ -33,10 +37,30 @@ macro_rules! show_restrictions {
 
 pub(crate) use show_restrictions;
 
+/// A key that is bound reads only its bindings, unless the request says otherwise (S230).
+fn read_scope(body: &KeyRequest, format: u32) -> Result<ReadScope, ProblemDetails> {
+    let is_bound = !(body.events.is_empty() && body.capacity_keys.is_empty());
+    let is_bound_submitter = is_bound && body.role == auth::Role::Submitter;
+    Ok(match (body.read, body.role) {
+        (Some(ReadScope::Bound), _) if !is_bound_submitter => {
+            let allowed = "all or own, unless the key is a submitter with events or capacity_keys";
+            return Err(invalid(InvalidField::new("read", "bound", allowed)));
+        }
+        (Some(scope), _) => scope,
+        (None, _) if is_bound_submitter && format >= BOUND_READS => ReadScope::Bound,
+        (None, auth::Role::Billing | auth::Role::Admin) => ReadScope::All,
+        (None, _) if is_bound && format >= SHARED_CLUSTERS => ReadScope::Own,
+        (None, _) => ReadScope::All,
+    })
+}
+
+/// The key, and the attributes of the command that creates it.
 pub(crate) fn from_request(
     body: KeyRequest,
     hash: KeyHash,
-) -> Result<(ApiKey, Restrictions), ProblemDetails> {
+    format: u32,
+) -> Result<(ApiKey, Vec<Attribute>), ProblemDetails> {
+    let read = read_scope(&body, format)?;
     let is_billing = body.role == auth::Role::Billing;
     if is_billing && body.capacity_keys.is_empty() {
         return Err(invalid(InvalidField::new(
@@ -54,7 +78,7 @@ pub(crate) fn from_request(
         )));
     }
     let mut restrictions = Restrictions::default();
-    restrictions.reads_own = body.read != ReadScope::All;
+    restrictions.reads_own = read == ReadScope::Own;
     restrictions.targets = body.targets.map(stored);
     restrictions.groups = body.groups.map(stored);
     restrictions.tenants = body.tenants.map(stored);
@@ -78,7 +102,10 @@ pub(crate) fn from_request(
         expires_at: body.expires_at.map(|at| Instant::from_ms(at.unix_ms())),
     };
     key.check_with(&restrictions).map_err(invalid)?;
-    Ok((key, restrictions))
+    let restrictions =
+        (restrictions != Restrictions::NONE).then(|| Attribute::Restrictions(restrictions.into()));
+    let bound = (read == ReadScope::Bound).then_some(Attribute::ReadsBound);
+    Ok((key, restrictions.into_iter().chain(bound).collect()))
 }
 
 fn stored<T: From<String>>(names: Vec<String>) -> Vec<T> {
@@ -95,9 +122,8 @@ pub(crate) fn view(pool: &Pool, stored: &StoredKey, now: Instant) -> KeyView {
     view.server = key.server.as_deref().map(str::to_owned);
     view.expires_at = key.expires_at.map(time);
     view.expired = key.is_expired(now);
-    if let Some(restrictions) = pool.restrictions(key) {
-        show_restrictions!(view, restrictions);
-    }
+    let restrictions = pool.restrictions(key).cloned().unwrap_or_default();
+    show_restrictions!(view, restrictions, pool.reads_bound(key));
     view
 }
 

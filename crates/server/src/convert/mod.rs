@@ -6,6 +6,7 @@
 pub(crate) mod audit;
 pub(crate) mod costs;
 pub(crate) mod credits;
+pub(crate) mod declarations;
 pub(crate) mod event_condition;
 pub(crate) mod event_status;
 pub(crate) mod from_api;
@@ -18,6 +19,7 @@ pub(crate) mod named_quotas;
 pub(crate) mod names;
 pub(crate) mod normalize;
 pub(crate) mod pauses;
+mod plans;
 pub(crate) mod pools;
 pub(crate) mod quota_controls;
 pub(crate) mod reasons;

@@ -1,7 +1,5 @@
 //! Converts the definitions of named quotas, and the current usage of a quota or tenant (S78-S85).
 
-use std::collections::BTreeMap;
-
 use fermata_api::named_quotas::{
     self as api, QuotaUsage, RateUsage, TIME_ZONE_DEFAULT, TenantUsage,
 };
@@ -10,7 +8,7 @@ use fermata_pool::Pool;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::{InvalidField, Style};
 use fermata_pool::named_quota::{
-    Length, Period, Plan, Quota, QuotaRate, calendar_name, pool_of, split_calendar_name,
+    Length, Period, Quota, QuotaRate, calendar_name, pool_of, split_calendar_name,
 };
 use fermata_pool::query::{self, Stored};
 use fermata_pool::time::{Calendar, Instant};
@@ -19,7 +17,7 @@ use super::from_api::{self, invalid};
 use super::limits::{limits, mark_scarcest, own_rates};
 use super::to_api::{self, time};
 use super::visibility::Visibility;
-use super::{pauses, status};
+use super::{pauses, plans, status};
 
 /// Validates everything but the time zones, which only the leader can check.
 pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetails> {
@@ -36,21 +34,15 @@ pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetai
     quota.queue = body.queue;
     quota.rates = stored_rates("rates", body.rates)?;
     quota.reserve_percent = body.reserve_percent;
-    if let Some(limits) = body.per_tenant {
-        quota.per_tenant.max = limits.max;
-        quota.per_tenant.queue = limits.queue;
-        quota.per_tenant.rates = stored_rates("per_tenant.rates", limits.rates)?;
-    }
+    let ordinary = body.per_tenant.unwrap_or_default();
+    (quota.per_tenant.max, quota.per_tenant.queue) = (ordinary.max, ordinary.queue);
+    quota.per_tenant.rates = stored_rates("per_tenant.rates", ordinary.rates.clone())?;
     quota.options.parents = body.parents.into_iter().map(Into::into).collect();
     quota.options.follow_vendor = body.follow_vendor;
     quota.units = body.units.into_iter().map(Into::into).collect();
     quota.units.sort_unstable();
     for (name, given) in body.plans {
-        let mut plan = Plan::default();
-        (plan.limits.max, plan.limits.queue, plan.weight) = (given.max, given.queue, given.weight);
-        plan.limits.rates = stored_rates(&format!("plans.{name}.rates"), given.rates)?;
-        plan.name = name.into();
-        quota.options.plans.push(plan);
+        plans::add(&mut quota, &name, given, &ordinary)?;
     }
     quota.check().map_err(invalid)?;
     Ok(quota)
@@ -192,7 +184,7 @@ pub(crate) fn view(
     shown
 }
 
-pub(super) fn definition(quota: &Quota) -> api::Quota {
+pub(crate) fn definition(quota: &Quota) -> api::Quota {
     let mut per_tenant = api::TenantLimits::default();
     per_tenant.max = quota.per_tenant.max;
     per_tenant.queue = quota.per_tenant.queue;
@@ -209,20 +201,10 @@ pub(super) fn definition(quota: &Quota) -> api::Quota {
         .iter()
         .map(ToString::to_string)
         .collect();
-    shown.plans = plans(&quota.options.plans);
+    shown.plans = plans::written(quota);
     shown.follow_vendor = quota.options.follow_vendor;
     shown.units = quota.units.iter().map(ToString::to_string).collect();
     shown.normalized()
-}
-
-pub(super) fn plans(stored: &[Plan]) -> BTreeMap<String, api::Plan> {
-    let plans = stored.iter().map(|plan| {
-        let mut shown = api::Plan::default();
-        (shown.max, shown.queue, shown.weight) = (plan.limits.max, plan.limits.queue, plan.weight);
-        shown.rates = plan.limits.rates.iter().filter_map(rate).collect();
-        (plan.name.to_string(), shown)
-    });
-    plans.collect()
 }
 
 pub(super) fn rate(rate: &QuotaRate) -> Option<api::QuotaRate> {

@@ -122,10 +122,10 @@ pub(crate) fn convert(
     let job = reason.job.as_deref().and_then(|id| pool.job(id));
     if let Some(job) = job.filter(|job| visibility.sees_job(pool, job)) {
         shown.job = Some(job.job.id.to_string());
-        shown.targets = Vec::from_iter(job.terms.targets.iter().map(ToString::to_string));
+        shown.targets = Vec::from_iter(job.terms.named_targets().iter().map(ToString::to_string));
         shown.message = lacks_worker(reason, &job.job.id, &shown.targets);
         if let Some(event) = job.terms.event.as_ref().filter(|_| visibility.is_all()) {
-            let targets = &job.terms.targets;
+            let targets = job.terms.named_targets();
             shown.message += &match reason.cause {
                 Cause::Stalled(Stall::NoServer) => idle_workers(pool, event, targets),
                 _ => excluded_worker(pool, event, targets).unwrap_or_default(),
@@ -142,14 +142,24 @@ pub(crate) fn idle_workers(pool: &Pool, event: &str, targets: &[Box<str>]) -> St
         are_all_dedicated_to_others(pool, event)
             .then(|| format!("; the online workers do not take event {event:?}"))
     };
+    let isolated = || {
+        let mut servers = pool.servers("").take(SERVERS_SEARCHED_MAX);
+        let is_free = |it: &Server| it.room() > 0 && pool.is_isolated(&it.definition.id);
+        (targets.is_empty() && servers.any(is_free)).then(|| {
+            "; an isolated worker is free, but takes other owners' jobs only through targets"
+                .to_owned()
+        })
+    };
     excluded_worker(pool, event, targets)
+        .or_else(isolated)
         .or_else(filtered)
         .unwrap_or_default()
 }
 
 /// Says so if a worker could run the job now, were its event not dedicated (S218).
-fn excluded_worker(pool: &Pool, event: &str, targets: &[Box<str>]) -> Option<String> {
-    let is_free = |it: &Server| it.room() > 0 && pool.server_events(&it.definition.id).is_empty();
+fn excluded_worker<'a>(pool: &'a Pool, event: &str, targets: &[Box<str>]) -> Option<String> {
+    let takes_any = |id| pool.server_events(id).is_empty() && !pool.is_isolated(id);
+    let is_free = |it: &'a Server| it.room() > 0 && takes_any(&it.definition.id);
     let is_excluded = targets.is_empty()
         && pool.is_dedicated(event)
         && pool.servers("").take(SERVERS_SEARCHED_MAX).any(is_free);

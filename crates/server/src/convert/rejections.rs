@@ -38,7 +38,7 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
         Refusal::StaleAttempt => ErrorCode::StaleAttempt,
         Refusal::NotActive => ErrorCode::NotActive,
         Refusal::Final => ErrorCode::Final,
-        Refusal::IdConflict => ErrorCode::IdConflict,
+        Refusal::IdConflict | Refusal::UsageOfOtherTenant => ErrorCode::IdConflict,
         Refusal::EventMissing { .. } => ErrorCode::EventMissing,
         Refusal::EventDisabled { .. } => ErrorCode::EventDisabled,
         Refusal::UnknownParent { .. } => ErrorCode::UnknownParent,
@@ -81,6 +81,10 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
         Refusal::IdConflict => {
             let detail = "the id was already used for a different request; use a new id";
             (Some("id"), detail.to_owned())
+        }
+        Refusal::UsageOfOtherTenant => {
+            let detail = "the usage ID belongs to another tenant's work; add if_known to charge that tenant, or use a new ID";
+            (Some("usage_id"), detail.to_owned())
         }
         Refusal::EventMissing { event } => (Some("event"), format!("event \"{event}\" not found")),
         Refusal::EventDisabled { event } => (

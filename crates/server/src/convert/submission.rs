@@ -1,6 +1,7 @@
 //! Converts a launch request to a stored launch and its attributes.
 
 use std::mem;
+use std::sync::Arc;
 
 use fermata_api::jobs;
 use fermata_api::problem::ProblemDetails;
@@ -8,6 +9,7 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, Executor, Launch, Submission};
 use fermata_pool::job::JobNumber;
+use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::Refusal;
 
 use super::costs::costs;
@@ -20,6 +22,18 @@ pub(crate) struct NewJob {
     attributes: Vec<Attribute>,
     /// Whether a node generated the id, so that no other launch has it.
     pub(crate) has_new_id: bool,
+    pub(crate) fallback: TenantFallback,
+}
+
+/// What a launch that names no tenant gets (S224).
+#[derive(Clone)]
+pub(crate) enum TenantFallback {
+    /// The tenant of its workflow, event or lender, if any.
+    Usual,
+    /// The same, or else its `Tenant` attribute, which is only that of the enclosing job.
+    Enclosing,
+    /// No tenant but its key's.
+    None,
 }
 
 impl NewJob {
@@ -28,7 +42,26 @@ impl NewJob {
         id: &str,
         hash: u64,
     ) -> Result<Self, ProblemDetails> {
+        if request.no_tenant && request.tenant.is_some() {
+            return Err(invalid(InvalidField::new(
+                "no_tenant",
+                true,
+                "false with `tenant`",
+            )));
+        }
+        if request.confirm_immediate && request.confirm == Some(true) {
+            return Err(invalid(InvalidField::new(
+                "confirm_immediate",
+                true,
+                "false with `confirm`",
+            )));
+        }
         let job = Self {
+            fallback: match (request.no_tenant, request.tenant_inherited) {
+                (true, _) => TenantFallback::None,
+                (false, true) => TenantFallback::Enclosing,
+                (false, false) => TenantFallback::Usual,
+            },
             attributes: take_attributes(&mut request),
             launch: Box::new(from_api::launch(request, id, hash)?),
             has_new_id: false,
@@ -45,6 +78,7 @@ impl NewJob {
             launch,
             attributes,
             has_new_id: false,
+            fallback: TenantFallback::None,
         })
     }
 
@@ -90,6 +124,10 @@ impl NewJob {
         self.attributes.contains(attribute)
     }
 
+    pub(crate) fn tenant(&self) -> Option<&Arc<str>> {
+        find_attribute!(self.attributes, Tenant)
+    }
+
     pub(crate) fn borrows(&self) -> bool {
         find_attribute!(self.attributes, Borrows).is_some()
     }
@@ -127,6 +165,9 @@ fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
     }
     if request.confirm == Some(true) {
         attributes.push(Attribute::Confirm);
+    }
+    if request.confirm_immediate {
+        attributes.extend([Attribute::Confirm, Attribute::OnlyImmediate]);
     }
     attributes.extend(
         request

@@ -1,4 +1,4 @@
-//! Which resources a sender sees (S113). Only a key with `read: "own"` is limited.
+//! Which resources a sender sees (S113). Only a key whose `read` is `own` or `bound` is limited.
 //!
 //! A handler treats whatever is not visible as absent. [`super::redact`] removes the names of such
 //! resources from the views of visible ones.
@@ -24,6 +24,8 @@ pub(crate) struct Visibility(Option<Own>);
 struct Own {
     key: Arc<ApiKey>,
     restrictions: Arc<Restrictions>,
+    /// Whether it sees every tenant of the quotas and pools that it sees (S230).
+    sees_all_tenants: bool,
 }
 
 impl PartialEq for Visibility {
@@ -35,11 +37,16 @@ impl PartialEq for Visibility {
 impl Visibility {
     pub(crate) const ALL: Self = Self(None);
 
-    pub(crate) fn of(key: Option<&Arc<ApiKey>>, restrictions: Option<&Arc<Restrictions>>) -> Self {
-        let own = key.zip(restrictions.filter(|it| it.reads_own));
-        Self(own.map(|(key, restrictions)| Own {
+    pub(crate) fn of(
+        key: Option<&Arc<ApiKey>>,
+        restrictions: Option<&Arc<Restrictions>>,
+        reads_bound: bool,
+    ) -> Self {
+        let is_limited = reads_bound || restrictions.is_some_and(|it| it.reads_own);
+        Self(key.filter(|_| is_limited).map(|key| Own {
             key: Arc::clone(key),
-            restrictions: Arc::clone(restrictions),
+            restrictions: restrictions.cloned().unwrap_or_default(),
+            sees_all_tenants: reads_bound && restrictions.is_none_or(|it| it.tenants.is_none()),
         }))
     }
 
@@ -47,7 +54,7 @@ impl Visibility {
         self.0.is_none()
     }
 
-    /// The key, if it has `read: "own"`.
+    /// The key, unless it reads everything.
     pub(crate) fn key(&self) -> Option<&ApiKey> {
         self.0.as_ref().map(|own| &*own.key)
     }
@@ -116,29 +123,33 @@ impl Visibility {
         })
     }
 
-    /// Tenants have no owner, so a key sees only those that it lists.
+    /// Tenants have no owner, so a key with `read: "own"` sees only those that it lists.
     pub(crate) fn sees_tenant(&self, tenant: &str) -> bool {
-        self.allows(|own| own.tenants().any(|it| it == tenant))
+        self.allows(|own| own.sees_all_tenants || own.tenants().any(|it| it == tenant))
     }
 
     pub(crate) fn sees_server(&self, pool: &Pool, id: &str) -> bool {
-        self.allows(|Own { key, restrictions }| {
-            let Some(server) = pool.server(id) else {
-                return false;
-            };
-            let (groups, owner) = (&server.definition.groups, pool.server_owner(id));
-            let mut targets = restrictions.targets.iter().flatten();
-            // A server has no owner between its registration and its first poll.
-            let is_free = || {
-                let joinable = restrictions.groups.as_deref();
-                key.role == Role::Worker
-                    && joinable.is_none_or(|all| groups.iter().all(|it| all.contains(it)))
-                    && pool.authorize_server(key, id).is_ok()
-            };
-            key.server.as_deref() == Some(id)
-                || targets.any(|it| **it == *id || groups.contains(it))
-                || owner.map_or_else(is_free, |owner| *owner == *key.owner)
-        })
+        self.allows(
+            |Own {
+                 key, restrictions, ..
+             }| {
+                let Some(server) = pool.server(id) else {
+                    return false;
+                };
+                let (groups, owner) = (&server.definition.groups, pool.server_owner(id));
+                let mut targets = restrictions.targets.iter().flatten();
+                // A server has no owner between its registration and its first poll.
+                let is_free = || {
+                    let joinable = restrictions.groups.as_deref();
+                    key.role == Role::Worker
+                        && joinable.is_none_or(|all| groups.iter().all(|it| all.contains(it)))
+                        && pool.authorize_server(key, id).is_ok()
+                };
+                key.server.as_deref() == Some(id)
+                    || targets.any(|it| **it == *id || groups.contains(it))
+                    || owner.map_or_else(is_free, |owner| *owner == *key.owner)
+            },
+        )
     }
 
     pub(crate) fn sees_key(&self, pool: &Pool, id: &str) -> bool {
@@ -197,7 +208,8 @@ impl Visibility {
     }
 
     pub(crate) fn tenants(&self) -> Names {
-        Some(self.0.as_ref()?.tenants().map(Into::into).collect())
+        let own = self.0.as_ref().filter(|own| !own.sees_all_tenants)?;
+        Some(own.tenants().map(Into::into).collect())
     }
 }
 

@@ -42,6 +42,7 @@ pub(super) enum Operation {
     Launch(SingleLaunch),
     UseQuota(QuotaRequest),
     TakeRate(Take),
+    Confirm(Box<str>, u32),
     Heartbeat(Box<str>, Option<u32>),
     Complete(Box<str>, CompletionReport),
     Cancel(Box<str>, CancelOptions),
@@ -75,6 +76,8 @@ pub(super) enum Pending {
     Withdrawal(Arc<SharedUse>, Arc<str>),
     TakeList(Box<TakeList>),
     TakeRate(Take),
+    /// The confirmation of this attempt.
+    Confirm(Box<str>, u32),
     /// A cancellation of this job, or the completion of this attempt.
     End(Box<str>, Option<u32>),
 }
@@ -290,6 +293,7 @@ impl<'a> Runner<'a> {
             Operation::Launch(launch) => self.prepare_launch(launch).await?,
             Operation::UseQuota(request) => self.prepare_use(request).await?,
             Operation::TakeRate(take) => self.prepare_rate_take(take).await?,
+            Operation::Confirm(job, attempt) => self.prepare_confirmation(job, attempt).await?,
             Operation::Heartbeat(job, attempt) => self.prepare_heartbeat(job, attempt).await?,
             Operation::Complete(job, report) => self.prepare_completion(job, report).await?,
             Operation::Cancel(job, options) => self.prepare_cancel(job, options).await?,
@@ -314,6 +318,7 @@ impl<'a> Runner<'a> {
                 has_cost_max,
                 replaces,
             } => self.finish_launch(joiner.as_deref(), has_cost_max, replaces, outcome()?),
+            Pending::Confirm(job, attempt) => self.finish_confirmation(job, attempt, outcome()?),
             Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome()?),
             Pending::Withdrawal(shared, id) => {
                 outcome().and_then(|_| self.finish_withdrawal(shared, &id))

@@ -36,6 +36,8 @@ pub(crate) struct Principal {
     pub(crate) key: Option<Arc<ApiKey>>,
     /// Those of the key, if it has any.
     pub(crate) restrictions: Option<Arc<Restrictions>>,
+    /// Whether the key has `read: "bound"`.
+    pub(crate) reads_bound: bool,
     /// Set if the sender used a session cookie.
     pub(crate) session: Option<Session>,
     /// Set for an anonymous sender in a cluster that requires keys, who must see no secrets.
@@ -46,6 +48,7 @@ impl Principal {
     pub(crate) const ANONYMOUS: Self = Self {
         key: None,
         restrictions: None,
+        reads_bound: false,
         session: None,
         is_guest: false,
     };
@@ -54,6 +57,7 @@ impl Principal {
         Self {
             key: Some(key),
             restrictions: None,
+            reads_bound: false,
             session: None,
             is_guest: false,
         }
@@ -86,11 +90,16 @@ impl Principal {
         self.restrictions.as_deref().unwrap_or(&NONE)
     }
 
-    /// The key, if it has `read: "own"`.
+    pub(crate) fn may_name_tenant(&self, tenant: &str) -> bool {
+        let listed = self.restrictions().tenants.as_ref();
+        listed.is_none_or(|listed| listed.iter().any(|it| **it == *tenant))
+    }
+
+    /// The key, unless it reads everything.
     pub(crate) fn own_reader(&self) -> Option<&ApiKey> {
         self.key
             .as_deref()
-            .filter(|_| self.restrictions().reads_own)
+            .filter(|_| self.restrictions().reads_own || self.reads_bound)
     }
 
     /// The key, if it can be revoked.

@@ -11,7 +11,11 @@ use crate::protocol::response::ApiError;
 
 impl Principal {
     pub(crate) fn visibility(&self) -> Visibility {
-        Visibility::of(self.key.as_ref(), self.restrictions.as_ref())
+        Visibility::of(
+            self.key.as_ref(),
+            self.restrictions.as_ref(),
+            self.reads_bound,
+        )
     }
 }
 
@@ -25,7 +29,7 @@ impl Visibility {
     pub(crate) fn require_all(&self, what: &str) -> Result<(), ApiError> {
         self.key().map_or(Ok(()), |key| {
             let detail = format!(
-                "API key \"{}\" has read \"own\", but {what} covers all owners",
+                "API key \"{}\" reads only its own work, but {what} covers all owners; that needs a key with read \"all\"",
                 key.id
             );
             Err(ApiError::denied(Denial::Forbidden, detail))

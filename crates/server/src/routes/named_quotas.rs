@@ -19,7 +19,9 @@ use fermata_pool::format::{LEDGER, LIMIT_OVERRIDES, NAMED_QUOTAS, QUOTA_CONTROLS
 use serde_json::Value;
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::quotas::{backoffs, credits, definitions, overrides, plans, tenants};
+use crate::handlers::quotas::{
+    backoffs, credits, declarations, definitions, overrides, plans, tenants,
+};
 use crate::handlers::takes;
 use crate::handlers::usage::spending;
 use crate::middleware::auth::policy::Access::{Admin, Submitter, Viewer};
@@ -102,6 +104,7 @@ pub(super) fn routes() -> Vec<Route> {
                 },
             ),
     ];
+    routes.extend(from_code());
     routes.extend(views());
     routes.extend(controls());
     routes.extend(assignments());
@@ -137,6 +140,26 @@ fn views() -> [Route; 3] {
                     .body(&[of::<QuotaCheck>], CHECK)
                     .ok(&[of::<QuotaCheckResult>])
             }),
+    ]
+}
+
+fn from_code() -> Vec<Route> {
+    vec![
+        post(routes::QUOTA_DECLARE, Submitter, declarations::declare)
+            .filtered()
+            .needs_format(NAMED_QUOTAS)
+            .describe(
+                "declare_quota",
+                "Apply the new, lower limits that code declares",
+                |it| named(it).body(&[of::<Quota>], QUOTA).ok(&[of::<Quota>]),
+            ),
+        post(routes::QUOTA_DEFINE, Admin, declarations::define)
+            .needs_format(NAMED_QUOTAS)
+            .describe(
+                "define_quota",
+                "Replace the limits that code has declared",
+                |it| named(it).body(&[of::<Quota>], QUOTA).ok(&[of::<Quota>]),
+            ),
     ]
 }
 

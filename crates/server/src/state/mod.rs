@@ -262,20 +262,6 @@ impl AppState {
         joined.and_then(Result::ok).ok_or_else(ApiError::unknown)?
     }
 
-    /// Like [`Self::propose`], but a rejection includes the job, which saves the executor a
-    /// request.
-    pub(crate) async fn propose_for_job(
-        &self,
-        deadline: Deadline,
-        job: &str,
-        visibility: &Visibility,
-        command: Command,
-    ) -> Result<(), ApiError> {
-        let proposed = self.propose(deadline, command).await;
-        proposed.map_err(|error| self.with_job(job, visibility, error))?;
-        Ok(())
-    }
-
     /// Attaches the job's current state to an error.
     pub(crate) fn with_job(
         &self,

@@ -11,7 +11,7 @@ const DAY_S: u32 = 86_400;
 
 pub(crate) fn warnings(pool: &Pool, key: &ApiKey) -> Vec<EditWarning> {
     let (mut warnings, restrictions) = (Vec::new(), pool.restrictions(key));
-    if !key.is_billing() && restrictions.is_none_or(|it| !it.reads_own) {
+    if !key.is_billing() && !pool.reads_bound(key) && restrictions.is_none_or(|it| !it.reads_own) {
         return warnings;
     }
     let unknown = |kind, name| {

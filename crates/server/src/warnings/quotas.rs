@@ -121,7 +121,6 @@ impl<'a> Draft<'a> {
             );
         }
         warnings.extend(dollar_unit(quota));
-        warnings.extend(dropped_limits(quota));
         warnings.extend(other_months(quota));
         warnings.extend(self.unrecorded_units(name, &lineage));
         for (used, tenant) in self.pool.isolated_uses(name).take(ISOLATED_USES_MAX) {
@@ -211,33 +210,6 @@ fn shortened_queue(parent: &Quota, child: &Quota) -> Option<EditWarning> {
             EditWarning::new("parent_queue", message)
         },
     )
-}
-
-/// A plan replaces all per-tenant limits, so one that it omits is lifted, even a monthly budget.
-fn dropped_limits(quota: &Quota) -> impl Iterator<Item = EditWarning> {
-    let usual = &quota.per_tenant;
-    quota.options.plans.iter().flat_map(move |plan| {
-        let own = &plan.limits;
-        let bounds = [
-            ("max", usual.max, own.max),
-            ("queue", usual.queue, own.queue),
-        ]
-        .into_iter();
-        let bounds = bounds.filter(|(_, usual, own)| usual.is_some() && own.is_none());
-        let rates = usual.rates.iter().map(names::rate);
-        let rates = rates.filter(|name| own.rates.iter().all(|rate| names::rate(rate) != *name));
-        bounds
-            .map(|(name, ..)| format!("the {name}"))
-            .chain(rates)
-            .map(|limit| {
-                let (plan, quota) = (&plan.name, &quota.name);
-                let message = format!(
-                    "plan \"{plan}\" of quota \"{quota}\" lacks {limit} that other tenants \
-                     have, so its tenants are exempt from it"
-                );
-                EditWarning::new("plan_drops_limit", message)
-            })
-    })
 }
 
 fn monthly_calendar(rate: &QuotaRate) -> Option<&str> {

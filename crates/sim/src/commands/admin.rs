@@ -5,6 +5,7 @@ use std::sync::Arc;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Settings};
+use fermata_pool::format::BOUND_READS;
 use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
 use fermata_pool::named_quota::{Quota, QuotaUse};
 use fermata_pool::time::Instant;
@@ -97,8 +98,14 @@ async fn lend_quota(client: &Client) {
     let mut take = Box::new(QuotaUse::new(&name));
     take.tenant = Some("guest".into());
     let now = Instant::EPOCH.plus_us(client.user.observer.committed_us());
+    let mut attributes = vec![Attribute::Restrictions(Arc::new(restrictions))];
+    attributes.extend(
+        client
+            .has_format(BOUND_READS)
+            .then_some(Attribute::ReadsBound),
+    );
     for command in [
-        create_key.with(vec![Attribute::Restrictions(Arc::new(restrictions))]),
+        create_key.with(attributes),
         Command::put_quota(Quota::new(&name), None, Vec::new(), Vec::new()),
         Command::UseQuota(take).with(vec![Attribute::Key(name.as_str().into())]),
         Command::EndSession {

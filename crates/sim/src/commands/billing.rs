@@ -3,11 +3,13 @@
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::declaration::{Declaration, Ownership};
 use fermata_pool::format::LEDGER;
+use fermata_pool::format::{DECLARED_LIMITS, IMMEDIATE_CONFIRMATIONS};
 use fermata_pool::limits::Limit;
-use fermata_pool::named_quota::{Quota, QuotaUse};
+use fermata_pool::named_quota::{PlanInheritance, Quota, QuotaUse};
 
-use super::client::{Client, completed, costs};
+use super::client::{Client, completed, costs, started};
 use super::family::{self, TOKENS};
 use super::operator;
 
@@ -22,6 +24,9 @@ pub(super) async fn run(client: Client) {
     quota.rates = vec![budget];
     operator::store(&client, quota).await;
     while client.continues() {
+        if client.has_format(DECLARED_LIMITS) {
+            declare(&client).await;
+        }
         let before = client.read(counted);
         let Some(billed) = call(&client).await else {
             continue;
@@ -34,6 +39,25 @@ pub(super) async fn run(client: Client) {
             ));
         }
         client.pause(300..900).await;
+    }
+}
+
+/// Stores a quota whose plan follows a limit, and records a declaration of it (S226, S227).
+async fn declare(client: &Client) {
+    let mut quota = Quota::new("declared");
+    quota.inheritance.push(PlanInheritance::default());
+    let value = [client.draw(1..5), 0];
+    let declaration = Declaration {
+        quota: quota.name.clone(),
+        limits: vec![("max".into(), value)],
+        ownership: client.pick(&[Ownership::Keep, Ownership::Extend, Ownership::Replace]),
+    };
+    client
+        .commit(Command::put_quota(quota, None, Vec::new(), Vec::new()))
+        .await;
+    let recorded = client.commit(Command::Declare(Box::new(declaration))).await;
+    if recorded.is_some() && !client.read(|pool| pool.declarations("declared").has("max", value)) {
+        client.violate(format!("the declaration of {value:?} was lost"));
     }
 }
 
@@ -52,11 +76,13 @@ async fn call(client: &Client) -> Option<u64> {
         lease_s: Some(3_600),
         ..Launch::default()
     };
-    let attributes = vec![
+    let mut attributes = vec![
         Attribute::Confirm,
         Attribute::Costs(costs(TOKENS, most / 10)),
         Attribute::CostsMax(costs(TOKENS, most).into()),
     ];
+    let confirms = client.has_format(IMMEDIATE_CONFIRMATIONS);
+    attributes.extend(confirms.then_some(Attribute::OnlyImmediate));
     client
         .commit(Command::Launch(Box::new(launch)).with(attributes))
         .await?;
@@ -64,6 +90,10 @@ async fn call(client: &Client) -> Option<u64> {
         client.wait_for_start(&id).await?,
         Attribute::UsageId(id.as_str().into()),
     );
+    if confirms {
+        // A takeover may have made this attempt stale.
+        client.commit(started(&id, attempt, None)).await?;
+    }
     client
         .commit(completed(&id, attempt, 0, None).with(vec![usage_id.clone()]))
         .await?;

@@ -92,6 +92,8 @@ impl Client {
     ) -> TakeResult {
         let has_lists =
             self.last_seen_format() >= Some(BATCHES) && self.shared.combiner.support.is_likely();
+        // The mark would apply to every take of a list.
+        let has_lists = has_lists && !take.tenant_inherited;
         let _guard = match has_lists.then(|| self.admit_take(call, take)) {
             Some(Admission::Listed(result)) => match result.await {
                 Ok(Some(result)) => return result,

@@ -96,7 +96,12 @@ pub(super) async fn plan(
         }
         let old = stored.replaced.remove(&definition.name());
         let old = old.or_else(|| stored.assignments.replaced_by(&definition));
-        let keeps_enabled = origin.omits_enabled();
+        if let (Definition::Assignment(new), Some(Definition::Assignment(old))) =
+            (&mut definition, &old)
+        {
+            new.keep_omitted(old, |field| origin.omits(field));
+        }
+        let keeps_enabled = origin.omits("enabled");
         if let Definition::Event(event) = &mut definition {
             fit_to_format(event, state_format);
             if keeps_enabled && let Some(Definition::Event(old)) = &old {

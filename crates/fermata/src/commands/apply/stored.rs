@@ -88,7 +88,7 @@ impl Stored {
                 (definition, self.replaced.get(&name))
                 && new.enabled
                 && !old.enabled
-                && !origin.omits_enabled()
+                && !origin.omits("enabled")
             {
                 let message = format!(
                     "{}: {name} is disabled, and this file enables it; remove `enabled` to \

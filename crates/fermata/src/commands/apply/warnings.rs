@@ -141,8 +141,8 @@ pub(super) fn warn_about_reassignments(changes: &[Change], printer: Printer) {
     };
     if let tenants @ 1.. = changes.iter().filter(is_reassignment).count() {
         let message = format!(
-            "the files replace the plan or billing day of {}; if they are an old export, use \
-             `fermata export --no-assignments`",
+            "the files replace the plan or billing day of {}; if they are an old export, remove \
+             their `assignments`",
             plural(tenants as u64, "tenant")
         );
         warn(printer.format, &message);

@@ -150,7 +150,7 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
         events.push((
             name.id.unwrap_or_default(),
             event.as_ref(),
-            origin.omits_enabled(),
+            origin.omits("enabled"),
         ));
     }
     warn_about(client, &entries, printer.format).await?;

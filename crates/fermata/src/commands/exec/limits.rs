@@ -50,17 +50,12 @@ pub(super) struct LimitArgs {
     #[arg(long, value_name = "STARTS/WINDOW", value_parser = rate)]
     rate: Option<Rate>,
     /// Rate algorithm: `fixed` resets at clock boundaries, `sliding` limits every interval of the
-    /// window's length, `token_bucket` paces starts
-    #[arg(
-        long,
-        value_enum,
-        value_name = "STYLE",
-        default_value_t,
-        requires = "rate"
-    )]
-    style: StyleArg,
-    /// Align fixed windows to the nodes' local time or to the Unix epoch [default: local for
-    /// windows of 1, 60, 3600 or 86400 s, otherwise utc]
+    /// window's length, `token_bucket` paces starts [default: sliding, or token_bucket with --burst, or
+    /// fixed with --align or per `day`]
+    #[arg(long, value_enum, value_name = "STYLE", requires = "rate")]
+    style: Option<StyleArg>,
+    /// Align fixed windows to the nodes' local time or to the Unix epoch [default: local with
+    /// --style fixed and a window of 1, 60, 3600 or 86400 s, otherwise utc]
     #[arg(long, value_enum, value_name = "CLOCK", requires = "rate")]
     align: Option<AlignArg>,
     /// Token bucket capacity [default: the number of starts per window]
@@ -88,13 +83,18 @@ enum AlignArg {
 }
 
 impl LimitArgs {
+    fn style(&self) -> Option<StyleArg> {
+        let given = self.style.or(self.align.map(|_| StyleArg::Fixed));
+        Some(self.rate?.style(given, self.burst.is_some()))
+    }
+
     /// Rejects flags that do not apply to the chosen style.
     pub(super) fn validate(&self) -> Result<(), CommandError> {
         let wrong = match (self.burst, self.align) {
-            (Some(burst), _) if self.style != StyleArg::TokenBucket => {
+            (Some(burst), _) if self.style() != Some(StyleArg::TokenBucket) => {
                 ("--burst", burst.to_string(), "token_bucket")
             }
-            (_, Some(align)) if self.style != StyleArg::Fixed => {
+            (_, Some(align)) if self.style() != Some(StyleArg::Fixed) => {
                 ("--align", format!("{align:?}").to_lowercase(), "fixed")
             }
             _ => return Ok(()),
@@ -112,7 +112,7 @@ impl LimitArgs {
         let Some(key) = &self.key else {
             return Vec::new();
         };
-        let style = self.rate.map(|_| Style::from(self.style));
+        let style = self.style().map(Style::from);
         let job = JobLimit {
             rate: self.rate.map_or(0, |rate| rate.count),
             window: self.rate.map(|rate| rate.window_s),
@@ -132,8 +132,8 @@ impl LimitArgs {
         match self.align {
             Some(AlignArg::Local) => Some(Align::Local),
             Some(AlignArg::Utc) => Some(Align::Utc),
-            None if self.style != StyleArg::Fixed => None,
-            None if LOCAL_WINDOWS_S.contains(&rate.window_s) => None,
+            None if self.style() != Some(StyleArg::Fixed) => None,
+            None if self.style.is_some() && LOCAL_WINDOWS_S.contains(&rate.window_s) => None,
             None => Some(Align::Utc),
         }
     }
@@ -158,11 +158,19 @@ mod tests {
         let cases = [
             (
                 "--max 5 --rate 100/60",
-                json!({"amount": 5, "rate": 100, "window": 60, "style": "fixed"}),
+                json!({"amount": 5, "rate": 100, "window": 60, "style": "sliding"}),
+            ),
+            (
+                "--rate 7/day",
+                json!({"amount": 0, "rate": 7, "window": 86_400, "style": "fixed", "align": "utc"}),
+            ),
+            (
+                "--rate 7/1m --style fixed",
+                json!({"amount": 0, "rate": 7, "window": 60, "style": "fixed"}),
             ),
             ("--max 1", json!({"amount": 1, "rate": 0})),
             (
-                "--rate 7/90s",
+                "--rate 7/90s --style fixed",
                 json!({"amount": 0, "rate": 7, "window": 90, "style": "fixed", "align": "utc"}),
             ),
             (
@@ -174,7 +182,7 @@ mod tests {
                 json!({"amount": 0, "rate": 7, "window": 90, "style": "sliding"}),
             ),
             (
-                "--rate 7/1m --style token_bucket --burst 2",
+                "--rate 7/1m --burst 2",
                 json!({"amount": 0, "rate": 7, "window": 60, "style": "token_bucket", "burst": 2}),
             ),
             (
@@ -201,7 +209,13 @@ mod tests {
 
     #[test]
     fn rate_parses_count_and_window() {
-        let is = |count, window_s| Ok(Rate { count, window_s });
+        let is = |count, window_s| {
+            Ok(Rate {
+                count,
+                window_s,
+                is_calendar_day: false,
+            })
+        };
         assert_eq!(rate("100/60"), is(100, 60));
         assert_eq!(rate("5/2h"), is(5, 7_200));
         assert_eq!(rate("10/s"), is(10, 1));

@@ -62,16 +62,16 @@ With --quota, the cluster holds the numbers; see `fermata quota set --help`.
 With --key, the command brings its own. All users of a key share one pool, on any machine: other
 `fermata exec` commands, and jobs whose job limit has the key as its `cap_key`. A quota with the
 key's name replaces their numbers. Without one, use the same limits everywhere. If they differ, each
-command is checked against its own --max and against the --rate of the command that opened the
-window, and the job's log shows a warning.
+command is held to its own --max and --rate, and the job's log shows a warning. Only an open fixed
+window keeps the --rate of the command that opened it.
 
 The command inherits stdin, stdout and stderr. fermata itself writes only warnings and errors to
 stderr; use `--log info` for more.
 
 Under another `fermata exec` or in a job of `fermata worker`, the permit borrows the slots that the
 outer ones hold, so nested commands run even at a max of 1. Each slot has one borrower at a time,
-and parallel commands also use free slots. Without --tenant, the tenant is that of the nearest outer
-permit or job of the same quota.
+and parallel commands also use free slots. Without --tenant, the tenant is the event's, or else that
+of the outer permit or job.
 
 Environment of the command:
   FERMATA_PERMIT        the permit's job id, as in `fermata job list` and `fermata job show`
@@ -138,7 +138,7 @@ Examples:
   fermata exec --quota openai --cost tokens=1200 --tenant acme -- ./summarize.sh
   fermata exec --key salesforce --max 5 --rate 100/60 -- ./sync.sh
   fermata exec --key nightly --max 1 --skip -- ./report.sh   # skip if already running
-  fermata exec --key api --rate 10/1s --style sliding --wait 10m -- ./call.sh
+  fermata exec --key api --rate 10/1s --wait 10m -- ./call.sh
   */5 * * * *  fermata exec --url http://n1:7400,http://n2:7400 --key crm --max 2 --wait 4m -- sync";
 
 #[derive(Debug, clap::Args)]
@@ -266,8 +266,9 @@ impl ExecArgs {
             let job = permit.as_ref().map(Permit::started_job);
             let nested = enclosing.with(job, client.last_seen_format());
             let workflow = job.map(|job| job.id.clone());
+            let tenant = job.map_or(&launch.tenant, |job| &job.tenant).clone();
             let mut variables = vec![
-                ("FERMATA_TENANT", launch.tenant.as_deref()),
+                ("FERMATA_TENANT", tenant.as_deref()),
                 (ENCLOSING_VARIABLE, nested.as_deref()),
             ];
             if self.event.is_some() {
@@ -386,9 +387,7 @@ impl ExecArgs {
         launch.limits = self.limits.limits(self.skip);
         launch.params = Some(self.holder()?);
         let mut launch = self.launch.apply(launch)?;
-        if let (None, Some(quota)) = (&launch.tenant, &launch.quota) {
-            launch.tenant = enclosing.tenant(quota);
-        }
+        enclosing.pass_tenant_to(&mut launch);
         if self.skip && (launch.quota.is_some() || launch.event.is_some()) {
             // Otherwise the job would join their queue, and hold up others until withdrawn.
             launch.queue_timeout_s = Some(0);

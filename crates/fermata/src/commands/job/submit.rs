@@ -23,6 +23,7 @@ use crate::error::CommandError;
 use crate::error::exit_code::refusal_exit_code;
 use crate::output::logging::warn;
 use crate::output::printer::{Format, Printer, Tone};
+use crate::process::enclosing::Enclosing;
 use crate::text::printable;
 
 #[derive(Debug, clap::Args)]
@@ -313,7 +314,9 @@ fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
         ExecutorArg::Server => Executor::Server,
         ExecutorArg::Caller => Executor::Caller,
     });
-    args.launch.apply(launch)
+    let mut launch = args.launch.apply(launch)?;
+    Enclosing::from_environment().pass_tenant_to(&mut launch);
+    Ok(launch)
 }
 
 fn step(args: &SubmitArgs, node: &str) -> Result<WorkflowNode, CommandError> {

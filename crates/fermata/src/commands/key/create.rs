@@ -78,7 +78,8 @@ pub(super) struct CreateArgs {
 
 #[derive(Debug, clap::Args)]
 struct RestrictionArgs {
-    /// all, or own: only the owner's jobs, and the key's events, quotas and pools
+    /// all; bound: only the owner's jobs, and the key's events and quotas with their tenants; own: of
+    /// those tenants only the key's [default: bound for a submitter with --quota or --event]
     #[arg(long, value_name = "SCOPE", value_parser = read_scope)]
     read: Option<ReadScope>,
     /// Run a submitter's jobs only on this worker or group; may be repeated
@@ -111,7 +112,7 @@ struct RestrictionArgs {
 }
 
 fn read_scope(text: &str) -> Result<ReadScope, &'static str> {
-    serde_json::from_value(text.into()).map_err(|_| "expected all or own")
+    serde_json::from_value(text.into()).map_err(|_| "expected all, bound or own")
 }
 
 fn role(text: &str) -> Result<Role, &'static str> {
@@ -159,7 +160,7 @@ pub(super) async fn create(
 /// A team's tenant and its group of workers are both named after its owner.
 fn isolate(key: &mut KeyRequest) -> Result<(), &'static str> {
     let team = vec![key.owner.as_ref().unwrap_or(&key.id).clone()];
-    key.read = ReadScope::Own;
+    key.read = Some(ReadScope::Own);
     match key.role {
         Role::Admin => return Err("an admin key cannot be --isolated; choose another --role"),
         Role::Submitter if key.events.is_empty() && key.capacity_keys.is_empty() => {
@@ -197,7 +198,7 @@ impl RestrictionArgs {
                 *list = Some(names.clone());
             }
         }
-        key.read = self.read.unwrap_or(key.read);
+        key.read = self.read.or(key.read);
         key.priority_max = self.priority_max.or(key.priority_max);
         key.unfinished_max = self.unfinished_max.or(key.unfinished_max);
         key.backoff_max_s = self.backoff_max.or(key.backoff_max_s);

@@ -103,7 +103,10 @@ fn row(key: &KeyView) -> [Cell; 7] {
 fn restrictions(key: &KeyView) -> Option<String> {
     let list = |names: &Vec<String>| format!("[{}]", names.join(","));
     let fields = [
-        ("read", (!key.read.is_all()).then(|| "own".to_owned())),
+        (
+            "read",
+            (!key.read.is_all()).then(|| crate::text::json_name(&key.read)),
+        ),
         ("targets", key.targets.as_ref().map(list)),
         ("groups", key.groups.as_ref().map(list)),
         ("tenants", key.tenants.as_ref().map(list)),

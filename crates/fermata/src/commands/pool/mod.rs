@@ -26,7 +26,7 @@ Examples:
   fermata pool show salesforce
   fermata pool windows             # current usage of pools and rate buckets
   fermata pool reset salesforce    # make the full rate available again
-  fermata pool reset --all --keep-budgets --dry-run")]
+  fermata pool reset --all --dry-run")]
 pub(crate) struct PoolArgs {
     #[command(flatten)]
     remote: RemoteArgs,
@@ -70,11 +70,12 @@ enum PoolAction {
         /// Names or ids of pools or rate buckets. A quota's name acts as in `fermata quota reset`
         #[arg(value_parser = name_or_id)]
         id: Vec<String>,
-        /// Reset every window and bucket, including every quota's daily, weekly and monthly budgets
+        /// Reset every window and bucket, except the quotas' rates of a day or longer; `quota reset --rate`
+        /// resets those
         #[arg(long)]
         all: bool,
-        /// With --all: keep the quotas' rates of a day or longer
-        #[arg(long, requires = "all", conflicts_with = "id")]
+        /// The default
+        #[arg(long, hide = true, requires = "all", conflicts_with = "id")]
         keep_budgets: bool,
         /// Only show what would be discarded
         #[arg(long)]
@@ -110,11 +111,8 @@ pub(crate) fn run(args: &PoolArgs, printer: Printer) -> Result<(), CommandError>
                 view::show_tenants(&client, &id, *sort, list, printer).await
             }
             PoolAction::Reset {
-                all: true,
-                keep_budgets,
-                dry_run,
-                ..
-            } => reset::all(&client, *keep_budgets, *dry_run, printer).await,
+                all: true, dry_run, ..
+            } => reset::all(&client, *dry_run, printer).await,
             PoolAction::Reset { id, dry_run, .. } => {
                 for_each(id, printer.format, async |id| {
                     reset::one(&client, id, *dry_run, printer).await

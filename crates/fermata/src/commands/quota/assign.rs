@@ -22,9 +22,9 @@ use crate::output::printer::Printer;
     group = ArgGroup::new("change").required(true).multiple(true).args(["plan", "starts_on", "no_plan"]),
     override_usage = "fermata quota assign [OPTIONS] <--plan <PLAN>|--starts-on <DAY>|--no-plan> <NAME> <TENANT>...",
     after_help = "\
-The change applies at once, also to queued jobs, and keeps what the tenant has used. --plan keeps
-the tenant's billing day, and --starts-on keeps its plan. An override takes precedence over a plan,
-so the command warns about each one.
+The change applies at once, also to queued jobs, and keeps what the tenant has used. --plan and
+--no-plan keep the tenant's billing day, and --starts-on keeps its plan. An override takes precedence
+over a plan, so the command warns about each one.
 
 Examples:
   fermata quota set openai --plan gold --tenant-rate 600/1m --weight 3
@@ -45,7 +45,7 @@ pub(super) struct AssignArgs {
     /// Billing day: the tenant's months begin on this day, or on the last day of a shorter month
     #[arg(long, value_name = "DAY", value_parser = number(1..=31_u8))]
     starts_on: Option<u8>,
-    /// Return to the limits of tenants without a plan; without --starts-on, also to their billing day
+    /// Return to the limits of tenants without a plan
     #[arg(long, conflicts_with = "plan")]
     no_plan: bool,
     /// Remove the plan or billing day that the flags do not mention
@@ -75,10 +75,12 @@ pub(super) async fn run(
         starts_on: args.starts_on,
     };
     for_each(&args.tenant, printer.format, async |tenant| {
-        let assigned = if args.replace || args.no_plan {
+        let assigned = if args.replace {
             replace(client, quota, tenant, &wanted).await
         } else {
-            client.assign_tenant(quota, tenant, &request(&wanted)).await
+            let mut request = request(&wanted);
+            request.no_plan = args.no_plan;
+            client.assign_tenant(quota, tenant, &request).await
         };
         let usage = assigned.map_err(|error| CommandError::for_item("tenant", tenant, error))?;
         warnings::print(&usage.warnings, printer.format);

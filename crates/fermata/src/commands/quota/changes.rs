@@ -57,13 +57,13 @@ pub(super) fn options(quota: &Quota) -> Vec<(&'static str, String)> {
         let numbers = numbers
             .into_iter()
             .filter_map(|(label, number)| Some(format!("{label} {}", number?)));
-        (
-            "plan",
-            format!(
-                "{name}: {}",
-                Vec::from_iter(numbers.chain(plan.rates.iter().map(format_rate))).join("; ")
-            ),
-        )
+        let lifted = plan.none.iter().map(|limit| format!("{limit} none"));
+        let limits = Vec::from_iter(
+            numbers
+                .chain(plan.rates.iter().map(format_rate))
+                .chain(lifted),
+        );
+        ("plan", format!("{name}: {}", limits.join("; ")))
     });
     parents
         .chain(plans)

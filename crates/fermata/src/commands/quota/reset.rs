@@ -1,8 +1,6 @@
 //! `fermata quota reset`: discards what some rates of a quota have counted (S126).
 
-use std::collections::BTreeSet;
-
-use fermata_api::named_quotas::{Quota, QuotaRate};
+use fermata_api::named_quotas::QuotaRate;
 use fermata_api::quota_controls::{QuotaResetRequest, QuotaResetView, RateReset};
 use fermata_client::Client;
 use fermata_ids::amount::number;
@@ -91,23 +89,6 @@ fn describe(args: &ResetArgs, view: &QuotaResetView) -> String {
         text += &format!("  {some} of {} waiting {start} now\n", view.queued);
     }
     text
-}
-
-/// What a reset of the quota's whole pool discards.
-pub(crate) fn all_usage(quota: &Quota) -> String {
-    let usage = quota.usage.iter().flat_map(|usage| &usage.rates);
-    let shared = quota
-        .rates
-        .iter()
-        .zip(usage)
-        .map(|(rate, usage)| amount(rate, Some(usage.used)));
-    let of_tenants = BTreeSet::from_iter(quota.tenant_rates().map(|rate| amount(rate, None)));
-    let amounts = Vec::from_iter(shared.chain(of_tenants));
-    if amounts.is_empty() {
-        "nothing".to_owned()
-    } else {
-        amounts.join(", ")
-    }
 }
 
 fn amount(rate: &QuotaRate, used: Option<u64>) -> String {

@@ -1,7 +1,8 @@
 //! `fermata quota set`: merges flags into the stored quota, and reports what changed.
 
+use std::collections::BTreeSet;
+
 use fermata_api::bounds::{AMOUNT_MAX, RESERVE_PERCENT_MAX};
-use fermata_api::limits::Style;
 use fermata_api::named_quotas::{PLAN_WEIGHT_MAX, Quota, QuotaRate};
 use fermata_api::problem::ErrorCode;
 use fermata_api::warnings::EditWarning;
@@ -12,9 +13,7 @@ use super::changes::{changes, find};
 use super::warnings;
 use crate::commands::apply::{Outcome, found};
 use crate::config::arguments::{Clearable, id, key, number, or_none, unit};
-use crate::config::quota_rate::{
-    format_rate, format_rate_name, is_same_rate, quota_rate, rate_name,
-};
+use crate::config::quota_rate::{is_same_rate, lifted_rate, quota_rate, rate_name};
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::Printer;
@@ -43,6 +42,7 @@ Examples:
   fermata quota set openai --rate tokens=50M/month,time_zone=America/Los_Angeles
   fermata quota set openai-big --parent openai --rate tokens=90k/1m --follow-vendor
   fermata quota set openai --plan gold --tenant-max 10 --tenant-rate 600/1m --weight 3
+  fermata quota set openai --plan gold --tenant-rate tokens=none/month
   fermata quota set openai --unit images
   fermata quota set org --rate 500usd/month --dry-run
   fermata quota set openai --max none --remove-rate tokens/month")]
@@ -77,13 +77,14 @@ pub(super) struct SetArgs {
     /// Like --queue, for each tenant
     #[arg(long, value_name = "NUMBER|none", value_parser = or_none(number(0..=AMOUNT_MAX)))]
     tenant_queue: Option<Clearable<u64>>,
-    /// Like --rate, for each tenant
-    #[arg(long, value_name = "RATE", value_parser = quota_rate)]
-    tenant_rate: Vec<QuotaRate>,
-    /// Like --remove-rate, for each tenant
+    /// Like --rate, for each tenant; with --plan, a count of none lifts the ordinary rate
+    #[arg(long, value_name = "RATE", value_parser = tenant_rate)]
+    tenant_rate: Vec<TenantRate>,
+    /// Like --remove-rate, for each tenant; a plan then follows the ordinary rate
     #[arg(long, value_name = "[UNIT/]LENGTH", value_parser = rate_name)]
     remove_tenant_rate: Vec<QuotaRate>,
-    /// Make the tenant flags define this plan, which replaces all per-tenant limits; see `quota assign`
+    /// Make the tenant flags define this plan, which follows the ordinary tenant limits that it omits;
+    /// see `quota assign`
     #[arg(long, value_name = "NAME", value_parser = id, conflicts_with_all = ["max", "queue", "rate", "remove_rate", "replace"])]
     plan: Option<String>,
     /// The plan's share of a contended quota, relative to a tenant without a plan
@@ -109,6 +110,29 @@ pub(super) struct SetArgs {
     dry_run: bool,
 }
 
+#[derive(Clone, Debug)]
+enum TenantRate {
+    Limited(QuotaRate),
+    /// Has the rate's name.
+    Lifted(String),
+}
+
+fn tenant_rate(text: &str) -> Result<TenantRate, String> {
+    match lifted_rate(text) {
+        Some(name) => name.map(TenantRate::Lifted),
+        None => quota_rate(text).map(TenantRate::Limited),
+    }
+}
+
+impl TenantRate {
+    fn name(&self) -> String {
+        match self {
+            Self::Limited(rate) => rate.name(),
+            Self::Lifted(name) => name.clone(),
+        }
+    }
+}
+
 #[derive(Serialize)]
 struct Report {
     #[serde(flatten)]
@@ -124,8 +148,16 @@ pub(super) async fn run(
     args: &SetArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    reject_duplicates("--rate", &args.rate, &args.remove_rate)?;
-    reject_duplicates("--tenant-rate", &args.tenant_rate, &args.remove_tenant_rate)?;
+    reject_duplicates(
+        "--rate",
+        args.rate.iter().map(QuotaRate::name),
+        &args.remove_rate,
+    )?;
+    reject_duplicates(
+        "--tenant-rate",
+        args.tenant_rate.iter().map(TenantRate::name),
+        &args.remove_tenant_rate,
+    )?;
     if let Some(unit) = args.unit.iter().find(|it| args.remove_unit.contains(it)) {
         return Err(CommandError::Setting {
             name: "--unit",
@@ -145,14 +177,28 @@ pub(super) async fn run(
         }
     };
     let (name, before) = (&args.name, old.clone().unwrap_or_default());
-    let of_tenants = before.limits_of(args.plan.as_deref()).rates;
-    for (what, rates, removed) in [
-        ("rate", &before.rates, &args.remove_rate),
-        ("tenant rate", &of_tenants, &args.remove_tenant_rate),
+    let plan = args
+        .plan
+        .as_ref()
+        .map(|name| before.plans.get(name).cloned().unwrap_or_default());
+    let (of_tenants, lifted) = plan.map_or_else(
+        || (before.limits_of(None).rates, Vec::new()),
+        |it| (it.rates, it.none),
+    );
+    for (what, rates, removed, lifted) in [
+        ("rate", &before.rates, &args.remove_rate, &[][..]),
+        (
+            "tenant rate",
+            &of_tenants,
+            &args.remove_tenant_rate,
+            &lifted,
+        ),
     ] {
-        for rate in removed.iter().filter(|it| find(rates, it).is_none()) {
-            let rate = format_rate_name(rate);
-            let message = format!("quota {name} has no {what} {rate} to remove");
+        for rate in removed
+            .iter()
+            .filter(|it| find(rates, it).is_none() && !lifted.contains(&it.name()))
+        {
+            let message = format!("quota {name} has no {what} {} to remove", rate.name());
             warn(printer.format, &message);
         }
     }
@@ -188,14 +234,15 @@ pub(super) async fn run(
 
 fn reject_duplicates(
     flag: &'static str,
-    given: &[QuotaRate],
+    given: impl Iterator<Item = String>,
     removed: &[QuotaRate],
 ) -> Result<(), CommandError> {
-    for (position, rate) in given.iter().enumerate() {
-        if find(removed.iter().chain(&given[..position]), rate).is_some() {
+    let mut seen = BTreeSet::from_iter(removed.iter().map(QuotaRate::name));
+    for name in given {
+        if !seen.insert(name.clone()) {
             return Err(CommandError::Setting {
                 name: flag,
-                given: format_rate(rate),
+                given: name,
                 allowed: "but another flag names a rate of the same unit and length".to_owned(),
             });
         }
@@ -227,24 +274,52 @@ fn merge(mut quota: Quota, args: &SetArgs) -> Quota {
     quota.max = or(args.max, quota.max);
     quota.queue = args.queue.unwrap_or(quota.queue);
     quota.reserve_percent = args.reserve_percent.unwrap_or(quota.reserve_percent);
-    merge_rates(&mut quota.rates, &args.rate, &args.remove_rate);
+    quota
+        .rates
+        .retain(|rate| find(&args.remove_rate, rate).is_none());
+    for rate in &args.rate {
+        set_rate(&mut quota.rates, rate, &[]);
+    }
     quota.follow_vendor = args.follow_vendor.unwrap_or(quota.follow_vendor);
     merge_names(&mut quota.units, &args.unit, &args.remove_unit);
     merge_names(&mut quota.parents, &args.parent, &args.remove_parent);
     quota
         .plans
         .retain(|plan, _| !args.remove_plan.contains(plan));
+    let ordinary = quota.limits_of(None).rates;
     let (max, queue, rates) = if let Some(name) = &args.plan {
         let plan = quota.plans.entry(name.clone()).or_default();
         plan.weight = args.weight.unwrap_or(plan.weight);
+        merge_lifted(&mut plan.none, args);
         (&mut plan.max, &mut plan.queue, &mut plan.rates)
     } else {
         let each = quota.per_tenant.get_or_insert_default();
         (&mut each.max, &mut each.queue, &mut each.rates)
     };
     (*max, *queue) = (or(args.tenant_max, *max), or(args.tenant_queue, *queue));
-    merge_rates(rates, &args.tenant_rate, &args.remove_tenant_rate);
+    rates.retain(|rate| find(&args.remove_tenant_rate, rate).is_none());
+    for given in &args.tenant_rate {
+        match given {
+            TenantRate::Limited(rate) => set_rate(rates, rate, &ordinary),
+            TenantRate::Lifted(name) => rates.retain(|rate| rate.name() != *name),
+        }
+    }
     quota.normalized()
+}
+
+/// Updates the names of the ordinary limits that a plan lifts.
+fn merge_lifted(lifted: &mut Vec<String>, args: &SetArgs) {
+    let bounds = [("max", args.tenant_max), ("queue", args.tenant_queue)].into_iter();
+    let bounds = bounds.filter_map(|(name, given)| Some((name.to_owned(), given?.0.is_none())));
+    let rates = args
+        .tenant_rate
+        .iter()
+        .map(|it| (it.name(), matches!(it, TenantRate::Lifted(_))));
+    let removed = args.remove_tenant_rate.iter().map(|it| (it.name(), false));
+    for (name, is_lifted) in bounds.chain(rates).chain(removed) {
+        lifted.retain(|it| *it != name);
+        lifted.extend(is_lifted.then_some(name));
+    }
 }
 
 fn merge_names(names: &mut Vec<String>, given: &[String], removed: &[String]) {
@@ -256,18 +331,12 @@ fn merge_names(names: &mut Vec<String>, given: &[String], removed: &[String]) {
     }
 }
 
-fn merge_rates(rates: &mut Vec<QuotaRate>, given: &[QuotaRate], removed: &[QuotaRate]) {
-    rates.retain(|rate| find(removed, rate).is_none());
-    for new in given {
-        let Some(rate) = rates.iter_mut().find(|rate| is_same_rate(rate, new)) else {
-            rates.push(new.clone());
-            continue;
-        };
-        rate.count = new.count;
-        rate.starts_on = new.starts_on.or(rate.starts_on);
-        rate.style = new.style.or(rate.style);
-        let has_burst = rate.style == Some(Style::TokenBucket);
-        rate.burst = new.burst.or(rate.burst).filter(|_| has_burst);
-        rate.time_zone = new.time_zone.clone().or(rate.time_zone.take());
+/// A new rate of a plan starts with the options of the `ordinary` one that it replaces, such as its time zone.
+fn set_rate(rates: &mut Vec<QuotaRate>, new: &QuotaRate, ordinary: &[QuotaRate]) {
+    if find(&*rates, new).is_none() {
+        rates.push(find(ordinary, new).unwrap_or(new).clone());
+    }
+    for rate in rates.iter_mut().filter(|rate| is_same_rate(rate, new)) {
+        rate.update(new);
     }
 }

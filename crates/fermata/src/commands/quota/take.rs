@@ -18,6 +18,7 @@ use crate::config::quota_rate::format_rate_name;
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::Printer;
+use crate::process::enclosing::Enclosing;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct UsageArgs {
@@ -27,9 +28,12 @@ pub(super) struct UsageArgs {
     /// Cost in one unit, such as tokens=1200 or 0.25usd; may be repeated [default: 1 of each unit]
     #[arg(long, value_name = "UNIT=N", value_parser = actual_cost)]
     cost: Vec<(String, u64)>,
-    /// Tenant whose rates are charged too
+    /// Tenant whose rates are charged too [default: the enclosing job's]
     #[arg(long, value_name = "NAME", value_parser = key)]
     tenant: Option<String>,
+    /// Take no tenant from the enclosing job
+    #[arg(long, conflicts_with = "tenant")]
+    no_tenant: bool,
     /// Idempotency key: repeating the command with it charges nothing more
     #[arg(long, value_parser = id)]
     id: Option<String>,
@@ -55,6 +59,11 @@ pub(super) struct TakeArgs {
 }
 
 impl UsageArgs {
+    fn inherited_tenant(&self) -> Option<String> {
+        let inherits = self.tenant.is_none() && !self.no_tenant;
+        inherits.then(|| Enclosing::from_environment().tenant(Some(&self.name)))?
+    }
+
     fn costs(&self) -> Result<&[(String, u64)], CommandError> {
         let mut seen = BTreeSet::new();
         match self.cost.iter().find(|(unit, _)| !seen.insert(unit)) {
@@ -79,6 +88,8 @@ pub(super) async fn take(
     }
     if let Some(tenant) = &args.usage.tenant {
         take = take.tenant(tenant);
+    } else if let Some(tenant) = args.usage.inherited_tenant() {
+        take = take.inherited_tenant(tenant);
     }
     if let Some(id) = &args.usage.id {
         take = take.idempotency_key(id);
@@ -118,6 +129,8 @@ pub(super) async fn charge(
     }
     if let Some(tenant) = &args.tenant {
         charge = charge.tenant(tenant);
+    } else if let Some(tenant) = args.inherited_tenant() {
+        charge = charge.inherited_tenant(tenant);
     }
     if let Some(id) = &args.id {
         charge = charge.idempotency_key(id);
@@ -129,7 +142,7 @@ pub(super) async fn charge(
 
 /// The receipt lacks the limits of ancestors and tenants. The charge is stored, so a failed read is ignored.
 async fn warn_about_exceeded_rates(client: &Client, args: &UsageArgs, printer: Printer) {
-    let limits = match &args.tenant {
+    let limits = match &args.tenant.clone().or_else(|| args.inherited_tenant()) {
         Some(tenant) => client
             .quota_tenant(&args.name, tenant)
             .await

@@ -73,6 +73,16 @@ impl Assignment {
         }
     }
 
+    /// Takes the fields that its file omits from the stored assignment.
+    pub(crate) fn keep_omitted(&mut self, stored: &Self, omits: impl Fn(&str) -> bool) {
+        if omits("plan") {
+            self.plan.clone_from(&stored.plan);
+        }
+        if omits("starts_on") {
+            self.starts_on = stored.starts_on;
+        }
+    }
+
     pub(super) fn normalize(mut self) -> Result<Self, ProblemDetails> {
         arguments::key(&self.tenant).map_err(|allowed| {
             let detail = format!("invalid tenant: got {:?}, {allowed}", excerpt(&self.tenant));
@@ -101,6 +111,10 @@ pub(super) fn flatten(quotas: Vec<(String, Tree)>) -> Result<Vec<Tree>, String> 
             let field = |name: &str, content| (name.to_owned(), Tree { line, content });
             let mut fields = match content {
                 Content::Map(fields) => fields,
+                // TOML has no null.
+                Content::Json(json) if matches!(&*json, "null" | "\"\"") => {
+                    Vec::from(FIELDS.map(|name| field(name, Content::scalar(Value::Null))))
+                }
                 plan => vec![field("plan", plan)],
             };
             if let Some((name, value)) = fields.iter().find(|it| !FIELDS.contains(&&*it.0)) {

@@ -76,7 +76,7 @@ impl Definition {
             Kind::Retention => return decode_tree(tree).map(Self::Retention),
             Kind::Assignment => return decode_tree(tree).map(Self::Assignment),
             Kind::Quota => {
-                shorthand::expand(tree, "")?;
+                shorthand::expand(tree, "", false)?;
                 Self::Quota(decode_tree(tree)?)
             }
             Kind::Category => Self::Category(decode_tree(tree)?),

@@ -51,8 +51,7 @@ pub(super) fn nulls_that_change_limits(definition: &Tree) -> Vec<(String, &'stat
     };
     let of_definition = |field: &str| match field {
         "max" | "queue" => Some(UNLIMITED),
-        "plan" if definition.get("starts_on").is_some() => Some("removes the tenant's plan"),
-        "plan" => Some("ends the tenant's assignment"),
+        "plan" => Some("removes the tenant's plan"),
         "starts_on" => Some("removes the tenant's billing day"),
         "per_tenant" => Some(NO_TENANT_LIMITS),
         "category" | "event" | "inherit_rates" | "queue_timeout_s" | "quota" => Some(UNSET),
@@ -66,7 +65,11 @@ pub(super) fn nulls_that_change_limits(definition: &Tree) -> Vec<(String, &'stat
     parts.extend(plans.map(|(name, plan)| (format!("plans.{name}."), plan)));
     parts.extend(items("", definition, "nodes"));
     for (path, part) in parts {
-        check(&path, part, &of_definition);
+        // A plan follows the ordinary limit in place of a null.
+        let is_plan = path.starts_with("plans.");
+        check(&path, part, &|field| {
+            of_definition(field).filter(|_| !is_plan)
+        });
         for (path, rate) in items(&path, part, "rates") {
             check(&path, rate, &|_| Some(UNSET));
         }

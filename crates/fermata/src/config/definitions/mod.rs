@@ -73,9 +73,9 @@ impl Origin {
         self.error(problem, true)
     }
 
-    /// Whether the file leaves an event's `enabled` to the cluster.
-    pub(crate) fn omits_enabled(&self) -> bool {
-        self.tree.get("enabled").is_none()
+    /// Whether the file leaves a field to the cluster, such as an event's `enabled`.
+    pub(crate) fn omits(&self, field: &str) -> bool {
+        self.tree.get(field).is_none()
     }
 
     pub(crate) fn warn_about_nulls(&self, format: Format) {

@@ -177,9 +177,7 @@ impl Authorizer<'_> {
             let keys = self.access.keys("").map(|it| &*it.key);
             keys.filter(|key| *key.owner == *owner)
         };
-        let is_isolated = of_owner().any(|key| {
-            key.role == Role::Worker && self.access.restrictions(key).is_some_and(|it| it.reads_own)
-        });
+        let is_isolated = self.access.has_isolated_worker(&owner.into());
         let is_owners_event = self.gates.definitions.event_triggers(event).owner == Some(owner)
             || of_owner().any(|key| key.events.iter().any(|it| **it == *event));
         !is_isolated || is_owners_event

@@ -19,7 +19,8 @@ pub(super) type CountedOverride<'a> = (&'a Override, Option<u64>);
 
 /// The `max` and the rate of a quota that an override replaces.
 pub(super) type Defined<'a> = (Option<u64>, Option<&'a QuotaRate>);
-pub(super) type KeyVersion<'a> = (&'a ApiKey, Option<&'a Arc<Restrictions>>);
+/// The last field says whether it reads only its bindings.
+pub(super) type KeyVersion<'a> = (&'a ApiKey, Option<&'a Arc<Restrictions>>, bool);
 
 pub(super) type Assigned = (Option<Box<str>>, Option<u8>);
 

@@ -204,6 +204,7 @@ fn quota(quota: &Quota) -> Fields {
         options,
         units,
         former_units: _,
+        inheritance: _,
     } = quota;
     let rates = |rates: &[QuotaRate]| match rates {
         [] => Value::Unset,
@@ -303,8 +304,12 @@ fn settings(settings: &Settings) -> Fields {
     ]
 }
 
-fn api_key((key, restrictions): KeyVersion<'_>) -> Fields {
+fn api_key((key, restrictions, reads_bound): KeyVersion<'_>) -> Fields {
     let it = restrictions.map_or(&Restrictions::NONE, |it| it);
+    let read = it
+        .reads_own
+        .then_some("own")
+        .or(reads_bound.then_some("bound"));
     let tenants = it
         .tenants
         .as_ref()
@@ -324,7 +329,7 @@ fn api_key((key, restrictions): KeyVersion<'_>) -> Fields {
         (Field::ExpiresAt, optional(key.expires_at, Value::Instant)),
         (Field::Events, Value::Texts(key.events.clone())),
         (Field::CapacityKeys, Value::Texts(key.capacity_keys.clone())),
-        (Field::Read, optional(it.reads_own.then_some("own"), text)),
+        (Field::Read, optional(read, text)),
         (Field::Targets, optional(it.targets.clone(), Value::Texts)),
         (Field::Groups, optional(it.groups.clone(), Value::Texts)),
         (Field::Tenants, optional(tenants, Value::Texts)),

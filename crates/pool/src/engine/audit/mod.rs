@@ -336,6 +336,7 @@ impl<'a> Auditor<'a> {
             | Command::ServerLost(_)
             | Command::AttemptMissing { .. }
             | Command::DeclineRetry { .. }
+            | Command::Declare(_)
             | Command::CallerSeen { .. }
             | Command::LeaseExpired { .. }
             | Command::ServerDraining(_)
@@ -419,15 +420,27 @@ impl<'a> Auditor<'a> {
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
         Some(match command {
-            Command::CreateKey(key) if self.access.key(&key.id).is_none() => (
-                Action::CreateKey,
-                Box::from(&*key.id),
-                Change::Key(None, Some((key, find_attribute!(attributes, Restrictions)))),
-            ),
+            Command::CreateKey(key) if self.access.key(&key.id).is_none() => {
+                let restrictions = find_attribute!(attributes, Restrictions);
+                let new = (
+                    &**key,
+                    restrictions,
+                    attributes.contains(&Attribute::ReadsBound),
+                );
+                (
+                    Action::CreateKey,
+                    Box::from(&*key.id),
+                    Change::Key(None, Some(new)),
+                )
+            }
             Command::RevokeKey { key } => {
                 let old = &*self.access.key(key)?.key;
-                let change = Change::Key(Some((old, self.access.restrictions(old))), None);
-                (Action::RevokeKey, key.clone(), change)
+                let old = (
+                    old,
+                    self.access.restrictions(old),
+                    self.access.reads_bound(old),
+                );
+                (Action::RevokeKey, key.clone(), Change::Key(Some(old), None))
             }
             Command::RequireKeys(required) if *required != self.access.requires_keys() => {
                 let change =

@@ -15,6 +15,7 @@ use crate::model::outcome::{Reason, Refusal};
 use crate::model::queue_order::order;
 use crate::model::quota::LaunchOptions;
 use crate::model::rate::saturate;
+use crate::model::server::wildcards_of;
 use crate::model::submission::Submission;
 use crate::parts::definitions::Definitions;
 use crate::parts::jobs::{NewJob, NewParams};
@@ -56,9 +57,15 @@ impl Pool {
         let timeout_s = resolver.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(launch);
         let of_run = definition.attributes_of_run();
+        let isolated_owner = sender.owner.as_ref().filter(|owner| {
+            self.features().isolates_workers()
+                && self.access.has_isolated_worker(owner)
+                && definition.executor(launch) == Executor::Server
+                && definition.targets(launch).is_empty()
+        });
         let inherits_all = definition
             .event
-            .filter(|event| inherits_everything(submission, event));
+            .filter(|event| inherits_everything(submission, event) && isolated_owner.is_none());
         // Most launches of an event have the same spec, which is then resolved only once.
         let cached = inherits_all.and_then(|event| self.definitions.inherited_spec(&event.id));
         let spec = match cached.filter(|spec| self.jobs.interner().get(*spec).is_some()) {
@@ -71,6 +78,9 @@ impl Pool {
                 };
                 if unresolved.is_some() {
                     spec.to_mut().limits.clear();
+                }
+                if let Some(owner) = isolated_owner {
+                    spec.to_mut().targets = wildcards_of(owner);
                 }
                 let event = inherits_all.map(|event| event.id.clone());
                 let spec = self.jobs.intern(spec, &mut self.header);
@@ -310,7 +320,7 @@ fn params_for<'a>(
 /// Whether a job that can be rerun has targets that its launch did not give.
 fn inherits_targets(launch: &Launch, spec: &JobSpec) -> bool {
     spec.executor != Executor::Caller
-        && !spec.targets.is_empty()
+        && !spec.named_targets().is_empty()
         && launch.targets.as_ref().is_none_or(Vec::is_empty)
 }
 

@@ -117,7 +117,7 @@ impl Pool {
         // A value that would be inherited anyway is left out, since a key may not be allowed to set it.
         let priority = Some(job.priority).filter(|it| *it != definition.priority(&launch));
         let stored = self.jobs.attributes(number);
-        let has_own_targets = !spec.targets.is_empty()
+        let has_own_targets = !spec.named_targets().is_empty()
             && !stored.contains(&Attribute::InheritedTargets)
             && *spec.targets != *definition.targets(&launch);
         let inherited = event.and_then(|it| it.params.as_deref());

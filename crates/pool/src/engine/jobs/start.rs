@@ -54,7 +54,11 @@ impl Pool {
         context.moves.extend(started);
         // Nobody would confirm a run, and a failover must not refund it once it has steps.
         let is_run = interned.spec.executor == Executor::Cluster;
-        if is_run || self.jobs.attributes(number).contains(&Attribute::Confirm) {
+        // A caller that has waited may be gone, and would pay for a start that it never used (S221).
+        let attributes = self.jobs.attributes(number);
+        let needs_caller =
+            number <= context.last_earlier_job && attributes.contains(&Attribute::OnlyImmediate);
+        if is_run || (attributes.contains(&Attribute::Confirm) && !needs_caller) {
             self.confirm(number, context);
         }
         // A job that overtook the head may have used its slot or rate.

@@ -84,6 +84,15 @@ impl Bookkeeper<'_> {
                 {
                     let budgets = named.entry((&rate.unit, start)).or_default();
                     budgets.insert((Arc::from(plan), period));
+                    // A tenant whose plan lacks the budget may get it within the period (S225).
+                    if matches!(target, ResetTarget::AllTenants)
+                        && self.header.features().resets_every_plan()
+                    {
+                        let plans = quota.tenant_limits();
+                        let lacking = plans
+                            .filter(|(_, it)| !it.rates.iter().any(|own| own.has_window_of(rate)));
+                        budgets.extend(lacking.map(|(plan, _)| (Arc::from(plan), period)));
+                    }
                 }
             }
             for ((unit, (since, months)), budgets) in named {

@@ -64,6 +64,12 @@ pub(super) fn raise_format(pool: &mut Pool, to: u32) -> Outcome {
             pool.dedicate_events_of(server);
         }
     }
+    if gains(Features::isolates_workers) {
+        pool.isolate_servers();
+    }
+    if gains(Features::records_declarations) {
+        pool.definitions.begin_declarations();
+    }
     migrate_lanes(pool);
     Outcome::Done
 }

@@ -25,7 +25,7 @@ mod limit_overrides;
 mod loans;
 mod settlement;
 mod slowdowns;
-mod usage_ids;
+pub(super) mod usage_ids;
 
 use crate::engine::ledger::Bookkeeper;
 use crate::engine::scopes::Scopes;

@@ -6,10 +6,18 @@ use alloc::vec::Vec;
 use super::JobQuotas;
 use crate::engine::ledger::{Reported, units_of};
 use crate::model::job::Attempt;
-use crate::model::ledger::{DeferredUsage, UsageKey, usage_key};
+use crate::model::ledger::{DeferredUsage, UsageKey, charged_usage_key, usage_key};
 use crate::model::named_quota::UNIT_DEFAULT;
 use crate::model::quota::{Cost, LaunchOptions};
 use crate::parts::gates::Applicant;
+
+/// What reports usage under an ID.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reporter {
+    Completion,
+    Charge,
+    ChargeIfKnown,
+}
 
 fn amount_of(costs: &[Cost], unit: &str) -> u64 {
     LaunchOptions::named_cost(costs, unit, unit).unwrap_or(0)
@@ -50,7 +58,8 @@ impl JobQuotas<'_> {
             costs: costs.collect(),
             estimate: Some(estimate),
         };
-        let key = self.key_of_usage(id, &usage.quota, usage.tenant.as_deref(), sender);
+        let tenant = usage.tenant.as_deref();
+        let key = self.key_of_usage(id, (&usage.quota, tenant), sender, Reporter::Completion);
         if let Some(known) = self.ledger.usage(key) {
             // This ID was already charged, by a caller that fetched the result or by an earlier
             // attempt.
@@ -63,28 +72,50 @@ impl JobQuotas<'_> {
         true
     }
 
+    /// Where the work with this ID is recorded, or else would be, for a report that names this quota and tenant.
+    ///
     /// Keys share an ID if they may use its quota and tenant, so that work is charged once whoever reads its
     /// result. The work of other keys is separate, or it would never be billed.
     pub(crate) fn key_of_usage(
         &self,
         id: &str,
-        quota: &str,
-        tenant: Option<&str>,
+        (quota, tenant): (&str, Option<&str>),
         sender: Option<&Arc<str>>,
+        reporter: Reporter,
     ) -> UsageKey {
-        if !self.header.features().scopes_ledger_ids() {
+        let features = self.header.features();
+        if !features.scopes_ledger_ids() {
             return usage_key(id);
         }
         let key = sender.and_then(|id| self.access.key(id));
-        self.ledger.key_of_usage(id, quota, tenant, |usage| {
+        let may_use = |usage: &DeferredUsage| {
             // The quota that a request names stands in for a deleted one.
             let is_deleted = self.definitions.pool_of_quota(&usage.quota).is_none();
             let payer = if is_deleted { quota } else { &usage.quota };
-            key.is_none_or(|stored| {
+            key.is_none_or(|it| {
                 self.access
-                    .may_charge(&stored.key, payer, usage.tenant.as_deref())
+                    .may_charge(&it.key, payer, usage.tenant.as_deref())
             })
-        })
+        };
+        let separates = features.keeps_usage_with_its_tenant();
+        // Applications choose the IDs of their charges, and two of them may choose the same (S223).
+        let is_same_work = |usage: &DeferredUsage, is_charged: bool| match reporter {
+            Reporter::Completion => usage.admits_tenant(tenant) || usage.tenant.is_none(),
+            Reporter::Charge if is_charged => usage.admits_tenant(tenant) && *usage.quota == *quota,
+            Reporter::Charge | Reporter::ChargeIfKnown => true,
+        };
+        let mut records = self.ledger.records_of_usage(id, quota, tenant);
+        let known = records.find(|(_, usage, is_charged)| {
+            (&*usage.quota, usage.tenant.as_deref()) == (quota, tenant)
+                || (may_use(usage) && (!separates || is_same_work(usage, *is_charged)))
+        });
+        match known {
+            Some((key, ..)) => key,
+            None if separates && reporter != Reporter::Completion => {
+                charged_usage_key(usage_key(id), quota, tenant)
+            }
+            None => self.ledger.free_usage_key(id, quota, tenant),
+        }
     }
 
     /// Replaces an estimate with these totals, or else adds what they have grown by.

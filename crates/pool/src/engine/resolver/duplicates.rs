@@ -21,7 +21,7 @@ fn identity_of<'a>(submission: &Submission<'a>, owner: Option<&'a str>) -> Optio
 }
 
 impl<'a> Resolver<'a> {
-    /// The oldest waiting job that this owner's launch would join. Those of its own tenant come first.
+    /// The oldest waiting job that this owner's launch would join. Before format 8, it may be another tenant's (S222).
     pub(crate) fn job_to_join(
         self,
         submission: &Submission<'_>,
@@ -42,6 +42,9 @@ impl<'a> Resolver<'a> {
             .unreplaced_with(identity, submission.options.tenant.as_deref())
             .find(|job| jobs.is_waiting(*job))
             .filter(|_| self.gates.features().has_event_controls());
+        if self.gates.features().joins_within_tenant() {
+            return Ok(own);
+        }
         Ok(own.or_else(|| jobs.waiting_with(identity)))
     }
 

@@ -11,20 +11,13 @@ use alloc::sync::Arc;
 
 impl<'a> Resolver<'a> {
     /// The tenant that a nested permit without one gets: its lender's, if a quota limits them both (S142).
-    pub(crate) fn inherited_tenant(self, submission: &Submission<'_>) -> Option<Arc<str>> {
+    pub(crate) fn lender_tenant(self, submission: &Submission<'_>) -> Option<Arc<str>> {
         let lender = self
             .gates
             .jobs
             .number_of_job(find_attribute!(submission.attributes, Borrows)?)?;
-        let may_inherit =
-            self.gates.features().lends_single_slots() && submission.options.tenant.is_none();
-        let tenant = self
-            .gates
-            .jobs
-            .launch_options(lender)
-            .tenant
-            .clone()
-            .filter(|_| may_inherit)?;
+        let tenant = self.gates.jobs.launch_options(lender).tenant.clone();
+        let tenant = tenant.filter(|_| self.gates.features().lends_single_slots())?;
         // The lender's owner is checked with the launch.
         let definition = self.definition_of(submission.launch, None).ok()?;
         let spec = self

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::engine::Pool;
+use crate::engine::quotas::usage_ids::Reporter;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::ledger::{DeferredUsage, UsageKey};
 use crate::model::limits::InvalidField;
@@ -32,11 +33,25 @@ impl Pool {
         self.authorizer()
             .authorize_use(request, request.tenant.as_deref(), sender)?;
         self.definitions.quota_named(&request.quota)?;
-        let key =
-            self.job_quotas()
-                .key_of_usage(id, &request.quota, request.tenant.as_deref(), sender);
-        if self.ledger.usage(key).is_none() && attributes.contains(&Attribute::IfKnown) {
-            return Ok(Outcome::Done);
+        let (tenant, if_known) = (
+            request.tenant.as_deref(),
+            attributes.contains(&Attribute::IfKnown),
+        );
+        let reporter = if if_known {
+            Reporter::ChargeIfKnown
+        } else {
+            Reporter::Charge
+        };
+        let key = self
+            .job_quotas()
+            .key_of_usage(id, (&request.quota, tenant), sender, reporter);
+        let separates = self.features().keeps_usage_with_its_tenant();
+        match self.ledger.usage(key) {
+            None if if_known => return Ok(Outcome::Done),
+            Some(known) if separates && !if_known && !known.admits_tenant(tenant) => {
+                return Err(Refusal::UsageOfOtherTenant);
+            }
+            _ => {}
         }
         let mut usage = self.usage_under(key, request);
         let mut payer = QuotaUse {

@@ -88,7 +88,18 @@ impl Pool {
             )
         };
         let inherited = self.jobs.attributes(id.run).iter().filter(is_inherited);
-        let tenant = self.jobs.launch_options(id.run).tenant.clone();
+        let of_event = || {
+            let tenant = self.definitions.event_triggers(node.event.as_ref()?).tenant;
+            tenant
+                .filter(|_| self.features().steps_have_event_tenant())
+                .map(Arc::from)
+        };
+        let tenant = self
+            .jobs
+            .launch_options(id.run)
+            .tenant
+            .clone()
+            .or_else(of_event);
         let own = [Attribute::Step(id), Attribute::Borrows(Arc::clone(&run.id))];
         let attributes = inherited.cloned().chain(tenant.map(Attribute::Tenant));
         let event_pool = (self.definitions)

@@ -8,9 +8,10 @@ use super::{
     USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
-    CLOSED_LEAKS, COUNTS_PER_JOB, DEDICATED_EVENTS, EVENT_CONTROLS, INHERITED_PLACES, KEPT_RESULTS,
-    KILLED_DRAINS, LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS,
-    QUOTA_OPTIONS, STEPS_IN_EVENT_POOLS, TENANT_MONTHS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
+    CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DECLARED_LIMITS, DEDICATED_EVENTS,
+    EVENT_CONTROLS, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS,
+    LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
+    SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, TENANT_MONTHS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
 };
 use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
@@ -511,5 +512,42 @@ impl Features {
     /// A run's step is in its event's pool, unless its `job` limit is its node's or it has none (S219).
     pub(crate) fn pools_steps_by_event(self) -> bool {
         self.format >= STEPS_IN_EVENT_POOLS
+    }
+
+    /// A launch joins only a job of its own tenant (S222).
+    pub(crate) fn joins_within_tenant(self) -> bool {
+        self.format >= SEPARATE_TENANTS
+    }
+
+    /// A usage ID never moves one tenant's usage to another (S223).
+    pub(crate) fn keeps_usage_with_its_tenant(self) -> bool {
+        self.format >= SEPARATE_TENANTS
+    }
+
+    /// A step of a run without a tenant has its event's (S224).
+    pub(crate) fn steps_have_event_tenant(self) -> bool {
+        self.format >= SEPARATE_TENANTS
+    }
+
+    /// A reset of all tenants also covers those whose plan lacks the budget (S225).
+    pub(crate) fn resets_every_plan(self) -> bool {
+        self.format >= SEPARATE_TENANTS
+    }
+
+    /// Quotas record what code has declared (S227).
+    #[must_use]
+    pub fn records_declarations(self) -> bool {
+        self.format >= DECLARED_LIMITS
+    }
+
+    /// A permit is held to its own count in its pool's sliding window (S228).
+    pub(crate) fn counts_pools_per_permit(self) -> bool {
+        self.format >= COUNTS_PER_PERMIT
+    }
+
+    /// An isolated worker gets only its owner's jobs, and those that target it (S229).
+    #[must_use]
+    pub fn isolates_workers(self) -> bool {
+        self.format >= ISOLATED_WORKERS
     }
 }

@@ -141,7 +141,7 @@ pub const LANES: u32 = 6;
 pub(crate) const REFUND_RECORDS: u32 = 6;
 
 /// From this format on, a reset of all windows can keep the budgets (S181).
-pub(crate) const KEPT_BUDGETS: u32 = 6;
+pub const KEPT_BUDGETS: u32 = 6;
 
 /// From this format on, events have a `max`, results and dedicated workers, and jobs can be replaced or
 /// promoted (S182, S184–S188).
@@ -209,6 +209,24 @@ pub const STEPS_IN_EVENT_POOLS: u32 = 8;
 
 /// From this format on, an ID that its sender chose is held for longer than `retention_s` (S220).
 pub const CHOSEN_IDS: u32 = 8;
+
+/// From this format on, a launch can ask that only an immediate start be confirmed for it (S221).
+pub const IMMEDIATE_CONFIRMATIONS: u32 = 8;
+
+/// From this format on, no dedup key, usage ID, step or reset confuses or misses a tenant (S222–S225).
+const SEPARATE_TENANTS: u32 = 8;
+
+/// From this format on, a quota keeps what its plans follow, and what code has declared (S226, S227).
+pub const DECLARED_LIMITS: u32 = 8;
+
+/// From this format on, a permit is held to its own count in its pool's sliding window (S228).
+const COUNTS_PER_PERMIT: u32 = 8;
+
+/// From this format on, a team's worker gets no job of another owner without a target (S229).
+pub(crate) const ISOLATED_WORKERS: u32 = 8;
+
+/// From this format on, a key can read only its bindings, with all their tenants (S230).
+pub const BOUND_READS: u32 = 8;
 
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
@@ -287,6 +305,7 @@ impl Command {
             Command::Step(_) => CLUSTER_WORKFLOWS,
             Command::DeclineRetry { .. } => KILLED_DRAINS,
             Command::ReleaseEvent { .. } => DEDICATED_EVENTS,
+            Command::Declare(_) => DECLARED_LIMITS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

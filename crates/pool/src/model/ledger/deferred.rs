@@ -24,6 +24,14 @@ pub(crate) fn scoped_usage_key(first: UsageKey, quota: &str, tenant: Option<&str
     (first.0, hash_of(&(first.1, quota, tenant)))
 }
 
+/// The key of a record that a charge created, rather than a completion (S223). It has that first hash too.
+pub(crate) fn charged_usage_key(first: UsageKey, quota: &str, tenant: Option<&str>) -> UsageKey {
+    (
+        first.0,
+        hash_of(&(scoped_usage_key(first, quota, tenant), "charge")),
+    )
+}
+
 /// What has been charged under one usage ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -39,6 +47,11 @@ pub struct DeferredUsage {
 }
 
 impl DeferredUsage {
+    /// Whether a report that names this tenant, or none, can be about this work (S223).
+    pub(crate) fn admits_tenant(&self, tenant: Option<&str>) -> bool {
+        tenant.is_none() || self.tenant.as_deref() == tenant
+    }
+
     /// Whether budgets still count more than the estimate for it.
     pub(crate) fn has_reservation(&self) -> bool {
         let mut amounts = self.estimate.iter().map(|charge| &charge.amounts);

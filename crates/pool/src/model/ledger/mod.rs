@@ -23,7 +23,7 @@ use crate::model::time::{Instant, SECOND_US};
 pub use cells::Cells;
 pub(crate) use cells::{COLUMNS_MAX, Entries, Sums, column};
 pub use deferred::DeferredUsage;
-pub(crate) use deferred::{UsageKey, scoped_usage_key, usage_key};
+pub(crate) use deferred::{UsageKey, charged_usage_key, scoped_usage_key, usage_key};
 pub use requests::{DENIALS_PER_COMMAND_MAX, Denials, QuotaCredit};
 pub use reset::{MonthStarts, Reset};
 pub(crate) use reset::{RateChange, ResetBudgets};

@@ -108,7 +108,10 @@ impl RateChange<'_> {
     fn covered_after(self, unit: &str, covered: &BTreeSet<Period>) -> BTreeSet<Period> {
         let [before, after] = [self.before, self.after].map(|rates| periods_of(rates, unit));
         let is_covered = |period: &Period| {
-            if !after.is_empty() || before.is_empty() {
+            let awaits_budget = covered.contains(period) && !before.contains(period);
+            if awaits_budget && self.features.resets_every_plan() {
+                true
+            } else if !after.is_empty() || before.is_empty() {
                 covered.contains(&self.predecessor(unit, *period))
             } else if self.features.resets_own_months() {
                 covered.contains(&nearest(before.iter(), *period))

@@ -20,7 +20,9 @@ use crate::model::limits::{AMOUNT_MAX, DURATION_S_MAX, InvalidField, Style, with
 use crate::model::quota::{Cost, LaunchOptions, check_tenant_and_costs};
 use crate::model::validation::check_priority;
 
-pub use options::{ANCESTORS_MAX, Assignment, DESCENDANTS_MAX, PLANS_MAX, Plan, QuotaOptions};
+pub use options::{
+    ANCESTORS_MAX, Assignment, DESCENDANTS_MAX, PLANS_MAX, Plan, PlanInheritance, QuotaOptions,
+};
 
 /// Maximum number of quotas.
 pub const QUOTAS_MAX: usize = 100_000;
@@ -66,6 +68,9 @@ pub struct Quota {
     /// The units that it or an ancestor once had, most recent last. They are no part of the definition.
     #[serde(skip)]
     pub(crate) former_units: Vec<Box<str>>,
+    /// How its plans were written. Encoded apart too (S226).
+    #[serde(skip)]
+    pub inheritance: Vec<PlanInheritance>,
 }
 
 /// The limits of each tenant of a quota (S84).
@@ -149,6 +154,7 @@ impl Quota {
             options: QuotaOptions::default(),
             units: Vec::new(),
             former_units: Vec::new(),
+            inheritance: Vec::new(),
         }
     }
 

@@ -32,7 +32,7 @@ pub struct QuotaOptions {
     pub follow_vendor: bool,
 }
 
-/// A replacement for a quota's per-tenant limits.
+/// The limits that apply to some tenants instead of the quota's per-tenant limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Plan {
@@ -42,6 +42,20 @@ pub struct Plan {
     pub limits: TenantLimits,
     /// Scales each tenant's share of a contended quota.
     pub weight: u64,
+}
+
+/// How a plan relates to the quota's per-tenant limits (S226). Stored since format 8.
+///
+/// A [`Plan`] has all the limits that apply to its tenants, so no rule reads this. The HTTP server needs it to show
+/// the plan as it was written, and thus to resolve it again at the next edit.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlanInheritance {
+    /// The plan's name.
+    pub plan: Box<str>,
+    /// The names of its limits that are copies of per-tenant limits.
+    pub followed: Vec<Box<str>>,
+    /// The names of the limits that it lifts although the quota has none of that name yet.
+    pub lifted: Vec<Box<str>>,
 }
 
 /// The plan of one tenant.
@@ -147,6 +161,7 @@ impl Quota {
             reserve_percent: _,
             units: _,
             former_units: _,
+            inheritance: _,
         } = self;
         let tenant_gates =
             |quota| Quota::tenant_limits(quota).map(|(plan, it)| (plan, it.max, &it.rates));

@@ -52,6 +52,32 @@ impl Access {
         self.tables.key_restrictions.find(key)
     }
 
+    /// Whether a key reads only its bindings and its owner's jobs (S230).
+    pub(crate) fn reads_bound(&self, key: &ApiKey) -> bool {
+        self.tables.bound_readers.get(&key.id).is_some()
+    }
+
+    /// Whether a key is a worker's and has `read: "own"` (S229).
+    pub(crate) fn is_isolated_worker(&self, key: &ApiKey) -> bool {
+        key.role == Role::Worker && self.restrictions(key).is_some_and(|it| it.reads_own)
+    }
+
+    pub(crate) fn has_isolated_worker(&self, owner: &Arc<str>) -> bool {
+        let first = || {
+            self.isolated_workers
+                .range((Arc::clone(owner), Arc::default())..)
+                .next()
+        };
+        !self.isolated_workers.is_empty() && first().is_some_and(|(of, _)| of == owner)
+    }
+
+    /// Call this after a key's restrictions were stored or removed.
+    pub(super) fn index_isolated_worker(&mut self, key: &ApiKey) {
+        let entry = (Arc::clone(&key.owner), Arc::clone(&key.id));
+        self.isolated_workers
+            .toggle(entry, self.is_isolated_worker(key));
+    }
+
     /// Whether a key has `tenants` or `groups`, which caps what it adds to shared rates (S118).
     pub(crate) fn is_confined(&self, key: &ApiKey, features: Features) -> bool {
         let is_restricted =
@@ -142,10 +168,11 @@ impl Access {
         let restrictions = find_attribute!(attributes, Restrictions);
         key.check_with(restrictions.map_or(&Restrictions::NONE, |it| it))
             .map_err(Refusal::Invalid)?;
+        let reads_bound = attributes.contains(&Attribute::ReadsBound);
+        let has_same_rights =
+            self.restrictions(key) == restrictions && self.reads_bound(key) == reads_bound;
         match self.key(&key.id) {
-            Some(stored) if stored.key == *key && self.restrictions(key) == restrictions => {
-                return Ok(false);
-            }
+            Some(stored) if stored.key == *key && has_same_rights => return Ok(false),
             Some(_) => return Err(Refusal::IdConflict),
             None => {}
         }
@@ -179,6 +206,10 @@ impl Access {
             self.tables
                 .key_restrictions
                 .insert(Arc::clone(&key.id), Arc::clone(restrictions));
+            self.index_isolated_worker(key);
+        }
+        if reads_bound {
+            self.tables.bound_readers.insert(Arc::clone(&key.id), ());
         }
         Ok(true)
     }
@@ -233,7 +264,9 @@ impl Access {
             if let Some(restrictions) = self.tables.key_restrictions.remove(&stored.key.id) {
                 self.unindex_targets(&stored.key.id, &restrictions);
                 self.count_isolated_uses(&stored.key, &restrictions, -1);
+                self.index_isolated_worker(&stored.key);
             }
+            self.tables.bound_readers.remove(&stored.key.id);
             let number = self.revocations() + 1;
             self.tables.revoked_keys.insert(number, stored.key.hash);
             self.tables

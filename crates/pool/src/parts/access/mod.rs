@@ -37,6 +37,8 @@ pub(crate) struct Access {
     target_keys: SortedMap<Box<str>, SortedSet<Arc<str>>>,
     /// For each quota, how many isolated submitters list it, by their default tenant.
     isolated_uses: SortedMap<Box<str>, SortedMap<Option<Arc<str>>, usize>>,
+    /// The owner and id of each isolated worker key.
+    isolated_workers: SortedSet<(Arc<str>, Arc<str>)>,
 }
 
 impl Access {
@@ -46,6 +48,7 @@ impl Access {
             if let Some(restrictions) = self.restrictions(&key).cloned() {
                 self.index_targets(&key.id, &restrictions);
                 self.count_isolated_uses(&key, &restrictions, 1);
+                self.index_isolated_worker(&key);
             }
         }
     }

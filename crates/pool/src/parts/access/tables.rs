@@ -44,4 +44,8 @@ tables! {
     key_restrictions: Table<Arc<str>, Arc<Restrictions>> as KeyRestrictions(key, restrictions),
         write |key, row| (Arc::clone(key), Arc::clone(row)),
         read (key, restrictions);
+
+    bound_readers: Table<Arc<str>, ()> as BoundReader(key),
+        write |key, ()| (Arc::clone(key)),
+        read (key, ());
 }

@@ -5,6 +5,7 @@
 //! edit changes the limits of queued jobs.
 
 mod calendars;
+mod declarations;
 mod events;
 mod parents;
 mod periods;
@@ -74,6 +75,11 @@ impl Definitions {
             self.tables.quotas.change(pool, |stored| {
                 let quota = &mut Arc::make_mut(stored).quota;
                 (quota.units, quota.former_units) = (units.clone(), former.clone());
+            });
+        }
+        for (pool, plans) in self.tables.inheritance.iter() {
+            self.tables.quotas.change(pool, |stored| {
+                Arc::make_mut(stored).quota.inheritance.clone_from(plans);
             });
         }
         self.tables.quotas.seal();

@@ -146,6 +146,11 @@ impl Definitions {
                 .quota_options
                 .insert(pool, stored.quota.options.clone());
         }
+        self.tables.inheritance.remove(&pool);
+        if !stored.quota.inheritance.is_empty() {
+            let plans = stored.quota.inheritance.clone();
+            self.tables.inheritance.insert(pool, plans);
+        }
         self.store_units(pool, &stored.quota);
         self.tables.quotas.insert(pool, stored);
         for member in Vec::from_iter(self.subtree(pool)) {
@@ -186,6 +191,8 @@ impl Definitions {
             self.take_specs.remove(&pool);
             self.tables.quota_options.remove(&pool);
             self.tables.units.remove(&pool);
+            self.tables.inheritance.remove(&pool);
+            self.tables.declarations.remove(&pool);
             self.index_ancestors(pool);
             for tenant in Vec::from_iter(self.assigned_after(pool, &Arc::default()).cloned()) {
                 self.set_billing_day(pool, &tenant, None);

@@ -8,8 +8,9 @@ use alloc::vec::Vec;
 use crate::collections::table::Table;
 use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::calendar::{Period, ZoneCalendar};
+use crate::model::declaration::Declarations;
 use crate::model::job::ScopeNumber;
-use crate::model::named_quota::QuotaOptions;
+use crate::model::named_quota::{PlanInheritance, QuotaOptions};
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{StoredCategory, StoredEvent, StoredQuota};
 use crate::schema::tables::tables;
@@ -55,4 +56,10 @@ tables! {
     billing_days: Table<(ScopeNumber, Arc<str>), u8> as BillingDay(key, day),
         write |key, day| (key.clone(), *day),
         read (key, day);
+    inheritance: Table<ScopeNumber, Vec<PlanInheritance>> as PlanInheritance(pool, plans),
+        write |pool, plans| (*pool, plans.clone()),
+        read (pool, plans);
+    declarations: Table<ScopeNumber, Declarations> as Declarations(pool, record),
+        write |pool, record| (*pool, record.clone()),
+        read (pool, record);
 }

@@ -23,6 +23,8 @@ pub(crate) enum ServerChange<'a> {
         revision: u64,
     },
     LeaveGroup(&'a str),
+    /// It has become isolated, or is no longer.
+    Isolation,
     Disable,
     /// It finishes its jobs and gets no new ones.
     Drain,
@@ -61,6 +63,7 @@ impl ServerChange<'_> {
                 server.revision += u64::from(server.definition.enabled);
                 server.definition.enabled = false;
             }
+            Self::Isolation => {}
             Self::Drain => server.draining = true,
             Self::Offline => server.online = false,
             Self::Seen { incarnation } => {
@@ -119,7 +122,11 @@ impl Fleet {
         self.changes.push(Change::Server(number));
         let (capacity, events) = (&mut self.capacity, &self.tables.server_events);
         let is_edit = matches!(change, ServerChange::Define { .. });
-        let may_regroup = is_edit || matches!(change, ServerChange::LeaveGroup(_));
+        let may_regroup = is_edit
+            || matches!(
+                change,
+                ServerChange::LeaveGroup(_) | ServerChange::Isolation
+            );
         let is_withdrawn = matches!(
             change,
             ServerChange::Disable | ServerChange::Drain | ServerChange::Offline
@@ -151,6 +158,25 @@ impl Fleet {
 
     pub(crate) fn set_owner(&mut self, number: ServerNumber, owner: Arc<str>) {
         self.tables.server_owners.insert(number, owner);
+    }
+
+    /// Limits a server to its owner's jobs and those that target it, or lifts that (S229).
+    pub(crate) fn set_isolated(
+        &mut self,
+        number: ServerNumber,
+        is_isolated: bool,
+        header: &Header,
+    ) {
+        let owner = self.owner_at(number).filter(|_| is_isolated).cloned();
+        if self.isolated_owner(number) == owner.as_ref() {
+            return;
+        }
+        self.capacity.isolate(number, owner.as_deref());
+        match owner {
+            Some(owner) => self.tables.isolated_servers.insert(number, owner),
+            None => drop(self.tables.isolated_servers.remove(&number)),
+        }
+        self.apply(number, ServerChange::Isolation, header);
     }
 
     pub(crate) fn set_requeues_if_lost(&mut self, number: ServerNumber, requeues: bool) {

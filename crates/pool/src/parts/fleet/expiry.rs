@@ -64,6 +64,8 @@ impl Fleet {
     pub(crate) fn remove_server(&mut self, number: ServerNumber, header: &mut Header) {
         self.pin_server(number);
         self.tables.server_owners.remove(&number);
+        self.tables.isolated_servers.remove(&number);
+        self.capacity.isolate(number, None);
         self.tables.group_sources.remove(&number);
         self.set_requeues_if_lost(number, false);
         self.set_events(number, &[], None);

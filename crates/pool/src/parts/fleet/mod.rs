@@ -97,7 +97,16 @@ impl Fleet {
     /// The owner of the key that last claimed a server.
     pub(crate) fn server_owner(&self, server: &str) -> Option<&str> {
         let (number, _) = self.server_named(server).ok()?;
-        self.tables.server_owners.get(&number).map(|owner| &**owner)
+        self.owner_at(number).map(|owner| &**owner)
+    }
+
+    pub(crate) fn owner_at(&self, number: ServerNumber) -> Option<&Arc<str>> {
+        self.tables.server_owners.get(&number)
+    }
+
+    /// The owner of a server that is isolated (S229).
+    pub(crate) fn isolated_owner(&self, number: ServerNumber) -> Option<&Arc<str>> {
+        self.tables.isolated_servers.get(&number)
     }
 
     /// The groups of a server, if an admin key set them.
@@ -191,6 +200,9 @@ impl Fleet {
     }
 
     pub(crate) fn rebuild_indexes(&mut self) {
+        for (number, owner) in self.tables.isolated_servers.iter() {
+            self.capacity.isolate(*number, Some(owner));
+        }
         for (number, server) in self.tables.servers.iter() {
             let events = self
                 .tables

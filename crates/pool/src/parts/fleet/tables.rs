@@ -45,4 +45,8 @@ tables! {
     dedicated_events: Table<Arc<str>, ()> as DedicatedEvent(event),
         write |event, ()| (Arc::clone(event)),
         read (event, ());
+
+    isolated_servers: Table<ServerNumber, Arc<str>> as IsolatedServer(server, owner),
+        write |server, owner| (*server, Arc::clone(owner)),
+        read (server, owner);
 }

@@ -6,10 +6,12 @@ use alloc::vec::Vec;
 use core::ops::Deref;
 
 use super::levels::Level;
+use crate::model::command::Executor;
 use crate::model::id::{QuotaWindow, is_quota_bucket};
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Mode;
+use crate::model::limits::Style;
 use crate::model::rate::{Rate, RateOverride};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
@@ -254,8 +256,27 @@ impl<'a> Gates<'a> {
             .filter(|_| self.features().counts_keys_per_job())
     }
 
-    /// `as_own` for this scope, if it is one of the job's keys.
+    /// The rate to whose count a job is held at this scope, if not to the window's.
     pub(crate) fn own_rate(self, job: &InternedSpec, scope: ScopeNumber) -> Option<Rate> {
+        self.own_rate_at_key(job, scope)
+            .or_else(|| self.own_rate_in_pool(job, scope))
+    }
+
+    /// A command that lowers its rate must not pass once more under the old one (S228).
+    fn own_rate_in_pool(self, job: &InternedSpec, scope: ScopeNumber) -> Option<Rate> {
+        job.pool_rate.filter(|rate| {
+            let is_its_pool =
+                || self.windows.scope(scope).map(|it| &*it.name) == job.pool_name.as_deref();
+            rate.style == Style::Sliding
+                && job.spec.executor == Executor::Caller
+                && self.features().counts_pools_per_permit()
+                && is_its_pool()
+                && self.definitions.quota_at(scope).is_none()
+        })
+    }
+
+    /// `as_own` for this scope, if it is one of the job's keys.
+    pub(crate) fn own_rate_at_key(self, job: &InternedSpec, scope: ScopeNumber) -> Option<Rate> {
         let scope = (!job.rules.buckets.is_empty()).then(|| self.windows.scope(scope))??;
         self.as_own(job.bucket_rate(&scope.name)?)
     }

@@ -3,7 +3,9 @@
 use super::{Index, Ledger, ROW_BYTES};
 use crate::collections::digest::hash_of;
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::ledger::{DeferredUsage, UsageKey, scoped_usage_key, usage_key};
+use crate::model::ledger::{
+    DeferredUsage, UsageKey, charged_usage_key, scoped_usage_key, usage_key,
+};
 use crate::model::time::Instant;
 
 /// Vendors keep results for 30 days, and the ledger keeps single days for 40.
@@ -58,35 +60,45 @@ impl Ledger {
         self.tables.deferred.get(&key)
     }
 
-    /// Where a sender's work with this ID is stored, or else where it would be. That is the record of the
-    /// given quota and tenant, or of others that the sender `may_use`.
-    pub(crate) fn key_of_usage(
+    /// The records of an ID: those of the given quota and tenant, and then the others. Each comes with whether
+    /// a charge created it.
+    pub(crate) fn records_of_usage(
         &self,
         id: &str,
         quota: &str,
         tenant: Option<&str>,
-        may_use: impl Fn(&DeferredUsage) -> bool,
-    ) -> UsageKey {
+    ) -> impl Iterator<Item = (UsageKey, &DeferredUsage, bool)> + use<'_> {
         let first = usage_key(id);
-        let own = scoped_usage_key(first, quota, tenant);
-        let is_usable = |usage: &DeferredUsage| {
-            (&*usage.quota, usage.tenant.as_deref()) == (quota, tenant) || may_use(usage)
-        };
+        let direct = [
+            scoped_usage_key(first, quota, tenant),
+            charged_usage_key(first, quota, tenant),
+            first,
+        ];
+        let direct = direct
+            .into_iter()
+            .filter_map(|key| Some((key, self.usage(key)?)));
         let others = self
             .tables
             .deferred
             .range((first.0, 0)..=(first.0, u64::MAX));
-        // Another ID can have the same first hash.
-        let others = others.take(COMPARED_MAX).filter_map(|(key, usage)| {
-            (*key == scoped_usage_key(first, &usage.quota, usage.tenant.as_deref())).then_some(*key)
-        });
-        let mut keys = [own, first].into_iter().chain(others);
-        let known = keys.find(|key| self.usage(*key).is_some_and(is_usable));
-        known.unwrap_or(if self.usage(first).is_some() {
-            own
-        } else {
-            first
+        let others = others.take(COMPARED_MAX).map(|(key, usage)| (*key, usage));
+        direct.chain(others).filter_map(move |(key, usage)| {
+            let (quota, tenant) = (&*usage.quota, usage.tenant.as_deref());
+            let is_charged = key == charged_usage_key(first, quota, tenant);
+            // Another ID can have the same first hash.
+            let is_of_id =
+                is_charged || key == first || key == scoped_usage_key(first, quota, tenant);
+            is_of_id.then_some((key, usage, is_charged))
         })
+    }
+
+    /// Where a new record of a completion is stored, and before format 8 also that of a charge.
+    pub(crate) fn free_usage_key(&self, id: &str, quota: &str, tenant: Option<&str>) -> UsageKey {
+        let first = usage_key(id);
+        match self.usage(first) {
+            Some(_) => scoped_usage_key(first, quota, tenant),
+            None => first,
+        }
     }
 
     /// How many of a quota's own IDs have only an estimate.

@@ -20,7 +20,7 @@ use crate::parts::waiters::{Scheduler, WaitersView};
 
 impl WaitersView<'_> {
     pub(super) fn count_class_at(self, job: &InternedSpec, scope: ScopeNumber) -> CountClass {
-        CountClass::of(self.gates.own_rate(job, scope))
+        CountClass::of(self.gates.own_rate_at_key(job, scope))
     }
 
     /// Whether a start at this key delays every job that waits there.

@@ -117,6 +117,7 @@ fn flood_of_rejected_launches_spares_failures() {
             targets: Some(vec!["nowhere".into()]),
             ..request(&format!("r{number}"), "e")
         }))
+        .with(vec![Attribute::QueueTimeout(0)])
     };
     cluster.apply_all((0..500).map(unplaceable).collect());
     assert_eq!(

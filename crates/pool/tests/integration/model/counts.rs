@@ -1,5 +1,6 @@
 //! The model's keys whose jobs have different counts (S197).
 
+use fermata_pool::command::Executor;
 use fermata_pool::limits::Style;
 use fermata_pool::quota::Rate;
 
@@ -11,12 +12,21 @@ use super::job_spec;
 use super::turns::Head;
 
 impl Model {
-    /// The rate to whose count the job is held at a key.
+    /// The rate to whose count the job is held at a key, or a permit in its pool (S228).
     pub(crate) fn own_rate(&self, job: &Job<'_>, scope: &str) -> Option<Rate> {
-        let rates =
-            (scope.starts_with("rate:") && self.has_format(7)).then(|| job_spec::rates(job))?;
-        let (_, rate, _) = rates.into_iter().find(|it| *it.0 == *scope)?;
-        (rate.style != Style::TokenBucket).then_some(rate)
+        let (_, rate, _) = job_spec::rates(job)
+            .into_iter()
+            .find(|it| *it.0 == *scope)?;
+        let is_own = if scope.starts_with("rate:") {
+            self.has_format(7) && rate.style != Style::TokenBucket
+        } else {
+            self.has_format(8)
+                && rate.style == Style::Sliding
+                && job.plan.executor == Executor::Caller
+                && (scope.starts_with("cap:") || scope.starts_with("event:"))
+                && job.quota.is_none()
+        };
+        is_own.then_some(rate)
     }
 
     /// Whether two jobs wait for a gate in one count class.
@@ -25,7 +35,9 @@ impl Model {
             return true;
         };
         let class = |job| {
-            let own = self.own_rate(job, scope);
+            let own = self
+                .own_rate(job, scope)
+                .filter(|_| scope.starts_with("rate:"));
             own.map(|it| (it.count, it.window_s, it.style))
         };
         class(job) == class(other)

@@ -38,7 +38,8 @@ impl Model {
         waiting.retain(|job| !job.is_running() && !plan.replaces());
         let is_own = |job: &&Job<'_>| job.plan.options.tenant == plan.options.tenant;
         let own = waiting.iter().find(is_own).filter(|_| self.has_format(6));
-        own.or(waiting.first()).map(|job| job.number)
+        own.or(waiting.first().filter(|_| !self.has_format(8)))
+            .map(|job| job.number)
     }
 
     /// Records a launch that joins a job, which takes its priority and time if they are more urgent.

@@ -204,6 +204,7 @@ fn ordinal(command: &Command) -> usize {
         Command::Step(_) => 67,
         Command::DeclineRetry { .. } => 68,
         Command::ReleaseEvent { .. } => 69,
+        Command::Declare(_) => 70,
     }
 }
 

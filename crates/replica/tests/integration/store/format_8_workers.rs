@@ -17,7 +17,7 @@ use fermata_replica::format::{decode_entry, encode_entry};
 use super::encoding::{fixture_of, restored_fixture};
 
 /// Applies these commands to a new state, through both fixtures with this name.
-fn pinned(name: &str, commands: Vec<Command>) -> Pool {
+pub(super) fn pinned(name: &str, commands: Vec<Command>) -> Pool {
     let entry = Entry {
         claim: Claim(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),

@@ -9,8 +9,7 @@ use fermata_api::auth::{AuthSettings, CreatedKey, KeyRequest, Secret};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::Pool;
-use fermata_pool::access::{BOOTSTRAP, Restrictions};
-use fermata_pool::attribute::Attribute;
+use fermata_pool::access::BOOTSTRAP;
 use fermata_pool::command::{Command, Executor};
 use fermata_pool::query::JobSelector;
 use http::header::CACHE_CONTROL;
@@ -50,11 +49,9 @@ pub(crate) async fn create(
             .with_field("secret")
             .into());
     }
-    let (key, restrictions) = keys::from_request(body, hash)?;
+    let (key, attributes) = keys::from_request(body, hash, app.replica.applied_format())?;
     let key = Arc::new(key);
-    let restrictions = (restrictions != Restrictions::NONE)
-        .then(|| Attribute::Restrictions(Arc::new(restrictions)));
-    let command = Command::CreateKey(Arc::clone(&key)).with(Vec::from_iter(restrictions));
+    let command = Command::CreateKey(Arc::clone(&key)).with(attributes);
     if let Err(mut error) = app.propose_by(actor, deadline, command).await {
         if error.problem.code == ErrorCode::IdConflict {
             error.problem.detail = format!(

@@ -238,9 +238,7 @@ impl AppState {
             let is_superseded = pool
                 .server(server)
                 .is_some_and(|it| it.superseded.contains(&worker.incarnation));
-            pool.features().has_api_keys()
-                && !is_superseded
-                && pool.server_owner(server) != Some(&key.owner)
+            pool.features().has_api_keys() && !is_superseded && pool.must_claim(key, server)
         });
         if must_claim {
             let command = Command::ClaimServer {

@@ -3,7 +3,7 @@
 use fermata_api::batch::ItemRequest;
 use fermata_api::decode::parse;
 use fermata_api::excerpt::excerpt;
-use fermata_api::jobs::HeartbeatRequest;
+use fermata_api::jobs::{HeartbeatRequest, StartedRequest};
 use fermata_api::named_quotas::TakeQuery;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::routes;
@@ -39,6 +39,7 @@ enum Kind {
     Take,
     Charge,
     RateTake,
+    Confirm,
     Heartbeat,
     Complete,
     Cancel,
@@ -55,6 +56,7 @@ fn route(path: &str) -> Option<(Kind, &'static str, &str)> {
         ("quotas", "take") => (Kind::Take, routes::QUOTA_TAKE),
         ("quotas", "charge") => (Kind::Charge, routes::QUOTA_CHARGE),
         ("rates", "take") => (Kind::RateTake, routes::RATE_TAKE),
+        ("jobs", "started") => (Kind::Confirm, routes::JOB_STARTED),
         ("jobs", "heartbeat") => (Kind::Heartbeat, routes::JOB_HEARTBEAT),
         ("jobs", "completed") => (Kind::Complete, routes::JOB_COMPLETED),
         ("jobs", "cancel") => (Kind::Cancel, routes::JOB_CANCEL),
@@ -154,6 +156,9 @@ impl Parser<'_> {
                 let name = name()?;
                 Operation::TakeRate(takes::rate_take(parse(body.as_bytes())?, name.into())?)
             }
+            Kind::Confirm => {
+                Operation::Confirm(job()?, parse::<StartedRequest>(body.as_bytes())?.attempt)
+            }
             Kind::Heartbeat => {
                 Operation::Heartbeat(job()?, optional::<HeartbeatRequest>(body)?.attempt)
             }
@@ -168,8 +173,8 @@ impl Parser<'_> {
 
 fn not_allowed(path: &str) -> ProblemDetails {
     let detail = format!(
-        "path \"{}\" not found in a batch, which takes launches, takes, charges, heartbeats, \
-         completions and cancellations",
+        "path \"{}\" not found in a batch, which takes launches, takes, charges, confirmations, \
+         heartbeats, completions and cancellations",
         excerpt(path)
     );
     ProblemDetails::new(ErrorCode::NotFound, detail).with_field("path")

@@ -192,9 +192,10 @@ fn named_jobs(operation: &Operation) -> (Option<&str>, Option<&str>) {
         }
         Operation::UseQuota(it) => (it.request.id.as_deref(), None),
         Operation::TakeRate(_) => (None, None),
-        Operation::Heartbeat(job, _) | Operation::Complete(job, _) | Operation::Cancel(job, _) => {
-            (Some(job), None)
-        }
+        Operation::Confirm(job, _)
+        | Operation::Heartbeat(job, _)
+        | Operation::Complete(job, _)
+        | Operation::Cancel(job, _) => (Some(job), None),
     }
 }
 
@@ -209,7 +210,8 @@ fn params_bytes(pool: &Pool, items: &[Item]) -> usize {
                 bytes
             }
             Operation::UseQuota(_) | Operation::TakeRate(_) => 0,
-            Operation::Heartbeat(job, _)
+            Operation::Confirm(job, _)
+            | Operation::Heartbeat(job, _)
             | Operation::Complete(job, _)
             | Operation::Cancel(job, _) => {
                 // An unknown job may be one that an earlier item launches.

@@ -20,20 +20,18 @@ use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobView;
 use fermata_pool::{Pool, job};
 use fermata_replica::Leadership;
-use http::StatusCode;
 use tokio::time::timeout_at;
 
 use crate::convert::from_api::invalid;
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::reports;
 use crate::convert::to_api::{self, Detail};
-use crate::convert::visibility::Visibility;
 use crate::handlers::access::ownership::Confirmation;
 use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Id, Json, OptionalJson, Query};
 use crate::protocol::principal::Principal;
-use crate::protocol::response::{ApiError, json};
+use crate::protocol::response::ApiError;
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
 
@@ -58,29 +56,15 @@ pub(crate) async fn started(
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(StartedRequest { attempt }): Json<StartedRequest>,
 ) -> Result<Response, ApiError> {
-    let visibility = &principal.visibility();
-    let confirmation = &mut Confirmation::new(deadline);
-    app.authorize_attempt(&principal, confirmation, &job, Some(attempt))
-        .await?;
-    let command = Command::Started {
-        job: job.clone(),
-        attempt,
-        from: None,
-    };
-    let confirmed = async {
-        app.wait_until_confirmable(deadline, &slot, &job, attempt, visibility)
+    if app.awaits(&job, attempt) == Some(NotReady::Pending) {
+        let confirmation = &mut Confirmation::new(deadline);
+        app.authorize_attempt(&principal, confirmation, &job, Some(attempt))
             .await?;
-        app.replica.caller_came(&job);
-        app.propose_for_job(deadline, &job, visibility, command)
-            .await
-    };
-    let confirmed = confirmed.await;
-    confirmed.map_err(|error| with_attempt_detail(error, attempt))?;
-    let answer = app
-        .replica
-        .read(|pool| pool.job(&job).as_ref().map(attempt_status));
-    let answer = answer.ok_or_else(|| unknown_job(&job))?;
-    Ok(json(StatusCode::OK, &answer))
+        app.wait_for_start_action(deadline, &slot, &job, attempt)
+            .await?;
+    }
+    app.run_alone(&principal, deadline, Operation::Confirm(job, attempt))
+        .await
 }
 
 pub(crate) async fn completed(
@@ -116,6 +100,53 @@ pub(in crate::handlers) struct Heartbeat {
 }
 
 impl Runner<'_> {
+    pub(in crate::handlers) async fn prepare_confirmation(
+        &mut self,
+        job: Box<str>,
+        attempt: u32,
+    ) -> Result<Step, ApiError> {
+        let app = self.app;
+        app.authorize_attempt(self.principal, &mut self.confirmation, &job, Some(attempt))
+            .await?;
+        if let Some(NotReady::NotStarted(_)) = app.awaits(&job, attempt) {
+            // This node may not have applied the start yet.
+            self.confirmation.wait(app).await?;
+        }
+        match app.awaits(&job, attempt) {
+            Some(NotReady::NotStarted(refusal)) => {
+                self.finish_confirmation(job, attempt, Outcome::Refused(refusal))
+            }
+            Some(NotReady::Pending) => Err(start_action_pending()),
+            None => {
+                app.replica.caller_came(&job);
+                let command = Command::Started {
+                    job: job.clone(),
+                    attempt,
+                    from: None,
+                };
+                Ok(Step::Propose(command, Pending::Confirm(job, attempt)))
+            }
+        }
+    }
+
+    pub(in crate::handlers) fn finish_confirmation(
+        &self,
+        job: Box<str>,
+        attempt: u32,
+        outcome: Outcome,
+    ) -> Result<Step, ApiError> {
+        if matches!(outcome, Outcome::Refused(_)) {
+            return self.finish_end(job, Some(attempt), outcome);
+        }
+        let answer = self
+            .app
+            .replica
+            .read(|pool| pool.job(&job).as_ref().map(attempt_status));
+        Ok(Step::Done(Reply::Attempt(
+            answer.ok_or_else(|| unknown_job(&job))?,
+        )))
+    }
+
     pub(in crate::handlers) async fn prepare_cancel(
         &mut self,
         job: Box<str>,
@@ -322,46 +353,39 @@ impl AppState {
         }
     }
 
-    /// Checks with a quorum that the attempt has started, then waits for its start action, if any.
-    async fn wait_until_confirmable(
+    /// Like [`Self::not_ready`] in the current term. A proposal fails by itself if this node does not lead.
+    fn awaits(&self, job: &str, attempt: u32) -> Option<NotReady> {
+        let Leadership::Leader { claim } = *self.replica.leadership().borrow() else {
+            return None;
+        };
+        self.replica
+            .read(|pool| self.not_ready(pool, claim, job, attempt))
+    }
+
+    async fn wait_for_start_action(
         &self,
         deadline: Deadline,
         slot: &RequestSlot,
         job: &str,
         attempt: u32,
-        visibility: &Visibility,
     ) -> Result<(), ApiError> {
-        let not_ready = || {
-            let Leadership::Leader { claim } = *self.replica.leadership().borrow() else {
-                return None;
-            };
-            self.replica
-                .read(|pool| self.not_ready(pool, claim, job, attempt))
-        };
-        if let Some(NotReady::NotStarted(_)) = not_ready() {
-            // This node may not have applied the start yet.
-            self.confirm(deadline).await?;
-        }
-        match not_ready() {
-            None => return Ok(()),
-            Some(NotReady::NotStarted(refusal)) => {
-                return Err(self.with_job(job, visibility, rejections::refusal(refusal).into()));
-            }
-            Some(NotReady::Pending) => {}
-        }
         slot.hold()?;
         let listener = self.notifications.jobs.listen(job);
         loop {
             let notified = listener.next();
-            if not_ready().is_none() {
+            if self.awaits(job, attempt) != Some(NotReady::Pending) {
                 return Ok(());
             }
-            if timeout_at(deadline.at, notified).await.is_err() {
-                let detail = "the start action has not finished; retry the confirmation";
-                return Err(ProblemDetails::new(ErrorCode::StartActionPending, detail).into());
-            }
+            timeout_at(deadline.at, notified)
+                .await
+                .map_err(|_| start_action_pending())?;
         }
     }
+}
+
+fn start_action_pending() -> ApiError {
+    let detail = "the start action has not finished; retry the confirmation";
+    ProblemDetails::new(ErrorCode::StartActionPending, detail).into()
 }
 
 /// Checks the length of a description (S11).

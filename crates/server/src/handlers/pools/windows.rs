@@ -10,9 +10,13 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery, ResetQuery};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
+use fermata_pool::format::{KEPT_BUDGETS, QUOTA_CONTROLS};
+use fermata_pool::limits::InvalidField;
+use fermata_pool::named_quota::QuotaReset;
 use http::StatusCode;
 use tokio::task::yield_now;
 
+use crate::convert::from_api::invalid;
 use crate::convert::pools;
 use crate::convert::visibility::{Visibility, select};
 use crate::handlers::pagination::items_max;
@@ -87,8 +91,21 @@ pub(crate) async fn reset(
     Scope(scope): Scope,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    app.propose_by(actor, deadline, Command::Reset { scope })
-        .await?;
+    // A new leader may not have applied the quota yet.
+    app.confirm(deadline).await?;
+    let quota = app
+        .replica
+        .read(|pool| Some(pool.quota_of_pool(&scope)?.name.clone()));
+    // The pool of a quota stands for all its rates, but budgets are reset only by name.
+    let command = match quota.filter(|_| app.replica.applied_format() >= QUOTA_CONTROLS) {
+        Some(quota) => {
+            let mut reset = QuotaReset::default();
+            reset.quota = quota;
+            Command::ResetQuota(Box::new(reset))
+        }
+        None => Command::Reset { scope },
+    };
+    app.propose_by(actor, deadline, command).await?;
     Ok(no_content())
 }
 
@@ -98,7 +115,12 @@ pub(crate) async fn reset_all(
     actor: Actor,
     Query(query): Query<ResetQuery>,
 ) -> Result<Response, ApiError> {
-    let keeps = (query.keep_budgets == Some(true)).then_some(Attribute::KeepBudgets);
+    if query.keep_budgets == Some(false) {
+        let allowed = "true; reset a budget by its name, with POST /v1/quotas/{id}/reset";
+        return Err(invalid(InvalidField::new("keep_budgets", false, allowed)).into());
+    }
+    let keeps = query.keep_budgets.is_some() || app.replica.applied_format() >= KEPT_BUDGETS;
+    let keeps = keeps.then_some(Attribute::KeepBudgets);
     let command = Command::ResetAll.with(Vec::from_iter(keeps));
     app.propose_by(actor, deadline, command).await?;
     Ok(no_content())

@@ -6,11 +6,11 @@ use axum::response::Response;
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, Page, PageQuery};
-use fermata_api::warnings::{QuotaCheck, QuotaCheckResult};
+use fermata_api::warnings::{EditWarning, QuotaCheck, QuotaCheckResult};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::{NAMED_QUOTAS, QUOTA_CONTROLS};
+use fermata_pool::format::{DECLARED_LIMITS, NAMED_QUOTAS, QUOTA_CONTROLS};
 use fermata_pool::named_quota;
 use http::{HeaderMap, StatusCode};
 use tokio::task::yield_now;
@@ -43,24 +43,40 @@ pub(crate) async fn put(
     Json(body): Json<Quota>,
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Quota(&name), &headers, body.revision)?;
-    let quota = named_quotas::stored(body, &name)?;
-    let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
-    let starts = Vec::from_iter(period_starts(&app, &quota));
-    let at = app.replica.now();
-    let warnings = app.replica.read(|pool| {
-        warnings(
-            pool,
-            &quota,
-            std::slice::from_ref(&quota),
-            &NewLimits::new(),
-            at,
-        )
-    });
-    let command = Command::put_quota(quota, expected.revision, calendars, starts);
+    let (command, warnings) = put_command(&app, &name, body, expected.revision)?;
     app.edit(actor, deadline, expected, command).await?;
     let mut quota = read(&app, &Visibility::ALL, &name)?;
     quota.usage.get_or_insert_default().warnings = warnings;
     Ok(with_etag(&quota, quota.revision))
+}
+
+/// The command that stores a quota, and the warnings about that edit.
+pub(super) fn put_command(
+    app: &AppState,
+    name: &str,
+    body: Quota,
+    if_revision: Option<u64>,
+) -> Result<(Command, Vec<EditWarning>), ApiError> {
+    let quota = storable(app, body, name)?;
+    let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
+    let starts = Vec::from_iter(period_starts(app, &quota));
+    let (at, edits) = (app.replica.now(), std::slice::from_ref(&quota));
+    let warnings = app
+        .replica
+        .read(|pool| warnings(pool, &quota, edits, &NewLimits::new(), at));
+    Ok((
+        Command::put_quota(quota, if_revision, calendars, starts),
+        warnings,
+    ))
+}
+
+/// An earlier format stores the limits that a plan follows as if they were its own.
+fn storable(app: &AppState, body: Quota, name: &str) -> Result<named_quota::Quota, ApiError> {
+    let mut quota = named_quotas::stored(body, name)?;
+    if app.replica.applied_format() < DECLARED_LIMITS {
+        quota.inheritance.clear();
+    }
+    Ok(quota)
 }
 
 pub(crate) async fn check(
@@ -76,7 +92,7 @@ pub(crate) async fn check(
         error.problem.field = field.map(|it| it.trim_start_matches("quota.").to_owned());
         error
     })?;
-    let quota = named_quotas::stored(body.quota, &name)?;
+    let quota = storable(&app, body.quota, &name)?;
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
     let moved = new_limits(&quota, &body.assignments).map_err(invalid)?;
     let mut edits = vec![quota.clone()];
@@ -189,7 +205,7 @@ pub(crate) async fn list(
     Ok(json(StatusCode::OK, &Page { items, after }))
 }
 
-fn read(app: &AppState, visibility: &Visibility, name: &str) -> Result<Quota, ApiError> {
+pub(super) fn read(app: &AppState, visibility: &Visibility, name: &str) -> Result<Quota, ApiError> {
     let at = app.replica.now();
     let quota = app.replica.read(|pool| {
         let stored = pool

@@ -4,6 +4,7 @@
 
 pub(crate) mod backoffs;
 pub(crate) mod credits;
+pub(crate) mod declarations;
 pub(crate) mod definitions;
 mod hidden;
 pub(crate) mod overrides;

@@ -31,10 +31,20 @@ pub(crate) async fn assign(
     Key(name): Key,
     Tenant(tenant): Tenant,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<PlanAssignment>,
+    Json(mut body): Json<PlanAssignment>,
 ) -> Result<Response, ApiError> {
-    if body.plan.is_empty() && body.starts_on.is_none() {
-        let allowed = "one of the quota's plans, unless starts_on is given";
+    if body.no_plan && !body.plan.is_empty() {
+        return Err(invalid(InvalidField::new("no_plan", true, "false with `plan`")).into());
+    } else if body.no_plan && !body.replace {
+        // A new leader may not have applied the billing day yet.
+        app.confirm(deadline).await?;
+        let day = app
+            .replica
+            .read(|pool| pool.billing_day(&name, &(*tenant).into()));
+        body.starts_on = body.starts_on.or(day);
+        body.replace = body.starts_on.is_some();
+    } else if !body.no_plan && body.plan.is_empty() && body.starts_on.is_none() {
+        let allowed = "one of the quota's plans, unless no_plan or starts_on is given";
         return Err(invalid(InvalidField::new("plan", "no value", allowed)).into());
     }
     let command = command(&app, &name, &tenant, body);

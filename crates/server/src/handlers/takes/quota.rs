@@ -9,7 +9,7 @@ use fermata_api::batch::TightestRate;
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::Priority;
 use fermata_api::named_quotas::{QuotaCharge, QuotaTake, TakeQuery};
-use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
@@ -99,6 +99,11 @@ impl QuotaRequest {
         key: Option<&str>,
         timeout_s: u64,
     ) -> Result<Self, ProblemDetails> {
+        if body.tenant_inherited {
+            for tenant in body.tenants.iter_mut().flatten().chain([&mut body.tenant]) {
+                tenant.take_if(|it| !principal.may_name_tenant(it));
+            }
+        }
         let lists = TakeColumns::extract(&mut body, timeout_s).map_err(invalid)?;
         let mut request = takes::quota_use(name, body.cost, body.tenant);
         let default = principal.restrictions().cap_priority(0);
@@ -129,9 +134,10 @@ impl QuotaRequest {
         app: &AppState,
         principal: &Principal,
         name: &str,
-        body: QuotaCharge,
+        mut body: QuotaCharge,
         key: Option<&str>,
     ) -> Self {
+        (body.tenant).take_if(|it| body.tenant_inherited && !principal.may_name_tenant(it));
         let mut request = takes::quota_use(name, body.cost, body.tenant);
         request.is_charge = true;
         request.priority = principal.restrictions().cap_priority(0);
@@ -285,8 +291,9 @@ impl Runner<'_> {
     }
 
     pub(super) fn rejection_of_use(&mut self, refusal: Refusal) -> ApiError {
+        let is_reused_key = refusal == Refusal::IdConflict;
         let mut problem = self.rejection(refusal);
-        if problem.code == ErrorCode::IdConflict {
+        if is_reused_key {
             problem.detail = "the idempotency key was already used for a different request".into();
             problem.field = Some(IDEMPOTENCY_KEY.to_owned());
         }

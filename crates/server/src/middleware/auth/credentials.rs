@@ -159,6 +159,7 @@ async fn find(
         let key = lookup(pool)?;
         Some(Principal {
             restrictions: pool.restrictions(&key).cloned(),
+            reads_bound: pool.reads_bound(&key),
             ..Principal::of(key)
         })
     };

@@ -11,6 +11,7 @@ pub(crate) mod session;
 mod sync;
 mod token;
 
+use std::net::IpAddr;
 use std::pin::pin;
 
 use axum::body::Body;
@@ -18,7 +19,7 @@ use axum::response::{IntoResponse, Response};
 use fermata_api::auth::{AuthStatus, Denial};
 use fermata_api::excerpt::excerpt;
 use fermata_pool::access::ApiKey;
-use http::header::ORIGIN;
+use http::header::{AUTHORIZATION, HOST, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 
@@ -105,6 +106,7 @@ async fn authorize(
     parts: &Parts,
 ) -> Result<Option<Principal>, ApiError> {
     let access = rule.access;
+    check_host(app, parts)?;
     if access != Access::Asset {
         check_origin(app, &parts.headers)?;
     }
@@ -167,18 +169,46 @@ pub(crate) fn check_role(access: Access, principal: &Principal) -> Result<(), Ap
     Err(ApiError::denied(Denial::Forbidden, detail))
 }
 
+/// After DNS rebinding, a page of another site can read from a node that needs no key, and sends no `Origin`.
+/// Its name is then in `Host`. A forwarded request has none, and was checked by the node that received it.
+fn check_host(app: &AppState, parts: &Parts) -> Result<(), ApiError> {
+    let given = parts.headers.get(HOST).map(header_text);
+    let Some(given) = given.as_deref().or(parts.uri.host()) else {
+        return Ok(());
+    };
+    let name = match given.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|it| it.is_ascii_digit()) => name,
+        _ => given,
+    };
+    let name = name.trim_end_matches('.');
+    // A page that has a key gains nothing from its name, and a wrong key is rejected later.
+    let needs_key = || match app.auth_status() {
+        AuthStatus::Required => true,
+        status => status == AuthStatus::Optional && parts.headers.contains_key(AUTHORIZATION),
+    };
+    if name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || name.eq_ignore_ascii_case("localhost")
+        || needs_key()
+        || has_own_url(app, |url| url.has_host(name))
+    {
+        return Ok(());
+    }
+    let detail = format!(
+        "host \"{0}\" is not a name of this cluster, which needs no API key; allow it with --public-url http://{0}",
+        excerpt(given)
+    );
+    Err(ApiError::denied(Denial::ForeignOrigin, detail))
+}
+
+fn has_own_url(app: &AppState, matches: impl Fn(&PublicUrl) -> bool) -> bool {
+    let members = app.replica.members().into_iter();
+    let mut advertised = members.filter_map(|it| it.client_url.parse::<PublicUrl>().ok());
+    app.options.public_urls.iter().any(&matches) || advertised.any(|url| matches(&url))
+}
+
 /// Rejects requests from other sites. `Host` proves nothing, because DNS rebinding makes it match.
 fn check_origin(app: &AppState, headers: &HeaderMap) -> Result<(), ApiError> {
-    let is_own = |origin: PublicUrl| {
-        let members = app.replica.members().into_iter();
-        let mut advertised = members.filter_map(|it| it.client_url.parse::<PublicUrl>().ok());
-        advertised.any(|url| url.serves(&origin))
-            || app
-                .options
-                .public_urls
-                .iter()
-                .any(|url| url.serves(&origin))
-    };
+    let is_own = |origin: PublicUrl| has_own_url(app, |url| url.serves(&origin));
     let mut origins = headers.get_all(ORIGIN).iter().map(header_text);
     let Some(foreign) = origins.find(|origin| !origin.parse().is_ok_and(is_own)) else {
         return Ok(());

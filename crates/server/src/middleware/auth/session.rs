@@ -152,7 +152,7 @@ fn respond(app: &AppState, principal: Option<&Principal>) -> Response {
             view.capacity_keys = keys::names(&key.capacity_keys);
             view.server = key.server.as_deref().map(str::to_owned);
             view.owner = Some(key.owner.to_string());
-            keys::show_restrictions!(view, principal.restrictions());
+            keys::show_restrictions!(view, principal.restrictions(), principal.reads_bound);
         }
     }
     let mut response = no_store(json(StatusCode::OK, &view));

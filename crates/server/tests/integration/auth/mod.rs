@@ -3,11 +3,14 @@
 mod abandoned_work;
 mod batch;
 mod bindings;
+mod bound_reads;
 mod browsers;
 mod confined_costs;
+mod declarations;
 mod event_controls;
 mod groups;
 mod idempotency;
+mod isolated_workers;
 mod isolation;
 mod keys;
 mod ownership;

@@ -1,7 +1,8 @@
 //! Indexes servers with free capacity by target (S18).
 //!
 //! A target is a server id, a group name, or the empty string for any server. A server with an event
-//! filter has only the names that `event_target` makes of those. Within a target,
+//! filter has only the names that `event_target` makes of those. An isolated server has its owner's wildcard
+//! in place of the empty string. Within a target,
 //! servers are sorted by size class (log₂ of free capacity), job count and id. An integer [`Label`]
 //! replaces the id to make comparisons cheap. The least loaded server for a weight is either the
 //! first of a higher class or the first that fits in the weight's own class.
@@ -12,7 +13,9 @@ use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::job::ServerNumber;
-use crate::model::server::{ANY_SERVER, Server, event_target, is_event_target, job_targets};
+use crate::model::server::{
+    ANY_SERVER, Server, event_target, is_event_target, job_targets, owner_target,
+};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -38,14 +41,43 @@ pub(crate) struct CapacityIndex {
     labels: SortedMap<Label, ServerNumber>,
     /// Group membership of all servers, including full ones.
     in_group: SortedSet<(Box<str>, ServerNumber)>,
-    /// The names of each server that has an event filter. They count as its groups.
-    filtered: SortedMap<ServerNumber, Vec<Box<str>>>,
+    names: SpecialNames,
     /// The indexed values of each server with free capacity.
     indexed: SortedMap<ServerNumber, IndexedServer>,
     /// Servers with free capacity, by group and under [`ANY_SERVER`].
     groups: SortedMap<Arc<str>, Group>,
     /// The weight that a head has set aside on a server (S94).
     reserved: SortedMap<ServerNumber, u32>,
+}
+
+/// The names of the servers that do not take every job that their ID and groups match.
+#[derive(Debug, Default)]
+struct SpecialNames {
+    /// The names of each server that has an event filter. They count as its groups.
+    filtered: SortedMap<ServerNumber, Vec<Box<str>>>,
+    /// The wildcard of each isolated server, which counts as a group too.
+    wildcards: SortedMap<ServerNumber, Box<str>>,
+}
+
+impl SpecialNames {
+    fn wildcard(&self, number: ServerNumber) -> &str {
+        let own = (!self.wildcards.is_empty()).then(|| self.wildcards.get(&number));
+        own.flatten().map_or(ANY_SERVER, |it| it)
+    }
+
+    /// The groups in which a server is listed while it has room.
+    fn groups<'a>(
+        &'a self,
+        number: ServerNumber,
+        server: &'a Server,
+    ) -> impl Iterator<Item = &'a str> {
+        let names = (!self.filtered.is_empty()).then(|| self.filtered.get(&number));
+        let (any, groups) = match names.flatten() {
+            Some(names) => (None, names),
+            None => (Some(self.wildcard(number)), &server.definition.groups),
+        };
+        any.into_iter().chain(groups.iter().map(|name| &**name))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -88,9 +120,11 @@ impl CapacityIndex {
         events: &[Box<str>],
     ) {
         self.undefine(number, old_groups);
+        let wildcard = self.names.wildcard(number);
         let names_of = |event| {
             server
                 .target_names()
+                .map(|name| if name == ANY_SERVER { wildcard } else { name })
                 .map(move |name| event_target(event, name))
         };
         let names = Vec::from_iter(events.iter().flat_map(|event| names_of(event)));
@@ -98,19 +132,30 @@ impl CapacityIndex {
         self.in_group
             .extend(groups.map(|group| (group.clone(), number)));
         if !names.is_empty() {
-            self.filtered.insert(number, names);
+            self.names.filtered.insert(number, names);
+        }
+    }
+
+    /// Sets or removes the owner of an isolated server. The caller must then define and reindex it.
+    pub(super) fn isolate(&mut self, number: ServerNumber, owner: Option<&str>) {
+        if let Some(old) = self.names.wildcards.remove(&number) {
+            self.in_group.remove(&(old, number));
+        }
+        if let Some(wildcard) = owner.map(owner_target) {
+            self.in_group.insert((wildcard.clone(), number));
+            self.names.wildcards.insert(number, wildcard);
         }
     }
 
     pub(crate) fn undefine(&mut self, number: ServerNumber, groups: &[Box<str>]) {
-        let names = self.filtered.remove(&number).unwrap_or_default();
+        let names = self.names.filtered.remove(&number).unwrap_or_default();
         for group in groups.iter().chain(&names) {
             self.in_group.remove(&(group.clone(), number));
         }
     }
 
     fn is_filtered(&self, number: ServerNumber) -> bool {
-        !self.filtered.is_empty() && self.filtered.get(&number).is_some()
+        !self.names.filtered.is_empty() && self.names.filtered.get(&number).is_some()
     }
 
     /// The targets that match a server.
@@ -120,7 +165,7 @@ impl CapacityIndex {
         server: &'a Server,
     ) -> impl Iterator<Item = &'a str> {
         let id = (!self.is_filtered(number)).then_some(&*server.definition.id);
-        group_names(&self.filtered, number, server).chain(id)
+        self.names.groups(number, server).chain(id)
     }
 
     /// All members of a group, whatever their filters.
@@ -138,6 +183,7 @@ impl CapacityIndex {
         job_targets(targets).flat_map(move |target| {
             let every = (target == ANY_SERVER).then(|| self.numbers.values());
             let every = every.into_iter().flatten().map(|(number, _)| *number);
+            let every = every.filter(|number| self.names.wildcard(*number) == ANY_SERVER);
             let named = self.number(target).into_iter().chain(self.members(target));
             let matches = move |number: &_| !self.is_filtered(*number) || is_event_target(target);
             every.chain(named).filter(matches)
@@ -192,7 +238,7 @@ impl CapacityIndex {
         if room == 0 {
             return;
         }
-        let groups = group_names(&self.filtered, number, server);
+        let groups = self.names.groups(number, server);
         let groups = Vec::from_iter(groups.map(|name| self.group_name(name)));
         let indexed = IndexedServer {
             label,
@@ -273,7 +319,7 @@ impl CapacityIndex {
             return false;
         };
         let same = indexed.groups.iter().map(|name| &**name);
-        if !same.eq(group_names(&self.filtered, number, server)) {
+        if !same.eq(self.names.groups(number, server)) {
             return false;
         }
         let class = room.ilog2();
@@ -313,20 +359,6 @@ impl CapacityIndex {
             self.groups.remove(name);
         }
     }
-}
-
-/// The groups in which a server is listed while it has room.
-fn group_names<'a>(
-    filtered: &'a SortedMap<ServerNumber, Vec<Box<str>>>,
-    number: ServerNumber,
-    server: &'a Server,
-) -> impl Iterator<Item = &'a str> {
-    let names = (!filtered.is_empty()).then(|| filtered.get(&number));
-    let (any, groups) = match names.flatten() {
-        Some(names) => (None, names),
-        None => (Some(ANY_SERVER), &server.definition.groups),
-    };
-    any.into_iter().chain(groups.iter().map(|name| &**name))
 }
 
 #[cfg(test)]

@@ -3,15 +3,13 @@
 //! A restricted key's tenant, priority and targets are filled in here, before the proposal, so that
 //! a dry run sees the same launch. The pool checks them again when it applies the launch.
 
-use std::collections::HashMap;
-
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::ApiKey;
-use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::limits::InvalidField;
 
 use super::hidden::hidden_items;
+use super::tenants::{Tenants, may_inherit};
 use crate::convert::rejections;
 use crate::convert::submission::NewJob;
 use crate::handlers::operation::Runner;
@@ -29,33 +27,20 @@ impl Runner<'_> {
         locate: fn(ProblemDetails, usize) -> ProblemDetails,
     ) -> Result<(), ApiError> {
         let (app, principal, visibility) = (self.app, self.principal, &self.visibility);
-        if launches
-            .iter()
-            .flatten()
-            .any(|job| job.launch.parent.is_some())
-            && !app.replica.read(|pool| inherit_tenants(pool, launches))
-        {
-            // A new leader may not have applied the workflow's launch yet.
-            self.confirmation.wait(app).await?;
-            app.replica.read(|pool| inherit_tenants(pool, launches));
+        if launches.iter().flatten().any(may_inherit) {
+            let choose = |pool: &Pool| Tenants::choose(pool, principal, launches.iter().flatten());
+            let mut tenants = app.replica.read(choose);
+            if !tenants.is_certain {
+                // A new leader may not have applied the event, or the workflow's launch, yet.
+                self.confirmation.wait(app).await?;
+                tenants = app.replica.read(choose);
+            }
+            tenants.assign(launches.iter_mut().flatten());
         }
         if let (Some(key), Some(_)) = (&principal.key, &principal.restrictions) {
             let mut parts = Vec::from_iter(launches.iter_mut().flatten().map(NewJob::parts_mut));
             app.replica
                 .read(|pool| pool.restrict_launches(key, &mut parts));
-        }
-
-        let restrictions = principal.restrictions.as_ref();
-        let may_name_any_tenant = restrictions.is_none_or(|it| it.tenants.is_none());
-        for job in launches
-            .iter_mut()
-            .flatten()
-            .filter(|job| may_name_any_tenant && job.borrows())
-        {
-            let tenant = app
-                .replica
-                .read(|pool| pool.inherited_tenant(&job.submission()));
-            job.parts_mut().1.extend(tenant.map(Attribute::Tenant));
         }
 
         let find_hidden = |pool: &Pool| hidden_items(pool, visibility, launches);
@@ -90,33 +75,6 @@ impl Runner<'_> {
         let [job] = launches;
         Ok(job?)
     }
-}
-
-/// Gives the steps that name no tenant their workflow's. Returns whether every workflow was found.
-fn inherit_tenants(pool: &Pool, launches: &mut [Result<NewJob, ProblemDetails>]) -> bool {
-    let (mut earlier, mut found_all) = (HashMap::new(), true);
-    for job in launches.iter_mut().flatten() {
-        let (launch, attributes) = job.parts_mut();
-        if let Some(parent) = &launch.parent
-            && find_attribute!(attributes, Tenant).is_none()
-        {
-            let stored = || {
-                Some(
-                    pool.launch_options(pool.job(&parent.job)?.number)
-                        .tenant
-                        .clone(),
-                )
-            };
-            let tenant = earlier.get(&parent.job).cloned().or_else(stored);
-            found_all &= tenant.is_some();
-            attributes.extend(tenant.flatten().map(Attribute::Tenant));
-        }
-        earlier.insert(
-            launch.id.clone(),
-            find_attribute!(attributes, Tenant).cloned(),
-        );
-    }
-    found_all
 }
 
 fn check_bindings(

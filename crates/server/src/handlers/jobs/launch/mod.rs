@@ -12,6 +12,7 @@ mod list;
 pub(crate) mod response;
 pub(in crate::handlers) mod single;
 mod steps;
+mod tenants;
 
 use axum::response::Response;
 use fermata_api::jobs::{LaunchBody, LaunchQuery};

@@ -255,9 +255,10 @@ impl AppState {
                 .read(|pool| full_queue::no_slot(pool, name, job.tenant.as_deref())),
             AbortReason::NoServer => self.replica.read(|pool| {
                 let spec = pool.job(&job.id)?.terms;
-                let targets = spec.targets.join(", ");
+                let targets = spec.named_targets().join(", ");
                 let event = spec.event.as_ref().filter(|_| visibility.is_all());
-                let idle = event.map(|event| reasons::idle_workers(pool, event, &spec.targets));
+                let idle =
+                    event.map(|event| reasons::idle_workers(pool, event, spec.named_targets()));
                 let of = if targets.is_empty() {
                     String::new()
                 } else {

@@ -1,0 +1,89 @@
+//! Chooses the tenant of a launch that names none (S224).
+//!
+//! That is its workflow's, else its event's, else its lender's, else that of the enclosing job. A tenant
+//! that the sender's key may not name is passed over, and the key's default comes last.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use fermata_pool::Pool;
+use fermata_pool::attribute::{Attribute, find_attribute};
+
+use crate::convert::submission::{NewJob, TenantFallback};
+use crate::protocol::principal::Principal;
+
+/// The tenant of each launch, in order.
+pub(super) struct Tenants {
+    chosen: Vec<Option<Arc<str>>>,
+    /// Whether the state has the event and the workflow of each launch that asked for them.
+    pub(super) is_certain: bool,
+}
+
+/// Whether the launch's tenant depends on more than its request.
+pub(super) fn may_inherit(job: &NewJob) -> bool {
+    match job.fallback {
+        TenantFallback::Usual => {
+            let has_source =
+                job.launch.event.is_some() || job.launch.parent.is_some() || job.borrows();
+            has_source && job.tenant().is_none()
+        }
+        TenantFallback::Enclosing => true,
+        TenantFallback::None => false,
+    }
+}
+
+impl Tenants {
+    pub(super) fn choose<'a>(
+        pool: &Pool,
+        principal: &Principal,
+        jobs: impl Iterator<Item = &'a NewJob> + Clone,
+    ) -> Self {
+        let has_steps = jobs.clone().any(|job| job.launch.parent.is_some());
+        let (mut chosen, mut is_certain) = (Vec::new(), true);
+        // A list can have a workflow and then its steps.
+        let mut earlier = HashMap::<&str, Option<Arc<str>>>::new();
+        for job in jobs {
+            let mut tenant = job.tenant().cloned();
+            if may_inherit(job) {
+                let of_workflow = job.launch.parent.as_ref().map_or(Some(None), |parent| {
+                    let stored = || {
+                        Some(
+                            pool.launch_options(pool.job(&parent.job)?.number)
+                                .tenant
+                                .clone(),
+                        )
+                    };
+                    earlier.get(&*parent.job).cloned().or_else(stored)
+                });
+                let of_event = pool.event_tenant(&job.launch);
+                is_certain &= of_workflow.is_some() && of_event.is_some();
+                let of_lender = job.borrows().then(|| pool.lender_tenant(&job.submission()));
+                let inherited = [
+                    of_event.flatten().map(Arc::from),
+                    of_lender.flatten(),
+                    tenant,
+                ];
+                let allowed = inherited
+                    .into_iter()
+                    .flatten()
+                    .find(|it| principal.may_name_tenant(it));
+                tenant = of_workflow.flatten().or(allowed);
+            }
+            if has_steps {
+                earlier.insert(&job.launch.id, tenant.clone());
+            }
+            chosen.push(tenant);
+        }
+        Self { chosen, is_certain }
+    }
+
+    pub(super) fn assign<'a>(self, jobs: impl Iterator<Item = &'a mut NewJob>) {
+        for (job, tenant) in jobs.zip(self.chosen) {
+            let (_, attributes) = job.parts_mut();
+            if find_attribute!(attributes, Tenant) != tenant.as_ref() {
+                attributes.retain(|it| !matches!(it, Attribute::Tenant(_)));
+                attributes.extend(tenant.map(Attribute::Tenant));
+            }
+        }
+    }
+}
