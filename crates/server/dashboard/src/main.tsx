@@ -11,7 +11,7 @@ import { LoadState, PageHeader } from "./components/layout";
 import { Shell } from "./components/shell";
 import { usePoll } from "./state/poll";
 import { route } from "./state/route";
-import { refreshSession, session } from "./state/session";
+import { readsAll, refreshSession, session } from "./state/session";
 import { Heartbeat } from "./state/stream";
 import { ClusterView } from "./views/cluster";
 import { EventView } from "./views/event";
@@ -71,7 +71,7 @@ function App() {
   if (!current.role || current.role === "billing" || section === "login") return <LoginView />;
   const streams = id
     ? ["overview", "pools", "quotas"]
-    : ["overview", "pools", "quotas", "jobs", current.read !== "own" && "system"];
+    : ["overview", "pools", "quotas", "jobs", readsAll(current.read) && "system"];
   return (
     <Shell>
       {(tenant || !streams.includes(section)) && <Heartbeat />}

@@ -22,9 +22,26 @@ export const scarcestRate = ({ usage }: StoredQuota) =>
 
 export const planNames = (quota: StoredQuota) => Object.keys(quota.plans ?? {});
 
-/** A plan replaces `per_tenant` as a whole. */
-export const tenantLimits = (quota: StoredQuota, plan?: string | null): Plan =>
-  (plan ? quota.plans?.[plan] : quota.per_tenant) ?? {};
+const LENGTHS = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]] as const;
+
+/** A rate as a plan's `none` names it, such as `tokens/month` or `requests/1m`. */
+function limitName({ unit = "requests", per_seconds, period }: QuotaRate) {
+  const seconds = per_seconds ?? 0;
+  const [suffix, length] = LENGTHS.find(([, length]) => seconds % length === 0) ?? LENGTHS[3];
+  return `${unit}/${period ?? `${seconds / length}${suffix}`}`;
+}
+
+/** The limits in effect. A plan follows the ordinary ones that it neither has nor lifts. */
+export function tenantLimits(quota: StoredQuota, name?: string | null): Plan {
+  const ordinary = quota.per_tenant ?? { rates: [] };
+  const plan = name ? quota.plans?.[name] : undefined;
+  if (!plan) return ordinary;
+  const { rates = [], none = [] } = plan;
+  const named = [...none, ...rates.map(limitName)];
+  const bound = (field: "max" | "queue") => plan[field] ?? (none.includes(field) ? undefined : ordinary[field]);
+  const followed = ordinary.rates?.filter((rate) => !named.includes(limitName(rate))) ?? [];
+  return { ...plan, max: bound("max"), queue: bound("queue"), rates: [...rates, ...followed] };
+}
 
 /** The shared rates, then those of each tenant, then those of the plans. */
 export const allRates = (quota: StoredQuota) => [

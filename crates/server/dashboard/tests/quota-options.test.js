@@ -67,7 +67,7 @@ pageTest(
     const { parents, plans, follow_vendor, rates } = await stored("edited");
     assert.deepEqual(
       [parents, plans.gold.max, plans.gold.weight, follow_vendor],
-      [["account"], 2, 3, true],
+      [["account"], undefined, 3, true],
     );
     assert.deepEqual(rates, [{ ...monthly(600), starts_on: 15 }]);
 
@@ -84,7 +84,7 @@ pageTest(
     );
     await visit(page, "system/audit");
     await see(page, "parents: none → account");
-    await see(page, "plans: none → gold: 2 at once, weight 3");
+    await see(page, "plans: none → gold: weight 3");
     await see(page, "follow_vendor: yes → no");
     await see(page, "from day 15");
   },

@@ -4,7 +4,7 @@ import { NewPlanDialog } from "../dialogs/new-plan";
 import { words } from "../format";
 import { useIsAdmin } from "../state/session";
 import { DialogButton } from "./dialog";
-import { count, Field, Fields, integer, type Specs } from "./form";
+import { count, Field, Fields, integer, ListField, type Specs } from "./form";
 import { Card } from "./layout";
 import { RateFields, readUnit, showUnit } from "./rate-fields";
 
@@ -13,10 +13,10 @@ const PARENTS_MAX = 4;
 const PLANS_MAX = 16;
 const UNITS_MAX = 16;
 
-const TENANT_SPECS: Specs = {
-  max: count("Max jobs", "Unlimited", "At once"),
-  queue: count("Max queued jobs", "Unlimited"),
-};
+const tenantSpecs = (placeholder: string): Specs => ({
+  max: count("Max jobs", placeholder, "At once"),
+  queue: count("Max queued jobs", placeholder),
+});
 
 export const NEW_RATE: QuotaRate = { count: 100, per_seconds: 60 };
 
@@ -29,6 +29,7 @@ function LimitsCard<T extends Limits>({
   buttons,
   value,
   onChange,
+  children,
 }: {
   title: string;
   prefix?: string;
@@ -36,6 +37,7 @@ function LimitsCard<T extends Limits>({
   buttons?: ComponentChildren;
   value: T;
   onChange: (value: T) => void;
+  children?: ComponentChildren;
 }) {
   const admin = useIsAdmin();
   const { rates = [] } = value;
@@ -64,6 +66,7 @@ function LimitsCard<T extends Limits>({
     >
       <div class="body">
         <Fields prefix={prefix} specs={specs} value={value} onChange={onChange} />
+        {children}
       </div>
       {rates.map((rate, index) => {
         const [name, path] = [`Rate ${index + 1}`, `${prefix}rates[${index}]`];
@@ -170,7 +173,7 @@ function PlansEditor({ quota, onChange }: EditorProps) {
           value={plan}
           onChange={(next) => setPlans(plans.with(index, [name, next]))}
           specs={{
-            ...TENANT_SPECS,
+            ...tenantSpecs("As other tenants"),
             weight: integer("Weight", "1", "Scales a tenant's share; 1 to 1000"),
           }}
           buttons={
@@ -178,14 +181,25 @@ function PlansEditor({ quota, onChange }: EditorProps) {
               Remove plan
             </button>
           }
-        />
+        >
+          <div class="fields">
+            <ListField
+              name={`plans.${name}.none`}
+              label="Lifted limits"
+              placeholder="None"
+              hint="Limits of each tenant that do not apply, such as max, tokens/month"
+              value={plan.none}
+              onChange={(none) => setPlans(plans.with(index, [name, { ...plan, none }]))}
+            />
+          </div>
+        </LimitsCard>
       ))}
       {admin && plans.length < PLANS_MAX && (
         <div class="actions">
           <DialogButton label="Add plan">
             <NewPlanDialog
               taken={plans.map(([name]) => name)}
-              onAdd={(name) => setPlans([...plans, [name, { ...quota.per_tenant }]])}
+              onAdd={(name) => setPlans([...plans, [name, {}]])}
             />
           </DialogButton>
           <small>A plan gives other limits to the tenants that you assign to it.</small>
@@ -219,7 +233,7 @@ export function QuotaEditor({ quota, onChange }: EditorProps) {
         prefix="per_tenant."
         value={quota.per_tenant ?? {}}
         onChange={(per_tenant) => onChange({ ...quota, per_tenant })}
-        specs={TENANT_SPECS}
+        specs={tenantSpecs("Unlimited")}
       />
       <PlansEditor quota={quota} onChange={onChange} />
       <NamesEditor

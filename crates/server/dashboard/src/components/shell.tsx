@@ -5,7 +5,7 @@ import type { Cluster } from "../api/types";
 import { words } from "../format";
 import { usePoll } from "../state/poll";
 import { route } from "../state/route";
-import { partialLogout, refreshSession, session } from "../state/session";
+import { readsAll, partialLogout, refreshSession, session } from "../state/session";
 import { resetHeartbeat } from "../state/stream";
 import { theme, toggleTheme } from "../state/theme";
 import { useEventTitleUpdates } from "../state/titles";
@@ -45,7 +45,7 @@ function Account() {
     <>
       <span class="account muted">
         {key} · {role}
-        {read === "own" && " · own work only"}
+        {!readsAll(read) && " · own work only"}
       </span>
       <button class="small" onClick={() => void logOut().catch(report)}>
         Log out

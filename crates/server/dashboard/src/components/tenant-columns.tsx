@@ -129,7 +129,6 @@ export function useTenantColumns(
                 quota={quota}
                 tenant={row.tenant}
                 plan={planNames(quota).find((name) => name === row.live?.plan)}
-                startsOn={row.live?.starts_on}
               />
             </DialogButton>
           )}

@@ -11,26 +11,19 @@ import { tenantPath } from "../state/tenants";
 /** Assigns or unassigns a tenant, and asks for its name if there is none. */
 export function AssignPlanDialog({
   quota,
-  startsOn,
   ...initial
 }: {
   quota: StoredQuota;
   tenant?: string;
   plan?: string | null;
-  startsOn?: number | null;
 }) {
   const [draft, setDraft] = useState(initial);
   const { tenant = "", plan } = draft;
   const done = plan ? `Assigned ${tenant} to ${plan}` : `Unassigned ${tenant}`;
   async function save() {
-    const path = tenantPath(quota.name, tenant);
-    const body = plan ? { plan } : { starts_on: startsOn, replace: true };
-    const prefer = { Prefer: "return=representation" };
-    // A leader on 0.4.0 responds to the removal without a body.
-    const { data } = await (plan || startsOn
-      ? request<Warned>("PUT", path, body)
-      : request<Warned | undefined>("DELETE", path, undefined, prefer));
-    if (data) showWarnings(done, data);
+    const body = plan ? { plan } : { no_plan: true };
+    const { data } = await request<Warned>("PUT", tenantPath(quota.name, tenant), body);
+    showWarnings(done, data);
   }
   const plans: Options = planNames(quota).map((name) => [name, name]);
   return (
@@ -47,9 +40,6 @@ export function AssignPlanDialog({
       <p class="muted">
         The change applies at once, also to queued jobs. Usage so far still counts.
       </p>
-      {!plan && !initial.tenant && (
-        <p class="notice warn">Unassigning also removes the tenant's own billing day.</p>
-      )}
       <Fields
         value={draft}
         onChange={setDraft}

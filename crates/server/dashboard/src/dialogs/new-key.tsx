@@ -46,7 +46,7 @@ type ListName = keyof typeof LISTS;
 type Restrictions = Partial<
   Record<ListName, string> & Record<`${ListName}_mode`, "none" | "listed">
 > & {
-  read?: "own";
+  read?: "all" | "own";
   priority_max?: number;
   unfinished_max?: number;
   backoff_max_s?: number;
@@ -159,7 +159,8 @@ function restrictionSpecs(role: string, restrictions: Restrictions): Specs {
     read: {
       label: "Reads",
       options: [
-        [undefined, "Everything"],
+        [undefined, "Its quotas and events, if it lists any"],
+["all", "Everything"],
         ["own", "Only its own work"],
       ],
     },

@@ -21,7 +21,7 @@ export function NewPlanDialog({
   return (
     <FormDialog title="Add a plan" submit="Add" onSubmit={add}>
       <p class="muted">
-        It starts as a copy of the limits of each tenant, and is saved with the quota.
+        It follows the limits of each tenant that you leave empty, and is saved with the quota.
       </p>
       <Field
         name="name"

@@ -26,7 +26,6 @@ function Consequence({ starts }: { starts?: number }) {
 export function ResetDialog({ pool }: { pool: Pool }) {
   const live = useStream(["pool"], { pool: pool.id, limit: 1 }).pool;
   const row = live ? live.row : pool;
-  // Resetting a quota's pool would also discard its calendar periods.
   const quota = row?.quota ?? pool.quota;
   if (quota) return <QuotaResetDialog name={quota} />;
   return (

@@ -17,7 +17,9 @@ export const useIsAdmin = () => session.use()?.role === "admin";
 export const useCanRetry = () => ["admin", "submitter"].includes(session.use()?.role ?? "");
 
 /** Cluster-wide counts are denied to a key that reads only its own work. */
-export const useReadsAll = () => session.use()?.read !== "own";
+export const useReadsAll = () => readsAll(session.use()?.read);
+
+export const readsAll = (read?: string) => (read ?? "all") === "all";
 
 export function useCanSetLimits() {
   const { role, limits } = session.use() ?? {};
@@ -60,6 +62,6 @@ export function useCanLaunch({ id, quota, category, limits }: EventDefinition) {
 export function ownsJob(job: Job) {
   const { role, owner, read } = session.get() ?? {};
   if (role !== "submitter") return role === "admin";
-  if (read === "own") return true;
+  if (!readsAll(read)) return true;
   return job.owner ? job.owner === owner : isBoundTo(job.event, keyOfPool(job.pool));
 }

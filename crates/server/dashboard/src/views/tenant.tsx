@@ -36,7 +36,6 @@ function Actions({ quota, usage }: { quota: StoredQuota; usage: TenantUsage }) {
             quota={owner}
             tenant={tenant}
             plan={plan ?? planNames(owner)[0]}
-            startsOn={starts_on}
           />
         </DialogButton>
       )}
