@@ -22,7 +22,12 @@ export const scarcestRate = ({ usage }: StoredQuota) =>
 
 export const planNames = (quota: StoredQuota) => Object.keys(quota.plans ?? {});
 
-const LENGTHS = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]] as const;
+const LENGTHS = [
+  ["d", 86400],
+  ["h", 3600],
+  ["m", 60],
+  ["s", 1],
+] as const;
 
 /** A rate as a plan's `none` names it, such as `tokens/month` or `requests/1m`. */
 function limitName({ unit = "requests", per_seconds, period }: QuotaRate) {
@@ -38,7 +43,8 @@ export function tenantLimits(quota: StoredQuota, name?: string | null): Plan {
   if (!plan) return ordinary;
   const { rates = [], none = [] } = plan;
   const named = [...none, ...rates.map(limitName)];
-  const bound = (field: "max" | "queue") => plan[field] ?? (none.includes(field) ? undefined : ordinary[field]);
+  const bound = (field: "max" | "queue") =>
+    plan[field] ?? (none.includes(field) ? undefined : ordinary[field]);
   const followed = ordinary.rates?.filter((rate) => !named.includes(limitName(rate))) ?? [];
   return { ...plan, max: bound("max"), queue: bound("queue"), rates: [...rates, ...followed] };
 }

@@ -1112,6 +1112,46 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/quotas/{id}/declare": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Apply the new, lower limits that code declares
+         * @description Role: submitter.
+         */
+        post: operations["declare_quota"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/quotas/{id}/define": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Replace the limits that code has declared
+         * @description Role: admin.
+         */
+        post: operations["define_quota"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/quotas/{id}/overrides": {
         parameters: {
             query?: never;
@@ -2232,7 +2272,7 @@ export interface components {
         /** @description A likely mistake in an edit that is valid. */
         EditWarning: {
             /**
-             * @description `below_usage`, `tiny_amount`, `similar_unit`, `plan_drops_limit`, `unprotected_budget`, `overridden`,
+             * @description `below_usage`, `tiny_amount`, `similar_unit`, `not_applied`, `unprotected_budget`, `overridden`,
              *     `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets`,
              *     `unknown_name`, `replaces_override`, `too_many_units` or `misses_steps`. More may follow.
              */
@@ -3036,8 +3076,7 @@ export interface components {
             /** @description Keys with the same owner share their jobs and servers (S59). Defaults to `id`. */
             owner?: string | null;
             priority_max?: components["schemas"]["Priority"] | null;
-            /** @description What the key can read. */
-            read?: components["schemas"]["ReadScope"];
+            read?: components["schemas"]["ReadScope"] | null;
             /** @description The role. */
             role: components["schemas"]["KeyRole"];
             secret?: components["schemas"]["Secret"] | null;
@@ -3132,6 +3171,11 @@ export interface components {
              *     its caller executes.
              */
             confirm?: boolean | null;
+            /**
+             * @description Like `confirm`, but only if the job starts at once. The caller confirms a start that it waited for, so
+             *     that one is refunded if the caller is gone (S221). Not with `confirm`.
+             */
+            confirm_immediate?: boolean;
             /** @description The cost of a start, by unit or window id; 1 by default (S62, S81). */
             cost?: {
                 [key: string]: number;
@@ -3177,6 +3221,8 @@ export interface components {
             lease_s?: number | null;
             /** @description Limits that replace the event's limits of the same type (S7); at most 16. */
             limits?: components["schemas"]["Limit"][];
+            /** @description Takes no tenant from the event, the workflow or the lender. Not with `tenant`. */
+            no_tenant?: boolean;
             params?: components["schemas"]["Params"] | null;
             priority?: components["schemas"]["Priority"] | null;
             /**
@@ -3198,8 +3244,16 @@ export interface components {
              *     allowed if the caller executes the job.
              */
             targets?: string[];
-            /** @description The tenant. Tenants take turns within a priority (S69), and in a quota by cost (S95). */
+            /**
+             * @description The tenant. Tenants take turns within a priority (S69), and in a quota by cost (S95).
+             *     Defaults to the event's.
+             */
             tenant?: string | null;
+            /**
+             * @description Marks `tenant` as that of the enclosing job. The event's then takes precedence, and the tenant is
+             *     ignored if the key may not name it (S224).
+             */
+            tenant_inherited?: boolean;
             workflow?: components["schemas"]["WorkflowNode"] | null;
         };
         /** @description The result of one batch item. Exactly one of `job` and `problem` is set. */
@@ -3681,16 +3735,18 @@ export interface components {
          * @enum {string}
          */
         Period: "day" | "week" | "month";
-        /** @description The limits of each tenant that is assigned to it (S132). */
+        /** @description The limits of each tenant that is assigned to it (S132). It follows those of `per_tenant` that it omits (S226). */
         Plan: {
             /**
              * Format: int64
-             * @description Maximum jobs running at once; absent if unlimited.
+             * @description Maximum jobs running at once.
              */
             max?: number | null;
+            /** @description The limits of `per_tenant` that do not apply: `max`, `queue`, or a rate such as `tokens/month` or `requests/1m`. */
+            none?: string[];
             /**
              * Format: int64
-             * @description Maximum waiting jobs and takes; absent if only the quota limits them.
+             * @description Maximum waiting jobs and takes.
              */
             queue?: number | null;
             /** @description The rates, at most 8. */
@@ -3701,8 +3757,10 @@ export interface components {
              */
             weight?: number;
         };
-        /** @description The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs `plan`, `starts_on` or both. */
+        /** @description The body of `PUT /v1/quotas/{id}/tenants/{tenant}`. It needs `plan`, `no_plan` or `starts_on`. */
         PlanAssignment: {
+            /** @description Returns the tenant to the ordinary limits, and keeps its billing day. Not with `plan`. */
+            no_plan?: boolean;
             /** @description One of the quota's plans. */
             plan?: string;
             /** @description Removes the plan or billing day that is absent here, which otherwise keeps its value. Needs format 5. */
@@ -3946,7 +4004,7 @@ export interface components {
             /** @description The quotas that its jobs and takes must also pass. It may have 4 ancestors (S131). */
             parents?: string[];
             per_tenant?: components["schemas"]["TenantLimits"] | null;
-            /** @description Up to 16 named replacements for `per_tenant` (S132). */
+            /** @description Up to 16 named variations of `per_tenant` (S132). */
             plans?: {
                 [key: string]: components["schemas"]["Plan"];
             };
@@ -3993,6 +4051,8 @@ export interface components {
             if_known?: boolean;
             /** @description The tenant. */
             tenant?: string | null;
+            /** @description Marks the tenant as that of the enclosing job, so that it is ignored if the key may not name it (S224). */
+            tenant_inherited?: boolean;
             /**
              * @description Identifies the work, in 1 to 128 bytes. `cost` is then its total by unit, which counts once and only in
              *     rates of a day or more (S162).
@@ -4131,6 +4191,8 @@ export interface components {
             priority?: components["schemas"]["Priority"] | null;
             /** @description The tenant. */
             tenant?: string | null;
+            /** @description Marks the tenant as that of the enclosing job, so that it is ignored if the key may not name it (S224). */
+            tenant_inherited?: boolean;
             /**
              * @description Makes one take for each item, which is its tenant or `null`. Not with `tenant`, `count` or a timeout.
              *     The response then also has the fields of `TakeResults` (S167).
@@ -4361,7 +4423,7 @@ export interface components {
          * @description What an API key can read.
          * @enum {string}
          */
-        ReadScope: "all" | "own";
+        ReadScope: "all" | "own" | "bound";
         /** @description One reason for a condition. */
         Reason: {
             at?: components["schemas"]["Timestamp"] | null;
@@ -4801,7 +4863,7 @@ export interface components {
             params_bytes_max?: number;
             /**
              * Format: int64
-             * @description Seconds for which finished jobs and receipts are kept and their IDs stay reserved (S47).
+             * @description Seconds for which finished jobs and receipts are kept and their IDs stay reserved (S47). A chosen ID holds for at least 20 hours (S220).
              * @default 3600
              */
             retention_s?: number;
@@ -8657,6 +8719,122 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    declare_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "max": 20,
+                 *       "rates": [
+                 *         {
+                 *           "count": 500,
+                 *           "per_seconds": 60
+                 *         },
+                 *         {
+                 *           "count": 50000000,
+                 *           "period": "month",
+                 *           "time_zone": "America/Los_Angeles",
+                 *           "unit": "tokens"
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["Quota"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Quota"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    define_quota: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example openai */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "max": 20,
+                 *       "rates": [
+                 *         {
+                 *           "count": 500,
+                 *           "per_seconds": 60
+                 *         },
+                 *         {
+                 *           "count": 50000000,
+                 *           "period": "month",
+                 *           "time_zone": "America/Los_Angeles",
+                 *           "unit": "tokens"
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["Quota"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Quota"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     list_quota_overrides: {
         parameters: {
             query?: {
@@ -10282,7 +10460,7 @@ export interface operations {
     reset_windows: {
         parameters: {
             query?: {
-                /** @description Keeps the quotas' rates of a day or longer. Needs format 6. */
+                /** @description May only be true, because a quota's rates of a day or longer are reset only by name. */
                 keep_budgets?: boolean;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
                 redirect?: boolean;

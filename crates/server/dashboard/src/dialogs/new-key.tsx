@@ -160,7 +160,7 @@ function restrictionSpecs(role: string, restrictions: Restrictions): Specs {
       label: "Reads",
       options: [
         [undefined, "Its quotas and events, if it lists any"],
-["all", "Everything"],
+        ["all", "Everything"],
         ["own", "Only its own work"],
       ],
     },

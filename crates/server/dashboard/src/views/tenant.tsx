@@ -21,7 +21,7 @@ import { spendingUnit } from "../state/spending";
 import { loadTenant } from "../state/tenants";
 
 function Actions({ quota, usage }: { quota: StoredQuota; usage: TenantUsage }) {
-  const { tenant, plan, plan_quota, starts_on, limits = [] } = usage;
+  const { tenant, plan, plan_quota, limits = [] } = usage;
   const own = limits.filter((limit) => limit.tenant);
   // Plans are often defined once, on the parent.
   const planner = plan_quota ?? (quota.plans ? quota.name : quota.parents?.[0]);
@@ -32,11 +32,7 @@ function Actions({ quota, usage }: { quota: StoredQuota; usage: TenantUsage }) {
     <>
       {owner?.plans && (
         <DialogButton label="Assign plan">
-          <AssignPlanDialog
-            quota={owner}
-            tenant={tenant}
-            plan={plan ?? planNames(owner)[0]}
-          />
+          <AssignPlanDialog quota={owner} tenant={tenant} plan={plan ?? planNames(owner)[0]} />
         </DialogButton>
       )}
       {admin && usage.queued > 0 && (
