@@ -30,7 +30,7 @@ async fn granted(node: &mut FakeNode, client: &Client) -> Permit {
         within_deadline("a permit", request(client).acquire()),
         respond(node, "/v1/jobs", 201, confirmed("active", 1))
     );
-    assert_eq!(launch["confirm"], true);
+    assert_eq!(launch["confirm_immediate"], true);
     assert_eq!(launch["quota"], "q");
     permit.expect("a permit")
 }
@@ -81,7 +81,7 @@ async fn rejected_confirm_falls_back_and_only_an_old_cluster_is_remembered() {
         let (permit, ()) = tokio::join!(request(&client).acquire(), async {
             respond(&mut node, "/v1/jobs", status, rejection).await;
             let second = respond(&mut node, "/v1/jobs", 201, job("starting", 1)).await;
-            assert_eq!(second.get("confirm"), None);
+            assert_eq!(second.get("confirm_immediate"), None);
             let active = json!({"state": "active", "attempt": 1, "cancel": false});
             respond(&mut node, "/started", 200, active).await;
         });
@@ -90,7 +90,11 @@ async fn rejected_confirm_falls_back_and_only_an_old_cluster_is_remembered() {
             request(&client).acquire(),
             respond(&mut node, "/v1/jobs", 429, problem("rate_limited", 429))
         );
-        assert_eq!(next.get("confirm").is_none(), is_remembered, "{code}");
+        assert_eq!(
+            next.get("confirm_immediate").is_none(),
+            is_remembered,
+            "{code}"
+        );
     }
 }
 

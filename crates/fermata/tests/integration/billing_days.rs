@@ -26,7 +26,7 @@ fn apply(cluster: &Cluster, text: &str) -> Outcome {
 }
 
 fn assignment(cluster: &Cluster) -> Value {
-    cluster.json(&["export"])["assignments"]["org"]["acme"].clone()
+    cluster.json(&["export", "--assignments"])["assignments"]["org"]["acme"].clone()
 }
 
 #[test]
@@ -54,7 +54,16 @@ fn assign_changes_only_what_its_flags_name() {
             "has no plan, and billing day 31",
             json!({"starts_on": 31}),
         ),
-        ("--no-plan", "no billing day of its own", Value::Null),
+        (
+            "--no-plan",
+            "has no plan, and billing day 31",
+            json!({"starts_on": 31}),
+        ),
+        (
+            "--no-plan --replace",
+            "no billing day of its own",
+            Value::Null,
+        ),
     ] {
         ok(&cluster, &format!("quota assign org acme {flags}"), text);
         assert_eq!(assignment(&cluster), stored, "{flags}");
@@ -113,21 +122,24 @@ fn masking_override_is_named_with_the_command_that_clears_it() {
 }
 
 #[test]
-fn apply_converges_to_the_assignment_in_the_file() {
+fn apply_changes_only_what_an_assignment_names() {
     let cluster = cluster();
-    let both = json!({"plan": "gold", "starts_on": 17});
-    for (value, result) in [
-        (both.clone(), "created"),
-        (json!("gold"), "updated: starts_on"),
-        (both, "updated: starts_on"),
-        (json!({"starts_on": 17}), "updated: plan"),
-        (json!("gold"), "updated: plan, starts_on"),
-        (json!({"starts_on": 3}), "updated: plan, starts_on"),
-        (Value::Null, "updated: starts_on"),
+    let gold = |day: u8| json!({"plan": "gold", "starts_on": day});
+    for (value, result, stored) in [
+        (json!("gold"), "created", json!("gold")),
+        (json!({"starts_on": 17}), "updated: starts_on", gold(17)),
+        (json!("gold"), "unchanged", gold(17)),
+        (
+            json!({"plan": null}),
+            "updated: plan",
+            json!({"starts_on": 17}),
+        ),
+        (gold(3), "updated: plan, starts_on", gold(3)),
+        (Value::Null, "updated: plan, starts_on", Value::Null),
     ] {
         let file = json!({"assignments": {"org": {"acme": value}}}).to_string();
         apply(&cluster, &file).assert_exit(0, &format!("assignment org acme {result}\n"));
-        assert_eq!(assignment(&cluster), value);
+        assert_eq!(assignment(&cluster), stored);
         apply(&cluster, &file).assert_exit(0, "assignment org acme unchanged");
     }
 }
@@ -146,20 +158,25 @@ fn billing_days_survive_export_and_apply() {
     }
     for format in ["json", "toml", "yaml"] {
         let copy = Cluster::start();
-        let text = source.run(&["export", "--format", format]).stdout;
+        let text = source
+            .run(&["export", "--assignments", "--format", format])
+            .stdout;
         let file = copy.file(&format!("all.{format}"), &text);
         for result in ["created", "unchanged"] {
             copy.run(&["apply", "-f", &file])
                 .assert_exit(0, &format!("assignment bare a {result}"));
         }
-        assert_eq!(copy.json(&["export"]), source.json(&["export"]));
+        assert_eq!(
+            copy.json(&["export", "--assignments"]),
+            source.json(&["export", "--assignments"])
+        );
     }
 }
 
 #[test]
 fn invalid_billing_days_change_nothing() {
     let cluster = cluster();
-    let before = cluster.json(&["export"]);
+    let before = cluster.json(&["export", "--assignments"]);
     for (value, error) in [
         ("{starts_on: 32}", "from 1 to 31"),
         ("{starts_on: 0}", "starts_on"),
@@ -169,7 +186,7 @@ fn invalid_billing_days_change_nothing() {
     ] {
         let file = format!("assignments: {{org: {{a: gold, b: {value}}}}}");
         apply(&cluster, &file).assert_exit(2, error);
-        assert_eq!(cluster.json(&["export"]), before);
+        assert_eq!(cluster.json(&["export", "--assignments"]), before);
     }
     run(&words("quota assign org a --starts-on 32")).assert_exit(2, "from 1 to 31");
     run(&words("quota assign org a --replace")).assert_exit(2, "--starts-on");

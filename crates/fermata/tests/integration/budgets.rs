@@ -72,10 +72,7 @@ fn dry_runs_warn_and_change_nothing() {
         "quota set org --rate microusd=800/month --dry-run",
         "allows $0.0008, but has already used $300",
     );
-    let mistaken = FILE
-        .replace("org", "new")
-        .replace("tokens=", "token=")
-        .replace("[400usd/month]", "[]");
+    let mistaken = FILE.replace("org", "new").replace("tokens=", "token=");
     let mistaken = cluster.file("mistaken.yaml", &mistaken);
     for (flag, code) in [("--dry-run", 0), ("--check", 1), ("", 0)] {
         ok(
@@ -85,8 +82,7 @@ fn dry_runs_warn_and_change_nothing() {
         );
         cluster
             .run_line(format!("apply -f {mistaken} {flag}").trim_end())
-            .assert_exit(code, "counts token, but quota \"new\" counts tokens")
-            .assert_exit(code, "its tenants are exempt");
+            .assert_exit(code, "counts token, but quota \"new\" counts tokens");
     }
     cluster
         .run_line(&format!("apply --check -f {path}"))
@@ -101,7 +97,7 @@ fn dry_runs_warn_and_change_nothing() {
 fn export_without_assignments_undoes_no_upgrade() {
     let cluster = cluster();
     let export = |line| cluster.run_line(line).assert_exit(0, "").stdout;
-    let (whole, lean) = (export("export"), export("export --no-assignments"));
+    let (whole, lean) = (export("export --assignments"), export("export"));
     ok(&cluster, "quota assign org acme --plan silver", "");
     ok(
         &cluster,

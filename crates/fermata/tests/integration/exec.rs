@@ -146,7 +146,12 @@ fn invalid_values_name_their_flag() {
             &["--key", "k", "--rate", "5/8d"],
             "'--rate <STARTS/WINDOW>'",
         ),
-        (&["--key", "k", "--rate", "5/60", "--burst", "2"], "--burst"),
+        (
+            &[
+                "--key", "k", "--rate", "5/60", "--style", "sliding", "--burst", "2",
+            ],
+            "--burst",
+        ),
         (
             &[
                 "--key", "k", "--rate", "5/60", "--style", "sliding", "--align", "utc",

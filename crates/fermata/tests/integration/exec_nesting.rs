@@ -61,14 +61,15 @@ fn nested_commands_borrow_at_any_depth() {
 }
 
 #[test]
-fn tenant_comes_from_the_nearest_permit_of_the_same_quota() {
+fn tenant_comes_from_the_nearest_permit() {
     let cluster = cluster_with(&["a --max 3", "b --max 1"]);
     let outer = "--quota a --tenant acme";
     for (levels, tenant) in [
         (&[outer, "--quota b", "--quota a"][..], json!("acme")),
         (&[outer, "--quota a --no-borrow"], json!("acme")),
         (&[outer, "--quota a --tenant x", "--quota a"], json!("x")),
-        (&[outer, "--quota b"], Value::Null),
+        (&[outer, "--quota b"], json!("acme")),
+        (&[outer, "--quota b --no-tenant"], Value::Null),
     ] {
         let job = innermost_permit(&cluster, levels);
         assert_eq!(job["tenant"], tenant, "{levels:?}");

@@ -137,7 +137,7 @@ fn retry_needs_ids_or_a_result() {
 fn dedup_key_returns_the_waiting_job() {
     let cluster = cluster();
     cluster
-        .run_line("job submit e --id first --dedup-key k --tenant acme")
+        .run_line("job submit e --id first --dedup-key k")
         .assert_exit(0, "");
     let second = cluster.run_line("job submit e --dedup-key k");
     assert_eq!(

@@ -13,7 +13,7 @@ fn counts(cluster: &Cluster) -> Vec<u64> {
 }
 
 #[test]
-fn budgets_survive_only_with_the_flag() {
+fn reset_of_all_windows_keeps_budgets() {
     let cluster = Cluster::start();
     for line in [
         "quota set llm --rate tokens=900/month --rate 9/1h --tenant-rate tokens=500/month --tenant-rate 5/1h",
@@ -26,11 +26,7 @@ fn budgets_survive_only_with_the_flag() {
     assert_eq!(counts(&cluster), before);
 
     for (line, output) in [
-        ("pool reset --all --dry-run", "5 windows would be reset"),
-        (
-            "pool reset --all --dry-run",
-            "budgets of quota llm would be reset too",
-        ),
+        ("pool reset --all --dry-run", "3 windows would be reset"),
         (
             "pool reset --all --keep-budgets --dry-run",
             "3 windows would be reset",
@@ -45,13 +41,8 @@ fn budgets_survive_only_with_the_flag() {
     }
     assert_eq!(counts(&cluster), before);
 
-    cluster.json(&words("pool reset --all --keep-budgets"));
+    cluster.json(&words("pool reset --all"));
     assert_eq!(counts(&cluster), [40, 40]);
     let audit = cluster.run_line("audit").assert_exit(0, "cap:daily");
     assert!(!audit.stdout.contains("40 of"), "{}", audit.stdout);
-    cluster.json(&words("pool reset --all"));
-    assert_eq!(counts(&cluster), [0; 0]);
-    cluster
-        .run_line("pool reset daily --keep-budgets")
-        .assert_exit(2, "--keep-budgets");
 }

@@ -194,10 +194,9 @@ fn reset_keeps_the_month_and_predicts_the_starts() {
     cluster
         .run_line("quota reset q --rate tokens/day")
         .assert_exit(4, "tokens/month");
-    for line in ["pool reset cap:q", "audit"] {
-        cluster
-            .run_line(line)
-            .assert_exit(0, "90200 of tokens/month");
+    ok(&cluster, "pool reset cap:q", "kept 90200 of tokens/month");
+    for line in ["quota reset q --rate tokens/month", "audit"] {
+        ok(&cluster, line, "90200 of tokens/month");
     }
 }
 

@@ -115,13 +115,18 @@ fn assignments_survive_export_and_apply() {
     }
     for format in ["json", "toml", "yaml"] {
         let copy = Cluster::start();
-        let text = source.run(&["export", "--format", format]).stdout;
+        let text = source
+            .run(&["export", "--assignments", "--format", format])
+            .stdout;
         let file = copy.file(&format!("all.{format}"), &text);
         for result in ["created", "unchanged"] {
             copy.run(&["apply", "-f", &file])
                 .assert_exit(0, &format!("assignment big 007 {result}"));
         }
-        assert_eq!(copy.json(&["export"]), source.json(&["export"]));
+        assert_eq!(
+            copy.json(&["export", "--assignments"]),
+            source.json(&["export", "--assignments"])
+        );
     }
     let file = source.file(
         "end.yaml",
@@ -131,7 +136,10 @@ fn assignments_survive_export_and_apply() {
         .run(&["apply", "-f", &file])
         .assert_exit(0, "assignment big new unchanged");
     let left = serde_json::json!({"007": "gold", "42": "gold", "null": "gold", "params": "gold"});
-    assert_eq!(source.json(&["export"])["assignments"]["big"], left);
+    assert_eq!(
+        source.json(&["export", "--assignments"])["assignments"]["big"],
+        left
+    );
 }
 
 #[test]
@@ -224,7 +232,7 @@ fn null_assignment_warns_only_while_it_changes_something() {
     let apply = |flags: &[&str]| cluster.run(&[&["apply", "-f", &file], flags].concat());
     for flags in [&["--dry-run"][..], &[]] {
         apply(flags)
-            .assert_exit(0, "ends the tenant's assignment")
+            .assert_exit(0, "removes the tenant's plan")
             .assert_exit(0, "needs 50 tokens");
     }
     assert_eq!(apply(&["--check"]).assert_exit(0, "unchanged").stderr, "");
@@ -283,22 +291,6 @@ fn ancestors_show_the_jobs_and_failures_of_their_descendants() {
         let page = cluster.json(&Vec::from_iter(line.split(' ')));
         assert_eq!(page["items"].as_array().unwrap().len(), jobs, "{filter}");
     }
-}
-
-#[test]
-fn plan_that_lifts_a_tenant_limit_gets_a_warning() {
-    let cluster = cluster();
-    let warnings = |flags| {
-        cluster
-            .run_line(&format!("quota set big {flags}"))
-            .assert_exit(0, "")
-            .stderr
-    };
-    let lifted = "lacks the rate requests/month";
-    assert!(warnings("--tenant-rate 9/month").contains(lifted));
-
-    assert_eq!(warnings("--queue 5"), "");
-    assert_eq!(warnings("--plan gold --tenant-rate 90/month"), "");
 }
 
 #[test]

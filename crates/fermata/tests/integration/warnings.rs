@@ -47,11 +47,7 @@ fn charges_resets_and_edits_name_their_amounts() {
         "quota charge org --cost 0usd",
         "so other work waits",
     );
-    ok(
-        &cluster,
-        "pool reset --all",
-        "were reset too: discarded 11 of requests/1h, $3 of",
-    );
+    ok(&cluster, "pool reset --all", "budgets kept");
     ok(&cluster, "quota set org --rate 800usd/month", "");
     cluster
         .run_line("audit")
@@ -59,28 +55,16 @@ fn charges_resets_and_edits_name_their_amounts() {
 }
 
 #[test]
-fn export_warns_about_assignments_and_secrets() {
+fn export_warns_about_secrets() {
     let cluster = cluster();
     ok(&cluster, "quota assign org acme --starts-on 5", "");
-    ok(&cluster, "export", "--no-assignments leaves them out");
-    silent(&cluster, "export --no-assignments");
+    silent(&cluster, "export");
     let event = cluster.file(
         "event.json",
         r#"{"id": "e", "on_start": {"url": "http://localhost/?token=a"}}"#,
     );
     cluster.run(&["apply", "-f", &event]).assert_exit(0, "");
     ok(&cluster, "export", "may be secrets");
-}
-
-#[test]
-fn duplicate_of_another_tenant_is_reported() {
-    let cluster = cluster();
-    let event = cluster.file("event.json", r#"{"id": "e", "quota": "org"}"#);
-    cluster.run(&["apply", "-f", &event]).assert_exit(0, "");
-    let line = |tenant| format!("job submit e --delay 1h --dedup-key k --tenant {tenant}");
-    silent(&cluster, &line("a"));
-    silent(&cluster, &line("a"));
-    cluster.run_line(&line("b")).assert_exit(0, "will not run");
 }
 
 #[test]

@@ -61,23 +61,12 @@ async fn join_keeps_the_backoff_of_a_retry() {
 }
 
 #[tokio::test]
-async fn join_warns_about_other_params_or_another_tenant() {
+async fn join_warns_about_other_params() {
     let node = busy().await;
     launch(&node, "a", deploy(1, false)).await;
     assert_eq!(
         launch(&node, "b", deploy(1, false)).await.get("warnings"),
         None
-    );
-    let mut of_tenant = deploy(1, false);
-    of_tenant["tenant"] = json!("acme");
-    let warnings = launch(&node, "c", of_tenant).await["warnings"].take();
-    assert_eq!(warnings.as_array().unwrap().len(), 1);
-    assert!(
-        warnings[0]
-            .as_str()
-            .unwrap()
-            .contains("tenant \"acme\" will not run"),
-        "{warnings}"
     );
 
     let other = deploy(2, false);

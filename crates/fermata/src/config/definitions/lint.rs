@@ -14,6 +14,7 @@ use super::tree::{Tree, object};
 const FIELDS_MAX: usize = 100;
 
 const UNLIMITED: &str = "means unlimited";
+const INHERITED: &str = "follows per_tenant; list it under `none` to lift it";
 const UNSET: &str = "is the same as leaving it out";
 const NO_TENANT_LIMITS: &str =
     "means that tenants have no limits of their own; indent their limits further than per_tenant";
@@ -65,10 +66,9 @@ pub(super) fn nulls_that_change_limits(definition: &Tree) -> Vec<(String, &'stat
     parts.extend(plans.map(|(name, plan)| (format!("plans.{name}."), plan)));
     parts.extend(items("", definition, "nodes"));
     for (path, part) in parts {
-        // A plan follows the ordinary limit in place of a null.
         let is_plan = path.starts_with("plans.");
         check(&path, part, &|field| {
-            of_definition(field).filter(|_| !is_plan)
+            of_definition(field).map(|effect| if is_plan { INHERITED } else { effect })
         });
         for (path, rate) in items(&path, part, "rates") {
             check(&path, rate, &|_| Some(UNSET));

@@ -135,7 +135,7 @@ fn empty_keys_that_change_a_limit_are_reported() {
         (quota("per_tenant:\n    queue:"), 0, "per_tenant.queue is null, which means unlimited"),
         (quota(&format!("rates: {rate}")), 0, " rates[0].burst is null"),
         (quota(&format!("per_tenant: {{rates: {rate}}}")), 0, "per_tenant.rates[0].burst is null"),
-        (quota("plans: {gold: {max: }}"), 0, "plans.gold.max is null, which means unlimited"),
+        (quota("plans: {gold: {max: }}"), 0, "plans.gold.max is null, which follows per_tenant"),
         (event("quota:"), 0, "quota is null"),
         (event("category:"), 0, "category is null"),
         (event("queue_timeout_s:"), 0, "queue_timeout_s is null"),

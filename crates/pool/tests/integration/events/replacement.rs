@@ -67,7 +67,7 @@ fn replacement_with_a_delay_is_a_debounce() {
 }
 
 #[test]
-fn replacement_matches_only_its_own_tenant_and_a_join_prefers_it() {
+fn replacement_and_join_match_only_their_own_tenant() {
     let mut cluster = vendor(1);
     for (id, name) in [("a1", "acme"), ("a2", "zeta"), ("a3", "zeta")] {
         cluster.apply(keyed(request(id), &[Attribute::Replace, tenant(name)]));
@@ -76,7 +76,7 @@ fn replacement_matches_only_its_own_tenant_and_a_join_prefers_it() {
         [cluster.status("a1"), cluster.status("a2")],
         [JobStatus::Queued, CANCELLED]
     );
-    for (id, name, joined) in [("a4", "zeta", "a3"), ("a5", "other", "a1")] {
+    for (id, name, joined) in [("a4", "zeta", "a3"), ("a5", "other", "a5")] {
         cluster.apply(keyed(request(id), &[tenant(name)]));
         assert_eq!(&*cluster.pool.job(id).unwrap().job.id, joined);
     }

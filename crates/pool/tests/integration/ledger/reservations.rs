@@ -62,7 +62,7 @@ fn usage_id(id: &str) -> Vec<Attribute> {
 }
 
 fn read(id: &str, total: u64) -> Command {
-    charge("other", Some("reader"), total).with(usage_id(id))
+    charge("other", None, total).with(usage_id(id))
 }
 
 impl Cluster {
@@ -233,7 +233,19 @@ fn later_usage_is_charged_once_to_the_original_quota_and_tenant() {
         let rates = cluster.budgets("llm", None);
         assert_eq!([rates[0].used, rates[1].used], [10, expected]);
     }
-    assert_eq!(cluster.spent("org", Some("reader")), 0);
+    let of_reader = charge("other", Some("reader"), 400).with(usage_id("r"));
+    assert_eq!(
+        cluster.apply(of_reader),
+        Outcome::Refused(Refusal::UsageOfOtherTenant)
+    );
+    cluster.succeed(
+        charge("other", Some("reader"), 400)
+            .with([usage_id("r"), vec![Attribute::IfKnown]].concat()),
+    );
+    assert_eq!(
+        (cluster.counts(), cluster.spent("org", Some("reader"))),
+        ([400; 3], 0)
+    );
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn budget_that_replaces_another_inherits_whether_it_was_reset() {
         (vec![vec![weekly(), month()]], &[0, 900]),
         (vec![vec![daily()], vec![month()]], &[0]),
         (vec![vec![daily()], vec![], vec![month()]], &[0]),
-        (vec![vec![month()], vec![daily()]], &[900]),
+        (vec![vec![month()], vec![daily()]], &[0]),
         (vec![vec![month()], vec![daily(), month()]], &[0, 900]),
         (vec![vec![daily(), weekly(), month()]], &[0, 900, 900]),
     ] {
@@ -69,13 +69,14 @@ fn reset_of_all_tenants_follows_each_to_its_next_plan() {
         cluster.succeed(charge("llm", Some(tenant), 900));
     }
     cluster.succeed(reset("llm", None, &monthly(1)));
+    assert_eq!(cluster.spent("llm", Some("kept")), 900);
     for plans in [[Some("weekly"), None], [None, Some("weekly")]] {
         cluster.succeed(assign("llm", "reset", plans[0], None));
         cluster.succeed(assign("llm", "kept", plans[1], None));
         cluster.restart();
         assert_eq!(
             ["reset", "kept"].map(|it| cluster.spent("llm", Some(it))),
-            [0, 900]
+            [0, 0]
         );
     }
 }

@@ -50,7 +50,10 @@ pub(super) async fn check(node: &Node, key: &str, mut launch: Value, denied: Opt
 async fn an_event_binding_covers_ad_hoc_jobs_workflows_and_ids() {
     let node = with_events().await;
     let key = node
-        .create_key("k", json!({"role": "submitter", "events": ["a", "flow"]}))
+        .create_key(
+            "k",
+            json!({"role": "submitter", "read": "all", "events": ["a", "flow"]}),
+        )
         .await;
     node.expect(
         201,
@@ -104,7 +107,8 @@ async fn an_event_binding_covers_ad_hoc_jobs_workflows_and_ids() {
 #[tokio::test]
 async fn a_capacity_binding_covers_every_key_that_limits_name() {
     let node = with_events().await;
-    let body = json!({"role": "submitter", "limits": true, "capacity_keys": ["ours"]});
+    let body =
+        json!({"role": "submitter", "read": "all", "limits": true, "capacity_keys": ["ours"]});
     let key = node.create_key("k", body).await;
     let mut disabled = cap("ours");
     disabled["enabled"] = json!(false);

@@ -19,7 +19,7 @@ async fn foreign_origins_are_rejected_with_authentication_off() {
         (&node.url, 200),
         (&node.url.replace("127.0.0.1", "localhost"), 200),
     ] {
-        let headers = [("origin", origin), ("host", "other.example")];
+        let headers = [("origin", origin), ("host", "ops.example")];
         let response = node
             .send(Method::POST, "/v1/servers/s/drain", &headers, "")
             .await;

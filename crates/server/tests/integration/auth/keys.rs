@@ -82,7 +82,7 @@ async fn an_invalid_key_is_rejected_with_its_field() {
         ("secret", json!("short")),
         ("secret", json!(taken)),
     ] {
-        let mut body = json!({"id": "k", "role": "viewer"});
+        let mut body = json!({"id": "k", "role": "viewer", "read": "all"});
         body[field] = value;
         assert_eq!(
             node.expect(400, ROOT, "POST /v1/keys", body).await["field"],

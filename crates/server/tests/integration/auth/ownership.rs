@@ -108,7 +108,10 @@ async fn a_worker_cannot_enable_a_disabled_server() {
 async fn a_job_launched_without_a_key_belongs_to_the_keys_that_cover_it() {
     let node = Node::configured(1, Start::Bootstrap, options(AuthMode::Optional)).await;
     let bound = node
-        .create_key("b", json!({"role": "submitter", "events": ["e"]}))
+        .create_key(
+            "b",
+            json!({"role": "submitter", "read": "all", "events": ["e"]}),
+        )
         .await;
     let unbound = node.create_key("u", json!({"role": "submitter"})).await;
     node.expect(

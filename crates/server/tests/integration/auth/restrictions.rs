@@ -65,7 +65,7 @@ async fn restrictions_are_validated_listed_and_audited() {
     for (role, field, value) in [
         ("admin", "read", json!("own")),
         ("viewer", "read", json!("mine")),
-        ("viewer", "events", json!(["e"])),
+        ("admin", "events", json!(["e"])),
         ("worker", "targets", json!([])),
         ("submitter", "targets", json!(vec!["t"; 33])),
         ("submitter", "groups", json!([])),
@@ -113,7 +113,7 @@ async fn own_limits_cannot_leave_an_overridden_pool() {
         json!({"type": "workflow", "nodes": nodes}),
     )
     .await;
-    let bindings = json!({"limits": true, "capacity_keys": ["ours", "spare"], "events": ["flow"]});
+    let bindings = json!({"read": "all", "limits": true, "capacity_keys": ["ours", "spare"], "events": ["flow"]});
     let bound = submitter(&node, "bound", bindings).await;
     let unbound = submitter(&node, "unbound", json!({"limits": true})).await;
     node.expect(201, &bound, LAUNCH, json!({"id": "w", "event": "flow"}))
@@ -511,7 +511,7 @@ async fn a_key_with_a_backoff_limit_backs_off_only_its_quotas() {
 async fn a_malformed_restriction_gets_its_field_and_what_is_allowed() {
     let node = secured().await;
     for (field, value, allowed) in [
-        ("read", json!(5), "`all` or `own`"),
+        ("read", json!(5), "`all`, `bound` or `own`"),
         ("unfinished_max", json!(-1), "from 1 to 10000000"),
         ("backoff_max_s", json!(-1), "from 0 to 2764800"),
         ("targets", json!("x"), "at most 32"),

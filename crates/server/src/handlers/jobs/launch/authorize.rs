@@ -49,7 +49,9 @@ impl Runner<'_> {
             self.confirmation.wait(app).await?;
             let refusals = app.replica.read(find_hidden);
             for (position, refusal) in refusals {
-                launches[position] = Err(locate(rejections::refusal(refusal), position));
+                let mut problem = rejections::refusal(refusal);
+                problem.detail.push_str(", or this key may not see it");
+                launches[position] = Err(locate(problem, position));
             }
         }
 

@@ -263,8 +263,13 @@ async fn a_worker_sees_another_owners_job_only_while_it_runs_it() {
             .await
     };
     poll(json!({})).await;
-    node.expect(201, ROOT, "POST /v1/jobs", json!({"id": "j"}))
-        .await;
+    node.expect(
+        201,
+        ROOT,
+        "POST /v1/jobs",
+        json!({"id": "j", "targets": ["w1"]}),
+    )
+    .await;
     assert_eq!(poll(json!({})).await["launches"][0]["job"], "j");
     let attempts = json!([{"job": "j", "attempt": 1}]);
     let response = poll(json!({"holds": attempts, "started": attempts})).await;

@@ -22,7 +22,7 @@ async fn check_predicts_the_warnings_of_an_edit() {
         (json!({"units": ["gb", "mb", "tier1", "tier2"]}), &[]),
         (
             json!({"per_tenant": {"max": 1}, "plans": {"free": {}}}),
-            &["plan_drops_limit"],
+            &[],
         ),
     ] {
         quota["parents"] = json!(["org"]);
