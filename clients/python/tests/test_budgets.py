@@ -3,7 +3,7 @@
 import httpx2
 import pytest
 
-from fermata_client import ApiError, Fermata, _costs, _declared
+from fermata_client import ApiError, Fermata, _costs
 
 PRICES = {"*": {"input": 2}}
 
@@ -47,11 +47,6 @@ def test_credit_ignores_the_contexts_tenant(node):
     with Fermata() as fermata, fermata.context(tenant="acme"):
         fermata.quota("q").credit("5/day")
     assert node.bodies("credits") == [{"rates": [{"unit": "requests", "count": 5, "period": "day"}]}]
-
-
-def test_declared_units_are_compared():
-    assert not _declared._differences({"units": ["b", "a"]}, {"units": ["a", "b"]})
-    assert _declared._differences({"units": ["a"]}, {}) == ["units"]
 
 
 def test_units_without_a_rate_are_sent(node, quota):

@@ -68,7 +68,7 @@ def test_definition_uses_the_rate_syntax_of_the_cli(node):
     rates = ["tokens=90000/1m30s,burst=20", "5/month,time_zone=Europe/Berlin", {"count": 1, "per_seconds": 2}]
     Fermata().define_quota("a/..", max=5, queue=None, rate=rates, per_tenant={"rate": "3/60"})
     ((request, body),) = node.requests
-    assert request.url.raw_path == b"/v1/quotas/a%2F%2E%2E"
+    assert request.url.raw_path == b"/v1/quotas/a%2F%2E%2E/define"
     assert body == {
         "max": 5,
         "rates": [

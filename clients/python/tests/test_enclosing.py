@@ -46,14 +46,14 @@ def test_opting_out_hides_the_levels(node, under):
     assert loans(node) == [(None, None), (outer.id, None), (None, None)]
 
 
-def test_tenant_comes_from_the_level_of_the_same_quota(node, under):
+def test_tenant_comes_from_the_level_of_the_same_quota_or_else_from_the_job(node, under):
     with under(PERMIT, JOB | {"lender": None}) as fermata:
         quota = fermata.quota("q")
         quota.acquire(borrow=False).release()
         fermata.quota("r").acquire().release()
         with quota.permit(tenant="own"):
             quota.acquire().release()
-    assert [body.get("tenant") for body in node.bodies("jobs")] == ["acme", None, "own", "own"]
+    assert [body.get("tenant") for body in node.bodies("jobs")] == ["acme", "acme", "own", "own"]
 
 
 @pytest.mark.parametrize(

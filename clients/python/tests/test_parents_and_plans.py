@@ -4,7 +4,7 @@ import httpx2
 import pytest
 from conftest import metered
 
-from fermata_client import Fermata, _client, _declared, _definitions
+from fermata_client import Fermata, _client, _definitions
 
 URL = "http://vendor.invalid/v1/responses"
 HEADERS = {"X-RateLimit-Limit-Minute": "60", "Retry-After": "0"}
@@ -45,9 +45,9 @@ def test_limits_are_reported_only_for_a_shared_account(node, quota, tenant_accou
     assert [body.get("vendor") for body in reports] == [None if tenant_accounts else READINGS] * 3
 
 
-def test_unused_fields_are_not_sent(node):
+def test_only_named_fields_are_sent(node):
     Fermata().define_quota("q", parents=[], units=[], plans={}, follow_vendor=False)
-    assert node.bodies("quotas/q") == [{}]
+    assert node.bodies("define") == [{"parents": [], "units": [], "plans": {}, "follow_vendor": False}]
 
 
 @pytest.mark.parametrize(
@@ -58,14 +58,23 @@ def test_invalid_field_is_named(field, value):
         Fermata().quota("q", **{field: value})
 
 
-def test_declared_fields_are_compared():
-    declared = {"follow_vendor": True, "parents": ["a", "b"], "plans": {"gold": {"weight": 1}}}
-    assert not _declared._differences(declared, declared | {"parents": ["b", "a"], "plans": {"gold": {}}})
-    assert _declared._differences(declared, {"plans": {"gold": {"weight": 2}}}) == list(declared)
+def test_plan_lifts_limits_with_none(node):
+    gold = {"max": "none", "queue": "none", "rate": ["tokens=none/month", "none/1m", "5/s"]}
+    Fermata().define_quota("q", plans={"gold": gold, "free": {"max": 1}})
+    none = ["max", "queue", "tokens/month", "requests/60s"]
+    rates = [{"unit": "requests", "count": 5, "per_seconds": 1}]
+    assert node.bodies("define") == [{"plans": {"gold": {"rates": rates, "none": none}, "free": {"max": 1}}}]
+    with pytest.raises(ValueError, match="rate"):
+        Fermata().quota("q", rate="none/1m")
+    with pytest.raises(TypeError, match="max"):
+        Fermata().quota("q", per_tenant={"max": "none"})
 
 
 def test_new_test_node_gets_parents_first(node):
     _client.define_quotas(
         "http://node.invalid", {"q": {"parents": ["org"]}, "org": {}, "x": {"parents": ["y"]}}
     )
-    assert [request.url.path for request, _ in node.requests] == ["/v1/quotas/org", "/v1/quotas/q"]
+    assert [request.url.path for request, _ in node.requests] == [
+        "/v1/quotas/org/define",
+        "/v1/quotas/q/define",
+    ]

@@ -1,10 +1,10 @@
-"""The quota, tenant and price of each request, and quotas that the code declares."""
+"""The quota, tenant and price of each request."""
 
 import httpx2
 import pytest
 from conftest import metered, wait_for
 
-from fermata_client import ApiError, Fermata
+from fermata_client import Fermata
 
 URL = "http://vendor.invalid/v1/messages"
 
@@ -89,41 +89,3 @@ def test_wait_that_outlasts_the_timeout_fails_early(node, fermata):
     assert response.status_code == 429 and "tokens/month" in response.text
     assert 86400 < int(response.headers["retry-after"]) <= 87000
     wait_for(lambda: node.count("aborted") == 1)
-
-
-@pytest.mark.parametrize("use", ["take", "try_take", "charge", "get", "acquire"])
-@pytest.mark.parametrize("status", [200, 412])
-def test_declared_quota_is_created_on_first_use(node, fermata, use, status):
-    def puts():
-        return [body for request, body in node.requests if request.method == "PUT"]
-
-    def intercept(request, _):
-        if request.method == "PUT":
-            return httpx2.Response(status, json={"detail": "exists"})
-        return not puts() and httpx2.Response(404, json={"code": "unknown_pool"})
-
-    node.intercept, quota = intercept, fermata.quota("q", max=5)
-    assert not node.requests
-    getattr(quota, use)()
-    assert puts() == [{"max": 5, "revision": 0}]
-
-
-def test_key_that_cannot_create_a_quota_gets_the_reason(node, fermata):
-    missing, forbidden = (
-        httpx2.Response(404, json={"code": "unknown_pool"}),
-        httpx2.Response(403, json={"detail": "not an admin"}),
-    )
-    node.intercept = lambda request, _: forbidden if request.method == "PUT" else missing
-    with pytest.raises(ApiError, match="does not exist, and cannot be created"):
-        fermata.quota("q", max=5).take()
-
-
-@pytest.mark.parametrize(("rate", "warnings"), [("100/1m", 0), ("200/1m", 1)])
-def test_stored_quota_is_kept_and_a_difference_logged_once(node, caplog, rate, warnings):
-    stored = {"unit": "requests", "count": 100, "per_seconds": 60, "style": "sliding"}
-    node.definition = {"max": 5, "queue": 10_000, "rates": [stored]}
-    with Fermata() as fermata:
-        for _ in range(3):
-            fermata.quota("q", max=5, rate=rate).take()
-    assert ["a different rate" in message for message in caplog.messages] == [True] * warnings
-    assert sorted(request.method for request, _ in node.requests) == ["GET"] + ["POST"] * 3

@@ -3,7 +3,6 @@
 import copy
 import pickle
 
-import httpx2
 import pytest
 
 from fermata_client import AsyncFermata, Fermata
@@ -32,14 +31,10 @@ def test_tasks_of_a_pool_share_one_client():
 
 
 def test_declared_quota_and_arguments_are_kept(node):
-    missing = httpx2.Response(404, json={"code": "unknown_pool"})
-    node.intercept = lambda request, _: (
-        not any(it.method == "PUT" for it, _ in node.requests) and request.method != "PUT" and missing
-    )
     client = Fermata("n1.invalid", fail_open=True, unavailable_timeout=7)
     quota = received(client, client.quota("q", max=2))
     quota.take()
-    assert {"max": 2, "revision": 0} in node.bodies("quotas/q")
+    assert node.bodies("q/declare") == [{"max": 2}]
     config = quota._cluster.config
     assert (config.urls, config.fail_open, config.unavailable_timeout) == (
         ["http://n1.invalid:7400"],

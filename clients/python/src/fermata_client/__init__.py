@@ -6,6 +6,7 @@ from ._errors import ApiError, FermataError, JobStopped, LeaseLost, QueueFull, Q
 from ._fencing import FencingToken
 from ._inline_limits import InlineLimit, JobLimit, QueueLimit, RateLimit, RetryLimit, TimeLimit
 from ._job import AsyncJob, Job, WorkflowStep
+from ._options import NO_TENANT
 from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
 from ._running_job import RunningJob
@@ -16,6 +17,7 @@ from ._worker import AsyncWorker, Worker
 from .presets import Preset
 
 __all__ = [
+    "NO_TENANT",
     "ApiError",
     "AsyncFermata",
     "AsyncJob",

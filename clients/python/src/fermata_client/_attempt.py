@@ -4,7 +4,6 @@ import asyncio
 import math
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from contextvars import ContextVar
 from typing import Any, TypeVar
 
 from ._errors import JobStopped
@@ -22,6 +21,7 @@ class Attempt:
         self.usable_until: Callable[[], float] = lambda: math.inf
         """When the handler must stop unless the lease is renewed. A job in a unit test has no lease."""
         self.stop_reason: str | None = None
+        self.has_ended = False
         self.is_interrupted = False
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
         self.on_stop: set[Callable[[], object]] = set()
@@ -34,6 +34,10 @@ class Attempt:
             self.stop_reason = reason
             for listener in list(self.on_stop):
                 listener()
+
+    def end(self) -> None:
+        """A task that outlives the handler does not depend on the worker's lease."""
+        self.has_ended, self.usable_until = True, lambda: math.inf
 
     def check(self) -> None:
         # After a pause of the process, the handler may run before the background loop does.
@@ -56,6 +60,3 @@ class Attempt:
         finally:
             self.on_stop.discard(task.cancel)
             wait.close()
-
-
-current: ContextVar[Attempt | None] = ContextVar("fermata_attempt", default=None)

@@ -42,7 +42,7 @@ def clear_credits(quota: str, rate: str | Sequence[str], tenant: str | None) -> 
 def assign(quota: str, tenant: str, plan: str | None, starts_on: int | None, replace: bool) -> Call:
     body = present(plan=_text("plan", plan))
     if plan == "":
-        raise ValueError("plan: expected the name of a plan, got ''; unassign() removes a plan")
+        raise ValueError("plan: expected the name of a plan, got ''; unassign_plan() removes a plan")
     if starts_on is not None:
         body["starts_on"] = integer("starts_on", starts_on)
         if not 1 <= starts_on <= 31:
@@ -52,6 +52,10 @@ def assign(quota: str, tenant: str, plan: str | None, starts_on: int | None, rep
     if boolean("replace", replace):
         body["replace"] = True
     return Call("PUT", tenant_path(quota, tenant), body)
+
+
+def unassign_plan(quota: str, tenant: str) -> Call:
+    return Call("PUT", tenant_path(quota, tenant), {"no_plan": True})
 
 
 def usage(quota: str, month: str, by: str | None) -> Call:

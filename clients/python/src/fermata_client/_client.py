@@ -14,9 +14,9 @@ from ._cluster import Cluster
 from ._config import Config, FilePath
 from ._job import AsyncJob, Job, SubmitOptions
 from ._limiter import Limiter, QuotaChoice
-from ._options import HttpOptions, boolean, integer
+from ._options import HttpOptions, Tenant, boolean, integer
 from ._quota import AsyncQuota, Quota
-from ._rates import Rates, parse_rates
+from ._rates import Rates, lifted_rate, listed, parse_rates
 from ._strict import check_names, strict
 from ._transport import AsyncTransport, Transport
 from ._worker import AsyncHandler, AsyncWorker, Handler, Worker
@@ -41,7 +41,7 @@ class Definition(TypedDict, total=False):
     parents: str | Sequence[str] | None
     """The names of quotas that all work of this one must also pass."""
     plans: Mapping[str, Mapping[str, Any]] | None
-    """Named replacements for `per_tenant`, which may also have a `weight`."""
+    """Named changes to `per_tenant`, which may also have a `weight`. `"none"` lifts a limit."""
     follow_vendor: bool | None
     """Whether reports of the vendor's limits may lower the rates for a while."""
     units: str | Sequence[str] | None
@@ -64,24 +64,21 @@ def _limits(definition: Mapping[str, Any]) -> Json:
     if "rate" in body or "rates" in body:
         body["rates"] = parse_rates(body.pop("rate", [])) + parse_rates(body.get("rates", []))
     if "per_tenant" in body:
-        body["per_tenant"] = _tenant_limits("per_tenant", body["per_tenant"])
-    # Older nodes reject these fields, so they are sent only when used.
-    if parents := _names("parents", body.pop("parents", []), "quotas"):
-        body["parents"] = parents
-    if units := _names("units", body.pop("units", []), "units"):
-        body["units"] = units
-    if plans := _plans(body.pop("plans", {})):
-        body["plans"] = plans
-    if boolean("follow_vendor", body.pop("follow_vendor", False)):
-        body["follow_vendor"] = True
+        body["per_tenant"] = _limits(_tenant_limits("per_tenant", body["per_tenant"]))
+    for name, kind in (("parents", "quotas"), ("units", "units")):
+        if name in body:
+            body[name] = _names(name, body[name], kind)
+    if "plans" in body:
+        body["plans"] = _plans(body["plans"])
+    boolean("follow_vendor", body.get("follow_vendor", False))
     return body
 
 
-def _tenant_limits(field: str, limits: object, *other_names: str) -> Json:
+def _tenant_limits(field: str, limits: object, *other_names: str) -> Mapping[str, Any]:
     if not isinstance(limits, Mapping):
         raise TypeError(f'{field}: expected a mapping such as {{"max": 2}}, got {limits!r}')
     check_names(field, limits, ("max", "queue", "rate", "rates", *other_names))
-    return _limits(limits)
+    return limits
 
 
 def _names(field: str, value: object, kind: str) -> list[str]:
@@ -94,7 +91,29 @@ def _names(field: str, value: object, kind: str) -> list[str]:
 def _plans(plans: object) -> Json:
     if not isinstance(plans, Mapping):
         raise TypeError(f'plans: expected a mapping such as {{"gold": {{"max": 10}}}}, got {plans!r}')
-    return {name: _tenant_limits(f"plans[{name!r}]", plan, "weight") for name, plan in plans.items()}
+    return {name: _plan(f"plans[{name!r}]", plan) for name, plan in plans.items()}
+
+
+def _plan(field: str, options: object) -> Json:
+    plan = present(**_tenant_limits(field, options, "weight", "none"))
+    lifted = _names(f"{field}['none']", plan.pop("none", []), "limits")
+    for name in ("max", "queue"):
+        if plan.get(name) == "none":
+            lifted.append(name)
+            del plan[name]
+    if "rate" in plan:
+        rates = listed(plan["rate"])
+        lifted += filter(None, map(lifted_rate, rates))
+        plan["rate"] = [rate for rate in rates if not lifted_rate(rate)]
+    return _limits(plan) | present(none=lifted or None)
+
+
+def _definition_call(name: str, body: Json) -> Call:
+    # With a revision, it is a stored quota that was read and edited. That has an admin's limits too, which
+    # must not count as the code's.
+    if "revision" in body:
+        return Call("PUT", path("quotas", name), body)
+    return Call("POST", path("quotas", name, "define"), body)
 
 
 @strict
@@ -125,22 +144,21 @@ class _Client:
         config = Config(url, api_key, api_key_file, ca_cert, fail_open, unavailable_timeout, environment)
         self._cluster = Cluster(config, is_routable=url is None)
 
-    def context(
-        self, *, tenant: str | None = None, priority: int | None = None
-    ) -> AbstractContextManager[None]:
+    def context(self, *, tenant: Tenant = None, priority: int | None = None) -> AbstractContextManager[None]:
         """Sets the defaults of every call in a `with` block, including those of wrapped HTTP clients."""
         return _options.context(tenant, priority)
 
     def _declare(self, name: str, definition: Definition) -> None:
         if definition:
-            self._cluster.declared[name] = _limits(definition)
+            self._cluster.declared.add(name, _limits(definition))
 
     async def _define(self, name: str, definition: StoredDefinition) -> None:
         body = _limits(definition)
-        stored = await self._cluster.send(Call("PUT", path("quotas", name), body))
+        stored = await self._cluster.send(_definition_call(name, body))
+        self._cluster.declared.supersede(name, self._cluster.sender.epoch)
         _declared.log_warnings(self._cluster, name, stored)
         if self._cluster.test_node and (router := _testing.router()):
-            router.remember(name, body)
+            router.remember(name, present(**body | {"revision": None}))
 
 
 @strict
@@ -148,7 +166,7 @@ class Fermata(_Client):
     """A client for one cluster. It can be shared between threads, and survives a fork."""
 
     def quota(self, name: str, **definition: Unpack[Definition]) -> Quota:
-        """Names a quota, without a request. With limits, its first use creates it if it is missing."""
+        """Names a quota, without a request. With limits, its first use creates it or lowers it to them."""
         self._declare(name, definition)
         return Quota(self._cluster, name)
 
@@ -170,7 +188,7 @@ class Fermata(_Client):
         return _sdk_clients.Client(self.transport(preset, quota=quota, **options))
 
     def define_quota(self, name: str, **definition: Unpack[StoredDefinition]) -> Quota:
-        """Creates or replaces a quota. This needs an admin key."""
+        """Sets these limits, and removes those that code has set and now omits. This needs an admin key."""
         self._cluster.run(self._define(name, definition))
         return self.quota(name)
 
@@ -203,7 +221,7 @@ class AsyncFermata(_Client):
     """An asyncio client for one cluster. It can be shared between event loops, and survives a fork."""
 
     def quota(self, name: str, **definition: Unpack[Definition]) -> AsyncQuota:
-        """Names a quota, without a request. With limits, its first use creates it if it is missing."""
+        """Names a quota, without a request. With limits, its first use creates it or lowers it to them."""
         self._declare(name, definition)
         return AsyncQuota(self._cluster, name)
 
@@ -225,7 +243,7 @@ class AsyncFermata(_Client):
         return _sdk_clients.AsyncClient(self.transport(preset, quota=quota, **options))
 
     async def define_quota(self, name: str, **definition: Unpack[StoredDefinition]) -> AsyncQuota:
-        """Creates or replaces a quota. This needs an admin key."""
+        """Sets these limits, and removes those that code has set and now omits. This needs an admin key."""
         await self._cluster.arun(self._define(name, definition))
         return self.quota(name)
 
@@ -268,7 +286,5 @@ def define_quotas(url: str, bodies: Mapping[str, Json]) -> None:
     with node_client(url) as client:
         while ready := [name for name in pending if defined.issuperset(pending[name].get("parents", []))]:
             for name in ready:
-                client._cluster.run(
-                    client._cluster.send(Call("PUT", path("quotas", name), pending.pop(name)))
-                )
+                client._cluster.run(client._cluster.send(_definition_call(name, pending.pop(name))))
             defined.update(ready)

@@ -8,9 +8,10 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import Any, TypeVar
 
-from . import _attempt, _green, _testing
+from . import _green, _origin, _testing
 from ._call import Call, Json
 from ._config import Config, Portable
+from ._declared import Declarations
 from ._errors import FermataError, QueueFull, QuotaTimeout, Unavailable
 from ._lending import process_lenders
 from ._line import Line
@@ -38,13 +39,13 @@ class Cluster:
         self.test_node: tuple[int, str] | None = None
         self.is_fixture_client = False
         self.is_closed = False
-        self.declared: dict[str, Json] = {}
+        self.declared = Declarations()
         self.reset()
         _clusters.add(self)
         _by_id[self.id] = self
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _unpickle, (self.id, self.config.portable, self._is_routable, dict(self.declared))
+        return _unpickle, (self.id, self.config.portable, self._is_routable, self.declared.latest())
 
     def __deepcopy__(self, _: object) -> "Cluster":
         return self
@@ -60,7 +61,7 @@ class Cluster:
         self.releases: set[Callable[[], object]] = set()
         self.definitions: dict[str, tuple[float, Json]] = {}
         self.refreshes: dict[str, asyncio.Task[None]] = {}
-        self.compared: set[str] = set()
+        self.declared.reset()
         self._warnings: set[str] = set()
         self._muted_until: dict[tuple[str, str], float] = {}
         self._operations: dict[Caller, asyncio.Task[None]] = {}
@@ -84,7 +85,7 @@ class Cluster:
 
     def wait(self, operation: Coroutine[Any, Any, T]) -> T:
         """Like `run`, for an operation that may wait long. In a handler, it ends when the job must stop."""
-        attempt = _attempt.current.get()
+        attempt = _origin.current().attempt
         return self.run(attempt.interruptible(operation) if attempt else operation)
 
     async def arun(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
@@ -107,8 +108,8 @@ class Cluster:
             return False
         if self.sender.direct.route is None or self.is_closed or self._cleanups or loop().has_posts():
             return False
-        is_compared = quota not in self.declared or quota in self.compared
-        return is_compared and not (self._is_routable and _testing.router()) and not _green.is_patched()
+        is_declared = self.declared.is_stored(quota, self.sender.epoch)
+        return is_declared and not (self._is_routable and _testing.router()) and not _green.is_patched()
 
     async def send(self, call: Call) -> Json:
         """Chooses the sender only once it runs, which is after `_route`."""
@@ -137,7 +138,7 @@ class Cluster:
         self.take_lists = TakeLists(self.sender)
         self.process_lenders = process_lenders(self.config)
         self.definitions.clear()
-        self.compared.clear()
+        self.declared.reset()
         self._warnings.clear()
         self._muted_until.clear()
 
@@ -248,7 +249,7 @@ class Cluster:
 
     async def close(self) -> None:
         """Ends all waits, releases all permits and closes the connections."""
-        operations = [*self._operations.values(), *self.refreshes.values()]
+        operations = [*self._operations.values(), *self.refreshes.values(), *self.declared.tasks()]
         for operation in operations:
             loop().call_soon(operation.cancel)
         self.long_waits.close()
@@ -277,7 +278,8 @@ def _unpickle(id: bytes, config: Portable, is_routable: bool, declared: dict[str
         cluster = Cluster(config.load(), is_routable, id)
         _received.append(cluster)
     for quota, limits in declared.items():
-        cluster.declared.setdefault(quota, limits)
+        if quota not in cluster.declared:
+            cluster.declared.add(quota, limits)
     return cluster
 
 

@@ -37,9 +37,18 @@ class Completion:
         return job
 
     async def _charge(self, charge: Charge) -> None:
-        body = vars(charge) | present(tenant=self._spec.get("tenant"))
+        spec, url = self._spec, path("quotas", self._spec["quota"], "charge")
+        body = vars(charge) | present(
+            tenant=spec.get("tenant"), tenant_inherited=spec.get("tenant_inherited")
+        )
         try:
-            await self._send(path("quotas", self._spec["quota"], "charge"), body)
+            try:
+                await self._send(url, body)
+            except ApiError as error:
+                if error.code != "id_conflict" or charge.if_known:
+                    raise
+                # Another tenant started the work, and pays for it.
+                await self._send(url, body | {"if_known": True})
         except FermataError as error:
             log.warning("cannot charge a batch or background call until it is read again: %s", error)
 

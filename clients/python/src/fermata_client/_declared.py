@@ -1,91 +1,160 @@
-"""Quotas that the code declares: created if they are missing, and never overwritten."""
+"""Sends the limits that the code declares to the cluster, before their quota is used."""
 
-from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+import asyncio
+import copy
+import math
+from collections.abc import Callable, Coroutine, Iterator
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._call import Call, Json, error_of, path
-from ._cluster import Cluster
-from ._errors import ApiError, FermataError
+from ._call import RESPONSE_TIMEOUT_S, Call, Json, path
+from ._errors import ApiError, FermataError, Unavailable
+from ._retries import FAILOVER_S
+from ._runtime import now, spawn
+
+if TYPE_CHECKING:
+    from ._cluster import Cluster
 
 T = TypeVar("T")
+Use = Callable[[], Coroutine[Any, Any, T]]
+
+# How long uses fail with a rejection before the declaration is sent again.
+REJECTION_S = 2
+# How many of a quota's declarations are remembered. Sending one again changes nothing.
+KNOWN_MAX = 100
+
+
+@dataclass(slots=True)
+class _Quota:
+    latest: Json
+    known: set[str] = field(default_factory=set)
+    """The `repr` of each declaration."""
+    unsent: dict[str, Json] = field(default_factory=dict)
+    epoch: int | None = None
+    """That of the cluster that has accepted the latest declaration."""
+    stored_at: float = -math.inf
+    sending: asyncio.Task[FermataError | None] | None = None
+    rejected: str | None = None
+    retry_at: float = -math.inf
+
+    def is_stored(self, epoch: int) -> bool:
+        return self.epoch == epoch and not self.unsent
+
+
+class Declarations:
+    """Callers' threads add declarations, and the loop sends them."""
+
+    def __init__(self) -> None:
+        self._quotas: dict[str, _Quota] = {}
+
+    def __contains__(self, quota: str) -> bool:
+        return quota in self._quotas
+
+    def latest(self) -> dict[str, Json]:
+        return {name: quota.latest for name, quota in list(self._quotas.items())}
+
+    def add(self, name: str, limits: Json) -> None:
+        quota, key = self._quotas.setdefault(name, _Quota(limits)), repr(limits)
+        quota.latest = limits
+        if key in quota.known:
+            return
+        if rejected := quota.rejected:
+            # The code has replaced it, so it must not fail the uses for ever.
+            quota.unsent.pop(rejected, None)
+            quota.known.discard(rejected)
+        if len(quota.known) >= KNOWN_MAX:
+            quota.known.clear()
+        quota.unsent[key], quota.retry_at = limits, -math.inf
+        quota.known.add(key)
+
+    def supersede(self, name: str, epoch: int) -> None:
+        """After a definition, an earlier declaration must not lower what that has raised."""
+        if quota := self._quotas.get(name):
+            quota.unsent.clear()
+            quota.epoch, quota.stored_at, quota.retry_at = epoch, now(), -math.inf
+
+    def reset(self) -> None:
+        """For another cluster or process, which gets the latest declarations again."""
+        for name, quota in list(self._quotas.items()):
+            self._quotas[name] = _Quota(quota.latest, {repr(quota.latest), *quota.unsent}, dict(quota.unsent))
+
+    def tasks(self) -> list[asyncio.Task[Any]]:
+        return [quota.sending for quota in list(self._quotas.values()) if quota.sending]
+
+    def is_stored(self, name: str, epoch: int) -> bool:
+        return name not in self._quotas or all(it.is_stored(epoch) for _, it in self.lineage(name, set()))
+
+    def lineage(self, name: str, visited: set[str]) -> Iterator[tuple[str, _Quota]]:
+        """The declared parents first, because they may never be used directly."""
+        if name not in visited and (quota := self._quotas.get(name)):
+            visited.add(name)
+            for parent in quota.latest.get("parents", ()):
+                yield from self.lineage(parent, visited)
+            yield name, quota
 
 
 def with_quota(
-    cluster: Cluster, quota: str, use: Callable[[], Coroutine[Any, Any, T]]
+    cluster: "Cluster", quota: str, use: Use[T], deadline: float = math.inf, spends: bool = True
 ) -> Coroutine[Any, Any, T]:
-    """Runs an operation, and repeats it after creating its quota."""
-    return _with_quota(cluster, quota, use) if quota in cluster.declared else use()
+    """Runs an operation once the declarations of its quota are stored.
+
+    One that `spends` nothing needs no limit, so it also works with a key that may not declare, such as
+    a billing key.
+    """
+    return _with_quota(cluster, quota, use, deadline, spends) if quota in cluster.declared else use()
 
 
-async def _with_quota(cluster: Cluster, quota: str, use: Callable[[], Coroutine[Any, Any, T]]) -> T:
-    if quota not in cluster.compared:
-        cluster.compared.add(quota)
-        cluster.clean_up(f"read quota {quota!r}", _compare(cluster, quota))
+async def _with_quota(cluster: "Cluster", quota: str, use: Use[T], deadline: float, spends: bool) -> T:
+    try:
+        await _store(cluster, quota, deadline)
+    except ApiError as error:
+        if spends or error.status != 403:
+            raise
+    began = now()
     try:
         return await use()
     except ApiError as error:
         if error.code != "unknown_pool":
             raise
-    await _create(cluster, quota, set())
+    for _, each in cluster.declared.lineage(quota, set()):
+        # A concurrent caller may have created it again already.
+        if each.stored_at <= began:
+            each.epoch = None
+    await _store(cluster, quota, deadline)
     return await use()
 
 
-async def _create(cluster: Cluster, quota: str, visited: set[str]) -> None:
-    visited.add(quota)
-    # A declared parent may never be used directly.
-    for parent in cluster.declared[quota].get("parents", []):
-        if parent in cluster.declared and parent not in visited:
-            await _create(cluster, parent, visited)
-    # Revision 0 only matches a quota that does not exist.
-    create = Call("PUT", path("quotas", quota), cluster.declared[quota] | {"revision": 0})
-    status, body = await cluster.sender.request(create)
-    if status >= 300 and status != 412:
-        body["detail"] = f"quota {quota!r} does not exist, and cannot be created: {body.get('detail')}"
-        raise error_of(status, body)
-    log_warnings(cluster, quota, body)
+async def _store(cluster: "Cluster", name: str, deadline: float) -> None:
+    for each, quota in cluster.declared.lineage(name, set()):
+        while not quota.is_stored(cluster.sender.epoch):
+            if not quota.sending or (quota.sending.done() and now() >= quota.retry_at):
+                quota.sending = spawn(_send(cluster, each, quota))
+            sending = quota.sending
+            # As for any call, even a short timeout leaves time to give up on one node and ask another.
+            left = max(deadline - now(), RESPONSE_TIMEOUT_S + FAILOVER_S)
+            # Unlike awaiting the task, this lets one caller leave without cancelling it for the others.
+            await asyncio.wait([sending], timeout=left if left < math.inf else None)
+            if not sending.done():
+                raise Unavailable(f"the call's timeout ended before the cluster had stored quota {each!r}")
+            if error := sending.result():
+                raise copy.copy(error)
 
 
-def log_warnings(cluster: Cluster, quota: str, stored: Json) -> None:
+async def _send(cluster: "Cluster", name: str, quota: _Quota) -> FermataError | None:
+    for key, limits in list(quota.unsent.items()) or [(repr(quota.latest), quota.latest)]:
+        call = Call("POST", path("quotas", name, "declare"), limits, fail_open_quota=name)
+        try:
+            log_warnings(cluster, name, await cluster.sender.send(call))
+        except ApiError as error:
+            quota.rejected, quota.retry_at = key, now() + REJECTION_S
+            return error
+        except FermataError as error:
+            return error
+        quota.unsent.pop(key, None)
+    quota.epoch, quota.stored_at, quota.rejected = cluster.sender.epoch, now(), None
+    return None
+
+
+def log_warnings(cluster: "Cluster", quota: str, stored: Json) -> None:
     for warning in (stored.get("usage") or {}).get("warnings", []):
         cluster.warn_once(f"quota {quota!r}: {warning['message']}")
-
-
-async def _compare(cluster: Cluster, quota: str) -> None:
-    try:
-        stored = await cluster.sender.send(Call("GET", path("quotas", quota), fail_open_quota=quota))
-    except FermataError:
-        # The operation reports it, and the next one compares.
-        cluster.compared.discard(quota)
-        return
-    if fields := _differences(cluster.declared[quota], stored):
-        cluster.warn_once(
-            f"quota {quota!r} is stored with a different {' and '.join(fields)} than the code declares; the "
-            "stored limits apply, and `fermata quota set` changes them"
-        )
-
-
-def _differences(declared: Json, stored: Json) -> list[str]:
-    names = ["max", *(name for name in ("queue", "reserve_percent", "follow_vendor") if name in declared)]
-    fields = [name for name in names if declared.get(name) != stored.get(name)]
-    rates, stored_rates = declared.get("rates") or [], stored.get("rates") or []
-    stored_rates = [{"starts_on": 1} | rate for rate in stored_rates]
-    # The cluster adds defaults to each rate.
-    are_stored = all(any(rate.items() <= other.items() for other in stored_rates) for rate in rates)
-    if len(rates) != len(stored_rates) or not are_stored:
-        fields.append("rate")
-    tenants = [limits.get("per_tenant") or {} for limits in (declared, stored)]
-    if any(tenants) and _differences(*tenants):
-        fields.append("per_tenant")
-    for name in ("parents", "units"):
-        if name in declared and set(declared[name]) != set(stored.get(name, [])):
-            fields.append(name)
-    if "plans" in declared and not _are_same_plans(declared["plans"], stored.get("plans", {})):
-        fields.append("plans")
-    return fields
-
-
-def _are_same_plans(declared: Json, stored: Json) -> bool:
-    return declared.keys() == stored.keys() and all(
-        plan.get("weight", 1) == stored[name].get("weight", 1) and not _differences(plan, stored[name])
-        for name, plan in declared.items()
-    )

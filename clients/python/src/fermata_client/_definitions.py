@@ -53,7 +53,7 @@ async def adjusted(
 
 
 async def launch_cost(cluster: Cluster, options: Options, estimate: PresetCost, is_refit: bool) -> Amounts:
-    has_tenant, priority = options.tenant is not None, options.priority or 0
+    has_tenant, priority = options.tenant_name is not None, options.priority or 0
     fit = functools.partial(_costs.fitted, has_tenant=has_tenant, priority=priority, is_refit=is_refit)
     cost = await adjusted(cluster, options.quota, estimate, fit)
     _check_units(cluster, options.quota, estimate)

@@ -13,6 +13,7 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable
+from contextvars import Context
 from typing import Any, Protocol
 
 Function = Callable[[], object]
@@ -120,6 +121,14 @@ def on_gevent_spawn(callback: Callable[[Any], None]) -> None:
     """Passes each greenlet that starts from now on to `callback`, in its spawner. It can be repeated."""
     if _gevent_patcher():
         sys.modules["gevent"].Greenlet.add_spawn_callback(callback)
+
+
+def context_of(greenlet: Any) -> Context:
+    """The context of a greenlet that has not started, which is empty unless its spawner has set one."""
+    if greenlet.gr_context is None:
+        greenlet.gr_context = Context()
+    context: Context = greenlet.gr_context
+    return context
 
 
 def original(module: str, name: str) -> Any:

@@ -9,8 +9,9 @@ from . import _declared
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._errors import ApiError, Unavailable
+from ._inherited_tenant import resolved
 from ._inline_limits import InlineLimit, encode_limits
-from ._options import Options, boolean, integer
+from ._options import Options, Tenant, boolean, integer
 from ._runtime import log, loop, now, wait_until
 from ._strict import strict
 
@@ -28,7 +29,7 @@ class SubmitOptions(TypedDict, total=False):
     id: str
     """Makes it safe to repeat the submission. The default is a random one."""
     dedup_key: str | None
-    """Returns the event's waiting job with this key, if there is one. Its ID then differs from `id`."""
+    """Returns the tenant's waiting job with this event and key, if any. Its ID then differs from `id`."""
     replace: bool
     """Cancels the tenant's waiting job with this `dedup_key` instead. A running one is not retried."""
     params: Mapping[str, Any]
@@ -38,7 +39,7 @@ class SubmitOptions(TypedDict, total=False):
     """Submits the job as a step of a running workflow."""
     quota: str
     cost: Mapping[str, float]
-    tenant: str | None
+    tenant: Tenant
     priority: int
     targets: Sequence[str]
     delay: float
@@ -58,10 +59,10 @@ def _encode_step(step: object) -> Json:
 
 async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) -> Json:
     body: Json = {"id": loop().new_id()} | present(event=event, **options)
-    checked = Options("", options.get("cost"), options.get("tenant"), options.get("priority")).in_context()
-    body |= present(
-        cost=checked.cost if "cost" in body else None, tenant=checked.tenant, priority=checked.priority
-    )
+    given = Options(body.get("quota", ""), body.get("cost"), body.pop("tenant", None), body.get("priority"))
+    checked = resolved(cluster, given)
+    body |= present(cost=checked.cost if "cost" in body else None, priority=checked.priority)
+    body |= checked.tenant_fields(is_launch=True)
     # Older nodes reject the field, so it is sent only when used.
     if boolean("replace", body.pop("replace", False)):
         body["replace"] = True
@@ -74,7 +75,7 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
             body[f"{name}_s"] = math.ceil(body.pop(name))
     try:
         launch = Call("POST", "/v1/jobs", body, is_batched=True, has_chosen_id=options.get("id") is not None)
-        job = await _declared.with_quota(cluster, body.get("quota", ""), lambda: cluster.send(launch))
+        job = await _declared.with_quota(cluster, checked.quota, lambda: cluster.send(launch))
     except Unavailable as error:
         error.job_id = body["id"]
         raise
@@ -127,7 +128,7 @@ class _Job:
 
     @property
     def warnings(self) -> list[str]:
-        """What `submit` logged, such as that it joined a job with other params or of another tenant."""
+        """What `submit` logged, such as that it joined a job with other params."""
         return list(self._warnings)
 
     @property

@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable
 from dataclasses import replace
 
-from . import _attempt, _costs, _declared, _definitions, _long_waits
+from . import _costs, _declared, _definitions, _long_waits, _origin
 from ._call import REPLACED, RESPONSE_TIMEOUT_S, Call, Json, path, present, retry_after
 from ._cluster import Cluster
 from ._completion import ENDED_CODES, Completion
@@ -17,7 +17,8 @@ from ._costs import PresetCost
 from ._early_timeout import EarlyTimeout
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._fencing import FencingToken
-from ._lending import Borrower, Lender, enclosing_tenant, is_refusal
+from ._inherited_tenant import resolved
+from ._lending import Borrower, Lender, is_refusal
 from ._options import Options
 from ._outcome import WITHDRAWN, Outcome
 from ._reservation import Reservation
@@ -46,11 +47,8 @@ class Lease:
     def __init__(self, cluster: Cluster, options: Options, estimate: PresetCost | None = None) -> None:
         """A preset's `estimate` replaces the cost of the options, and is fitted to the quota."""
         self.cluster = cluster
-        self.options = options.in_context()
-        outer = cluster.process_lenders
-        if self.options.tenant is None and (tenant := enclosing_tenant(self._quota_key(), outer)) is not None:
-            self.options = replace(self.options, tenant=tenant)
-        attempt = _attempt.current.get()
+        self.options = resolved(cluster, options)
+        attempt = _origin.current().attempt
         self._traceparent = attempt.traceparent if attempt else None
         self.deadline = options.deadline()
         self.id = ""
@@ -67,7 +65,7 @@ class Lease:
         self._estimate = estimate
         self._reservation = Reservation(cluster, options.quota, estimate) if estimate else None
         self._early_timeout: EarlyTimeout | None = None
-        self._as_borrower = Borrower(options.borrow, outer)
+        self._as_borrower = Borrower(options.borrow, cluster.process_lenders)
         self._as_lender: Lender | None = None
         self._pid = os.getpid()
         self._loss: str | None = None
@@ -102,7 +100,7 @@ class Lease:
             return self.fencing_token is not None and self.loss() is None
 
         source, cluster_format = self._as_borrower.lender, self.cluster.sender.cluster_format
-        key, tenant, may_borrow = self._quota_key(), self.options.tenant, self.options.borrow
+        key, tenant, may_borrow = self._quota_key(), self.options.tenant_name, self.options.borrow
         self._as_lender = Lender(key, self.id, is_held, tenant, may_borrow, source, cluster_format)
         return self._as_lender
 
@@ -203,9 +201,11 @@ class Lease:
         options = self.options
         free_units = self._estimate.free_units() if self._estimate else ()
         # Each lender's borrowers are a group, because the other waiters may be waiting for that lender.
-        group = (options.tenant, options.priority or 0, self._as_borrower.lender, free_units)
+        group = (options.tenant_name, options.priority or 0, self._as_borrower.lender, free_units)
         wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
-        await _declared.with_quota(self.cluster, options.quota, wait)
+        # A call that does not wait still has the whole unavailable timeout to find the leader.
+        deadline = math.inf if options.timeout == 0 else self.deadline
+        await _declared.with_quota(self.cluster, options.quota, wait, deadline)
 
     async def _wait_as_borrower(self) -> bool:
         """Returns false if the cluster rejects the lender."""
@@ -266,10 +266,10 @@ class Lease:
             quota=options.quota,
             cost=cost or None,
             cost_max=(self._reservation.choose(cost) or None) if self._reservation else None,
-            tenant=options.tenant,
+            **options.tenant_fields(is_launch=True),
             priority=options.priority or None,
             executor="caller",
-            confirm=True,
+            confirm_immediate=True,
             lease_s=options.lease,
             queue_timeout_s=queue_timeout if may_queue else 0,
             # No one would execute an inherited retry.
@@ -295,13 +295,29 @@ class Lease:
                 log.warning("the lease of job %s expired while it waited; queueing again", self.id)
                 self._launch = None
                 continue
-            if job["state"] != "active":
+            if job["state"] not in ("starting", "active"):
                 job = await self._await_start(call)
+            if job.get("state") == "starting" and not job.get("cancel"):
+                job = await self._confirm(call, job)
             if job.get("state") == "active" and not job.get("cancel") and await self._is_usable(job):
                 self._note_start(job)
                 return self._keep()
             if job.get("state") not in _FINAL_STATES:
                 await asyncio.sleep(call.sent_at + RELAUNCH_PAUSE_S - now())
+
+    async def _confirm(self, launch: Call, job: Json) -> Json:
+        """Accepts a permit that has waited, which is refunded otherwise. Returns nothing if too late."""
+        url, body = path("jobs", self.id, "started"), {"attempt": job["attempt"]}
+        call = Call("POST", url, body, is_batched=True, fail_open_quota=self.options.quota)
+        call.response_timeout = launch.response_timeout
+        try:
+            confirmed = await self.cluster.sender.send(call.following(launch))
+        except ApiError as error:
+            if error.code not in ENDED_CODES:
+                raise
+            return {}
+        self._renewed_at = call.sent_at
+        return job | confirmed
 
     def _note_start(self, job: Json) -> None:
         start = job["start_index"]

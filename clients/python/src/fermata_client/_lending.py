@@ -8,12 +8,13 @@ The `fermata exec` permits and `fermata worker` job that the process runs under 
 """
 
 import asyncio
+import functools
 from collections import OrderedDict
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextvars import Context, ContextVar
+from contextvars import ContextVar
 from typing import Any
 
-from . import _green
+from . import _green, _origin
 from ._config import Config, QuotaKey
 from ._enclosing import Level
 from ._errors import ApiError
@@ -38,7 +39,7 @@ class Lender:
         self,
         key: QuotaKey,
         job: str,
-        is_held: Callable[[], bool],
+        is_held: Callable[[], bool] | None,
         tenant: str | None,
         may_borrow: bool,
         source: "Lender | None",
@@ -47,6 +48,7 @@ class Lender:
         self.key = key
         self.job = job
         self.attempt: int | None = None
+        """Set for a worker's job."""
         self.tenant = tenant
         self.may_borrow = may_borrow
         self.is_in_block = True
@@ -55,8 +57,12 @@ class Lender:
         self.is_lent = False
         self.waiters: OrderedDict[Borrower, None] = OrderedDict()
         self._source = source if self.is_exclusive else None
-        self._is_held: Callable[[], bool] | None = is_held
+        self._is_held = is_held
         self._release: Callable[[], object] | None = None
+
+    @property
+    def is_job(self) -> bool:
+        return self.attempt is not None
 
     def holder_for(self, key: QuotaKey) -> "Lender":
         """The permit that a borrower names. Format 4 checks only that one against the borrower's limits."""
@@ -118,6 +124,28 @@ class JobLender(Lender):
     def __init__(self, config: Config, job: str, attempt: int, tenant: str | None) -> None:
         super().__init__(config.quota_key(""), job, lambda: True, tenant, True, None, COUNTED_FORMAT)
         self.attempt = attempt
+
+    def note_refusal(self) -> str:
+        return "the handler's job"
+
+
+class Inherited(Lender):
+    """A handler's job or block, as the threads and tasks that began inside it see it.
+
+    It keeps its tenant after its end, because a task may run later. Only a job lends: a block's own thread
+    may be using the vendor meanwhile, which would exceed `max`.
+    """
+
+    def __init__(self, source: Lender) -> None:
+        is_held = source.may_lend if source.is_job else None
+        super().__init__(
+            source.key, source.job, is_held, source.tenant, source.may_borrow, None, COUNTED_FORMAT
+        )
+        self.attempt = source.attempt
+
+    def __getstate__(self) -> dict[str, Any]:
+        # In another process, only the cluster knows whether the job still runs.
+        return vars(self) | {"_is_held": functools.partial(bool, self.may_lend())}
 
     def note_refusal(self) -> str:
         return "the handler's job"
@@ -211,29 +239,22 @@ def _inherit_lenders(greenlet: Any) -> None:
 
     Reading its spawner's context later would also lend to greenlets that started before the block.
     """
-    if (lenders := _enclosing.get()) and greenlet.gr_context is None:
-        greenlet.gr_context = Context()
-        greenlet.gr_context.run(_enclosing.set, lenders)
+    if (lenders := _enclosing.get()) and _enclosing not in (context := _green.context_of(greenlet)):
+        context.run(_enclosing.set, lenders)
 
 
-def is_nested() -> bool:
-    return any(lender.is_in_block for lender in _enclosing.get())
+def open_blocks() -> list[Lender]:
+    """The blocks and the handler's job around the caller, innermost first, even if they cannot lend."""
+    return [lender for lender in _enclosing.get() + _origin.current().lenders if lender.is_in_block]
 
 
-def enclosing_tenant(key: QuotaKey, outer: Sequence[Lender]) -> str | None:
-    """The tenant of the innermost open block or outer level of this quota, even if that cannot lend.
-
-    A handler works for its job's tenant in every quota.
-    """
-    for lender in (*_enclosing.get(), *outer):
-        if lender.is_in_block and (lender.key.matches(key) or isinstance(lender, JobLender)):
-            return lender.tenant
-    return None
+def forget_blocks() -> None:
+    _enclosing.set(())
 
 
 def _lenders(key: QuotaKey, outer: Sequence[Lender]) -> Iterator[Lender]:
     """The enclosing permits of the same cluster that may lend, innermost first."""
-    for lender in (*_enclosing.get(), *outer):
+    for lender in (*_enclosing.get(), *_origin.current().lenders, *outer):
         if lender.key.urls & key.urls:
             if lender.may_lend():
                 yield lender

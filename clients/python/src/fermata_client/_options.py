@@ -2,17 +2,29 @@
 
 import contextlib
 import dataclasses
+import enum
 import math
 from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TypedDict
+from typing import Final, TypedDict
 
-from . import _costs
+from . import _costs, _origin
+from ._call import Json
 from ._prices import Prices
 from ._runtime import now
 
 DURATION_MAX_S = 366 * 86400
+
+
+class NoTenant(enum.Enum):
+    NO_TENANT = "NO_TENANT"
+
+
+NO_TENANT: Final = NoTenant.NO_TENANT
+"""As `tenant`, says that the work has none, although its context, event or job may have one."""
+
+Tenant = str | NoTenant | None
 
 
 def integer(field: str, value: float) -> int:
@@ -36,7 +48,7 @@ def seconds(field: str, value: float) -> float:
 class TryTakeOptions(TypedDict, total=False):
     cost: Mapping[str, float] | None
     """The amount of each unit. The default is 1, and fractions are rounded up."""
-    tenant: str | None
+    tenant: Tenant
     priority: int
     """From -100 to 100, highest first."""
 
@@ -72,17 +84,19 @@ class Options:
 
     quota: str
     cost: Mapping[str, float] | None = None
-    tenant: str | None = None
+    tenant: Tenant = None
     priority: int | None = None
     timeout: float | None = None
     lease: int = 30
     borrow: bool = True
+    is_tenant_inherited: bool = False
+    """Whether the tenant is only that of the enclosing permit or job."""
 
     def __post_init__(self) -> None:
         self.cost = _costs.checked(self.cost)
         if self.priority is not None:
             self.priority = integer("priority", self.priority)
-        if not (self.tenant is None or isinstance(self.tenant, str)):
+        if not (self.tenant is None or isinstance(self.tenant, str | NoTenant)):
             raise TypeError(f"tenant: expected a string, got {self.tenant!r}")
         if self.timeout is not None and not seconds("timeout", self.timeout) >= 0:
             raise ValueError(f"timeout: expected None or at least 0 seconds, got {self.timeout!r}")
@@ -93,11 +107,26 @@ class Options:
 
     def in_context(self) -> "Options":
         """Adds the tenant and priority of the enclosing `context`, unless they are given."""
-        if (defaults := _defaults.get()) is None:
+        return self._or(defaults())
+
+    def _or(self, defaults: "Options | None") -> "Options":
+        if defaults is None:
             return self
         tenant = defaults.tenant if self.tenant is None else self.tenant
         priority = defaults.priority if self.priority is None else self.priority
         return dataclasses.replace(self, tenant=tenant, priority=priority)
+
+    @property
+    def tenant_name(self) -> str | None:
+        return None if self.tenant is NO_TENANT else self.tenant
+
+    def tenant_fields(self, is_launch: bool) -> Json:
+        """Only a launch can get a tenant from elsewhere, so only it has to decline one."""
+        if self.tenant is NO_TENANT:
+            return {"no_tenant": True} if is_launch else {}
+        if self.is_tenant_inherited:
+            return {"tenant": self.tenant, "tenant_inherited": True}
+        return {} if self.tenant is None else {"tenant": self.tenant}
 
     def deadline(self) -> float:
         return math.inf if self.timeout is None or self.timeout > DURATION_MAX_S else now() + self.timeout
@@ -106,9 +135,19 @@ class Options:
 _defaults: ContextVar[Options | None] = ContextVar("fermata_context", default=None)
 
 
+def defaults() -> Options | None:
+    """Those of the enclosing `context`, also if a thread or task has it from its job."""
+    own, inherited = _defaults.get(), _origin.current().defaults
+    return own._or(inherited) if own else inherited
+
+
+def forget_defaults() -> None:
+    _defaults.set(None)
+
+
 @contextlib.contextmanager
-def context(tenant: str | None, priority: int | None) -> Iterator[None]:
-    token = _defaults.set(Options("", tenant=tenant, priority=priority).in_context())
+def context(tenant: Tenant, priority: int | None) -> Iterator[None]:
+    token = _defaults.set(Options("", tenant=tenant, priority=priority)._or(_defaults.get()))
     try:
         yield
     finally:

@@ -12,7 +12,7 @@ from . import _budgets, _declared, _options, _sdk_clients, _takes, _tenants
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._limiter import Limiter
-from ._options import HttpOptions, Options, PermitOptions, TakeOptions, TryTakeOptions
+from ._options import HttpOptions, Options, PermitOptions, TakeOptions, Tenant, TryTakeOptions
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
 from ._rates import Rates
 from ._runtime import log
@@ -49,7 +49,9 @@ class _Quota:
 
     def _request(self, call: Call) -> Coroutine[Any, Any, Json]:
         # A call records its attempts, so the repeat after creating the quota gets a fresh copy.
-        return _declared.with_quota(self._cluster, self.name, lambda: self._cluster.send(copy.copy(call)))
+        return _declared.with_quota(
+            self._cluster, self.name, lambda: self._cluster.send(copy.copy(call)), spends=False
+        )
 
     def _tenant(self, tenant: str) -> Coroutine[Any, Any, TenantStatus]:
         call = Call("GET", _budgets.tenant_path(self.name, tenant))
@@ -98,7 +100,7 @@ class Quota(_Quota):
         """Charges the quota's rates if they all have room now."""
         return _takes.TryTake(self._cluster, Options(self.name, **options)).run()
 
-    def charge(self, cost: Mapping[str, float] | None = None, *, tenant: str | None = None) -> None:
+    def charge(self, cost: Mapping[str, float] | None = None, *, tenant: Tenant = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
         _takes.Charge(self._cluster, Options(self.name, cost, tenant)).run()
 
@@ -160,8 +162,8 @@ class Quota(_Quota):
         self._cluster.run(self._assign(Call("PUT", _budgets.tenant_path(self.name, tenant), {"plan": plan})))
 
     def unassign_plan(self, tenant: str) -> None:
-        """The same as `unassign`."""
-        self._cluster.run(self._unassign(tenant))
+        """Ends a tenant's plan, and keeps its billing day. Needs a billing or admin key."""
+        self._cluster.run(self._edit(_budgets.unassign_plan(self.name, tenant)))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -207,7 +209,7 @@ class AsyncQuota(_Quota):
         """Charges the quota's rates if they all have room now."""
         return await _takes.TryTake(self._cluster, Options(self.name, **options)).arun()
 
-    async def charge(self, cost: Mapping[str, float] | None = None, *, tenant: str | None = None) -> None:
+    async def charge(self, cost: Mapping[str, float] | None = None, *, tenant: Tenant = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
         await _takes.Charge(self._cluster, Options(self.name, cost, tenant)).arun()
 
@@ -273,8 +275,8 @@ class AsyncQuota(_Quota):
         )
 
     async def unassign_plan(self, tenant: str) -> None:
-        """The same as `unassign`."""
-        await self._cluster.arun(self._unassign(tenant))
+        """Ends a tenant's plan, and keeps its billing day. Needs a billing or admin key."""
+        await self._cluster.arun(self._edit(_budgets.unassign_plan(self.name, tenant)))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]

@@ -37,6 +37,7 @@ _RATE = re.compile(
     r"|(?P<length>[^,]+)"
     rf"(?:,style=(?P<style>sliding|fixed|token[_-]bucket)|,burst=(?P<burst>{_COUNT}))*)"
 )
+_LIFTED = re.compile(r"(?:(?P<unit>[a-z][a-z0-9_]*)=)?none(?:/| per )(?P<length>\w+)")
 
 
 def parse_duration(text: str, field: str) -> int:
@@ -49,9 +50,21 @@ def parse_duration(text: str, field: str) -> int:
 
 
 def parse_rates(rates: Rates) -> list[dict[str, Any]]:
-    if isinstance(rates, str) or not isinstance(rates, Sequence):
-        rates = [rates]
-    return [_checked_rate(rate) if isinstance(rate, Mapping) else _parse_rate(rate) for rate in rates]
+    return [_checked_rate(rate) if isinstance(rate, Mapping) else _parse_rate(rate) for rate in listed(rates)]
+
+
+def lifted_rate(rate: Rate) -> str | None:
+    """The cluster's name of the limit that a text such as `tokens=none/month` lifts."""
+    if not (match := isinstance(rate, str) and _LIFTED.fullmatch(rate)):
+        return None
+    length = match["length"]
+    if length not in ("day", "week", "month"):
+        length = f"{_LENGTHS.get(length) or parse_duration(length, 'rate')}s"
+    return f"{match['unit'] or 'requests'}/{length}"
+
+
+def listed(rates: Rates) -> Sequence[Rate]:
+    return [rates] if isinstance(rates, str) or not isinstance(rates, Sequence) else rates
 
 
 def _checked_rate(rate: Mapping[str, Any]) -> dict[str, Any]:

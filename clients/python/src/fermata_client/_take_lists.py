@@ -26,7 +26,7 @@ _Take = tuple[Json, asyncio.Future[Result | None]]
 
 @dataclass(slots=True)
 class _Buffer:
-    """Collects the takes of one quota with the same priority and units."""
+    """Collects the takes of one quota with the same priority, units and `tenant_inherited`."""
 
     key: Hashable
     quota: str
@@ -43,7 +43,7 @@ class TakeLists:
 
     async def take(self, quota: str, path: str, body: Json) -> Result:
         """Makes a take that does not wait."""
-        key = (quota, repr(body.get("priority")), *body.get("cost", ()))
+        key = (quota, repr(body.get("priority")), "tenant_inherited" in body, *body.get("cost", ()))
         buffer = self._buffers.get(key) or _Buffer(key, quota, path)
         if self._sender.cluster_format >= TAKE_LISTS_FORMAT and (result := await self._join(buffer, body)):
             return result
@@ -95,7 +95,8 @@ class TakeLists:
             return [await self._send_alone(buffer, bodies[0])]
         costs = {unit: [body["cost"][unit] for body in bodies] for unit in bodies[0].get("cost", ())}
         tenants = [body.get("tenant") for body in bodies]
-        columns = present(tenants=tenants, costs=costs, priority=bodies[0].get("priority"))
+        shared = {name: bodies[0].get(name) for name in ("priority", "tenant_inherited")}
+        columns = present(tenants=tenants, costs=costs, **shared)
         call = keyed_call(buffer.quota, buffer.path, columns)
         # One take that cannot be encoded or read, or a proxy's size limit, must not fail the others.
         try:

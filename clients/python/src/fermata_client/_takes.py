@@ -14,6 +14,7 @@ from ._cluster import Cluster
 from ._declared import with_quota
 from ._direct import Exchange
 from ._errors import ApiError, Unavailable
+from ._inherited_tenant import resolved
 from ._options import Options
 from ._runtime import loop, now, wait_until
 from ._strict import strict
@@ -49,11 +50,9 @@ _path = functools.lru_cache(maxsize=256)(path)
 
 
 def _body(action: str, options: Options) -> Json:
-    body: Json = {}
+    body = options.tenant_fields(is_launch=False)
     if options.cost:
         body["cost"] = options.cost
-    if options.tenant is not None:
-        body["tenant"] = options.tenant
     if options.priority and action == "take":
         body["priority"] = options.priority
     return body
@@ -88,9 +87,11 @@ class Use(ABC, Generic[T]):
     _action = "take"
     _direct_statuses: tuple[int, ...] = (200,)
     _may_wait = False
+    _result_if_open: T
 
     def __init__(self, cluster: Cluster, options: Options) -> None:
-        self._cluster, self._options = cluster, options.in_context()
+        self._cluster, self._options = cluster, resolved(cluster, options)
+        self._deadline = options.deadline() if self._may_wait else math.inf
         self._sent: Call | None = None
 
     def run(self) -> T:
@@ -107,8 +108,13 @@ class Use(ABC, Generic[T]):
             return self._direct_result(result)
         return await self._cluster.arun(self._on_loop())
 
-    def _on_loop(self) -> Coroutine[Any, Any, T]:
-        return with_quota(self._cluster, self._options.quota, self._run_on_loop)
+    async def _on_loop(self) -> T:
+        deadline = math.inf if self._options.timeout == 0 else self._deadline
+        try:
+            return await with_quota(self._cluster, self._options.quota, self._run_on_loop, deadline)
+        except Unavailable as error:
+            self._cluster.fail_open(self._options.quota, error)
+            return self._result_if_open
 
     def _send_directly(self) -> Exchange | None:
         if not self._cluster.may_bypass_loop(self._options.quota) or not (call := self._direct_call()):
@@ -134,19 +140,18 @@ class Use(ABC, Generic[T]):
 
 class Charge(Use[None]):
     _action = "charge"
+    _result_if_open = None
 
     def _direct_result(self, result: Json) -> None:
         return None
 
     async def _run_on_loop(self) -> None:
-        try:
-            await self._cluster.sender.send(self._pop_sent() or _call("charge", self._options))
-        except Unavailable as error:
-            self._cluster.fail_open(self._options.quota, error)
+        await self._cluster.sender.send(self._pop_sent() or _call("charge", self._options))
 
 
 class TryTake(Use[TakeResult]):
     _direct_statuses = (200, 429)
+    _result_if_open = TakeResult(True)
 
     def _direct_call(self) -> Call | None:
         # Only the loop logs the warning about a timeout.
@@ -160,17 +165,14 @@ class TryTake(Use[TakeResult]):
         if options.timeout:
             cluster.warn_once("try_take() never waits, and ignores timeout; use take() to wait")
         url = _path("quotas", options.quota, "take")
-        try:
-            if call := self._pop_sent():
-                return _result(*await cluster.sender.request(call), call.rate or {})
-            return _result(*await cluster.take_lists.take(options.quota, url, _body("take", options)))
-        except Unavailable as error:
-            cluster.fail_open(options.quota, error)
-            return TakeResult(True)
+        if call := self._pop_sent():
+            return _result(*await cluster.sender.request(call), call.rate or {})
+        return _result(*await cluster.take_lists.take(options.quota, url, _body("take", options)))
 
 
 class Take(Use[None]):
     _may_wait = True
+    _result_if_open = None
 
     def run(self) -> None:
         try:
@@ -193,7 +195,7 @@ class Take(Use[None]):
         if self._options.timeout == 0:
             return None
         call = _call("take", self._options)
-        call.deadline = self._options.deadline()
+        call.deadline = self._deadline
         call.path = _waiting_path(call.path, call.deadline - now())
         return call
 
@@ -201,17 +203,13 @@ class Take(Use[None]):
         return None
 
     async def _run_on_loop(self) -> None:
-        cluster, options = self._cluster, self._options
-        deadline = self._sent.deadline if self._sent else options.deadline()
+        cluster, options, deadline = self._cluster, self._options, self._deadline
 
         def wait(may_queue: bool) -> Coroutine[Any, Any, None]:
             return _wait(cluster, options, self._pop_sent() or _call("take", options), deadline, may_queue)
 
-        try:
-            group = ("take", options.tenant, options.priority or 0)
-            await cluster.in_turn(options.quota, group, deadline, wait)
-        except Unavailable as error:
-            cluster.fail_open(options.quota, error)
+        group = ("take", options.tenant_name, options.priority or 0)
+        await cluster.in_turn(options.quota, group, deadline, wait)
 
 
 async def _wait(cluster: Cluster, options: Options, call: Call, deadline: float, may_queue: bool) -> None:

@@ -13,6 +13,7 @@ from .._job import AsyncJob, Job, read_job
 from .._running_job import RunningJob
 from .._runtime import log, loop, spawn
 from .._strict import strict
+from . import propagation
 from .handlers import Executor, Tasks, Threads
 from .options import Settings
 from .registration import prepare_test_node
@@ -40,6 +41,7 @@ class _Worker:
         """Handles SIGTERM and Ctrl-C meanwhile. Only the main thread can do that."""
         if not self._used.acquire(blocking=False):
             raise RuntimeError("a worker runs once; call worker() again")
+        propagation.install()
         pid, previous = os.getpid(), dict[int, Any]()
 
         def on_signal(number: int, _: object) -> None:

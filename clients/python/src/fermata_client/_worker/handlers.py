@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Protocol, cast
 
-from .. import _attempt, _green
+from .. import _green, _origin
 from .._call import Json
 from .._errors import JobStopped
 from .._lending import Lender
@@ -42,7 +42,7 @@ class Execution:
 
     def __enter__(self) -> None:
         """Encloses the handler, which has a context of its own."""
-        _attempt.current.set(self.attempt)
+        _origin.variable.set(_origin.Origin(self.attempt))
         self._lender.enter()
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
@@ -54,6 +54,7 @@ class Execution:
                 self._fail(error)
                 self.has_child_error = is_child_error(error)
         self._lender.leave()
+        self.attempt.end()
         loop().post(self._end)
         return True
 
@@ -209,7 +210,7 @@ def _track_threads(event_loop: asyncio.AbstractEventLoop) -> None:
 
     def submit(*args: Any, **kwargs: Any) -> Future[Any]:
         future: Future[Any] = type(executor).submit(executor, *args, **kwargs)
-        if attempt := _attempt.current.get():
+        if attempt := _origin.current().attempt:
             attempt.threads.add(future)
             future.add_done_callback(attempt.threads.discard)
         return future

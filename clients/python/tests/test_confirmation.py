@@ -1,0 +1,82 @@
+"""A permit that has waited is used only after its confirmation."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx2
+import pytest
+from conftest import until, wait_for
+
+from fermata_client import ApiError
+
+
+def offer(node):
+    """Starts the waiting job, unconfirmed."""
+    wait_for(lambda: node.count("queued"))
+    (job,) = node.jobs.values()
+    job.update(attempt=job["attempt"] + 1, start_index={"index": 1, "ordinal": 0}, state="starting")
+    return job
+
+
+def on_confirmation(node, respond):
+    node.intercept = lambda request, body: request.url.path.endswith("/started") and respond(body)
+
+
+def test_immediate_grant_needs_no_confirmation(node, quota):
+    quota.acquire().release()
+    (launch,) = node.bodies("jobs")
+    assert launch["confirm_immediate"] and "confirm" not in launch and not node.bodies("started")
+
+
+def test_requeued_start_is_awaited_and_confirmed_again(node, quota):
+    def respond(body):
+        (job,) = node.jobs.values()
+        if body["attempt"] == 1:
+            job["state"] = "queued"
+            return httpx2.Response(409, json={"code": "stale_attempt"})
+        job["state"] = "active"
+
+    node.is_full = True
+    on_confirmation(node, respond)
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(quota.acquire)
+        offer(node)
+        offer(node)
+        waiting.result().release()
+    assert node.bodies("started") == [{"attempt": 1}, {"attempt": 2}]
+    assert node.bodies("completed")[0]["attempt"] == 2
+
+
+def test_job_that_ended_before_its_confirmation_is_no_permit(node, quota):
+    def respond(_):
+        next(iter(node.jobs.values())).update(state="aborted", reason="cancelled")
+        return httpx2.Response(409, json={"code": "final"})
+
+    node.is_full = True
+    on_confirmation(node, respond)
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(quota.acquire)
+        offer(node)
+        with pytest.raises(ApiError, match="cancelled"):
+            waiting.result()
+
+
+def test_caller_that_leaves_during_the_confirmation_returns_the_cost(node, async_quota):
+    async def main():
+        cancelled = []
+
+        async def respond(_):
+            next(iter(node.jobs.values()))["state"] = "active"
+            while not cancelled:  # noqa: ASYNC110
+                await asyncio.sleep(0.005)
+
+        node.is_full = True
+        on_confirmation(node, respond)
+        waiting = asyncio.create_task(async_quota.acquire(cost={"requests": 5}))
+        await asyncio.to_thread(offer, node)
+        await until(lambda: node.bodies("started"))
+        cancelled.append(waiting.cancel())
+        await until(lambda: node.bodies("completed"))
+
+    asyncio.run(main())
+    assert node.bodies("completed")[0]["cost"] == {"requests": 0}

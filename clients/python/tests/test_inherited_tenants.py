@@ -1,0 +1,198 @@
+"""The tenant of work that names none, also in a handler's threads and pools."""
+
+import asyncio
+import contextvars
+import json
+import multiprocessing
+import threading
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from multiprocessing.pool import ThreadPool
+
+import httpx2
+import pytest
+from conftest import together
+
+from fermata_client import NO_TENANT, AsyncFermata, Fermata, RunningJob
+from fermata_client._inherited_tenant import resolved
+from fermata_client._lending import JobLender
+from fermata_client._options import Options
+from fermata_client._worker import propagation
+from fermata_client._worker.handlers import Execution
+
+FIELDS = ("tenant", "tenant_inherited", "no_tenant")
+ACME = {"tenant": "acme", "tenant_inherited": True}
+
+
+@pytest.fixture
+def fermata():
+    propagation.install()
+    with Fermata() as fermata:
+        yield fermata
+
+
+def in_job(fermata, tenant, handler):
+    """Runs a function as a worker would, and returns its result."""
+    lender, results = JobLender(fermata._cluster.config, f"job-{tenant}", 1, tenant), []
+    execution = Execution(RunningJob(tenant=tenant), lender, lambda _: None)
+
+    def call():
+        with execution:
+            results.append(handler())
+
+    contextvars.copy_context().run(call)
+    assert execution.result == {"code": 0}
+    return results[0]
+
+
+def sent(node):
+    """The tenant's fields of each launch, take and charge."""
+    actions = ("/jobs", "/take", "/charge")
+    bodies = [body for request, body in node.requests if request.url.path.endswith(actions)]
+    return [{name: body[name] for name in FIELDS if name in body} for body in bodies]
+
+
+def spend(fermata, **options):
+    """Makes three launches, and then three takes and charges."""
+    quota, vendor = fermata.quota("q"), httpx2.MockTransport(lambda _: httpx2.Response(200))
+    quota.acquire(**options).release()
+    quota.http_client(inner=vendor, **options).get("http://vendor.invalid")
+    fermata.submit("sync", **options)
+    for use in (quota.take, quota.try_take, quota.charge):
+        use(**options)
+
+
+def own_tenant(_=None):
+    return resolved(Fermata()._cluster, Options("q")).tenant
+
+
+def test_every_call_inherits_the_jobs_tenant(node, fermata):
+    in_job(fermata, "acme", lambda: spend(fermata))
+    assert sent(node) == [ACME] * 6
+
+
+@pytest.mark.parametrize("in_context", [False, True])
+def test_named_tenant_or_none_replaces_the_jobs(node, fermata, in_context):
+    def handler():
+        for tenant in ("globex", NO_TENANT):
+            with fermata.context(tenant=tenant if in_context else "other"):
+                spend(fermata, tenant=None if in_context else tenant)
+
+    in_job(fermata, "acme", handler)
+    assert sent(node) == [{"tenant": "globex"}] * 6 + [{"no_tenant": True}] * 3 + [{}] * 3
+
+
+def test_block_gives_its_tenant_or_none_to_its_own_quota(node, fermata):
+    def handler():
+        for tenant in ("globex", NO_TENANT):
+            with fermata.quota("q").permit(tenant=tenant):
+                fermata.quota("q").take()
+                fermata.quota("r").take()
+
+    in_job(fermata, "acme", handler)
+    assert sent(node) == [
+        {"tenant": "globex"},
+        ACME | {"tenant": "globex"},
+        ACME,
+        {"no_tenant": True},
+        {},
+        ACME,
+    ]
+
+
+def test_backoff_and_credit_inherit_nothing(node, fermata):
+    in_job(fermata, "acme", lambda: (fermata.quota("q").backoff(1), fermata.quota("q").credit("5/day")))
+    assert ["tenant" in body for _, body in node.requests] == [False, False]
+
+
+@pytest.mark.parametrize(("job_tenant", "other"), [("acme", "acme"), (None, "globex")])
+def test_levels_give_the_quotas_tenant_then_the_jobs_then_any(node, monkeypatch, job_tenant, other):
+    levels = [{"quota": ""}, {"quota": "q"}, {"quota": "r", "tenant": "globex"}]
+    levels.append({"quota": "", "tenant": job_tenant, "attempt": 1})
+    monkeypatch.setenv("FERMATA_ENCLOSING", json.dumps(levels))
+    with Fermata() as fermata:
+        for quota in "qrs":
+            fermata.quota(quota).charge()
+        fermata.submit("sync")
+    assert [body.get("tenant") for body in sent(node)] == [None, "globex", other, other]
+
+
+def test_list_of_takes_has_only_inherited_or_only_named_tenants(node, monkeypatch):
+    async def main():
+        async with AsyncFermata() as fermata:
+            quota = fermata.quota("q")
+            await quota.charge()
+            await asyncio.gather(*await together([quota.try_take(tenant=it) for it in [None, "own"] * 2]))
+
+    monkeypatch.setenv("FERMATA_ENCLOSING", json.dumps([{"quota": "q", "tenant": "acme"}]))
+    asyncio.run(main())
+    assert [{name: body[name] for name in body.keys() - {"costs"}} for body in node.bodies("take")] == [
+        {"tenants": ["acme"] * 2, "tenant_inherited": True},
+        {"tenants": ["own"] * 2},
+    ]
+
+
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork")
+@pytest.mark.parametrize(
+    "create",
+    [ThreadPoolExecutor, ThreadPool, ProcessPoolExecutor, multiprocessing.Pool],
+    ids=lambda it: it.__name__,
+)
+def test_task_of_a_shared_pool_belongs_to_its_submitter(fermata, create):
+    def tenants(pool):
+        return list(pool.map(own_tenant, [1]))
+
+    def first_job():
+        with fermata.context(tenant="globex"):
+            pool = create(1)
+            assert tenants(pool) == ["globex"]
+        with pool:
+            # An empty context is outside any job, while this one still runs.
+            other = contextvars.Context()
+            return (
+                tenants(pool)
+                + other.run(in_job, fermata, "initech", lambda: tenants(pool))
+                + other.run(tenants, pool)
+            )
+
+    assert in_job(fermata, "acme", first_job) == ["acme", "initech", None]
+
+
+def test_task_outlasts_its_job_but_a_thread_leaves_it(fermata):
+    has_looked, has_ended, seen = threading.Event(), threading.Event(), []
+
+    def look_twice():
+        seen.append(own_tenant())
+        has_looked.set()
+        has_ended.wait()
+        seen.append(own_tenant())
+
+    def handler():
+        with fermata.context(tenant="globex"):
+            thread = threading.Thread(target=look_twice)
+            thread.start()
+        has_looked.wait()
+        return thread, pool.submit(lambda: has_ended.wait() and own_tenant())
+
+    with ThreadPoolExecutor() as pool:
+        thread, task = in_job(fermata, "acme", handler)
+        has_ended.set()
+        thread.join()
+    assert (seen, task.result()) == (["globex", None], "acme")
+
+
+def test_run_in_executor_belongs_to_the_job(fermata):
+    async def handler():
+        return await asyncio.get_running_loop().run_in_executor(None, own_tenant)
+
+    assert in_job(fermata, "acme", lambda: asyncio.run(handler())) == "acme"
+
+
+@pytest.mark.parametrize(("borrow", "lender"), [(True, "job-acme"), (False, None)])
+def test_task_has_an_open_blocks_tenant_but_borrows_only_from_the_job(node, fermata, borrow, lender):
+    def handler():
+        quota = fermata.quota("q")
+        with ThreadPoolExecutor() as pool, quota.permit(tenant="globex", borrow=borrow):
+            pool.submit(lambda: quota.acquire().release()).result()
+
+    in_job(fermata, "acme", handler)
+    assert [(body["tenant"], body.get("borrows")) for body in node.bodies("jobs")] == [("globex", lender)] * 2
