@@ -47,7 +47,7 @@ export class Lender {
   constructor(
     readonly session: Session,
     readonly quota: string,
-    private readonly tenant: string | undefined,
+    readonly tenant: string | undefined,
     readonly job: string,
     private readonly isHeld: () => boolean,
     /** False if this permit opted out, which says that the outer slots are in use. */
@@ -58,18 +58,16 @@ export class Lender {
     this.isExclusive = clusterFormat < COUNTED_FORMAT;
   }
 
-  /** The tenant of the innermost running callback or level of this quota, even if it cannot lend. */
-  static enclosingTenant(session: Session, quota: string): string | undefined {
-    const matches = (lender: Lender) => lender.#isRunning && lender.covers(session, quota);
-    return (enclosing.getStore()?.find(matches) ?? processLenders(session).find(matches))?.tenant;
+  get isRunning(): boolean {
+    return this.#isRunning;
+  }
+
+  get isJob(): boolean {
+    return this.attempt !== undefined;
   }
 
   get isFree(): boolean {
     return !this.isLent && this.mayLend;
-  }
-
-  covers(session: Session, quota: string): boolean {
-    return quota === this.quota && session.sharesCluster(this.session);
   }
 
   get mayLend(): boolean {
@@ -83,9 +81,8 @@ export class Lender {
   }
 
   async run<T>(work: () => T | PromiseLike<T>): Promise<T> {
-    const outer = (enclosing.getStore() ?? [])
-      // A callback that schedules its successor must not build an endless list.
-      .filter((lender) => lender.#isRunning);
+    // A callback that schedules its successor must not build an endless list.
+    const outer = openBlocks();
     try {
       return await enclosing.run([this, ...outer], work);
     } finally {
@@ -148,13 +145,8 @@ export class JobLender extends Lender {
   override readonly attempt: number | undefined;
 
   constructor(session: Session, { job, attempt, tenant }: Offer) {
-    super(session, "", tenant, job, () => true, true, undefined, COUNTED_FORMAT);
+    super(session, "", tenant ?? undefined, job, () => true, true, undefined, COUNTED_FORMAT);
     this.attempt = attempt;
-  }
-
-  /** A handler works for its job's tenant in every quota. */
-  override covers(): boolean {
-    return true;
   }
 
   override noteRefusal(): string {
@@ -164,8 +156,17 @@ export class JobLender extends Lender {
 
 const lendersOfLevels = new WeakMap<readonly Level[], Lender[]>();
 
-/** Each client has its own, because the cluster may refuse one client and lend to another. */
-function processLenders(session: Session): Lender[] {
+/**
+ * The running callbacks and the handler's job around the caller, innermost first.
+ * @internal
+ */
+export const openBlocks = () => enclosing.getStore()?.filter((lender) => lender.isRunning) ?? [];
+
+/**
+ * Each client has its own, because the cluster may refuse one client and lend to another.
+ * @internal
+ */
+export function processLenders(session: Session): Lender[] {
   const { levels } = session;
   if (levels.length === 0) return [];
   const lenders =

@@ -85,7 +85,9 @@ export function assignBody(options: AssignOptions) {
   const { plan, startsOn } = options;
   checkText("plan", plan);
   if (plan === "") {
-    throw new RangeError(invalid("plan", plan, "the name of a plan; unassign() removes a plan"));
+    throw new RangeError(
+      invalid("plan", plan, "the name of a plan; unassignPlan() removes a plan"),
+    );
   }
   if (startsOn != null && !(Number.isInteger(startsOn) && startsOn >= 1 && startsOn <= 31)) {
     throw new RangeError(invalid("startsOn", startsOn, "a day from 1 to 31"));

@@ -145,11 +145,12 @@ class Takes {
     });
   }
 
-  add({ cost, tenant, priority }: Demand): Promise<Outcomes["tryTake"]> {
+  add({ cost, tenant, tenantSource, priority }: Demand): Promise<Outcomes["tryTake"]> {
     const units = cost ? Object.keys(cost) : [];
+    const isInherited = tenantSource === "inherited";
     // Neighbours are mostly alike, which saves building a key.
-    if (!this.#last || !fits(this.#last.list, priority, units))
-      this.#last = this.#group(priority, units);
+    if (!this.#last || !fits(this.#last.list, priority, units, isInherited))
+      this.#last = this.#group(priority, units, isInherited);
     const { list, waiters } = this.#last;
     const { 2: tenants, 3: amounts, 4: counts } = list;
     const last = counts.length - 1;
@@ -164,11 +165,14 @@ class Takes {
     return new Promise((resolve) => waiters.push(resolve));
   }
 
-  #group(priority: number | undefined, units: string[]): Group {
-    const key = JSON.stringify([priority, units]);
+  #group(priority: number | undefined, units: string[], isInherited: boolean): Group {
+    const key = JSON.stringify([priority, units, isInherited]);
     let group = this.#groups.get(key);
     if (!group) {
-      this.#groups.set(key, (group = { list: [priority, units, [], [], []], waiters: [] }));
+      this.#groups.set(
+        key,
+        (group = { list: [priority, units, [], [], [], isInherited], waiters: [] }),
+      );
       this.#lists.push(group.list);
     }
     return group;
@@ -180,10 +184,16 @@ interface Group {
   waiters: Waiter<"tryTake">[];
 }
 
-function fits(list: TakeList, priority: number | undefined, units: string[]): boolean {
+function fits(
+  list: TakeList,
+  priority: number | undefined,
+  units: string[],
+  isInherited: boolean,
+): boolean {
   const known = list[1];
   return (
     list[0] === priority &&
+    list[5] === isInherited &&
     known.length === units.length &&
     known.every((unit, at) => unit === units[at])
   );

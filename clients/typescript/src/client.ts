@@ -1,13 +1,14 @@
 import { randomUUID } from "node:crypto";
 import { CLIENT_OPTIONS, type FermataOptions } from "./config";
-import { type Context, inContext, runInContext } from "./context";
-import { encodeDefinition, type QuotaDefinition } from "./definition";
+import { checkWorkOptions, type Context, inContext, runInContext } from "./context";
+import type { QuotaDefinition } from "./definition";
 import type { FetchOptions } from "./fetch";
 import type { Handler, WorkerOptions } from "./handlers/options";
 import { Worker } from "./handlers/worker";
+import { chooseTenant } from "./inherited-tenant";
 import { checkSubmitOptions, encodeLaunch, Job, type SubmitOptions } from "./job";
 import type { QuotaChoice } from "./limiter";
-import { checkNames, checkNoOptions, checkOptions, isLiteral } from "./options";
+import { checkNames, checkNoOptions, isLiteral } from "./options";
 import type { PresetChoice } from "./presets";
 import { decodeError, jobPath, type JobView } from "./protocol";
 import { FETCH_OPTIONS, Quota } from "./quota";
@@ -29,7 +30,7 @@ export class Fermata {
     this.#session = new Session(isUrl ? { url: options } : (options as FermataOptions));
   }
 
-  /** Names a quota, without a request. With limits, its first use creates it if it is missing. */
+  /** Names a quota, without a request. With limits, its first use creates it or lowers it to them. */
   quota(name: string, definition?: QuotaDefinition): Quota {
     const quota = new Quota(this.#session, name);
     // `names.map(fermata.quota, fermata)` passes an index.
@@ -41,23 +42,22 @@ export class Fermata {
 
   /** Like `Quota.fetch`, with a quota that may differ by model or by request. */
   fetch(preset: PresetChoice, options: FetchOptions & { quota: QuotaChoice }): typeof fetch {
-    checkOptions(options ?? {}, ["quota", ...FETCH_OPTIONS]);
+    checkWorkOptions(options ?? {}, ["quota", ...FETCH_OPTIONS]);
     const { quota, ...rest } = options ?? {};
     return Quota.fetchFor(this.#session, quota, preset, rest);
   }
 
   /** Runs `work` with defaults for all its calls, including those of a limited `fetch`. */
   context<T>(defaults: Context, work: () => T): T {
-    checkOptions(defaults, ["tenant", "priority"]);
+    checkWorkOptions(defaults, ["tenant", "priority"]);
     return runInContext(defaults, work);
   }
 
-  /** Creates a quota or replaces its whole definition. Needs an admin key. */
+  /** Sets these limits, and removes those that code has set and now omits. Needs an admin key. */
   async defineQuota(name: string, definition: QuotaDefinition): Promise<Quota> {
     const quota = this.quota(name);
-    const body = JSON.stringify(encodeDefinition(definition));
-    this.#session.warnOfTypes({ definition, perTenant: definition.perTenant });
-    await this.#session.declared.store(name, body);
+    this.#session.warnOfTypes({ definition, perTenant: definition?.perTenant });
+    await this.#session.declared.define(name, definition);
     this.#session.remember(name, definition);
     return quota;
   }
@@ -67,8 +67,11 @@ export class Fermata {
     checkSubmitOptions(options);
     this.#session.warnOfTypes(options);
     const id = options.id ?? randomUUID();
-    const body = JSON.stringify(encodeLaunch(id, event, inContext(options)));
-    return this.#session.declared.withQuota(options.quota ?? "", async () => {
+    const quota = options.quota ?? "";
+    const spec = inContext(options);
+    const tenant = chooseTenant(this.#session, quota, spec.tenant);
+    const body = JSON.stringify(encodeLaunch(id, event, spec, tenant));
+    return this.#session.declared.withQuota(quota, async () => {
       const outcome = await this.#session.launch(body, id === options.id);
       if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
       if ("error" in outcome) throw decodeError(outcome.error);

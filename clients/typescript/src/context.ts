@@ -1,8 +1,14 @@
 // Defaults for every call that a function makes, directly or not.
 import { AsyncLocalStorage } from "node:async_hooks";
+import { checkOptions } from "./options";
+
+/** As `tenant`, says that the work has none, although its context, event or job may have one. */
+export const NO_TENANT: unique symbol = Symbol.for("fermata-client.NO_TENANT");
+
+export type Tenant = string | typeof NO_TENANT;
 
 export interface Context {
-  tenant?: string;
+  tenant?: Tenant;
   priority?: number;
 }
 
@@ -12,9 +18,18 @@ const storage = new AsyncLocalStorage<Context>();
 export function inContext<T extends Context>(options: T): T {
   const defaults = storage.getStore();
   if (!defaults) return options;
-  const { tenant = defaults.tenant, priority = defaults.priority } = options;
-  return { ...options, tenant, priority };
+  const { priority = defaults.priority } = options;
+  return { ...options, tenant: options.tenant ?? defaults.tenant, priority };
 }
 
 export const runInContext = <T>(context: Context, work: () => T) =>
   storage.run(inContext({ ...context }), work);
+
+/**
+ * Like `checkOptions`, for a call that accepts `NO_TENANT`.
+ * @internal
+ */
+export function checkWorkOptions(options: Context, known: string[], tolerated?: string[]): void {
+  const rest = options?.tenant === NO_TENANT ? { ...options, tenant: undefined } : options;
+  checkOptions(rest as { tenant?: string }, known, tolerated);
+}

@@ -1,128 +1,157 @@
-// Quotas that the code declares: created if they are missing, and never overwritten.
+// Sends the limits that the code declares to the cluster, before their quota is used.
 import { encodeDefinition, type QuotaDefinition } from "./definition";
 import { ApiError } from "./errors";
-import { type ApiRequest, quotaPath } from "./protocol";
-import type { Warning } from "./views";
+import { type ApiRequest, type Operations, quotaPath, type StoredQuota } from "./protocol";
+import { now } from "./time";
 
-interface Limits {
-  max?: number | null;
-  queue?: number;
-  reserve_percent?: number;
-  rates?: Record<string, unknown>[];
-  per_tenant?: Limits;
-  parents?: string[];
-  units?: string[];
-  plans?: Record<string, Limits>;
-  weight?: number;
-  follow_vendor?: boolean;
+/** How long uses fail with a rejection before the declaration is sent again. */
+const REJECTION_MS = 2000;
+/** How many of a quota's declarations are remembered. Sending one again changes nothing. */
+const KNOWN_MAX = 100;
+
+/** Each declaration is JSON text. */
+interface Declarations {
+  quota: string;
+  latest: string;
+  parents: string[];
+  known: Set<string>;
+  unsent: Set<string>;
+  /** The cluster that has accepted the latest one. */
+  storedIn?: object;
+  storedAt: number;
+  rejection?: { body: string; error: ApiError; until: number };
+}
+
+/** What this needs of a session. */
+interface Sender {
+  readonly clusterIdentity: object;
+  request<T>(request: ApiRequest): Promise<T>;
+  call(type: "declare", args: Operations["declare"][0], signal?: AbortSignal): Promise<StoredQuota>;
+  warnRarely(message: string): void;
+}
+
+interface UseOptions {
+  signal?: AbortSignal;
+  deadline?: number;
+  /** An operation that spends nothing needs no limit, so it also works with a billing key. */
+  spends?: boolean;
 }
 
 /** @internal */
 export class Declared {
-  readonly #definitions = new Map<string, Limits>();
-  readonly #compared = new Set<string>();
+  readonly #quotas = new Map<string, Declarations>();
 
-  constructor(
-    private readonly request: (request: ApiRequest) => Promise<unknown>,
-    private readonly warn: (message: string) => void,
-  ) {}
+  constructor(private readonly session: Sender) {}
 
   add(quota: string, definition: QuotaDefinition): void {
-    // As the cluster gets it: without undefined, and with null for Infinity.
-    const limits = JSON.parse(JSON.stringify(encodeDefinition(definition))) as Limits;
-    this.#definitions.set(quota, limits);
+    const limits = encodeDefinition(definition);
+    const latest = JSON.stringify({ ...limits, revision: undefined });
+    const parents = limits.parents ?? [];
+    const declared: Declarations = this.#quotas.get(quota) ?? {
+      quota,
+      latest,
+      parents,
+      known: new Set(),
+      unsent: new Set(),
+      storedAt: -Infinity,
+    };
+    this.#quotas.set(quota, Object.assign(declared, { latest, parents }));
+    const { known, unsent, rejection } = declared;
+    if (known.has(latest)) return;
+    // The code has replaced the rejected one, which must not fail the uses for ever.
+    if (rejection) for (const set of [known, unsent]) set.delete(rejection.body);
+    declared.rejection = undefined;
+    if (known.size >= KNOWN_MAX) known.clear();
+    for (const set of [known, unsent]) set.add(latest);
   }
 
   has(quota: string): boolean {
-    return this.#definitions.has(quota);
+    return this.#quotas.has(quota);
   }
 
-  /** Runs an operation, and repeats it after creating its quota. */
-  withQuota<T>(quota: string, use: () => Promise<T>): Promise<T> {
-    const limits = this.#definitions.get(quota);
-    if (!limits) return use();
-    if (!this.#compared.has(quota)) void this.#compare(quota, limits);
-    return use().catch(async (error) => {
-      if (!(error instanceof ApiError && error.code === "unknown_pool")) throw error;
-      await this.#create(quota, limits);
-      return use();
-    });
+  /** Runs an operation once the declarations of its quota are stored. */
+  withQuota<T>(quota: string, use: () => Promise<T>, options?: UseOptions): Promise<T> {
+    return this.#quotas.has(quota) ? this.#withQuota(this.#lineage(quota), use, options) : use();
   }
 
-  /** Stores a definition, and logs the cluster's warnings about it. */
-  async store(quota: string, body: string): Promise<void> {
-    const stored = await this.request({ method: "PUT", path: quotaPath(quota), body });
-    const { usage } = stored as { usage?: { warnings?: Warning[] } };
-    for (const { message } of usage?.warnings ?? []) this.warn(`quota "${quota}": ${message}`);
-  }
-
-  async #create(quota: string, limits: Limits, visited = new Set<string>()): Promise<void> {
-    visited.add(quota);
-    // A declared parent may never be used directly.
-    for (const name of limits.parents ?? []) {
-      const parent = this.#definitions.get(name);
-      if (parent && !visited.has(name)) await this.#create(name, parent, visited);
-    }
-    // Revision 0 only matches a quota that does not exist.
-    const body = JSON.stringify({ ...limits, revision: 0 });
-    await this.store(quota, body).catch((error) => {
-      if (!(error instanceof ApiError)) throw error;
-      if (error.status === 412) return;
-      const detail = `quota "${quota}" does not exist, and cannot be created: ${error.detail}`;
-      throw new ApiError(error.status, error.code, detail, error.field);
-    });
-  }
-
-  async #compare(quota: string, limits: Limits): Promise<void> {
-    this.#compared.add(quota);
-    try {
-      const stored = await this.request({ method: "GET", path: quotaPath(quota) });
-      const fields = differences(limits, stored as Limits);
-      if (fields.length === 0) return;
-      this.warn(
-        `quota "${quota}" is stored with a different ${fields.join(" and ")} than the code declares; ` +
-          "the stored limits apply, and `fermata quota set` changes them",
-      );
-    } catch {
-      // The operation reports it, and the next one compares.
-      this.#compared.delete(quota);
-    }
-  }
-}
-
-function differences(declared: Limits, stored: Limits): string[] {
-  const given = (["queue", "reserve_percent"] as const).filter((name) => name in declared);
-  const fields: string[] = (["max", ...given] as const).filter(
-    (name) => (declared[name] ?? null) !== (stored[name] ?? null),
-  );
-  const rates = declared.rates ?? [];
-  const storedRates: typeof rates = (stored.rates ?? []).map((rate) => ({ starts_on: 1, ...rate }));
-  // The cluster adds defaults to each rate.
-  const isStored = (rate: object) =>
-    storedRates.some((other) =>
-      Object.entries({ unit: "requests", ...rate }).every(([name, value]) => other[name] === value),
+  async define(quota: string, definition: QuotaDefinition): Promise<void> {
+    const limits = encodeDefinition(definition);
+    const [path, body] = [quotaPath(quota), JSON.stringify(limits)];
+    // With a revision, it is a stored quota that was read and edited. That has an admin's limits
+    // too, which must not count as the code's.
+    const isReplacement = (limits as { revision?: number }).revision != null;
+    const stored = await this.session.request<StoredQuota>(
+      isReplacement
+        ? { method: "PUT", path, body }
+        : { method: "POST", path: `${path}/define`, body },
     );
-  if (rates.length !== storedRates.length || !rates.every(isStored)) fields.push("rate");
-  const hasTenants = declared.per_tenant ?? stored.per_tenant;
-  if (hasTenants && differences(declared.per_tenant ?? {}, stored.per_tenant ?? {}).length > 0) {
-    fields.push("perTenant");
+    this.#logWarnings(quota, stored);
+    const declared = this.#quotas.get(quota);
+    // An earlier declaration must not lower what this has raised.
+    declared?.unsent.clear();
+    if (declared) this.#noteStored(declared);
   }
-  if (declared.follow_vendor && !stored.follow_vendor) fields.push("followVendor");
-  for (const name of ["parents", "units"] as const) {
-    if (declared[name] && !areSameNames(declared[name], stored[name] ?? [])) fields.push(name);
+
+  async #withQuota<T>(lineage: Declarations[], use: () => Promise<T>, options: UseOptions = {}) {
+    if (!lineage.every(this.#isStored)) {
+      await this.#store(lineage, options).catch((error) => {
+        const isForbidden = error instanceof ApiError && error.status === 403;
+        if (!isForbidden || (options.spends ?? true)) throw error;
+      });
+    }
+    const began = now();
+    try {
+      return await use();
+    } catch (error) {
+      if (!(error instanceof ApiError && error.code === "unknown_pool")) throw error;
+    }
+    // A concurrent caller may have created them again already.
+    for (const declared of lineage) if (declared.storedAt <= began) declared.storedIn = undefined;
+    await this.#store(lineage, options);
+    return use();
   }
-  if (declared.plans && !areSamePlans(declared.plans, stored.plans ?? {})) fields.push("plans");
-  return fields;
-}
 
-const areSameNames = (declared: string[], stored: string[]) =>
-  declared.length === stored.length && declared.every((name) => stored.includes(name));
+  /** The declared parents first, because they may never be used directly. */
+  #lineage(quota: string, visited = new Set<string>()): Declarations[] {
+    const declared = this.#quotas.get(quota);
+    if (!declared || visited.has(quota)) return [];
+    visited.add(quota);
+    return [...declared.parents.flatMap((parent) => this.#lineage(parent, visited)), declared];
+  }
 
-function areSamePlans(declared: Record<string, Limits>, stored: Record<string, Limits>): boolean {
-  const isSame = (plan: Limits, other: Limits) =>
-    (plan.weight ?? 1) === (other.weight ?? 1) && differences(plan, other).length === 0;
-  return (
-    areSameNames(Object.keys(declared), Object.keys(stored)) &&
-    Object.entries(declared).every(([name, plan]) => isSame(plan, stored[name]!))
-  );
+  readonly #isStored = ({ storedIn, unsent }: Declarations) =>
+    unsent.size === 0 && storedIn === this.session.clusterIdentity;
+
+  async #store(lineage: Declarations[], options: UseOptions): Promise<void> {
+    for (const declared of lineage)
+      while (!this.#isStored(declared)) await this.#send(declared, options);
+  }
+
+  /** The worker thread sends one request for all concurrent callers. */
+  async #send(declared: Declarations, { signal, deadline = Infinity }: UseOptions): Promise<void> {
+    const { quota, rejection, unsent } = declared;
+    if (rejection && now() < rejection.until) throw rejection.error;
+    const [body = declared.latest] = unsent;
+    try {
+      this.#logWarnings(quota, await this.session.call("declare", [quota, body, deadline], signal));
+    } catch (error) {
+      if (error instanceof ApiError)
+        declared.rejection = { body, error, until: now() + REJECTION_MS };
+      throw error;
+    }
+    unsent.delete(body);
+    this.#noteStored(declared);
+  }
+
+  #noteStored(declared: Declarations): void {
+    const storedIn = this.session.clusterIdentity;
+    if (declared.storedIn !== storedIn)
+      declared.known = new Set([declared.latest, ...declared.unsent]);
+    Object.assign(declared, { storedIn, storedAt: now(), rejection: undefined });
+  }
+
+  #logWarnings(quota: string, { usage }: StoredQuota): void {
+    for (const { message } of usage?.warnings ?? [])
+      this.session.warnRarely(`quota "${quota}": ${message}`);
+  }
 }

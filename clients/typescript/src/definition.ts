@@ -13,7 +13,12 @@ export interface QuotaLimits {
   rate?: string | readonly string[];
 }
 
-export interface QuotaPlan extends QuotaLimits {
+/** A plan follows the limits of `perTenant` that it omits. `"none"` lifts one. */
+export interface QuotaPlan {
+  max?: number | "none";
+  queue?: number | "none";
+  /** Also accepts `"tokens=none/month"`. */
+  rate?: string | readonly string[];
   /** Scales a tenant's share of a contended quota. Default: 1. */
   weight?: number;
 }
@@ -25,7 +30,7 @@ export interface QuotaDefinition extends QuotaLimits {
   reservePercent?: number;
   /** The names of quotas that all work of this one must also pass. */
   parents?: string | readonly string[];
-  /** Named replacements for `perTenant`. */
+  /** Named changes to `perTenant`. */
   plans?: Readonly<Record<string, QuotaPlan>>;
   /** Whether reports of the vendor's limits may lower the rates for a while. */
   followVendor?: boolean;
@@ -53,6 +58,7 @@ const COUNT = `${DOLLARS}|${GROUPED}|\\d+(?:${DECIMALS}[kKmMBG])?`;
 const USD = /usd$/i;
 const OPTION = `style=[\\w-]+|burst=(?:${COUNT})|time_zone=[^,]+|starts_on=\\d+`;
 const RATE = new RegExp(`^(?:(\\w+)=)?(${COUNT})(?:/| per )(\\w+)((?:,(?:${OPTION}))*)$`);
+const LIFTED = /^(?:(\w+)=)?none(?:\/| per )(\w+)$/;
 const ZEROS: Record<string, number> = { k: 3, K: 3, M: 6, B: 9, G: 9 };
 
 /** @internal */
@@ -71,21 +77,21 @@ export function encodeDefinition(definition: QuotaDefinition) {
   return {
     per_tenant: perTenant && encodeLimits(perTenant, "perTenant."),
     reserve_percent: reservePercent,
-    // Older nodes reject these fields, so they are sent only when used.
     parents: encodeNames("parents", parents, "quotas"),
     units: encodeNames("units", units, "units"),
     plans: encodePlans(plans),
-    follow_vendor: checkBoolean("followVendor", followVendor) || undefined,
+    follow_vendor: checkBoolean("followVendor", followVendor) ?? undefined,
     ...encodeLimits(limits),
   };
 }
 
 function encodeNames(field: string, value: string | readonly string[] | undefined, kind: string) {
-  const names = [value ?? []].flat();
+  if (value == null) return undefined;
+  const names = [value].flat();
   if (names.some((name) => typeof name !== "string")) {
     throw new TypeError(`invalid ${field}: got ${shown(value)}, expected names of ${kind}`);
   }
-  return names.length > 0 ? names : undefined;
+  return names;
 }
 
 function encodePlans(plans: QuotaDefinition["plans"]) {
@@ -95,15 +101,42 @@ function encodePlans(plans: QuotaDefinition["plans"]) {
   }
   const entries = Object.entries(plans).map(([name, plan]) => {
     const field = `plans.${name}`;
-    checkNames(checkObject(field, plan), [...LIMITS, "weight"], ["rates"], `${field}.`);
+    checkNames(checkObject(field, plan), [...LIMITS, "weight"], ["rates", "none"], `${field}.`);
     if (!Number.isInteger(plan.weight ?? 1)) {
       throw new TypeError(
         `invalid ${field}.weight: got ${shown(plan.weight)}, expected an integer`,
       );
     }
-    return [name, encodeLimits(plan, `${field}.`)] as const;
+    return [name, encodePlan(plan, `${field}.`)] as const;
   });
-  return entries.length > 0 ? Object.fromEntries(entries) : undefined;
+  return Object.fromEntries(entries);
+}
+
+function encodePlan(
+  { none: given = [], ...plan }: QuotaPlan & { none?: string[] },
+  prefix: string,
+) {
+  const none = [...given];
+  for (const name of ["max", "queue"] as const) {
+    // JSON would turn Infinity into null, and the plan would then follow `perTenant`.
+    if (plan[name] !== "none" && plan[name] !== Infinity) continue;
+    none.push(name);
+    delete plan[name];
+  }
+  if (plan.rate != null) {
+    const rates = [plan.rate].flat();
+    none.push(...rates.flatMap((text) => liftedRate(text) ?? []));
+    plan.rate = rates.filter((text) => !liftedRate(text));
+  }
+  return { ...encodeLimits(plan as QuotaLimits, prefix), none: none.length > 0 ? none : undefined };
+}
+
+/** The cluster's name of the limit that a text such as `tokens=none/month` lifts. */
+function liftedRate(text: string): string | undefined {
+  const [, unit = "requests", length] = LIFTED.exec(text) ?? [];
+  if (!length) return undefined;
+  const { period, per_seconds } = parseRate(`1/${length}`);
+  return `${unit}/${period ?? `${per_seconds}s`}`;
 }
 
 function checkObject<T>(name: string, value: T): T {
@@ -111,14 +144,14 @@ function checkObject<T>(name: string, value: T): T {
   throw new TypeError(`invalid ${name}: got ${shown(value)}, expected limits such as { max: 5 }`);
 }
 
-function encodeLimits({ rate = [], ...rest }: QuotaLimits, prefix = "") {
+function encodeLimits({ rate, ...rest }: QuotaLimits, prefix = "") {
   for (const [name, value] of Object.entries({ max: rest.max, queue: rest.queue })) {
     // JSON would turn NaN into null, which means unlimited.
     if (value != null && value !== Infinity && !Number.isInteger(value)) {
       throw new TypeError(`invalid ${prefix}${name}: got ${shown(value)}, expected an integer`);
     }
   }
-  return { rates: [rate].flat().map(parseRate), ...rest };
+  return { rates: rate === undefined ? undefined : [rate].flat().map(parseRate), ...rest };
 }
 
 /** @internal */

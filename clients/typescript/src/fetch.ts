@@ -5,6 +5,7 @@ import { follow } from "./abort";
 import { awaitTrial, Trial } from "./aliases";
 import { Attempt } from "./attempt";
 import { abortable, isJson, isStream, ResponseBody } from "./body";
+import type { Tenant } from "./context";
 import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "./errors";
 import { describe } from "./failure";
 import { parseJson, pick } from "./json";
@@ -29,7 +30,7 @@ export interface FetchOptions {
   prices?: Prices;
   /** Whether a call needs room in every budget for its worst case. Default: true. */
   reserveMax?: boolean;
-  tenant?: string;
+  tenant?: Tenant;
   priority?: number;
   /** How long a request may wait for permits, including its retries. Default: 10 minutes. */
   timeoutMs?: number;

@@ -2,7 +2,8 @@
 export type { AssignOptions, CreditOptions, UsageOptions } from "./budgets";
 export { Fermata } from "./client";
 export type { FermataOptions } from "./config";
-export type { Context } from "./context";
+export { NO_TENANT } from "./context";
+export type { Context, Tenant } from "./context";
 export type { QuotaDefinition, QuotaLimits, QuotaPlan } from "./definition";
 export {
   ApiError,

@@ -1,8 +1,17 @@
+import type { Tenant } from "./context";
 import { checkCost } from "./cost";
 import { ApiError } from "./errors";
 import { encodeLimits, type InlineLimit } from "./inline-limits";
 import { checkBoolean, checkNames, checkNoOptions, checkOptions } from "./options";
-import { type Cost, jobPath, type JobResult, type JobState, type JobView } from "./protocol";
+import {
+  type Cost,
+  jobPath,
+  type JobResult,
+  type JobState,
+  type JobView,
+  launchTenantFields,
+  type TenantChoice,
+} from "./protocol";
 import type { Session } from "./session";
 import { checkMs } from "./time";
 
@@ -15,7 +24,7 @@ export interface WorkflowStep {
 export interface SubmitOptions {
   /** Submitting the same job with the same ID again has no effect. Default: a random ID. */
   id?: string;
-  /** Returns the event's waiting job with this key, if there is one. Its ID differs from `id`. */
+  /** Returns the tenant's waiting job with this event and key, if any. Its ID differs from `id`. */
   dedupKey?: string;
   /** Cancels the tenant's waiting job with this `dedupKey` instead. A running one is not retried. */
   replace?: boolean;
@@ -26,7 +35,7 @@ export interface SubmitOptions {
   workflow?: WorkflowStep;
   quota?: string;
   cost?: Cost;
-  tenant?: string;
+  tenant?: Tenant;
   priority?: number;
   /** Rounded up to whole seconds. */
   delayMs?: number;
@@ -70,7 +79,7 @@ export class Job {
   readonly description: string | undefined;
   /** Whether `submit` returned a waiting job with the same `dedupKey`. */
   readonly deduplicated: boolean;
-  /** What `submit` logged, such as that it joined a job with other params or of another tenant. */
+  /** What `submit` logged, such as that it joined a job with other params. */
   readonly warnings: readonly string[];
   /** The ID of the job that was submitted with `replace` in place of this one. */
   readonly replacedBy: string | undefined;
@@ -147,7 +156,12 @@ export class Job {
 }
 
 /** @internal */
-export function encodeLaunch(id: string, event: string, options: SubmitOptions) {
+export function encodeLaunch(
+  id: string,
+  event: string,
+  options: SubmitOptions,
+  tenant: TenantChoice,
+) {
   const { cost, dedupKey, delayMs, delayMaxMs, queueTimeoutMs, ...rest } = options;
   const seconds = (name: string, ms?: number) => ms && Math.ceil(checkMs(name, ms) / 1000);
   return {
@@ -156,6 +170,7 @@ export function encodeLaunch(id: string, event: string, options: SubmitOptions) 
     delay_max_s: seconds("delayMaxMs", delayMaxMs),
     queue_timeout_s: seconds("queueTimeoutMs", queueTimeoutMs),
     ...rest,
+    ...launchTenantFields(tenant),
     id,
     event,
     cost: cost && checkCost(cost),

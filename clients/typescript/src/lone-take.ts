@@ -1,7 +1,7 @@
 // A take that no other call accompanies. It is sent directly, and the worker handles what is unusual.
 import type { Connection } from "./direct";
 import { parseJson, pick } from "./json";
-import type { Demand, Outcomes, RawResponse } from "./protocol";
+import { type Demand, type Outcomes, type RawResponse, takeBody } from "./protocol";
 import { begin, relay } from "./thread";
 import { now } from "./time";
 import { type Answer, takeOutcome } from "./worker/answer";
@@ -10,8 +10,8 @@ import { batchBody, keyed, needsOwnRoute, type Post } from "./worker/post";
 type Outcome = Outcomes["tryTake"];
 
 /** Returns undefined if the take cannot be an item of a batch. */
-export function postOf(path: string, { cost, tenant, priority }: Demand): Post | undefined {
-  const post = keyed(path, JSON.stringify({ cost, tenant, priority }));
+export function postOf(path: string, demand: Demand): Post | undefined {
+  const post = keyed(path, takeBody(demand));
   return needsOwnRoute(post) ? undefined : post;
 }
 

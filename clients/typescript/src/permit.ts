@@ -38,9 +38,16 @@ const request =
   (signal: AbortSignal | undefined, lender?: Lender) => {
     const { quota, cost, tenant, priority, waits, deadline, leaseS, estimate, traceparent } =
       demand;
+    const { tenantSource } = demand;
     const extras =
-      (estimate ?? traceparent ?? lender)
-        ? { estimate, traceparent, borrows: lender?.job, borrowsAttempt: lender?.attempt }
+      (estimate ?? traceparent ?? lender ?? tenantSource)
+        ? {
+            tenantSource,
+            estimate,
+            traceparent,
+            borrows: lender?.job,
+            borrowsAttempt: lender?.attempt,
+          }
         : undefined;
     const json = cost && JSON.stringify(cost);
     return session.call(
@@ -87,13 +94,16 @@ export class Permit {
 
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
-    demand.tenant ??= Lender.enclosingTenant(session, demand.quota);
     const traceparent = currentAttempt.getStore()?.traceparent;
     if (traceparent) demand.traceparent = traceparent;
     const borrower = mayBorrow ? Borrower.find(session, demand.quota) : undefined;
     const origin = { session, lease: nextId(), demand, signal, borrower };
     const launch = request(origin);
-    return Permit.#granted(origin, borrower?.acquire(signal, launch) ?? launch(signal));
+    const wait = () => borrower?.acquire(signal, launch) ?? launch(signal);
+    const { quota } = demand;
+    // A call that does not wait still has the whole unavailable timeout to find the leader.
+    const deadline = demand.waits ? demand.deadline : Infinity;
+    return Permit.#granted(origin, session.declared.withQuota(quota, wait, { signal, deadline }));
   }
 
   static async #granted(origin: Origin, requested: Promise<Grant>): Promise<Permit> {

@@ -101,11 +101,36 @@ export interface ApiRequest {
   traceparent?: string;
 }
 
+export interface TenantChoice {
+  tenant?: string;
+  /** Set if the tenant is only that of the enclosing permit or job, or the caller wants none. */
+  tenantSource?: "inherited" | "none";
+}
+
+/** The tenant of a take or charge, in the HTTP API's form. */
+export const tenantFields = ({ tenant, tenantSource }: TenantChoice) => ({
+  tenant,
+  tenant_inherited: tenantSource === "inherited" || undefined,
+});
+
+/** Only a launch can get a tenant from elsewhere, so only it has to decline one. */
+export const launchTenantFields = (choice: TenantChoice) => ({
+  ...tenantFields(choice),
+  no_tenant: choice.tenantSource === "none" || undefined,
+});
+
+export const takeBody = (demand: Demand) =>
+  JSON.stringify({ cost: demand.cost, ...tenantFields(demand), priority: demand.priority });
+
+/** The fields of the HTTP API's quota that the application's thread reads. */
+export interface StoredQuota {
+  usage?: { warnings?: { message: string }[] };
+}
+
 /** What a permit or a take asks for. */
-export interface Demand {
+export interface Demand extends TenantChoice {
   quota: string;
   cost?: Cost;
-  tenant?: string;
   priority?: number;
   /** Whether it may wait at all. */
   waits: boolean;
@@ -121,10 +146,13 @@ export type TakeList = [
   amounts: number[],
   /** How many consecutive identical calls each take stands for. */
   counts: number[],
+  /** Whether all of the tenants are inherited. Otherwise none is. */
+  isInherited: boolean,
 ];
 
 /** What only some permits have. */
 export interface PermitExtras {
+  tenantSource?: TenantChoice["tenantSource"];
   /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
   estimate?: PresetCost;
   /** The enclosing permit or job, whose slots it may use. */
@@ -226,6 +254,7 @@ export interface Operations {
   request: [[ApiRequest], unknown];
   /** `chosen` has the positions of the jobs whose ID the application chose. */
   submit: [[bodies: string[], chosen: number[]], void];
+  declare: [[quota: string, body: string, deadline: number], StoredQuota];
   cancel: [[job: string], JobView];
   wait: [[job: string], JobView];
   charge: [[path: string, body: string], void];
@@ -291,6 +320,8 @@ export type FromWorker =
   | [type: "granted", id: number, values: unknown[]]
   | [type: "warning", id: number, message: string]
   | [type: "route", client: number, LeaderRoute | undefined]
+  // Another cluster has taken the place of the one that it knew.
+  | [type: "replaced", client: number]
   | [type: "lost", lease: number, reason: string]
   // The work goes on without a lease, because the client fails open.
   | [type: "unrenewed", lease: number, reason: string];

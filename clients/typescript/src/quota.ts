@@ -7,9 +7,11 @@ import {
   type UsageOptions,
   usagePath,
 } from "./budgets";
-import { inContext } from "./context";
+import { checkWorkOptions, inContext, type Tenant } from "./context";
 import { checkCost } from "./cost";
+import { Unavailable } from "./errors";
 import { type FetchOptions, limitedFetch } from "./fetch";
+import { chooseTenant } from "./inherited-tenant";
 import { Limiter, type QuotaChoice } from "./limiter";
 import { checkNoOptions, checkOptions } from "./options";
 import { Permit } from "./permit";
@@ -20,8 +22,11 @@ import {
   type Cost,
   decodeError,
   type Demand,
+  encodeError,
   type ErrorData,
+  type Outcomes,
   quotaPath,
+  tenantFields,
 } from "./protocol";
 import type { Session } from "./session";
 import { readTenant, type TenantStatus } from "./tenants";
@@ -50,7 +55,8 @@ export const FETCH_OPTIONS = [
 export interface ChargeOptions {
   /** Each unit that is not named costs 1. */
   cost?: Cost;
-  tenant?: string;
+  /** Default: that of the enclosing context, permit or job. */
+  tenant?: Tenant;
 }
 
 export interface TakeOptions extends ChargeOptions {
@@ -132,8 +138,11 @@ export class Quota {
       if (denial) throw decodeError(denial);
       return;
     }
-    const take = () => this.#session.call("take", [demand], options.signal);
-    await this.#session.declared.withQuota(this.name, take).catch(this.#failOpen);
+    const { signal } = options;
+    const take = () => this.#session.call("take", [demand], signal);
+    await this.#session.declared
+      .withQuota(this.name, take, { signal, deadline: demand.deadline })
+      .catch(this.#failOpen);
   }
 
   /**
@@ -163,9 +172,9 @@ export class Quota {
 
   /** Records usage that has already happened, even beyond the limit. */
   async charge(options: ChargeOptions = {}): Promise<void> {
-    const { cost, tenant } = this.#demand(options, CHARGE_OPTIONS);
+    const demand = this.#demand(options, CHARGE_OPTIONS);
     const path = `${quotaPath(this.name)}/charge`;
-    const body = JSON.stringify({ cost, tenant });
+    const body = JSON.stringify({ cost: demand.cost, ...tenantFields(demand) });
     const charge = () => this.#session.call("charge", [path, body]);
     await this.#session.declared.withQuota(this.name, charge).catch(this.#failOpen);
   }
@@ -215,7 +224,9 @@ export class Quota {
   unassign(tenant: string): Promise<void>;
   async unassign(tenant: string, options?: unknown): Promise<void> {
     checkNoOptions(options);
-    await this.#unassign(tenant);
+    const path = quotaPath(this.name) + tenantPath(tenant);
+    const prefer = "return=representation";
+    this.#withWarnings(await this.#request({ method: "DELETE", path, prefer }));
   }
 
   /** Gives a tenant one of the quota's plans. Needs a billing or admin key. */
@@ -225,16 +236,16 @@ export class Quota {
     await this.#assign(tenant, { plan });
   }
 
-  /** The same as `unassign`. */
+  /** Ends a tenant's plan, and keeps its billing day. Needs a billing or admin key. */
   unassignPlan(tenant: string): Promise<void>;
   async unassignPlan(tenant: string, options?: unknown): Promise<void> {
     checkNoOptions(options);
-    await this.#unassign(tenant);
+    await this.#assign(tenant, { no_plan: true });
   }
 
   /** Returns a `fetch` that holds a permit for each request, until the response's body ends. */
   fetch(preset: PresetChoice = "default", options: FetchOptions = {}): typeof fetch {
-    checkOptions(options, FETCH_OPTIONS);
+    checkWorkOptions(options, FETCH_OPTIONS);
     return Quota.fetchFor(this.#session, this.name, preset, options);
   }
 
@@ -261,12 +272,6 @@ export class Quota {
     return this.#withWarnings<Assignment>({ overrides: [], ...stored });
   }
 
-  async #unassign(tenant: string): Promise<void> {
-    const path = quotaPath(this.name) + tenantPath(tenant);
-    const prefer = "return=representation";
-    this.#withWarnings(await this.#request({ method: "DELETE", path, prefer }));
-  }
-
   /** Converts the response to an edit, and logs its warnings. */
   #withWarnings<T extends Assignment | Credits>(response: object): T {
     const view = toView<T>({ warnings: [], ...response });
@@ -284,9 +289,8 @@ export class Quota {
   }
 
   #request(request: ApiRequest) {
-    return this.#session.declared.withQuota(this.name, () =>
-      this.#session.request<object>(request),
-    );
+    const send = () => this.#session.request<object>(request);
+    return this.#session.declared.withQuota(this.name, send, { spends: false });
   }
 
   #takeNow(demand: Demand, signal: AbortSignal | undefined) {
@@ -299,7 +303,13 @@ export class Quota {
       if (error?.code === "unknown_pool") throw decodeError(error);
       return outcome;
     };
-    return this.#session.declared.withQuota(this.name, takeOrThrow);
+    return this.#session.declared
+      .withQuota(this.name, takeOrThrow, { signal })
+      .catch((error): Outcomes["tryTake"] => {
+        // An outage during the declaration may fail open, like one during the take.
+        if (!(error instanceof Unavailable)) throw error;
+        return [encodeError(error)];
+      });
   }
 
   /** A denial is common, so it is returned. Any other error is thrown, unless the take fails open. */
@@ -316,21 +326,21 @@ export class Quota {
     const base = this.#demand(options, PERMIT_OPTIONS);
     const leaseS = Math.ceil(checkMs("leaseMs", options.leaseMs ?? LEASE_MS_DEFAULT, 1000) / 1000);
     const demand = Object.assign(base, { leaseS, estimate });
-    const acquire = () =>
-      Permit.acquire(this.#session, demand, options.borrow ?? true, options.signal);
-    return this.#session.declared.withQuota(this.name, acquire);
+    return Permit.acquire(this.#session, demand, options.borrow ?? true, options.signal);
   }
 
   #demand(options: TakeOptions, known = TAKE_OPTIONS): Demand {
     // One object may serve `take`, `tryTake` and `charge`.
-    checkOptions(options, known, TAKE_OPTIONS);
+    checkWorkOptions(options, known, TAKE_OPTIONS);
     this.#session.warnOfTypes(options);
-    const { cost, tenant, priority, timeoutMs = Infinity } = inContext(options);
+    const { cost, tenant: named, priority, timeoutMs = Infinity } = inContext(options);
+    const { tenant, tenantSource } = chooseTenant(this.#session, this.name, named);
     if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);
     return {
       quota: this.name,
       cost: cost === undefined ? undefined : checkCost(cost),
       tenant,
+      tenantSource,
       priority,
       waits: timeoutMs > 0,
       deadline: timeoutMs === Infinity ? Infinity : now() + timeoutMs,

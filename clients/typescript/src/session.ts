@@ -9,7 +9,7 @@ import type { WorkerSettings } from "./handlers/messages";
 import { warnOfTypes } from "./option-types";
 import type { ApiRequest, Connection, Demand, Operations, PackedReport } from "./protocol";
 import { type Route, routing } from "./routing";
-import { begin, call, type Reply } from "./thread";
+import { begin, call, clusterIdentity, type Reply } from "./thread";
 import { now } from "./time";
 
 const FAIL_OPEN_WARNING_INTERVAL_MS = 10_000;
@@ -20,10 +20,7 @@ const WAITS: ReadonlySet<keyof Operations> = new Set(["acquire", "take", "wait"]
 /** What a client shares with its quotas, permits and jobs. */
 export class Session {
   /** @internal */
-  readonly declared = new Declared(
-    (request) => this.request(request),
-    (message) => this.warnRarely(message),
-  );
+  readonly declared: Declared = new Declared(this);
   // Private, so that logging a client does not print its key.
   readonly #ownSettings: string;
   readonly #levels: Level[];
@@ -58,6 +55,14 @@ export class Session {
   /** @internal */
   get usesTestNode(): boolean {
     return Boolean(this.#route ?? routing()?.routes.some(({ url }) => url === this.#options.url));
+  }
+
+  /**
+   * Changes with the test node, and when another cluster replaces this one.
+   * @internal
+   */
+  get clusterIdentity(): object {
+    return clusterIdentity(this.#settings);
   }
 
   /** The test node that this client uses instead of its own cluster. */

@@ -36,13 +36,17 @@ export interface Holder {
   report(): Report;
 }
 
-export type Reply = Exclude<FromWorker, ["route" | "lost" | "unrenewed", ...unknown[]]>;
+export type Reply = Exclude<
+  FromWorker,
+  ["route" | "replaced" | "lost" | "unrenewed", ...unknown[]]
+>;
 
 export const holders = new Table<Holder>();
 const pending = new Table<(reply: Reply) => void>();
 /** The numbers under which the worker knows the clients' settings, by their JSON. */
 const clients = new Map<string, number>();
 const directs = new Map<number, Direct>();
+const identities = new Map<string, object>();
 /** Passes a take to the worker if another call follows it in the same tick. */
 let onNextCall: (() => void) | undefined;
 const outbox: ToWorker[] = [];
@@ -58,6 +62,17 @@ const guard = new SignalGuard(releaseAll, needsGuard);
 const isLast = (reply: Reply) => reply[0] === "result" || reply[0] === "error";
 
 export const nextId = () => ++lastId;
+
+/** Stands for the cluster that these settings reach, until another replaces it. */
+export function clusterIdentity(settings: string): object {
+  let identity = identities.get(settings);
+  if (!identity) identities.set(settings, (identity = {}));
+  return identity;
+}
+
+function noteReplacement(replaced: number): void {
+  for (const [settings, client] of clients) if (client === replaced) identities.delete(settings);
+}
 
 /**
  * The client's connection to its leader, if no other call is open.
@@ -199,6 +214,7 @@ function start(): Worker {
   thread.on("message", (messages: FromWorker[]) => {
     for (const message of messages) {
       if (message[0] === "route") directs.get(message[1])!.route = message[2];
+      else if (message[0] === "replaced") noteReplacement(message[1]);
       else if (message[0] === "lost") holders.get(message[1])?.lose(message[2]);
       else if (message[0] === "unrenewed") holders.get(message[1])?.warnUnrenewed(message[2]);
       else if (isLast(message)) pending.take(message[1])?.(message);

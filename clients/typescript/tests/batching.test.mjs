@@ -8,7 +8,7 @@ const times = (length, call) => Array.from({ length }, (_, at) => call(at));
 const batches = (cluster) => cluster.exchanges.filter(({ path }) => path === "/v1/batch");
 const polls = (cluster) => cluster.requests.filter(({ path }) => path.startsWith("/v1/watches/"));
 const watched = (cluster) => new Set(polls(cluster).flatMap(({ body }) => body.start ?? []));
-const queues = ({ body }) => body?.confirm && QUEUED;
+const queues = ({ body }) => body?.confirm_immediate && QUEUED;
 const started = (id) => ({ id, state: "active", attempt: 1 });
 const ended = (id) => ({ id, state: "complete", code: 0, ended_at: "2027" });
 

@@ -15,7 +15,7 @@ test("counts are read as by the CLI and the Python client", async (t) => {
   const fermata = new Fermata(cluster.url);
   for (const [rate, fields] of Object.entries({ ...cases.valid, ...cases.valid_money })) {
     await fermata.defineQuota("q", { rate });
-    const [sent] = cluster.bodies("/v1/quotas/q").at(-1).rates;
+    const [sent] = cluster.bodies("/v1/quotas/q/define").at(-1).rates;
     assert.deepEqual(sent, { ...sent, ...fields });
   }
   for (const [rate, advice] of Object.entries(cases.invalid_money)) {
@@ -31,7 +31,7 @@ test("rates use the CLI's syntax", async (t) => {
   const fermata = new Fermata(cluster.url);
   const rate = ["5/min", "tokens=90/1h30m,burst=20", "7/month,time_zone=Europe/Berlin"];
   await fermata.defineQuota("a/b", { max: 2, rate, perTenant: { rate: "1/60,style=fixed" } });
-  assert.deepEqual(cluster.bodies("/v1/quotas/a%2Fb"), [
+  assert.deepEqual(cluster.bodies("/v1/quotas/a%2Fb/define"), [
     {
       max: 2,
       rates: [
@@ -222,7 +222,7 @@ test("rejected field is named", async (t) => {
 test("abort blocks the ID of a launch that has not arrived", async (t) => {
   let isBlocked = false;
   const cluster = await node(t, (request) => {
-    if (request.body?.confirm) return HANG;
+    if (request.body?.confirm_immediate) return HANG;
     isBlocked ||= isLaunch(request);
     return !isBlocked && request.path.endsWith("/cancel") && problem(404, "unknown_job");
   });

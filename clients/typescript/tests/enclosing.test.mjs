@@ -47,13 +47,13 @@ test("opting out hides the levels", limited, async (t) => {
   assert.deepEqual(loans(), [NONE, [outer, undefined], NONE]);
 });
 
-test("tenant comes from the level of the same quota", limited, async (t) => {
+test("tenant comes from the level of the same quota, or else from the job", limited, async (t) => {
   const { fermata, quota, launches } = await under(t, [PERMIT, { ...JOB, lender: null }]);
   await quota.run(idOf, { borrow: false });
   await fermata.quota("r").run(idOf);
   await quota.run(() => quota.run(idOf), { tenant: "own" });
   const tenants = launches().map(({ tenant }) => tenant);
-  assert.deepEqual(tenants, ["acme", undefined, "own", "own"]);
+  assert.deepEqual(tenants, ["acme", "acme", "own", "own"]);
 });
 
 for (const [status, code, field] of [

@@ -108,7 +108,7 @@ test("timeout in this process during an election does not fail open", async (t) 
   const cluster = await node(t, ({ path, body }) => {
     // The fifth attempt is at least 75 ms after the first.
     if (path.endsWith("/charge")) return ++failures < 5 && [503, { code: "no_leader" }, {}];
-    if (!body?.confirm && !path.endsWith("/take")) return undefined;
+    if (!body?.confirm_immediate && !path.endsWith("/take")) return undefined;
     return path === "/v1/jobs" ? QUEUED : [202, { id: `take-${cluster.requests.length}` }];
   });
   const quota = new Fermata({ url: cluster.url, failOpen: true }).quota("q");

@@ -52,11 +52,13 @@ for (const tenantAccounts of [false, true]) {
   });
 }
 
-test("unused fields are not sent, and invalid ones are named", async (t) => {
+test("only named fields are sent, and invalid ones are named", async (t) => {
   const cluster = await node(t);
   const fermata = new Fermata(cluster.url);
   await fermata.defineQuota("q", { parents: [], units: [], plans: {}, followVendor: false });
-  assert.deepEqual(cluster.bodies("/v1/quotas/q"), [{ rates: [] }]);
+  assert.deepEqual(cluster.bodies("/define"), [
+    { parents: [], units: [], plans: {}, follow_vendor: false },
+  ]);
   for (const [field, value] of Object.entries({
     parents: [1],
     units: [1],
@@ -67,14 +69,16 @@ test("unused fields are not sent, and invalid ones are named", async (t) => {
   }
 });
 
-test("declared fields are compared", async (t) => {
-  const cluster = await node(t, stored({ plans: { gold: { weight: 2 } } }));
-  const warnings = [];
-  const fermata = new Fermata({
-    url: cluster.url,
-    logger: { warn: (text) => warnings.push(text) },
-  });
-  const declared = { followVendor: true, parents: "org", units: "tokens", plans: { gold: {} } };
-  await fermata.quota("q", declared).take();
-  assert.match(await eventually(() => warnings[0]), /followVendor and parents and units and plans/);
+test("plan lifts limits with none", async (t) => {
+  const cluster = await node(t);
+  const fermata = new Fermata(cluster.url);
+  const rate = ["tokens=none/month", "none/1m", "5/s"];
+  const plans = { gold: { max: "none", queue: Infinity, rate }, free: { max: 1 } };
+  await fermata.defineQuota("q", { plans });
+  const none = ["max", "queue", "tokens/month", "requests/60s"];
+  assert.deepEqual(cluster.bodies("/define"), [
+    { plans: { gold: { rates: [{ count: 5, per_seconds: 1 }], none }, free: { max: 1 } } },
+  ]);
+  assert.throws(() => fermata.quota("q", { rate: "none/1m" }), /invalid rate/);
+  assert.throws(() => fermata.quota("q", { perTenant: { max: "none" } }), /perTenant.max/);
 });

@@ -1,4 +1,4 @@
-// The quota, tenant and price of each request, and quotas that the code declares.
+// The quota, tenant and price of each request.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
@@ -123,29 +123,4 @@ test("wait that outlasts the timeout fails early", async (t) => {
   assert.match(await response.text(), /tokens\/month/);
   assert.ok(response.headers.get("retry-after") > 86_400);
   assert.equal(cluster.bodies("/cancel").length, 1);
-});
-
-for (const use of ["take", "tryTake", "charge", "acquire"]) {
-  test(`declared quota is created by ${use}`, async (t) => {
-    const puts = [];
-    const { cluster, fermata } = await setUp(t, ({ method, path, body }) => {
-      if (method === "PUT") return puts.push(body) && problem(412, "revision_conflict");
-      return !puts.length && !path.includes("cluster") && problem(404, "unknown_pool");
-    });
-    const quota = fermata.quota("q", { max: 5 });
-    assert.deepEqual(cluster.requests, []);
-    await (await quota[use]())?.release?.();
-    assert.deepEqual(puts, [{ rates: [], max: 5, revision: 0 }]);
-  });
-}
-
-test("stored quota is kept, and a difference is logged once", async (t) => {
-  const rates = [{ unit: "requests", count: 100, per_seconds: 60, style: "sliding" }];
-  const stored = [200, { max: 5, queue: 10_000, rates }];
-  const { cluster, fermata, warnings } = await setUp(t, ({ method }) => method === "GET" && stored);
-  await fermata.quota("same", { max: 5, rate: "100/1m" }).take();
-  for (let round = 0; round < 3; round++) await fermata.quota("q", { max: 5, rate: "9/1m" }).take();
-  await eventually(() => warnings.length);
-  assert.match(warnings.join(), /^fermata: quota "q" is stored with a different rate than[^"]*$/);
-  assert.ok(cluster.requests.every(({ method }) => method !== "PUT"));
 });

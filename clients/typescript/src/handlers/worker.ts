@@ -1,4 +1,5 @@
 // Runs handlers on the application's thread. The worker thread polls, so none can delay the lease.
+import { AsyncResource } from "node:async_hooks";
 import { inspect, types } from "node:util";
 import { JobLender } from "../borrowing";
 import { ApiError, FermataError, JobStopped, messageOf, shown } from "../errors";
@@ -88,6 +89,8 @@ export class Worker {
     if (this.#id) throw new FermataError("a worker runs once; call worker() again");
     if (this.#isDrained) return;
     const onSignal = () => post(["signal", this.#id!]);
+    // Replies arrive in the context of whichever call started the worker thread.
+    const scope = new AsyncResource("FermataWorker");
     const ended = new AbortController();
     let waitError: Error | undefined;
     try {
@@ -95,7 +98,7 @@ export class Worker {
         this.#id = this.#session.work(this.#settings, this.#stopState.memory, (reply) => {
           if (reply[0] === "result") resolve();
           else if (reply[0] === "error") reject(decodeError(reply[2]));
-          else this.#onReply(reply);
+          else scope.runInAsyncScope(() => this.#onReply(reply));
         });
         // First, because a listener of the application may end the process.
         for (const signal of SIGNALS) process.prependListener(signal, onSignal);
@@ -122,8 +125,11 @@ export class Worker {
   }
 
   #onReply(reply: Reply): void {
-    if (reply[0] === "run") void this.#call(reply[2], reply[3], reply[4]);
-    else if (reply[0] === "stop") this.#attempts.get(reply[2])?.stop(reply[3]);
+    if (reply[0] === "run") {
+      // `AsyncLocalStorage.enterWith` changes the current resource, so each job gets its own.
+      const scope = new AsyncResource("FermataJob");
+      void scope.runInAsyncScope(() => this.#call(reply[2], reply[3], reply[4]));
+    } else if (reply[0] === "stop") this.#attempts.get(reply[2])?.stop(reply[3]);
     else if (reply[0] === "warning") this.#session.warn(reply[2]);
     // The exit listener then blocks every handler, while the worker thread reports their jobs.
     else if (reply[0] === "halt") process.exit(1);

@@ -1,5 +1,6 @@
 // A sender with the batches, lines and watches that all calls to one cluster share.
 import { Batcher } from "./batcher";
+import { Declarations } from "./declarations";
 import { Line } from "./line";
 import { Sender } from "./sender";
 import { Definitions } from "./units";
@@ -8,8 +9,9 @@ import { Watch } from "./watch";
 export class Cluster extends Sender {
   /** Launches, takes and charges. */
   readonly calls: Batcher = new Batcher(this);
-  /** Completions and withdrawals, which a backlog of calls must not delay. */
+  /** Confirmations, completions and withdrawals, which a backlog of calls must not delay. */
   readonly releases: Batcher = new Batcher(this);
+  readonly declarations: Declarations = new Declarations(this);
   readonly definitions: Definitions = new Definitions(this);
   readonly #renewals = new Map<number, Batcher>();
   readonly #watches: Watch[] = [];

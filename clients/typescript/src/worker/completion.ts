@@ -8,6 +8,8 @@ import {
   type JobView,
   quotaPath,
   type Report,
+  type TenantChoice,
+  tenantFields,
 } from "../protocol";
 import { bodyOf } from "./answer";
 import type { Delivery } from "./batcher";
@@ -80,10 +82,17 @@ export class Completion {
   }
 
   /** Follows the completion, which may register the usage ID. Returns a warning if it fails. */
-  async charge(charges: Charge[], tenant: string | undefined): Promise<string | undefined> {
+  async charge(charges: Charge[], tenant: TenantChoice): Promise<string | undefined> {
     if (this.cluster.format < BILLING_FORMAT) return undefined;
     const path = `${quotaPath(this.quota)}/charge`;
-    const sent = await Promise.allSettled(charges.map((it) => this.#post(path, { ...it, tenant })));
+    const send = (charge: Charge): Promise<unknown> =>
+      this.#post(path, { ...charge, ...tenantFields(tenant) }).catch((error) => {
+        const isConflict = error instanceof ApiError && error.code === "id_conflict";
+        if (!isConflict || charge.if_known) throw error;
+        // Another tenant started the work, and pays for it.
+        return send({ ...charge, if_known: true });
+      });
+    const sent = await Promise.allSettled(charges.map(send));
     const failed = sent.find((it) => it.status === "rejected");
     if (!failed) return undefined;
     return `cannot charge a batch or background call until it is read again: ${messageOf(failed.reason)}`;

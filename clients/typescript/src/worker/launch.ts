@@ -1,5 +1,5 @@
 // Builds the launch of a permit's job.
-import type { Cost, JobView, PermitDemand } from "../protocol";
+import { type Cost, type JobView, launchTenantFields, type PermitDemand } from "../protocol";
 import { now } from "../time";
 import type { Answer } from "./answer";
 import type { Delivery } from "./batcher";
@@ -15,7 +15,7 @@ const EXPLANATION_MS = 1000;
 /** What the launches of all permits share, as JSON without the braces. */
 const PERMIT_FIELDS = JSON.stringify({
   executor: "caller",
-  confirm: true,
+  confirm_immediate: true,
   // No one would run a retry that the job inherits from the cluster's settings.
   limits: [{ type: "retry", amount: 0, duration: 0 }],
 }).slice(1, -1);
@@ -53,7 +53,7 @@ export function newLaunch(
   mayQueue: boolean,
   { cost, costMax, warnings }: FittedCost = demand,
 ): Launch {
-  const { quota, tenant, priority, deadline, leaseS, borrows, borrowsAttempt } = demand;
+  const { quota, priority, deadline, leaseS, borrows, borrowsAttempt } = demand;
   const time = deadline < Infinity ? now() : 0;
   const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - time) / 1000)) : 0;
   const expiresAt = time + timeoutS * 1000;
@@ -61,7 +61,7 @@ export function newLaunch(
   const id = newJobId();
   const fields = JSON.stringify({
     quota,
-    tenant,
+    ...launchTenantFields(demand),
     priority,
     cost_max: costMax,
     borrows,

@@ -1,14 +1,14 @@
 // The life of a permit: a job that the caller executes.
 //
-//   launch ──► wait ──► held ──► completed
-//               ▲         │
-//               └─────────┘ throttled
+//   launch ──► wait ──► confirm ──► held ──► completed
+//               ▲                     │
+//               └─────────────────────┘ throttled
 //
 // Most permits are granted by their first request, and completed by their second. `acquire` and
 // `release` send those two without the machinery for waits and errors, which takes over if needed.
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../errors";
-import { BILLING_FORMAT, decodeError } from "../protocol";
+import { BILLING_FORMAT, decodeError, jobPath } from "../protocol";
 import type { Cost, Grant, JobView, PackedReport, PresetCost, Report } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf, isSuccess, rejection } from "./answer";
@@ -18,7 +18,7 @@ import { groupOf, type Ticket } from "./line";
 import { EarlyTimeout } from "./early-timeout";
 import { type FittedCost, type Launch, type LeaseDemand, newLaunch } from "./launch";
 import type { Wait } from "./long-waits";
-import type { Holder } from "./renewal";
+import { hasEnded, type Holder } from "./renewal";
 import { Reservation } from "./reservation";
 import { FAILOVER_MS } from "./retry";
 import type { Signal } from "./signal";
@@ -137,7 +137,7 @@ export class Lease {
       const fitted = this.#demand.estimate ? await this.#fitted(report) : report;
       if (await completion.complete(job, fitted)) await completion.withdraw();
       const charges = report.actualCost?.charges;
-      if (charges) return await completion.charge(charges, this.#demand.tenant);
+      if (charges) return await completion.charge(charges, this.#demand);
       return this.#demand.estimate ? undefined : completion.warning;
     } catch (error) {
       return messageOf(error);
@@ -232,6 +232,7 @@ export class Lease {
         await this.#cluster.definitions.read(quota, signal);
         continue;
       }
+      if (job.state === "starting" && !job.cancel) job = await this.#confirm(launch, job, signal);
       if (job.reason === "lease_expired" || job.state === "complete") {
         // This process was paused or cut off while it waited, or the job was not requeued.
         this.#forget();
@@ -245,6 +246,22 @@ export class Lease {
       } else if (job.state === "active" && launch.renewal.isFresh) {
         return this.#hold(launch, job);
       }
+    }
+  }
+
+  /** Accepts a permit that has waited, which is refunded otherwise. */
+  async #confirm(launch: Launch, job: JobView, signal: Signal): Promise<JobView> {
+    const body = JSON.stringify({ attempt: job.attempt });
+    const post = { path: `${jobPath(launch.id)}/started`, body };
+    try {
+      const answer = await this.#cluster.releases.send(post, { signal, follows: launch.delivery });
+      const confirmed = bodyOf<Partial<JobView>>(answer);
+      launch.renewal.renewed(answer.sentAt);
+      return { ...job, ...confirmed };
+    } catch (error) {
+      if (!hasEnded(error)) throw error;
+      // The repeat of the launch finds out whether the job was requeued or has ended.
+      return job;
     }
   }
 

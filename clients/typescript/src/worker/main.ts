@@ -119,8 +119,10 @@ async function respond(call: Call): Promise<void> {
 function run(call: Call, signal: Signal): Promise<unknown> | undefined {
   const client = clients.get(call[2])!;
   // It reads the CA file, so an error belongs to a call.
-  const cluster = (client.cluster ??= new Cluster(client.connection, (it) =>
-    post(["route", call[2], it]),
+  const cluster = (client.cluster ??= new Cluster(
+    client.connection,
+    (it) => post(["route", call[2], it]),
+    () => post(["replaced", call[2]]),
   ));
   const waits = (client.waits ??= new LongWaits(cluster, warn, heldCounter(cluster)));
   switch (call[0]) {
@@ -131,6 +133,10 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
       });
     case "submit":
       return submit(cluster, call[3], new Set(call[4]), settler(call[1]));
+    case "declare":
+      return cluster.unlessDown(quotaPath(call[3]), signal, () =>
+        cluster.declarations.send(call[3], call[4], call[5], signal),
+      );
     case "cancel":
       return cluster.calls.send({ path: `${jobPath(call[3])}/cancel` }).then(bodyOf);
     case "wait":

@@ -98,6 +98,7 @@ export class Sender {
   constructor(
     connection: Connection,
     private readonly onRoute: (route: LeaderRoute | undefined) => void = () => {},
+    private readonly onReplaced: () => void = () => {},
   ) {
     this.#connection = connection;
     this.#nodes = new Nodes(connection.urls, (url) => void this.#probeAddress(url));
@@ -261,7 +262,9 @@ export class Sender {
       }
       if (status === 421) {
         deliveries--;
+        const known = this.#nodes.epoch;
         this.#nodes.adopt(url, header("fermata-cluster"), this.#connection.unavailableTimeoutMs);
+        if (this.#nodes.epoch !== known) this.onReplaced();
       } else this.#nodes.learn(response.url, header);
       if (!isFinal(status, body)) throw new Error(rejection(status, body).message);
       this.#responded();

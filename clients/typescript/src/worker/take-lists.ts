@@ -41,6 +41,7 @@ interface TakeBuffer {
   path: string;
   priority: number | undefined;
   units: string[];
+  isInherited: boolean;
   pending: Call[];
   inFlight: number;
   timer?: NodeJS.Timeout;
@@ -61,13 +62,14 @@ export class TakeLists {
         reject(reason);
       });
       let number = 0;
-      for (const [priority, units, tenants, amounts, counts] of lists) {
-        const key = JSON.stringify([path, priority, units]);
+      for (const [priority, units, tenants, amounts, counts, isInherited] of lists) {
+        const key = JSON.stringify([path, priority, units, isInherited]);
         const buffer = this.#buffers.get(key) ?? {
           key,
           path,
           priority,
           units,
+          isInherited,
           pending: [],
           inFlight: 0,
         };

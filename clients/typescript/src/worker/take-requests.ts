@@ -31,6 +31,8 @@ interface Shared {
   path: string;
   priority: number | undefined;
   units: string[];
+  /** Whether all of the tenants are inherited. Otherwise none is. */
+  isInherited: boolean;
 }
 
 interface ListResults {
@@ -88,6 +90,7 @@ export class TakeRequests<T extends Take> {
     const body = {
       tenants: takes.map((take) => take.tenant),
       costs,
+      tenant_inherited: this.shared.isInherited || undefined,
       priority: this.shared.priority,
     };
     this.#post(takes, body, takes.length, (answer) => {
@@ -118,6 +121,7 @@ export class TakeRequests<T extends Take> {
       count: count > 1 ? count : undefined,
       cost,
       tenant: first.tenant,
+      tenant_inherited: this.shared.isInherited || undefined,
       priority: this.shared.priority,
     };
     this.#post(takes, body, 1, (answer) => {

@@ -1,7 +1,7 @@
 // Takes and charges. Each has an idempotency key, so that a retry is not charged again.
 import { ApiError, FermataError, Unavailable } from "../errors";
 import { pick } from "../json";
-import { type Demand, type JobView, quotaPath } from "../protocol";
+import { type Demand, type JobView, quotaPath, takeBody } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf } from "./answer";
 import type { Delivery } from "./batcher";
@@ -27,8 +27,8 @@ export async function take(
   signal: Signal,
   waiting: Wait,
 ): Promise<void> {
-  const { quota, cost, tenant, priority, deadline } = demand;
-  let post = keyed(`${quotaPath(quota)}/take`, JSON.stringify({ cost, tenant, priority }));
+  const { quota, deadline } = demand;
+  let post = keyed(`${quotaPath(quota)}/take`, takeBody(demand));
   const began = now();
   const delivery: Delivery = { wasSent: false };
   let hasEntered = false;

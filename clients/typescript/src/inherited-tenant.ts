@@ -1,0 +1,34 @@
+// Gives work that names no tenant that of the permit or job around it.
+import { type Lender, openBlocks, processLenders } from "./borrowing";
+import { NO_TENANT, type Tenant } from "./context";
+import type { TenantChoice } from "./protocol";
+import type { Session } from "./session";
+
+/**
+ * `named` is the tenant of the call or its context.
+ * @internal
+ */
+export function chooseTenant(
+  session: Session,
+  quota: string,
+  named: Tenant | undefined,
+): TenantChoice {
+  if (named === NO_TENANT) return { tenantSource: "none" };
+  if (named != null) return { tenant: named };
+  const tenant = inherited(session, quota);
+  return tenant === undefined ? {} : { tenant, tenantSource: "inherited" };
+}
+
+function inherited(session: Session, quota: string): string | undefined {
+  const hasQuota = (lender: Lender) =>
+    quota !== "" && lender.quota === quota && session.sharesCluster(lender.session);
+  // What encloses a worker does not enclose its jobs, which belong to many tenants.
+  const block = openBlocks().find((lender) => hasQuota(lender) || lender.isJob);
+  if (block) return block.tenant;
+  const levels = processLenders(session);
+  const level =
+    levels.find(hasQuota) ??
+    levels.find((lender) => lender.isJob && lender.tenant) ??
+    levels.find((lender) => lender.tenant);
+  return level?.tenant;
+}
