@@ -70,6 +70,10 @@ export class Lender {
     return !this.isLent && this.mayLend;
   }
 
+  covers(session: Session, quota: string): boolean {
+    return quota !== "" && quota === this.quota && session.sharesCluster(this.session);
+  }
+
   get mayLend(): boolean {
     return !this.#isClosed && this.isHeld();
   }

@@ -20,8 +20,7 @@ export function chooseTenant(
 }
 
 function inherited(session: Session, quota: string): string | undefined {
-  const hasQuota = (lender: Lender) =>
-    quota !== "" && lender.quota === quota && session.sharesCluster(lender.session);
+  const hasQuota = (lender: Lender) => lender.covers(session, quota);
   // What encloses a worker does not enclose its jobs, which belong to many tenants.
   const block = openBlocks().find((lender) => hasQuota(lender) || lender.isJob);
   if (block) return block.tenant;

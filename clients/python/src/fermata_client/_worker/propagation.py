@@ -83,8 +83,11 @@ def _start(start: Method, thread: threading.Thread, /) -> Any:
 
 
 def _adopt_greenlet(greenlet: Any) -> None:
-    if _origin.current() is not _origin.NO_JOB:
-        _green.context_of(greenlet).run(_origin.variable.set, _capture(ends_with_job=True))
+    if _origin.current() is _origin.NO_JOB:
+        return
+    # Its spawner may have given it a copy of its own context.
+    if _origin.variable not in (context := _green.context_of(greenlet)):
+        context.run(_origin.variable.set, _capture(ends_with_job=True))
 
 
 def _submit(submit: Method, executor: object, function: Method, /, *args: Any, **kwargs: Any) -> Any:
