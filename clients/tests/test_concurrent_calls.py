@@ -112,9 +112,9 @@ def test_waiting_or_cancelled_call_delays_no_other(each: Each, cluster):
         errors = [result.get("error") for result in driver.join()]
         assert errors == [None, "Cancelled", "Cancelled", None]
         cluster.wait_for_usage(shared, running=0, queued=0)
-        # A withdrawal may launch a placeholder, which has no `confirm`.
+        # A withdrawal may launch a placeholder, which has no limits.
         bodies = [call.body for request in relay.requests for call in request.calls]
-        launches = [body for body in bodies if shared in body and '"confirm"' in body]
+        launches = [body for body in bodies if shared in body and '"limits"' in body]
         assert len(launches) == 4, "the shared request was sent again"
 
 

@@ -75,7 +75,7 @@ def test_waiter_learns_of_the_replacement(each: Each, cluster):
         assert waiter.result()["replaced_by"] == new["id"]
 
 
-def test_joining_different_work_warns(each: Each):
+def test_key_joins_only_within_a_tenant_and_warns_of_other_params(each: Each):
     @each
     def _(case: Case):
         driver = case.driver()
@@ -87,12 +87,11 @@ def test_joining_different_work_warns(each: Each):
         }
         first = driver.call("submit", **deploy)
         assert driver.call("submit", **deploy) == {**first, "deduplicated": True}
-        for name, value in [("params", {"n": 2}), ("tenant", "globex")]:
-            joined = driver.call("submit", **{**deploy, name: value})
-            assert joined["id"] == first["id"]
-            [warning] = joined["warnings"]
-            assert name in warning
-            assert warning in driver.log()
+        joined = driver.call("submit", **{**deploy, "params": {"n": 2}})
+        [warning] = joined["warnings"]
+        assert joined["id"] == first["id"] and "params" in warning and warning in driver.log()
+        other = driver.call("submit", **{**deploy, "tenant": "globex"})
+        assert other == {"id": other["id"], "state": "queued"} and other["id"] != first["id"]
 
 
 def test_promote_moves_a_job_to_the_front(each: Each, cluster):

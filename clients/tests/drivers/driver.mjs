@@ -49,8 +49,8 @@ const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs, ...job 
 });
 
 const operations = {
-  async define({ quota, max, queue, rate, units }) {
-    await fermata.defineQuota(quota, { max, queue, rate, ...(units && { units }) });
+  async define({ quota, ...definition }) {
+    await fermata.defineQuota(quota, definition);
   },
   declare({ quota, rate, parents, plans, follow_vendor, units }) {
     fermata.quota(quota, { rate, parents, plans, followVendor: follow_vendor, units });
@@ -67,9 +67,9 @@ const operations = {
     return { ...rest, starts_on: startsOn };
   },
   async tenant({ quota, tenant }) {
-    const { planQuota, limits, ...rest } = await fermata.quota(quota).tenant(tenant);
+    const { planQuota, startsOn, limits, ...rest } = await fermata.quota(quota).tenant(tenant);
     const renamed = limits.map((limit) => ({ ...limit, resets_at: limit.resetsAt }));
-    return { ...rest, plan_quota: planQuota, limits: renamed };
+    return { ...rest, plan_quota: planQuota, starts_on: startsOn, limits: renamed };
   },
   credit: ({ quota, rate, tenant, note, idempotency_key }) =>
     fermata.quota(quota).credit(rate, { tenant, note, idempotencyKey: idempotency_key }),

@@ -14,9 +14,11 @@ from .wait import wait_for
 class Worker(Driver):
     """Its key has only the role `worker`, unless `env` has another."""
 
-    def __init__(self, case: Case, env: dict[str, str], options: dict[str, Any]) -> None:
+    def __init__(
+        self, case: Case, env: dict[str, str], options: dict[str, Any], program: str = "handlers"
+    ) -> None:
         key = {"FERMATA_API_KEY": new_key(case, "worker")}
-        command = [part.replace("/driver.", "/handlers.") for part in case.command]
+        command = [part.replace("/driver.", f"/{program}.") for part in case.command]
         self.notes: list[dict[str, Any]] = []
         super().__init__(command, {**case.cluster.env(), **key, **env}, options)
         case.drivers.append(self)
