@@ -75,13 +75,14 @@ def test_key_of_a_child_can_use_code_that_declares_its_parent(each: Each):
     @each
     def _(case: Case):
         org, child = case.name(), case.name()
-        for driver in (
-            admin_driver(case),
-            case.driver({"FERMATA_API_KEY": case.key(quotas=[child])}),
-        ):
+
+        def use(driver) -> None:
             driver.call("declare", quota=org, rate="100/1h")
             driver.call("declare", quota=child, parents=org)
             driver.call("take", quota=child)
+
+        use(admin_driver(case))
+        use(case.isolated_driver(child))
 
 
 def test_definition_keeps_an_admins_budget(each: Each):

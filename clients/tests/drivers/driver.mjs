@@ -49,8 +49,9 @@ const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs, ...job 
 });
 
 const operations = {
-  async define({ quota, ...definition }) {
-    await fermata.defineQuota(quota, definition);
+  async define({ quota, max, queue, rate, units, plans }) {
+    const newer = { ...(units && { units }), ...(plans && { plans }) };
+    await fermata.defineQuota(quota, { max, queue, rate, ...newer });
   },
   declare({ quota, rate, parents, plans, follow_vendor, units }) {
     fermata.quota(quota, { rate, parents, plans, followVendor: follow_vendor, units });

@@ -135,9 +135,15 @@ export class Declared {
     try {
       this.#logWarnings(quota, await this.session.call("declare", [quota, body, deadline], signal));
     } catch (error) {
-      if (error instanceof ApiError)
+      if (!(error instanceof ApiError)) throw error;
+      if (error.status !== 403 || error.field !== "quota") {
         declared.rejection = { body, error, until: now() + REJECTION_MS };
-      throw error;
+        throw error;
+      }
+      // The key is bound to other quotas, such as a child of this one, whose uses must go on.
+      this.session.warnRarely(
+        `quota "${quota}": its declared limits are not checked: ${error.detail}`,
+      );
     }
     unsent.delete(body);
     this.#noteStored(declared);

@@ -146,8 +146,11 @@ async def _send(cluster: "Cluster", name: str, quota: _Quota) -> FermataError | 
         try:
             log_warnings(cluster, name, await cluster.sender.send(call))
         except ApiError as error:
-            quota.rejected, quota.retry_at = key, now() + REJECTION_S
-            return error
+            if (error.status, error.field) != (403, "quota"):
+                quota.rejected, quota.retry_at = key, now() + REJECTION_S
+                return error
+            # The key is bound to other quotas, such as a child of this one, whose uses must go on.
+            cluster.warn_once(f"quota {name!r}: its declared limits are not checked: {error.detail}")
         except FermataError as error:
             return error
         quota.unsent.pop(key, None)
