@@ -67,14 +67,15 @@ def test_deleted_quota_and_replaced_cluster_get_the_declaration_again(node, ferm
     assert routes(node) == ["q/declare", "q/take", "q/take", "q/declare", "q/take", "q/declare", "q/take"]
 
 
-def test_rejection_fails_every_use_until_a_declaration_succeeds(node, fermata, monkeypatch):
+def test_rejection_fails_every_use_but_a_charge_until_a_declaration_succeeds(node, fermata, monkeypatch):
     monkeypatch.setattr(_declared, "now", lambda: 0)
     respond_to_declare(node, FORBIDDEN)
     quota = fermata.quota("q", max=5)
-    for use in USES:
+    for use in set(USES) - {"charge"}:
         with pytest.raises(ApiError, match="max must be lowered"):
             getattr(quota, use)()
-    assert routes(node) == ["q/declare"]
+    quota.charge()
+    assert routes(node) == ["q/declare", "q/charge"]
     quota.assign_plan("acme", "gold")
 
     respond_to_declare(node, None)

@@ -33,8 +33,8 @@ interface Sender {
 interface UseOptions {
   signal?: AbortSignal;
   deadline?: number;
-  /** An operation that spends nothing needs no limit, so it also works with a billing key. */
-  spends?: boolean;
+  /** If false, it also works with a key that may not declare, as a charge or a billing key must. */
+  limited?: boolean;
 }
 
 /** @internal */
@@ -96,7 +96,7 @@ export class Declared {
     if (!lineage.every(this.#isStored)) {
       await this.#store(lineage, options).catch((error) => {
         const isForbidden = error instanceof ApiError && error.status === 403;
-        if (!isForbidden || (options.spends ?? true)) throw error;
+        if (!isForbidden || (options.limited ?? true)) throw error;
       });
     }
     const began = now();

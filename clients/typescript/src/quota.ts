@@ -176,7 +176,9 @@ export class Quota {
     const path = `${quotaPath(this.name)}/charge`;
     const body = JSON.stringify({ cost: demand.cost, ...tenantFields(demand) });
     const charge = () => this.#session.call("charge", [path, body]);
-    await this.#session.declared.withQuota(this.name, charge).catch(this.#failOpen);
+    await this.#session.declared
+      .withQuota(this.name, charge, { limited: false })
+      .catch(this.#failOpen);
   }
 
   /** Pauses the quota, or only one tenant. A backoff that ends later stays in effect. */
@@ -290,7 +292,7 @@ export class Quota {
 
   #request(request: ApiRequest) {
     const send = () => this.#session.request<object>(request);
-    return this.#session.declared.withQuota(this.name, send, { spends: false });
+    return this.#session.declared.withQuota(this.name, send, { limited: false });
   }
 
   #takeNow(demand: Demand, signal: AbortSignal | undefined) {

@@ -91,14 +91,17 @@ test("replaced cluster gets the declaration again", async (t) => {
   });
 });
 
-test("rejection fails every use until a declaration succeeds", async (t) => {
+test("rejection fails every use but a charge until a declaration succeeds", async (t) => {
   let response = FORBIDDEN;
   const { cluster, fermata } = await setUp(
     t,
     onDeclare(() => response),
   );
   const quota = fermata.quota("q", { max: 5 });
-  for (const name of USES) await assert.rejects(use(quota, name), /max must be lowered/);
+  for (const name of USES.filter((it) => it !== "charge"))
+    await assert.rejects(use(quota, name), /max must be lowered/);
+  await quota.charge();
+  assert.equal(cluster.bodies("/charge").length, 1);
   assert.ok(cluster.bodies("/declare").length < USES.length);
   await quota.assignPlan("acme", "gold");
   response = undefined;

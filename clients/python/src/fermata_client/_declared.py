@@ -94,21 +94,21 @@ class Declarations:
 
 
 def with_quota(
-    cluster: "Cluster", quota: str, use: Use[T], deadline: float = math.inf, spends: bool = True
+    cluster: "Cluster", quota: str, use: Use[T], deadline: float = math.inf, limited: bool = True
 ) -> Coroutine[Any, Any, T]:
     """Runs an operation once the declarations of its quota are stored.
 
-    One that `spends` nothing needs no limit, so it also works with a key that may not declare, such as
-    a billing key.
+    One that is not `limited` also works with a key that may not declare. A billing key spends nothing,
+    and a charge must count usage that has already happened.
     """
-    return _with_quota(cluster, quota, use, deadline, spends) if quota in cluster.declared else use()
+    return _with_quota(cluster, quota, use, deadline, limited) if quota in cluster.declared else use()
 
 
-async def _with_quota(cluster: "Cluster", quota: str, use: Use[T], deadline: float, spends: bool) -> T:
+async def _with_quota(cluster: "Cluster", quota: str, use: Use[T], deadline: float, limited: bool) -> T:
     try:
         await _store(cluster, quota, deadline)
     except ApiError as error:
-        if spends or error.status != 403:
+        if limited or error.status != 403:
             raise
     began = now()
     try:

@@ -50,7 +50,7 @@ class _Quota:
     def _request(self, call: Call) -> Coroutine[Any, Any, Json]:
         # A call records its attempts, so the repeat after creating the quota gets a fresh copy.
         return _declared.with_quota(
-            self._cluster, self.name, lambda: self._cluster.send(copy.copy(call)), spends=False
+            self._cluster, self.name, lambda: self._cluster.send(copy.copy(call)), limited=False
         )
 
     def _tenant(self, tenant: str) -> Coroutine[Any, Any, TenantStatus]:

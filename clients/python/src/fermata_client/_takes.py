@@ -86,6 +86,7 @@ class Use(ABC, Generic[T]):
 
     _action = "take"
     _direct_statuses: tuple[int, ...] = (200,)
+    _is_limited = True
     _may_wait = False
     _result_if_open: T
 
@@ -111,7 +112,7 @@ class Use(ABC, Generic[T]):
     async def _on_loop(self) -> T:
         deadline = math.inf if self._options.timeout == 0 else self._deadline
         try:
-            return await with_quota(self._cluster, self._options.quota, self._run_on_loop, deadline)
+            return await with_quota(self._cluster, self._options.quota, self._run_on_loop, deadline, self._is_limited)
         except Unavailable as error:
             self._cluster.fail_open(self._options.quota, error)
             return self._result_if_open
@@ -140,6 +141,7 @@ class Use(ABC, Generic[T]):
 
 class Charge(Use[None]):
     _action = "charge"
+    _is_limited = False
     _result_if_open = None
 
     def _direct_result(self, result: Json) -> None:

@@ -137,15 +137,15 @@ fn retry_needs_ids_or_a_result() {
 fn dedup_key_returns_the_waiting_job() {
     let cluster = cluster();
     cluster
-        .run_line("job submit e --id first --dedup-key k")
+        .run_line("job submit e --id first --dedup-key k --tenant acme")
         .assert_exit(0, "");
-    let second = cluster.run_line("job submit e --dedup-key k");
+    let second = cluster.run_line("job submit e --dedup-key k --tenant acme");
     assert_eq!(
         second.stdout,
         "first  queued  next in queue  (deduplicated)\n"
     );
     cluster
-        .run_line("job submit e --dedup-key k --dry-run")
+        .run_line("job submit e --dedup-key k --tenant acme --dry-run")
         .assert_exit(0, "nothing would be submitted");
     cluster
         .run_line("job cancel --tenant acme --dry-run")

@@ -24,8 +24,8 @@ pub(crate) struct Visibility(Option<Own>);
 struct Own {
     key: Arc<ApiKey>,
     restrictions: Arc<Restrictions>,
-    /// Whether it sees every tenant of the quotas and pools that it sees (S230).
-    sees_all_tenants: bool,
+    /// Whether its `read` is `bound` (S230).
+    reads_bound: bool,
 }
 
 impl PartialEq for Visibility {
@@ -46,7 +46,7 @@ impl Visibility {
         Self(key.filter(|_| is_limited).map(|key| Own {
             key: Arc::clone(key),
             restrictions: restrictions.cloned().unwrap_or_default(),
-            sees_all_tenants: reads_bound && restrictions.is_none_or(|it| it.tenants.is_none()),
+            reads_bound,
         }))
     }
 
@@ -84,8 +84,9 @@ impl Visibility {
 
     pub(crate) fn sees_event(&self, pool: &Pool, id: &str) -> bool {
         self.allows(|own| {
-            if own.needs_events_listed() {
-                return lists(&own.key.events, id);
+            let is_listed = lists(&own.key.events, id);
+            if is_listed || own.needs_events_listed() {
+                return is_listed;
             }
             let event = pool.event(id);
             event.is_some_and(|it| own.has_pool_of(pool, it.definition))
@@ -95,7 +96,8 @@ impl Visibility {
 
     /// An unbound key may launch even the events that it does not see (S58).
     pub(crate) fn may_name_event(&self, pool: &Pool, id: &str) -> bool {
-        self.allows(|own| own.key.capacity_keys.is_empty() && !own.needs_events_listed())
+        let is_unbound = |key: &ApiKey| key.capacity_keys.is_empty() && key.events.is_empty();
+        self.allows(|own| is_unbound(&own.key) && !own.needs_events_listed())
             || self.sees_event(pool, id)
     }
 
@@ -125,7 +127,7 @@ impl Visibility {
 
     /// Tenants have no owner, so a key with `read: "own"` sees only those that it lists.
     pub(crate) fn sees_tenant(&self, tenant: &str) -> bool {
-        self.allows(|own| own.sees_all_tenants || own.tenants().any(|it| it == tenant))
+        self.allows(|own| own.sees_all_tenants() || own.tenants().any(|it| it == tenant))
     }
 
     pub(crate) fn sees_server(&self, pool: &Pool, id: &str) -> bool {
@@ -158,8 +160,9 @@ impl Visibility {
 
     pub(crate) fn events(&self, pool: &Pool) -> Names {
         let own = self.0.as_ref()?;
+        let listed = own.key.events.iter().map(ToString::to_string);
         if own.needs_events_listed() || own.key.capacity_keys.is_empty() {
-            return Some(own.key.events.iter().map(ToString::to_string).collect());
+            return Some(listed.collect());
         }
         let events = pool.events("").map(|it| it.definition);
         let events = events.filter(|event| own.has_pool_of(pool, event));
@@ -167,6 +170,7 @@ impl Visibility {
         for id in own.events_of_others(pool) {
             ids.remove(id);
         }
+        ids.extend(listed);
         Some(ids)
     }
 
@@ -208,7 +212,7 @@ impl Visibility {
     }
 
     pub(crate) fn tenants(&self) -> Names {
-        let own = self.0.as_ref().filter(|own| !own.sees_all_tenants)?;
+        let own = self.0.as_ref().filter(|own| !own.sees_all_tenants())?;
         Some(own.tenants().map(Into::into).collect())
     }
 }
@@ -218,7 +222,11 @@ impl Own {
     /// not see its quota's events, which may belong to a team that has no keys.
     fn needs_events_listed(&self) -> bool {
         let targets = self.restrictions.targets.as_ref();
-        !self.key.events.is_empty() || targets.is_some_and(Vec::is_empty)
+        (!self.reads_bound && !self.key.events.is_empty()) || targets.is_some_and(Vec::is_empty)
+    }
+
+    fn sees_all_tenants(&self) -> bool {
+        self.reads_bound && self.restrictions.tenants.is_none()
     }
 
     fn tenants(&self) -> impl Iterator<Item = &str> {

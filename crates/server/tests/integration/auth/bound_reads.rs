@@ -55,6 +55,32 @@ async fn bound_key_reads_its_quota_and_tenants_but_no_other_work() {
 }
 
 #[tokio::test]
+async fn key_with_an_event_and_a_quota_submits_the_events_of_both() {
+    let node = secured().await;
+    for (request, body) in [
+        ("PUT /v1/quotas/crm", json!({})),
+        ("PUT /v1/events/chat", json!({})),
+        ("PUT /v1/events/payroll", json!({})),
+        ("PUT /v1/events/sync", json!({"quota": "crm"})),
+    ] {
+        node.expect(200, ROOT, request, body).await;
+    }
+    let bindings = json!({"role": "submitter", "capacity_keys": ["crm"], "events": ["chat"]});
+    let key = node.create_key("shop", bindings).await;
+    for (event, status) in [("chat", 201), ("sync", 201), ("payroll", 404)] {
+        let launch = json!({"event": event, "executor": "caller"});
+        node.expect(status, &key, "POST /v1/jobs", launch).await;
+    }
+    let events = node.expect(200, &key, "GET /v1/events", json!({})).await;
+    let ids = events["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| &it["id"]);
+    assert_eq!(Vec::from_iter(ids), ["chat", "sync"]);
+}
+
+#[tokio::test]
 async fn node_without_keys_responds_only_to_its_own_names() {
     let node = harness::single_node().await;
     for path in ["/v1/jobs", "/v1/backup", "/metrics"] {
