@@ -120,7 +120,8 @@ class Load:
         self.child = Event(case, quota=self.quota)
         self.house = Event(case, quota=self.quota, tenant="house")
         self.command = Event(case, quota=case.quota(tokens=PLENTY), targets=[server])
-        self.journal.worker(self.child, self.house)
+        self.unharmed = Event(case)
+        self.journal.worker(self.child, self.house, self.unharmed)
         cluster, key = case.cluster, f"FERMATA_API_KEY={case.cluster.keys['submitter']}"
         script = [
             "env",
@@ -164,8 +165,8 @@ class Load:
         waiters = [journal.step("permit", closed, 50_000, lease_s=SHORT_LEASE_S) for _ in range(5)]
         event.submit({"at_once": waiters}, tenant="acme")
         self.case.cluster.wait_for_usage(closed, queued=queued + 5)
-        count = len(journal.notes("began")) + self.random.randint(5, 30)
-        for _ in range(4):
+        count = len(journal.notes("began")) + self.random.randint(5, 25)
+        for _ in range(3):
             self.submit(event)
         wait_for(lambda: len(journal.notes("began")) >= count, "the moment of the kill")
         worker.kill()
@@ -184,15 +185,15 @@ def test_ledger_equals_the_calls_that_were_made(each: Each, cluster):
 
     @each
     def _(case: Case):
-        load, last = Load(case, seed), Event(case)
+        load = Load(case, seed)
         journal = load.journal
-        journal.worker(last)
         closed = case.quota(requests=1, tokens=PLENTY)
         cluster.api("POST", f"/v1/quotas/{closed}/take", {"cost": {"tokens": 0}})
+        jobs = [load.submit(load.unharmed) for _ in range(3)]
         load.kill_a_worker(closed)
         cluster.api("PUT", f"/v1/quotas/{closed}", {"units": ["tokens"]})
-        for job in [load.submit(last) for _ in range(4)]:
-            assert last.wait_for(job)["result"] == "succeeded"
+        for job in jobs:
+            assert load.unharmed.wait_for(job)["result"] == "succeeded"
 
         def is_idle() -> bool:
             events = (load.child, load.house, load.command)

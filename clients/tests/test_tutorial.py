@@ -44,7 +44,8 @@ def test_schedules_page(terminal):
     schedule, _, check, notify, work, own = blocks(page, "sh")
     (terminal.directory / "alert.py").write_text(blocks(page, "python")[0])
     start_with_worker(terminal)
-    assert terminal.run(schedule).splitlines()[:5] == blocks(page, "text")[0].splitlines()[:5]
+    # The dates follow.
+    assert terminal.run(schedule).splitlines()[:4] == blocks(page, "text")[0].splitlines()[:4]
     assert "0 2 * * * (Europe/Berlin)" in terminal.run(check)
 
     terminal.run(notify)
@@ -159,6 +160,8 @@ def test_workers_and_failures_pages(terminal):
     start_with_worker(terminal)
     terminal.run(define)
     worker = terminal.start(f"exec {work}")
+    # Until then, the sample worker takes the event's jobs.
+    wait_for(lambda: len(terminal.query("workers list")["items"]) == 2, "the page's worker")
     terminal.run(submit)
     assert "sync-42" in terminal.run(check)
 
