@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { Fermata } from "fermata-client";
-import { eventually, metered, node, problem, QUEUED } from "./stand-in.mjs";
+import { eventually, metered, node, QUEUED } from "./stand-in.mjs";
 
 const URL = "http://vendor.invalid/v1/messages";
 const fetch = async () => Response.json({ usage: { output_tokens: 40 } });
