@@ -112,7 +112,9 @@ class Use(ABC, Generic[T]):
     async def _on_loop(self) -> T:
         deadline = math.inf if self._options.timeout == 0 else self._deadline
         try:
-            return await with_quota(self._cluster, self._options.quota, self._run_on_loop, deadline, self._is_limited)
+            return await with_quota(
+                self._cluster, self._options.quota, self._run_on_loop, deadline, self._is_limited
+            )
         except Unavailable as error:
             self._cluster.fail_open(self._options.quota, error)
             return self._result_if_open
