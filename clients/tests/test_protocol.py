@@ -57,6 +57,7 @@ SOURCES = {
         "_cluster FAIL_OPEN_WARNING_INTERVAL_S",
         "session FAIL_OPEN_WARNING_INTERVAL_MS",
     ),
+    "Rejection time": ("_declared REJECTION_S", "declared REJECTION_MS"),
     "Results in a poll": (
         "_worker/ledger COMPLETIONS_MAX",
         "worker/handlers/ledger COMPLETIONS_MAX",

@@ -190,6 +190,7 @@ def test_nightly_page(terminal):
     start_with_worker(terminal)
     terminal.run("".join(define))
     worker = terminal.start(f"exec {work}")
+    wait_for(lambda: len(terminal.query("workers list")["items"]) == 2, "the worker")
 
     terminal.run(f"! {trial}")
     wait_for(lambda: terminal.query("event show alert").get("last_success"), "the notification")

@@ -473,7 +473,7 @@ async fn huge_content_length_is_rejected_before_the_body() {
     let mut stream = TcpStream::connect(cluster.node(1).client)
         .await
         .expect("a connection");
-    let head = "POST /v1/jobs HTTP/1.1\r\nhost: node\r\ncontent-type: application/json\r\n\
+    let head = "POST /v1/jobs HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
                 content-length: 268435456\r\n\r\n{";
     stream
         .write_all(head.as_bytes())

@@ -194,7 +194,7 @@ fn idle_connections_do_not_exhaust_file_descriptors() {
     let _idle: Vec<_> = (0..700).map_while(connect).collect();
     let get = |path: &str| {
         let stream = TcpStream::connect(&node.address).expect("a connection");
-        write!(&stream, "GET {path} HTTP/1.1\r\nhost: n\r\n\r\n").expect("a write");
+        write!(&stream, "GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n").expect("a write");
         BufReader::new(stream)
     };
     let mut waiting = get("/v1/stats");
@@ -209,7 +209,7 @@ fn idle_connections_do_not_exhaust_file_descriptors() {
     let mut responses = BufReader::new(client.try_clone().expect("a second handle"));
     for _ in 0..12 {
         let length = body.len();
-        write!(&client, "POST /v1/jobs HTTP/1.1\r\nhost: n\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}")
+        write!(&client, "POST /v1/jobs HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}")
             .expect("a write");
         assert_eq!(status(&mut responses), 200, "{}", node.process.log());
     }

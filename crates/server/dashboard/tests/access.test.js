@@ -272,7 +272,7 @@ pageTest("actions that a key lacks are hidden", {}, async (page, open) => {
   await cluster.event("unlisted", {});
   await cluster.launch("listed", 1, { id: "foreign" });
   await open("events", {
-    key: await cluster.key("bound", "submitter", { capacity_keys: ["granted"] }),
+    key: await cluster.key("bound", "submitter", { capacity_keys: ["granted"], read: "all" }),
   });
   await button(row(page, "listed"), "Submit job").waitFor();
   await hasTexts(page.locator("main button"), ["Submit job"]);

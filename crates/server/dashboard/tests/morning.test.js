@@ -30,8 +30,8 @@ async function check(page, name) {
   assert.deepEqual(await violations(page, name), []);
 }
 
-async function run(event, id, fields) {
-  await cluster.launch(event, 1, { id, ...fields });
+async function run(event, fields) {
+  const { id } = await cluster.api("POST", "jobs", { event, ...fields });
   await cluster.api("GET", `jobs/${id}?wait=end`);
 }
 
@@ -64,8 +64,9 @@ test("the night's jobs run, nine hours ago", async () => {
       { id: "report", event: "report", after: ["stock", "invoices"] },
     ],
   });
-  for (const params of [0.2, 0.6, 0.4]) await run("emiaprh3uqd", "stock-" + params, { params });
-  await run("nightly", "last-night");
+  // These get generated IDs, because a job with a chosen one is kept for 20 hours.
+  for (const params of [0.2, 0.6, 0.4]) await run("emiaprh3uqd", { params });
+  await run("nightly", { id: "last-night" });
   await cluster.api("PUT", "pauses/cap:vendor", { note: "audit" });
   const jobs = Array.from({ length: 37 }, (_, n) => ({ event: "export", id: `export-${n}` }));
   await cluster.api("POST", "jobs", { jobs });

@@ -84,7 +84,7 @@ pageTest(
     );
     await visit(page, "system/audit");
     await see(page, "parents: none → account");
-    await see(page, "plans: none → gold: weight 3");
+    await see(page, "plans: none → gold: 2 at once, weight 3");
     await see(page, "follow_vendor: yes → no");
     await see(page, "from day 15");
   },

@@ -22,7 +22,7 @@ async fn send(node: &Node, action: &str, count: u64) -> (u64, bool) {
     let warns = quota["usage"]["warnings"]
         .to_string()
         .contains("not_applied");
-    (quota["rates"][0]["count"].as_u64().unwrap(), warns)
+    (quota["rates"][0]["count"].as_u64().expect("a count"), warns)
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ async fn plan_follows_later_limits_unless_it_lifts_them() {
     assert_eq!(status_of_take(&node, 600).await, 429);
 
     edit(&node, |quota| {
-        quota["plans"]["gold"]["none"] = json!(["tokens/month", "requests/1h"])
+        quota["plans"]["gold"]["none"] = json!(["tokens/month", "requests/1h"]);
     })
     .await;
     assert_eq!(status_of_take(&node, 20_000).await, 200);

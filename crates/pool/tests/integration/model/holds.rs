@@ -32,7 +32,7 @@ fn is_pool_gate(gate: &Gate) -> bool {
 }
 
 impl Model {
-    /// Whether section 19 applies.
+    /// Whether S91 to S97 apply.
     pub(crate) fn is_fair(&self) -> bool {
         self.has_format(3)
     }
