@@ -16,6 +16,18 @@ def start_with_worker(terminal, command="fermata dev"):
     wait_for(lambda: terminal.query("workers list")["items"], "the sample worker")
 
 
+def start_worker(terminal, command):
+    """Returns once it has registered. Until then, the sample worker takes its events' jobs."""
+
+    def count():
+        return len(terminal.query("workers list")["items"])
+
+    before = count()
+    worker = terminal.start(f"exec {command}")
+    wait_for(lambda: count() > before, "the page's worker")
+    return worker
+
+
 def test_tutorial_event(terminal):
     page = "docs/tutorial.md"
     start, define, work, limit, submit, why, raise_limit, schedule, *_ = blocks(page, "sh")
@@ -26,7 +38,7 @@ def test_tutorial_event(terminal):
 
     start_with_worker(terminal, start)
     terminal.run(define)
-    worker = terminal.start(f"exec {work}")
+    worker = start_worker(terminal, work)
     terminal.run(limit + submit)
     wait_for_success("stock-3")
     assert stable_words(terminal.run(why)) == stable_words(explanation)
@@ -49,7 +61,7 @@ def test_schedules_page(terminal):
     assert "0 2 * * * (Europe/Berlin)" in terminal.run(check)
 
     terminal.run(notify)
-    worker = terminal.start(f"exec {work}")
+    worker = start_worker(terminal, work)
     terminal.run("fermata exec --event stock -- false || true")
     wait_for(lambda: terminal.query("event show alert").get("last_success"), "the notification")
     worker.terminate()
@@ -159,9 +171,7 @@ def test_workers_and_failures_pages(terminal):
     (terminal.directory / "sync.py").write_text(blocks("docs/workers.md", "python")[0])
     start_with_worker(terminal)
     terminal.run(define)
-    worker = terminal.start(f"exec {work}")
-    # Until then, the sample worker takes the event's jobs.
-    wait_for(lambda: len(terminal.query("workers list")["items"]) == 2, "the page's worker")
+    worker = start_worker(terminal, work)
     terminal.run(submit)
     assert "sync-42" in terminal.run(check)
 
@@ -189,8 +199,7 @@ def test_nightly_page(terminal):
     notification, steps = blocks(page, "text")
     start_with_worker(terminal)
     terminal.run("".join(define))
-    worker = terminal.start(f"exec {work}")
-    wait_for(lambda: len(terminal.query("workers list")["items"]) == 2, "the worker")
+    worker = start_worker(terminal, work)
 
     terminal.run(f"! {trial}")
     wait_for(lambda: terminal.query("event show alert").get("last_success"), "the notification")
@@ -211,7 +220,7 @@ def test_workflows_page(terminal):
     define, work, show, rerun, work_on_steps, workflow = blocks(page, "sh")
     start_with_worker(terminal)
     terminal.run(define)
-    terminal.start(f"exec {work}")
+    start_worker(terminal, work)
 
     # The submission exits with an error, because the run fails.
     assert_shows_steps(terminal.run(f"set +e\n{show}"), blocks(page, "text")[0])
@@ -219,7 +228,7 @@ def test_workflows_page(terminal):
     wait_for(lambda: terminal.query("event show nightly").get("last_success"), "the rerun")
     assert len(terminal.query("job list --event stock")["items"]) == 1
 
-    terminal.start(f"exec {work_on_steps}")
+    start_worker(terminal, work_on_steps)
     assert terminal.run(workflow).endswith("fetched everything\n")
     (parent,) = terminal.query("job list --event import")["items"]
     steps = terminal.query("job list --event fetch")["items"]
