@@ -97,7 +97,8 @@ async fn backlog_on_equal_disks_is_refused_and_can_be_cancelled() {
     let disks = Vec::from_iter((1..=3).map(disk));
     let mut cluster = Cluster::start_in(directory, ClusterOptions::default()).await;
     let api = cluster.api(cluster.leader().await);
-    let settings = json!({"retention_s": 1, "params_bytes_max": 64 << 10});
+    // Jobs with chosen IDs outlast the retention times.
+    let settings = json!({"retention_s": 1, "finished_max": 10, "params_bytes_max": 64 << 10});
     api.must_put("/v1/settings", &settings).await;
     let retention = json!({"failed_retention_s": 1});
     api.must_put("/v1/settings/retention", &retention).await;

@@ -71,7 +71,10 @@ fn invalid_flags_are_rejected_before_any_request() {
         ("job submit e --tenant=", "1 to 128 bytes"),
         ("exec --key k --max 1 --cost 5 -- true", "exactly one rate"),
         ("take k --rate 1000000000001/s", "1 to 1000000000000"),
-        ("take k --rate 5/s --burst 2", "--style token_bucket"),
+        (
+            "take k --rate 5/s --style fixed --burst 2",
+            "--style token_bucket",
+        ),
         ("backoff set rate:k --for 33d", "from 1 to 2764800"),
         ("report", "--throttled"),
         ("report --cost 5", "WINDOW=N"),

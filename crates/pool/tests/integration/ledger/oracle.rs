@@ -236,7 +236,9 @@ impl Oracle {
                     (Week, [Month, Day]),
                     (Month, [Week, Day]),
                 ] {
-                    let is_reset = if after.is_empty() && !before.is_empty() {
+                    let is_reset = if old.contains(&period) && !before.contains(&period) {
+                        true
+                    } else if after.is_empty() && !before.is_empty() {
                         let mut candidates = [period].into_iter().chain(nearest);
                         candidates
                             .find(is_removed)
@@ -255,8 +257,13 @@ impl Oracle {
     /// Resets the budgets with this period: a tenant's, or else the shared one and those of all tenants.
     pub(super) fn reset(&mut self, quota: Name, tenant: Option<Name>, period: Period) {
         for holder in Self::holders(quota).filter(|it| tenant.is_none() || it.1 == tenant) {
-            let mut rates = self.rates(quota, holder.1).iter();
-            let Some(rate) = rates.find(|it| period_of(it) == Some(period)) else {
+            // A tenant whose plan lacks the budget is reset as in the other plan (S225).
+            let of_plans = (self.quotas[quota].tenant_limits())
+                .filter(|_| tenant.is_none() && holder.1.is_some())
+                .flat_map(|(_, limits)| &limits.rates);
+            let rate = (self.rates(quota, holder.1).iter().chain(of_plans))
+                .find(|it| period_of(it) == Some(period));
+            let Some(rate) = rate else {
                 continue;
             };
             let since = self.period(holder, rate).start;

@@ -13,7 +13,7 @@ use proptest::sample::{select, subsequence};
 use super::contention::{self, enabled};
 use super::fair_openings::step_after;
 use super::gates::gates_of;
-use super::history::{Gate, Job, Model};
+use super::history::{Gate, Job, Model, Phase};
 use super::named_quotas::is_tenant_backoff;
 use super::scenarios::{JOBS_MAX, Operation, Scenario};
 use super::strategies::id;
@@ -64,6 +64,10 @@ fn job_where(model: &Model, choice: u8, fits: impl Fn(&Job<'_>) -> bool) -> Opti
     let mut jobs = model.jobs();
     jobs.retain(|job| !job.is_take() && fits(job));
     nth(jobs, choice)
+}
+
+fn is_keyed_retry(job: &Job<'_>) -> bool {
+    has_dedup_key(job) && job.retries > 0 && matches!(job.phase, Phase::Delayed(_))
 }
 
 fn has_dedup_key(job: &Job<'_>) -> bool {
@@ -202,6 +206,17 @@ impl EventOperation {
                 }
                 let scope = Box::from(&*nth(scopes, *choice)?);
                 Command::Resume { scope }
+            }
+            // A join during a backoff is rare. Earlier formats keep the logs whose digests are recorded.
+            Self::Promote(choice, None) | Self::Duplicate(choice, _)
+                if model.has_format(8)
+                    && next < JOBS_MAX + 8
+                    && job_where(model, *choice, is_keyed_retry).is_some() =>
+            {
+                launch_of(
+                    &job_where(model, *choice, is_keyed_retry)?,
+                    Some((next, false)),
+                )
             }
             Self::Promote(choice, priority) => {
                 let waits = |job: &Job<'_>| !job.is_final() && !job.is_running();

@@ -103,8 +103,10 @@ export class Cluster {
       Authorization: `Bearer ${this.adminKey}`,
       "Content-Type": "application/json",
     };
-    if (/^jobs$|\/(charge|credits)$/.test(path))
+    if (/^jobs$|\/(charge|credits)$/.test(path)) {
       headers["Idempotency-Key"] = randomBytes(8).toString("hex");
+      if (!body?.id && !body?.jobs) headers.Prefer = "generated-ids";
+    }
     const { ok, text } = await eventually(async () => {
       const response = await fetch(`${this.nodes[0].url}/v1/${path}`, {
         method,

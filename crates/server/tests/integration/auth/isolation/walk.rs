@@ -123,6 +123,10 @@ impl<'a> Operation<'a> {
     }
 
     fn example(&self, key: &str) -> Value {
+        // A team's key may declare only limits that already apply.
+        if self.path == "/v1/quotas/{id}/declare" {
+            return json!({});
+        }
         let example = &self.spec["requestBody"]["content"][JSON.1]["example"];
         let mut text = example.to_string().replace("API_KEY", key);
         for (name, own) in EXAMPLE_NAMES {
