@@ -38,7 +38,9 @@ def test_calls_of_one_tick_share_a_request_and_only_a_failed_one_is_repeated(nod
             return httpx2.Response(status, json={"retry_after_ms": 500})
 
     node.intercept = intercept
-    results = gather(async_quota.try_take(tenant=status) for status in ("200", "429", "404", "503"))
+    # Takes of different priorities share no list.
+    statuses = enumerate(("200", "429", "404", "503"))
+    results = gather(async_quota.try_take(tenant=status, priority=at) for at, status in statuses)
     granted, denied, rejected, repeated = results
     assert (granted.ok, denied.retry_after, rejected.status, repeated.ok) == (True, 0.5, 404, True)
     first, second = node.batches

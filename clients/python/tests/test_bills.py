@@ -98,7 +98,7 @@ def wrap(request, quota, async_quota, monkeypatch):
 def test_bill(case, node, wrap, monkeypatch, caplog):
     monkeypatch.setattr(time, "time", lambda: CASES["now"])
     metered(node)
-    node.format, vendor = case.get("format", 5), Vendor()
+    vendor = Vendor()
     prices = case.get("prices", CASES["prices"])
     send = wrap(vendor, case["preset"], prices=prices, reserve_max=case.get("reserve_max", True))
     for step in case["steps"]:

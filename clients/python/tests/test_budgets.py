@@ -3,7 +3,7 @@
 import httpx2
 import pytest
 
-from fermata_client import ApiError, Fermata, _costs
+from fermata_client import Fermata, _costs
 
 PRICES = {"*": {"input": 2}}
 
@@ -67,12 +67,6 @@ def test_refund_fits_one_cost():
     cost = _costs.refunded(_costs.PresetCost({"requests": 1}), definition)
     assert len(cost) == _costs.COST_NAMES_MAX
     assert cost.keys() >= {"requests", "z", "u0"}
-
-
-def test_tenant_on_an_old_node_asks_for_an_upgrade(node, quota):
-    node.intercept = lambda *_: httpx2.Response(405, json={"code": "invalid_request"})
-    with pytest.raises(ApiError, match=r"upgrade the cluster \(405"):
-        quota.tenant("acme")
 
 
 def test_tenant_without_limits_or_spending(node, quota):

@@ -203,3 +203,23 @@ def test_busy_process_is_not_mistaken_for_a_silent_node(node):
     node.intercept = lambda request, _: request.method == "POST" and stall()
     assert Fermata(unavailable_timeout=0.3).quota("q").try_take()
     assert len(node.bodies("take")) == 1
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "has_hint"),
+    [
+        (400, "unknown_field", True),
+        (404, "not_found", True),
+        (405, "method_not_allowed", True),
+        (404, "unknown_pool", False),
+        (409, "membership_conflict", False),
+    ],
+)
+def test_request_that_a_node_does_not_know_fails_with_the_upgrade_order(node, quota, status, code, has_hint):
+    with quota.permit():
+        node.intercept = lambda *_: httpx2.Response(status, json={"code": code, "detail": "the cause"})
+        with pytest.raises(ApiError, match=r"^the cause") as raised:
+            quota.acquire()
+        assert len(node.bodies("jobs")) == 2
+        node.intercept = lambda *_: None
+    assert str(raised.value).endswith("upgrade nodes before clients") == has_hint

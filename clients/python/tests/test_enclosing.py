@@ -56,17 +56,10 @@ def test_tenant_comes_from_the_level_of_the_same_quota_or_else_from_the_job(node
     assert [body.get("tenant") for body in node.bodies("jobs")] == ["acme", "acme", "own", "own"]
 
 
-@pytest.mark.parametrize(
-    ("status", "problem"),
-    [
-        (400, {"code": "invalid_request", "field": "borrows"}),
-        (400, {"code": "invalid_request", "field": "borrows_attempt"}),
-        (400, {"code": "unknown_field"}),
-        (409, {"code": "membership_conflict"}),
-    ],
-)
-def test_refused_levels_warn_and_are_not_tried_again(node, under, caplog, status, problem):
-    node.intercept = lambda _, body: "borrows" in body and httpx2.Response(status, json=problem)
+@pytest.mark.parametrize("field", ["borrows", "borrows_attempt"])
+def test_refused_levels_warn_and_are_not_tried_again(node, under, caplog, field):
+    problem = {"code": "invalid_request", "field": field}
+    node.intercept = lambda _, body: "borrows" in body and httpx2.Response(400, json=problem)
     with under(PERMIT, JOB) as fermata:
         for _ in range(2):
             fermata.quota("q").acquire().release()

@@ -11,12 +11,12 @@ from fermata_client import AsyncFermata, Fermata
 QUEUED = {"id": "a", "state": "queued", "attempt": 0}
 
 
-def test_replace_is_sent_only_when_true(node):
+def test_replace_must_be_a_boolean(node):
     for replace in (True, False):
         Fermata().submit("deploy", dedup_key="prod", replace=replace)
     with pytest.raises(TypeError, match="replace: expected True or False, got 'no'"):
         Fermata().submit("deploy", dedup_key="prod", replace="no")
-    assert [body.get("replace") for body in node.bodies("/jobs")] == [True, None]
+    assert [body.get("replace") for body in node.bodies("/jobs")] == [True, False]
 
 
 def test_warnings_of_a_join_are_logged_and_kept(node, caplog):

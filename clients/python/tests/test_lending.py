@@ -7,15 +7,11 @@ import functools
 
 import httpx2
 import pytest
-from conftest import paused_client, until, wait_for
+from conftest import until, wait_for
 
 from fermata_client import ApiError, Fermata, QuotaTimeout, _line
 
-
-@pytest.fixture
-def format_4(node):
-    """A cluster that does not count borrowers."""
-    node.format = 4
+REJECTION = httpx2.Response(400, json={"code": "invalid_request", "field": "borrows"})
 
 
 def lender_of(node, permit):
@@ -28,27 +24,6 @@ def state(node, permit):
 
 def run(main):
     asyncio.run(asyncio.wait_for(main(), 30))
-
-
-class Holder:
-    """A task that holds a permit until `end`."""
-
-    def __init__(self, quota):
-        self.permit = None
-        self._may_end = asyncio.Event()
-        self.task = asyncio.create_task(self._hold(quota))
-
-    async def _hold(self, quota):
-        async with quota.permit() as self.permit:
-            await self._may_end.wait()
-
-    async def granted(self):
-        await until(lambda: self.permit)
-        return self.permit
-
-    async def end(self):
-        self._may_end.set()
-        await self.task
 
 
 def test_borrower_lends_in_turn_and_returns_the_slot(node, quota):
@@ -110,93 +85,21 @@ def test_lost_permit_still_passes_on_its_tenant(node, quota):
             assert tenant_of_new_permit(node, quota) == "acme"
 
 
-def test_permit_that_opts_out_hides_the_outer_slot(node, quota, format_4):
+def test_permit_that_opts_out_hides_the_outer_slot(node, quota):
     with quota.permit(), quota.permit(borrow=False) as middle:
-        first, second = quota.acquire(), quota.acquire()
-        assert (lender_of(node, first), lender_of(node, second)) == (middle.id, None)
-        first.release()
-        second.release()
+        node.intercept = lambda _, body: body.get("borrows") == middle.id and REJECTION
+        with quota.permit() as inner:
+            assert [body.get("borrows") for body in node.bodies("jobs")[2:]] == [middle.id, None]
+            assert state(node, inner) == "active"
 
 
-def test_cluster_that_counts_borrowers_gets_them_all(node, quota):
+def test_concurrent_borrowers_name_the_same_lender(node, quota):
     with quota.permit() as outer:
         inner = [quota.acquire() for _ in range(3)]
     assert [lender_of(node, permit) for permit in inner] == [outer.id] * 3
     assert (state(node, outer), len(node.requests)) == ("complete", 5)
     for permit in inner:
         permit.release()
-
-
-def test_borrower_of_another_quota_names_the_holder(node, format_4):
-    with Fermata() as fermata, fermata.quota("a").permit() as holder, fermata.quota("b").permit():
-        inner = fermata.quota("c").acquire()
-        assert lender_of(node, inner) == holder.id
-        inner.release()
-
-
-def test_lender_has_one_borrower_at_a_time(node, async_quota, format_4):
-    async def main():
-        async with async_quota.permit() as outer:
-            node.is_full = True
-            holders = [Holder(async_quota) for _ in range(3)]
-            await until(lambda: len(node.jobs) == 4)
-            for holder in holders:
-                assert lender_of(node, await holder.granted()) == outer.id
-                assert node.running() == 2
-                await holder.end()
-
-    run(main)
-    assert (node.count("complete"), node.count("aborted"), len(node.jobs)) == (4, 2, 6)
-
-
-def test_concurrent_permits_use_free_slots(node, async_quota, format_4):
-    async def main():
-        async with async_quota.permit() as outer:
-            holders = [Holder(async_quota) for _ in range(3)]
-            assert [lender_of(node, await each.granted()) for each in holders] == [outer.id, None, None]
-            for holder in holders:
-                await holder.end()
-
-    run(main)
-    assert node.count("complete") == len(node.jobs) == 4
-
-
-def test_start_that_races_an_offer_is_refunded_before_the_next_launch(node, async_quota, format_4):
-    node.definition = {"rates": [{"unit": "tokens", "count": 9, "per_seconds": 60}]}
-
-    def start_before_cancel(request, _):
-        if request.url.path.endswith("cancel"):
-            node.start(node.jobs[request.url.path.split("/")[3]])
-
-    async def main():
-        async with async_quota.permit() as outer:
-            node.is_full, node.intercept = True, start_before_cancel
-            first, second = Holder(async_quota), Holder(async_quota)
-            await until(lambda: node.count("queued"))
-            await first.end()
-            assert lender_of(node, await second.granted()) == outer.id
-            assert node.bodies("completed")[-1]["cost"] == {"requests": 0, "tokens": 0}
-            assert node.running() == 2
-            await second.end()
-
-    run(main)
-
-
-def test_cancelled_waiter_does_not_keep_the_slot(node, async_quota, format_4):
-    async def main():
-        async with async_quota.permit():
-            node.is_full = True
-            first, second, third = (Holder(async_quota) for _ in range(3))
-            await until(lambda: node.count("queued") == 2)
-            with paused_client():
-                ending = asyncio.create_task(first.end())
-                second.task.cancel()
-                await asyncio.sleep(0)
-            await third.granted()
-            await asyncio.gather(ending, third.end())
-
-    run(main)
-    wait_for(lambda: node.running() == node.count("queued") == 0)
 
 
 def test_borrower_passes_the_waiters_in_this_process(node, async_quota, monkeypatch):
@@ -227,46 +130,24 @@ def test_borrower_passes_those_that_wait_for_its_lender(node, async_quota, monke
                         201, json=node.jobs.setdefault(body["id"], queued | {"id": body["id"]})
                     )
                 )
-                sibling = context.run(Holder, async_quota)
+                sibling = context.run(asyncio.create_task, async_quota.acquire())
                 await until(lambda: node.count("queued"))
                 async with async_quota.permit():
-                    sibling.task.cancel()
+                    sibling.cancel()
 
     run(main)
 
 
-def test_lender_is_released_after_a_borrower_that_outlives_its_block(node, async_quota, format_4):
-    async def main():
-        async with async_quota.permit(lease=3) as outer:
-            node.is_full = True
-            borrower, waiter = Holder(async_quota), Holder(async_quota)
-            await borrower.granted()
-        node.requests.clear()
-        await until(lambda: node.bodies(f"{outer.id}/heartbeat"))
-        assert state(node, outer) == "active"
-        await borrower.end()
-        await until(lambda: state(node, outer) == "complete")
-        assert (waiter.permit, node.count("queued")) == (None, 1)
-        waiter.task.cancel()
-
-    run(main)
+def test_task_of_an_ended_block_borrows_from_the_next_one(node, quota):
+    with quota.permit() as outer:
+        with quota.permit():
+            outlives_block = contextvars.copy_context()
+        inner = outlives_block.run(quota.acquire)
+        assert lender_of(node, inner) == outer.id
+        inner.release()
 
 
-def test_task_of_an_ended_block_borrows_from_the_next_one(node, async_quota, format_4):
-    async def main():
-        async with async_quota.permit() as outer:
-            node.is_full = True
-            async with async_quota.permit():
-                holders = [Holder(async_quota) for _ in range(2)]
-                await holders[0].granted()
-            await holders[0].end()
-            assert lender_of(node, await holders[1].granted()) == outer.id
-            await holders[1].end()
-
-    run(main)
-
-
-def test_closing_the_client_releases_a_lender(node, quota, format_4):
+def test_closing_the_client_releases_a_lender(node, quota):
     with Fermata() as fermata, fermata.quota("q").permit() as outer:
         borrower = quota.acquire()
     assert (state(node, outer), state(node, borrower)) == ("complete", "active")
@@ -290,16 +171,8 @@ def test_permit_that_failed_open_lends_nothing(node):
             assert lender_of(node, inner) is None
 
 
-@pytest.mark.parametrize(
-    ("status", "problem"),
-    [
-        (400, {"code": "invalid_request", "field": "borrows"}),
-        (400, {"code": "unknown_field"}),
-        (409, {"code": "membership_conflict"}),
-    ],
-)
-def test_refused_borrower_falls_back_to_an_ordinary_permit(node, quota, status, problem):
-    node.intercept = lambda _, body: "borrows" in body and httpx2.Response(status, json=problem)
+def test_refused_borrower_falls_back_to_an_ordinary_permit(node, quota):
+    node.intercept = lambda _, body: "borrows" in body and REJECTION
     with quota.permit(), quota.permit() as inner:
         assert (lender_of(node, inner), node.running()) == (None, 2)
     assert (len(node.bodies("jobs")), node.running()) == (3, 0)
@@ -343,13 +216,10 @@ def test_wrapped_client_borrows_for_every_turn(node, quota, borrow):
     wait_for(lambda: node.running() == 0)
 
 
-@pytest.mark.parametrize("cluster_format", [4, 5])
-def test_rejected_lender_is_skipped_for_the_next_one_out(node, quota, cluster_format):
-    node.format = cluster_format
-    rejection = httpx2.Response(400, json={"code": "invalid_request", "field": "borrows"})
-    node.intercept = lambda _, body: body.get("quota") == "r" and "borrows" in body and rejection
+def test_rejected_lender_is_skipped_for_the_next_one_out(node, quota):
+    node.intercept = lambda _, body: body.get("quota") == "r" and "borrows" in body and REJECTION
     with Fermata() as fermata, quota.permit() as outer, fermata.quota("r").permit() as middle:
-        node.intercept = lambda _, body: body.get("borrows") == middle.id and rejection
+        node.intercept = lambda _, body: body.get("borrows") == middle.id and REJECTION
         with quota.permit() as inner:
             assert lender_of(node, inner) == outer.id
 

@@ -93,7 +93,8 @@ def test_wait_for_a_slot_counts_the_permits_of_this_process(node, clock, caplog,
             await until(lambda: "still waiting" in caplog.text)
         await asyncio.gather(call, return_exceptions=True)
 
-    explain(node, 200, {"state": "queued", "gates": [{**gate, "tenant": "acme"}]})
+    name = None if gate is SLOT else 'requests/1m for tenant "acme"'
+    explain(node, 200, {"state": "queued", "gates": [{**gate, "tenant": "acme", "name": name}]})
     asyncio.run(main())
     hint = (
         "; this process holds 2 of the quota's permits, so the call may be waiting for its own caller: "

@@ -3,9 +3,7 @@
 import asyncio
 import inspect
 
-import httpx2
 import pytest
-from conftest import result
 
 import fermata_client
 from fermata_client import Fermata, presets
@@ -36,6 +34,7 @@ def test_public_api_rejects_an_unknown_option(name):
     [
         ("'retries'; expected cost, tenant, priority, timeout$", lambda quota: quota.take(retries=5)),
         ("'borrow'; expected cost, tenant, priority$", lambda quota: quota.try_take(borrow=False)),
+        ("'timeout'; expected cost, tenant, priority$", lambda quota: quota.try_take(timeout=5)),
         ("'tokens'; expected cost, tenant$", lambda quota: quota.charge(tokens=5)),
         ("'retry'; expected preset, .*max_hold", lambda quota: quota.http_client(retry=1)),
         ("borrow: expected True or False", lambda quota: quota.permit(borrow="no")),
@@ -48,22 +47,6 @@ def test_misplaced_or_nested_option_is_rejected(node, quota, message, call):
     with pytest.raises(TypeError, match=message):
         call(quota)
     assert node.requests == []
-
-
-@pytest.mark.parametrize("fixture", ["quota", "async_quota"])
-def test_options_that_release_0_3_0_accepted_still_work(node, request, fixture):
-    quota = request.getfixturevalue(fixture)
-    inner = httpx2.MockTransport(lambda _: httpx2.Response(204))
-
-    async def main():
-        await result(quota.take(lease=5))
-        assert await result(quota.try_take(timeout=5, lease=5))
-        response = await result(quota.http_client(inner=inner).get("http://vendor.invalid"))
-        assert response.status_code == 204
-
-    asyncio.run(main())
-    takes = [(sent.url.query, body) for sent, body in node.requests if sent.url.path.endswith("take")]
-    assert takes == [(b"timeout_s=3600", {}), (b"", {})]
 
 
 def test_stored_definition_can_be_defined_again(node):
@@ -81,8 +64,3 @@ def test_stored_definition_can_be_defined_again(node):
 
 def test_asynchronous_methods_stay_coroutine_functions():
     assert inspect.iscoroutinefunction(fermata_client.AsyncQuota.take)
-
-
-def test_try_take_warns_once_of_a_timeout(quota, caplog):
-    assert quota.try_take(timeout=5) and quota.try_take(timeout=5)
-    assert caplog.text.count("never waits") == 1

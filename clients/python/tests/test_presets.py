@@ -40,7 +40,7 @@ def test_refusal(case, monkeypatch):
 
 @cases("reactions")
 def test_reaction(case, node, quota):
-    node.format, responses = case.get("format", 5), iter(case["responses"])
+    responses = iter(case["responses"])
 
     def vendor(_):
         response = next(responses)

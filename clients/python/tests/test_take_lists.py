@@ -1,4 +1,4 @@
-"""On format 5, takes that differ in their tenants and amounts share one request."""
+"""Takes that differ in their tenants and amounts share one request."""
 
 import asyncio
 
@@ -9,8 +9,6 @@ from conftest import together, until
 
 @pytest.fixture
 def quota(async_quota):
-    # The response tells the format.
-    asyncio.run(async_quota.charge())
     return async_quota
 
 
@@ -33,7 +31,7 @@ def test_list_is_repeated_with_its_key_and_each_take_gets_its_own_result(node, q
     granted, denied, forbidden = take_all(quota, ["a", None, "c"])
     assert (granted.ok, granted.remaining, denied.ok, denied.retry_after) == (True, 7, False, 0.5)
     assert forbidden.status == 403
-    _, [first], [repeat] = node.batches
+    [first], [repeat] = node.batches
     assert first == repeat and first["body"] == {"tenants": ["a", None, "c"], "costs": {"tokens": [0, 1, 2]}}
 
 

@@ -4,7 +4,7 @@ import type { VendorResponse } from "./messages";
 import type { Permit } from "./permit";
 import type { Reading } from "./protocol";
 import { readLimits } from "./readings";
-import { githubRefusal, type Verdict, verdictOf, withoutSlowdowns } from "./refusals";
+import { githubRefusal, type Verdict, verdictOf } from "./refusals";
 import type { Model, RetryDecision, RetryState } from "./retry-state";
 
 /**
@@ -51,12 +51,12 @@ export class Attempt {
     return { ...verdict, ...decision };
   }
 
-  /** Adjusts a verdict to what other models got, and to what the cluster can do. */
-  #inContext(verdict: Verdict): Verdict | undefined {
+  /** Adjusts a verdict to what other models got. */
+  #inContext(verdict: Verdict): Verdict {
     const { limiter, model } = this.call;
     if (verdict.kind === "limit" && model && limiter.servedModels.noteRefusal(model, verdict)) {
       return { ...verdict, kind: "own" };
     }
-    return this.permit.hasSlowdowns ? verdict : withoutSlowdowns(verdict);
+    return verdict;
   }
 }

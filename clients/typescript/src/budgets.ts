@@ -95,8 +95,7 @@ export function assignBody(options: AssignOptions) {
   if (plan == null && startsOn == null) {
     throw new TypeError("invalid options: expected plan, startsOn or both");
   }
-  // Older nodes reject the field even if it is false.
-  const replace = checkBoolean("replace", options.replace) ? true : undefined;
+  const replace = checkBoolean("replace", options.replace) || undefined;
   return { plan: plan ?? undefined, starts_on: startsOn ?? undefined, replace };
 }
 

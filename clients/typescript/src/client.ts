@@ -34,9 +34,8 @@ export class Fermata {
   quota(name: string, definition?: QuotaDefinition): Quota {
     const quota = new Quota(this.#session, name);
     // `names.map(fermata.quota, fermata)` passes an index.
-    if (typeof definition === "object") this.#session.declared.add(name, definition);
-    if (typeof definition !== "number")
-      this.#session.warnOfTypes({ definition, perTenant: definition?.perTenant });
+    if (definition != null && typeof definition !== "number")
+      this.#session.declared.add(name, definition);
     return quota;
   }
 
@@ -56,7 +55,6 @@ export class Fermata {
   /** Sets these limits, and removes those that code has set and now omits. Needs an admin key. */
   async defineQuota(name: string, definition: QuotaDefinition): Promise<Quota> {
     const quota = this.quota(name);
-    this.#session.warnOfTypes({ definition, perTenant: definition?.perTenant });
     await this.#session.declared.define(name, definition);
     this.#session.remember(name, definition);
     return quota;
@@ -65,7 +63,6 @@ export class Fermata {
   /** Launches an event as a job for the cluster's workers. */
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
     checkSubmitOptions(options);
-    this.#session.warnOfTypes(options);
     const id = options.id ?? randomUUID();
     const quota = options.quota ?? "";
     const spec = inContext(options);

@@ -29,7 +29,7 @@ export const runInContext = <T>(context: Context, work: () => T) =>
  * Like `checkOptions`, for a call that accepts `NO_TENANT`.
  * @internal
  */
-export function checkWorkOptions(options: Context, known: string[], tolerated?: string[]): void {
+export function checkWorkOptions(options: Context, known: string[]): void {
   const rest = options?.tenant === NO_TENANT ? { ...options, tenant: undefined } : options;
-  checkOptions(rest as { tenant?: string }, known, tolerated);
+  checkOptions(rest as { tenant?: string }, known);
 }

@@ -1,4 +1,5 @@
 import { shown } from "./errors";
+import { isRecord } from "./options";
 import type { Cost } from "./protocol";
 
 export const COST_MAX = 1e12;
@@ -7,7 +8,7 @@ export const rounded = (amount: number) => Math.min(Math.round(amount), COST_MAX
 
 /** Validates a cost and rounds it up to whole units. */
 export function checkCost(cost: Cost): Cost {
-  if (typeof cost !== "object" || cost === null) {
+  if (!isRecord(cost)) {
     throw new TypeError("invalid cost: expected amounts by unit, such as { tokens: 1200 }");
   }
   // A spread, because assigning a unit named `__proto__` to a new object would drop it.

@@ -1,6 +1,6 @@
 // Converts a quota's definition to the HTTP API's form. The cluster validates the numbers.
 import { shown } from "./errors";
-import { checkBoolean, checkNames } from "./options";
+import { checkBoolean, checkNames, isRecord } from "./options";
 import { MONEY } from "./protocol";
 import { parseSeconds } from "./time";
 
@@ -39,7 +39,7 @@ export interface QuotaDefinition extends QuotaLimits {
 }
 
 const LIMITS = ["max", "queue", "rate"];
-/** The other fields of the HTTP API's quota, which are passed on. */
+/** The other fields of the HTTP API's quota, so that one that was read can be edited and stored. */
 const API_FIELDS = [
   "rates",
   "per_tenant",
@@ -68,12 +68,18 @@ export function encodeDefinition(definition: QuotaDefinition) {
     "definition",
     definition,
   );
-  checkNames(
-    definition,
-    [...LIMITS, "perTenant", "reservePercent", "parents", "plans", "followVendor", "units"],
-    API_FIELDS,
-  );
-  if (perTenant) checkNames(checkObject("perTenant", perTenant), LIMITS, ["rates"], "perTenant.");
+  checkNames(definition, [
+    ...LIMITS,
+    "perTenant",
+    "reservePercent",
+    "parents",
+    "plans",
+    "followVendor",
+    "units",
+    ...API_FIELDS,
+  ]);
+  if (perTenant)
+    checkNames(checkObject("perTenant", perTenant), [...LIMITS, "rates"], "perTenant.");
   return {
     per_tenant: perTenant && encodeLimits(perTenant, "perTenant."),
     reserve_percent: reservePercent,
@@ -96,12 +102,12 @@ function encodeNames(field: string, value: string | readonly string[] | undefine
 
 function encodePlans(plans: QuotaDefinition["plans"]) {
   if (plans == null) return undefined;
-  if (typeof plans !== "object" || Symbol.iterator in plans) {
+  if (!isRecord(plans)) {
     throw new TypeError("invalid plans: expected limits by name, such as { gold: { max: 10 } }");
   }
   const entries = Object.entries(plans).map(([name, plan]) => {
     const field = `plans.${name}`;
-    checkNames(checkObject(field, plan), [...LIMITS, "weight"], ["rates", "none"], `${field}.`);
+    checkNames(checkObject(field, plan), [...LIMITS, "weight", "rates", "none"], `${field}.`);
     if (!Number.isInteger(plan.weight ?? 1)) {
       throw new TypeError(
         `invalid ${field}.weight: got ${shown(plan.weight)}, expected an integer`,
@@ -140,7 +146,7 @@ function liftedRate(text: string): string | undefined {
 }
 
 function checkObject<T>(name: string, value: T): T {
-  if (typeof value === "object" && value !== null) return value;
+  if (isRecord(value)) return value;
   throw new TypeError(`invalid ${name}: got ${shown(value)}, expected limits such as { max: 5 }`);
 }
 

@@ -34,6 +34,10 @@ export class Unavailable extends FermataError {
   override name = "Unavailable";
 }
 
+/** A node does not know a field, a path or a method of the request. */
+const UNKNOWN_TO_NODE = ["unknown_field", "not_found", "method_not_allowed"];
+const UPGRADE_HINT = "; the node may be older than this client: upgrade nodes before clients";
+
 /** The cluster rejected the request, or someone cancelled it while it waited. */
 export class ApiError extends FermataError {
   override name = "ApiError";
@@ -47,7 +51,8 @@ export class ApiError extends FermataError {
     readonly field?: string,
   ) {
     const omitsField = status === 400 && field && !detail.includes(field);
-    super(omitsField ? `${field}: ${detail}` : detail);
+    const hint = UNKNOWN_TO_NODE.includes(code) ? UPGRADE_HINT : "";
+    super((omitsField ? `${field}: ${detail}` : detail) + hint);
   }
 }
 

@@ -68,7 +68,7 @@ export type InlineLimit = JobLimit | QueueLimit | RateLimit | TimeLimit | RetryL
 const API_NAMES = Object.entries({ capKey: "cap_key", perSeconds: "per_seconds" });
 
 /**
- * Passes everything else on unchanged, because earlier releases accepted the API's own form.
+ * Passes everything else on unchanged, so the API's own form also works.
  * @internal
  */
 export function encodeLimits(limits: unknown): unknown {

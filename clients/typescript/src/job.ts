@@ -37,6 +37,8 @@ export interface SubmitOptions {
   cost?: Cost;
   tenant?: Tenant;
   priority?: number;
+  /** The workers and groups that may run the job. */
+  targets?: readonly string[];
   /** Rounded up to whole seconds. */
   delayMs?: number;
   /**
@@ -49,18 +51,12 @@ export interface SubmitOptions {
 }
 
 const SUBMIT_OPTIONS =
-  "id dedupKey replace params limits workflow quota cost tenant priority delayMs delayMaxMs queueTimeoutMs".split(
-    " ",
-  );
-/** The other fields of the HTTP API's launch, which are passed on. */
-const API_FIELDS =
-  "event targets executor confirm inherit_rates lease_s delay_s queue_timeout_s dedup_key".split(
+  "id dedupKey replace params limits workflow quota cost tenant priority targets delayMs delayMaxMs queueTimeoutMs".split(
     " ",
   );
 
 /** @internal */
-export const checkSubmitOptions = (options: SubmitOptions) =>
-  checkNames(options, SUBMIT_OPTIONS, API_FIELDS);
+export const checkSubmitOptions = (options: SubmitOptions) => checkNames(options, SUBMIT_OPTIONS);
 
 /** A job as it was when it was read. */
 export class Job {
@@ -110,7 +106,6 @@ export class Job {
   /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
   async wait(options: { signal?: AbortSignal } = {}): Promise<Job> {
     checkNames(options, ["signal"]);
-    this.#session.warnOfTypes(options);
     const { signal } = options;
     return new Job(this.#session, await this.#session.call("wait", [this.id], signal));
   }
@@ -175,7 +170,6 @@ export function encodeLaunch(
     event,
     cost: cost && checkCost(cost),
     limits: encodeLimits(options.limits),
-    // Older nodes reject the field, so it is sent only when used.
     replace: checkBoolean("replace", options.replace) || undefined,
   };
 }

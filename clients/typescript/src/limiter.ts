@@ -137,10 +137,11 @@ export class Limiter {
       }
       if (runsModel) {
         this.#bound(meter, call);
+      } else if (call.isBatch) {
+        meter.estimate.isBatch = true;
       } else if (kind !== "unknown") {
         const name = path.split(/[/:]/).at(-1);
         meter.estimate.unmetered = `the vendor reports no tokens for POST …/${name}; use charge()`;
-        meter.estimate.isBatch = call.isBatch;
       }
       return isBackground || call.isBatch ? startMeter(meter, billing) : meter;
     };

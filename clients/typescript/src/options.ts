@@ -1,22 +1,56 @@
-// Rejects unknown options, so that a misspelt or misplaced one is not silently ignored.
+// Rejects unknown options and those of the wrong type, so that none is silently ignored.
 import { shown } from "./errors";
+import { pick } from "./json";
 
 /**
- * `tolerated` are undocumented names that 0.3.0 accepted, and that errors do not suggest.
+ * The entries of a `Map` or an array are not its properties, and would be lost.
  * @internal
  */
-export function checkNames(options: object, known: string[], tolerated?: string[], prefix = "") {
+export const isRecord = (value: unknown): value is object =>
+  typeof value === "object" && value !== null && !(Symbol.iterator in value);
+
+type Type = [expected: string, matches: (value: unknown) => boolean];
+
+const primitive = (name: string): Type => [`a ${name}`, (it) => typeof it === name];
+const hasMethod = (name: string) => (it: unknown) => typeof pick(it, name) === "function";
+
+/** The options that no other code checks. */
+const TYPES = new Map<string, Type>([
+  ["failOpen", primitive("boolean")],
+  ["apiKey", primitive("string")],
+  ["apiKeyFile", primitive("string")],
+  ["caCert", primitive("string")],
+  ["logger", ["an object with warn()", hasMethod("warn")]],
+  ["signal", ["an AbortSignal", hasMethod("addEventListener")]],
+  ["fetch", primitive("function")],
+  ["delayMs", primitive("number")],
+  ["queueTimeoutMs", primitive("number")],
+  ["params", ["a plain object", isRecord]],
+  ["prices", ["a plain object", (it) => typeof it !== "object" || isRecord(it)]],
+]);
+
+/** @internal */
+export function checkNames(options: object, known: string[], prefix = "") {
   if (typeof options !== "object" || options === null) {
     throw new TypeError(`invalid options: got ${shown(options)}, expected an object`);
   }
   for (const name in options) {
-    if (known.includes(name) || tolerated?.includes(name) || !Object.hasOwn(options, name))
-      continue;
-    if (options[name as keyof object] === undefined) continue;
-    throw new TypeError(
-      `unknown option "${prefix}${name}": expected ${known.join(", ") || "none"}`,
-    );
+    const value: unknown = options[name as keyof object];
+    if (known.includes(name)) checkType(name, value);
+    else if (value !== undefined && Object.hasOwn(options, name)) {
+      throw new TypeError(
+        `unknown option "${prefix}${name}": expected ${known.join(", ") || "none"}`,
+      );
+    }
   }
+}
+
+/** Names only the value's type, because it may be a key. */
+function checkType(name: string, value: unknown): void {
+  const type = TYPES.get(name);
+  if (value === undefined || value === null || !type || type[1](value)) return;
+  const got = typeof value === "object" ? (value.constructor?.name ?? "object") : typeof value;
+  throw new TypeError(`invalid ${name}: got ${got}, expected ${type[0]}`);
 }
 
 /**
@@ -43,9 +77,8 @@ export function checkNoOptions(argument: unknown): void {
 export function checkOptions(
   options: { tenant?: string; priority?: number; borrow?: boolean },
   known: string[],
-  tolerated?: string[],
 ): void {
-  checkNames(options, known, tolerated);
+  checkNames(options, known);
   if (typeof (options.tenant ?? "") !== "string") {
     throw new TypeError(`invalid tenant: got ${shown(options.tenant)}, expected a string`);
   }

@@ -7,7 +7,6 @@ import { describe } from "./failure";
 import { currentAttempt } from "./handlers/attempt";
 import { checkBoolean, checkNames, checkNoOptions } from "./options";
 import {
-  BILLING_FORMAT,
   type PresetCost,
   type Cost,
   type FencingToken,
@@ -83,20 +82,18 @@ export class Permit {
   /** Undefined if the permit failed open, and so has no lease. */
   readonly #page: BigInt64Array | undefined;
   readonly #slot: number;
-  readonly #clusterFormat: number;
   readonly #unfollow: (() => void) | undefined;
   /** Created on demand, because it is costly and most work never asks for it. */
   #controller: AbortController | undefined;
   /** The outcome is "failed" until the work has ended. */
   readonly #report: Report = { outcome: "failed" };
-  #lender: Lender | undefined;
   #released: Promise<void> | undefined;
 
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
     const traceparent = currentAttempt.getStore()?.traceparent;
     if (traceparent) demand.traceparent = traceparent;
-    const borrower = mayBorrow ? Borrower.find(session, demand.quota) : undefined;
+    const borrower = mayBorrow ? Borrower.find(session) : undefined;
     const origin = { session, lease: nextId(), demand, signal, borrower };
     const launch = request(origin);
     const wait = () => borrower?.acquire(signal, launch) ?? launch(signal);
@@ -126,21 +123,12 @@ export class Permit {
 
   private constructor(origin: Origin, grant: Grant) {
     // Destructuring as an array would run its iterator.
-    const {
-      0: id,
-      1: index,
-      2: ordinal = 0,
-      3: page,
-      4: slot = 0,
-      5: warnings,
-      6: format = 0,
-    } = grant;
+    const { 0: id, 1: index, 2: ordinal = 0, 3: page, 4: slot = 0, 5: warnings } = grant;
     this.id = id;
     this.fencingToken = index === undefined ? undefined : { index, ordinal };
     this.#origin = origin;
     this.#page = page;
     this.#slot = slot;
-    this.#clusterFormat = format;
     const { signal } = origin;
     this.#unfollow = signal && onAbort(signal, () => this.#abort(signal.reason));
     holders.set(origin.lease, {
@@ -167,7 +155,6 @@ export class Permit {
   settle(cost: Cost): void {
     this.#checkHeld();
     this.#report.cost = { ...this.#report.cost, ...checkCost(cost) };
-    this.#origin.session.warnOfTypes({ cost });
   }
 
   /** @internal */
@@ -198,14 +185,9 @@ export class Permit {
   }
 
   /** @internal */
-  get hasSlowdowns(): boolean {
-    return this.#clusterFormat >= BILLING_FORMAT;
-  }
-
-  /** @internal */
   noteResponse({ readings, refused }: Pick<Report, "readings" | "refused">): void {
     this.#report.readings = readings;
-    this.#report.refused = this.hasSlowdowns ? refused : undefined;
+    this.#report.refused = refused;
   }
 
   /** Frees the slot. It never rejects, and further calls do nothing. */
@@ -229,19 +211,10 @@ export class Permit {
    * @internal
    */
   lendTo<T>(work: (permit: Permit) => T | PromiseLike<T>, mayBorrow: boolean): Promise<T> {
-    const { session, demand, borrower } = this.#origin;
-    const isHeld = () => this.#page !== undefined && !this.#hasExpired();
-    this.#lender = new Lender(
-      session,
-      demand.quota,
-      demand.tenant,
-      this.id,
-      isHeld,
-      mayBorrow,
-      borrower?.lender,
-      this.#clusterFormat,
-    );
-    return this.#lender.run(() => work(this));
+    const { session, demand } = this.#origin;
+    const isHeld = () => !this.#released && this.#page !== undefined && !this.#hasExpired();
+    const lender = new Lender(session, demand.quota, demand.tenant, this.id, isHeld, mayBorrow);
+    return lender.run(() => work(this));
   }
 
   /**
@@ -273,21 +246,16 @@ export class Permit {
       });
       return (this.#released = Promise.resolve());
     }
-    this.#lender?.close();
-    if (!this.#lender?.isLent) return (this.#released = this.#free());
-    // The caller does not wait, because it may be the one to end the borrower, as by reading a body.
-    this.#lender.onReturn(() => void this.#free());
-    return (this.#released = Promise.resolve());
+    return (this.#released = this.#free());
   }
 
   #free(): Promise<void> {
-    const { session, lease, borrower } = this.#origin;
+    const { session, lease } = this.#origin;
     this.#detach();
     const released = new Promise<string | undefined>((resolve) =>
       session.release(lease, pack(this.#report), resolve),
     );
     const finish = (warning: string | undefined) => {
-      borrower?.giveBack();
       if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
     };
     return released.then(finish, (error: Error) => finish(error.message));

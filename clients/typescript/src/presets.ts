@@ -1,7 +1,8 @@
 // How vendors count requests and refuse them.
+import { shown } from "./errors";
 import { History, promptOf, reserved } from "./estimates";
 import type { Refusal, VendorRequest, VendorResponse } from "./messages";
-import { checkNames, isLiteral } from "./options";
+import { checkNames, isLiteral, isRecord } from "./options";
 import type { Cost } from "./protocol";
 import { githubRefusal, modelRefusal, standardRefusal } from "./refusals";
 import { NO_USAGE, unitsOf } from "./tally";
@@ -76,6 +77,9 @@ export function findPreset(preset: PresetChoice): Preset {
   if (typeof preset === "string") {
     if (Object.hasOwn(presets, preset)) return presets[preset];
     throw new TypeError(`unknown preset "${preset}": expected ${Object.keys(presets).join(", ")}`);
+  }
+  if (!isRecord(preset)) {
+    throw new TypeError(`invalid preset: got ${shown(preset)}, expected a name or a preset`);
   }
   const { estimate, refusal, usage } = preset;
   const [name] = Object.entries(preset).find(([, value]) => value !== undefined) ?? [];

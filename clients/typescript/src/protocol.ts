@@ -29,7 +29,7 @@ export interface PresetCost {
   untried?: string;
   /** The warning if the quota counts any of the units. */
   unmetered?: string;
-  /** A batch is charged when its result is read, if the cluster supports usage IDs. */
+  /** A batch is charged when its result is read. */
   isBatch?: boolean;
   /** The most that the request may cost. 0 means that it cannot spend the unit. */
   worst?: Cost;
@@ -190,7 +190,6 @@ export type Grant = [
   slot?: number,
   /** Where the quota counts what its preset cannot. */
   warnings?: string[],
-  clusterFormat?: number,
 ];
 
 /** A limit that a vendor's headers state, in the HTTP API's form. */
@@ -354,9 +353,3 @@ export function decodeError(data: ErrorData): FermataError {
 
 export const quotaPath = (name: string) => `/v1/quotas/${encodeURIComponent(name)}`;
 export const jobPath = (id: string) => `/v1/jobs/${encodeURIComponent(id)}`;
-
-/** The first format with `cost_max`, `usage_id` and `refused`. */
-export const BILLING_FORMAT = 5;
-
-/** The first format whose takes may have `tenants` and `costs`. */
-export const TAKE_LISTS_FORMAT = 5;

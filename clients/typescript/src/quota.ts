@@ -29,7 +29,7 @@ import {
   tenantFields,
 } from "./protocol";
 import type { Session } from "./session";
-import { readTenant, type TenantStatus } from "./tenants";
+import { parseTenant, type TenantStatus } from "./tenants";
 import { checkMs, now } from "./time";
 import { type Assignment, type Credits, toView, type UsageReport } from "./views";
 
@@ -150,9 +150,6 @@ export class Quota {
    * `if (await quota.tryTake())` is always true.
    */
   async tryTake(options: Omit<TakeOptions, "timeoutMs"> = {}): Promise<TakeResult> {
-    if ((options as TakeOptions | null)?.timeoutMs) {
-      this.#session.warnRarely("tryTake() never waits, and ignores timeoutMs; use take() to wait");
-    }
     // Destructuring as an array would run its iterator, which is slow in an async function.
     const { 0: error, 1: rate } = await this.#takeNow(
       this.#demand(options, TRY_OPTIONS),
@@ -192,7 +189,7 @@ export class Quota {
   tenant(tenant: string): Promise<TenantStatus>;
   async tenant(tenant: string, options?: unknown): Promise<TenantStatus> {
     checkNoOptions(options);
-    return readTenant(this.#send("GET", tenantPath(tenant)));
+    return parseTenant(await this.#send("GET", tenantPath(tenant)));
   }
 
   /** Adds to a budget for this period, such as `"5usd/month"`. Needs a billing or admin key. */
@@ -260,7 +257,6 @@ export class Quota {
   ) {
     const { tenant, priority, leaseMs, borrow } = options;
     const limiter = new Limiter(findPreset(preset), quota, options, (it) => session.warnRarely(it));
-    session.warnOfTypes({ ...options, preset });
     return limitedFetch(limiter, options, (name, estimate, timeoutMs, signal) =>
       new Quota(session, name).#acquire(
         { tenant, priority, timeoutMs, leaseMs, borrow, signal },
@@ -332,9 +328,7 @@ export class Quota {
   }
 
   #demand(options: TakeOptions, known = TAKE_OPTIONS): Demand {
-    // One object may serve `take`, `tryTake` and `charge`.
-    checkWorkOptions(options, known, TAKE_OPTIONS);
-    this.#session.warnOfTypes(options);
+    checkWorkOptions(options, known);
     const { cost, tenant: named, priority, timeoutMs = Infinity } = inContext(options);
     const { tenant, tenantSource } = chooseTenant(this.#session, this.name, named);
     if (timeoutMs !== Infinity) checkMs("timeoutMs", timeoutMs);

@@ -45,10 +45,6 @@ export async function verdictOf(
   return ofRefusal(await preset.refusal?.(response));
 }
 
-/** A cluster before format 5 can only be paused. */
-export const withoutSlowdowns = (verdict: Verdict) =>
-  verdict.kind === "own" || verdict.kind === "overload" ? verdict : ofRefusal(asRefusal(verdict));
-
 function ofRefusal(refusal: Refusal | null): Verdict | undefined {
   if (refusal === undefined || refusal === null) return undefined;
   return refusal === "permanent" ? { kind: "permanent" } : { kind: "pause", delayMs: refusal };

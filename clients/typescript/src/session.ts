@@ -6,7 +6,6 @@ import { type Level, parseLevels } from "./enclosing";
 import { FermataError, Unavailable } from "./errors";
 import { currentAttempt } from "./handlers/attempt";
 import type { WorkerSettings } from "./handlers/messages";
-import { warnOfTypes } from "./option-types";
 import type { ApiRequest, Connection, Demand, Operations, PackedReport } from "./protocol";
 import { type Route, routing } from "./routing";
 import { begin, call, clusterIdentity, type Reply } from "./thread";
@@ -41,7 +40,6 @@ export class Session {
       ? this.#settingsFor(route)
       : JSON.stringify(readConnection(options, env));
     this.#levels = route ? [] : parseLevels(env.FERMATA_ENCLOSING);
-    this.warnOfTypes(options);
   }
 
   /**
@@ -148,10 +146,6 @@ export class Session {
     if (this.#mutedUntil.size >= WARNING_KEYS_MAX) this.#mutedUntil.clear();
     this.#mutedUntil.set(key, now() + intervalMs);
     this.warn(message);
-  }
-
-  warnOfTypes(options: object): void {
-    warnOfTypes(options, (message) => this.warnRarely(message));
   }
 
   /** Rethrows `error`, unless the client fails open and the cluster is unavailable. */

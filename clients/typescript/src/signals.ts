@@ -12,9 +12,7 @@ const REMOVALS_PER_SECOND_MAX = 5;
 /** Marks the listeners of every copy of this package in the process. */
 const GUARD = Symbol.for("fermata-client.signal-guard");
 
-/** Version 0.3.0 has no mark, and is recognized by its code unless that is minified. */
-const isGuard = (listener: object) =>
-  GUARD in listener || Function.prototype.toString.call(listener).includes("this.#wasHandled");
+const isGuard = (listener: object) => GUARD in listener;
 
 /** Waits for the event loop to poll. Fake timers would hold up `setImmediate` for good. */
 export function nextPoll(): Promise<void> {

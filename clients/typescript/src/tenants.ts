@@ -1,5 +1,4 @@
 // What limits one tenant. States and codes are open sets, and times are RFC 3339 strings.
-import { ApiError } from "./errors";
 import { type LimitOverride, type RateUsage, toView, type UsageCounts } from "./views";
 
 /** One cause of a state. Match on `code`; `message` is for people. */
@@ -88,12 +87,7 @@ interface TenantBody extends Omit<TenantStatus, "state" | "severity" | "reasons"
 }
 
 /** @internal */
-export async function readTenant(response: Promise<object>): Promise<TenantStatus> {
-  const body = await response.catch((error: unknown) => {
-    if (!(error instanceof ApiError && error.status === 405)) throw error;
-    const detail = "tenant() needs nodes newer than 0.4.0; upgrade the cluster";
-    throw new ApiError(405, error.code, detail);
-  });
+export function parseTenant(body: object): TenantStatus {
   const { condition, limits = [], ...rest } = toView<TenantBody>(body);
   return {
     ...rest,

@@ -6,7 +6,7 @@ import { Fermata } from "fermata-client";
 import { metered, node } from "./stand-in.mjs";
 
 async function connect(t, override, options) {
-  const cluster = await node(t, override, { "fermata-members": "-", "fermata-format": 5 });
+  const cluster = await node(t, override);
   const quota = new Fermata({ url: cluster.url, logger: { warn() {} } }).quota("q");
   const limited = quota.fetch("openai", { prices: "auto", ...options });
   const body = JSON.stringify({ model: randomUUID(), max_tokens: 100 });

@@ -22,7 +22,7 @@ test("concurrent calls share a few requests and keep their own results", async (
     Promise.all(times(2500, (at) => fermata.submit("sync", { id: `j${at}` }))),
     fermata.submit("missing").catch((error) => error),
     fermata.quota("q").tryTake(),
-    fermata.quota("q").tryTake({ tenant: "over" }),
+    fermata.quota("q").tryTake({ tenant: "over", priority: 1 }),
   ]);
   assert.ok(jobs.every(({ id }, at) => id === `j${at}`));
   assert.equal(missing.code, "unknown_event");
@@ -68,19 +68,22 @@ test("permits of one tick keep their own IDs, costs and warnings", async (t) => 
   });
 });
 
-test("equal takes are one item, and others stay apart", async (t) => {
+test("many equal takes are one item, and others stay apart", async (t) => {
   const cluster = await node(t, ({ body }) => body?.tenant === "b" && problem(429, "rate_limited"));
   const fermata = new Fermata(cluster.url);
   const kinds = [{}, { tenant: "b" }, { cost: { tokens: 1 } }, { cost: { tokens: 2 } }];
   const results = await Promise.all([
-    ...times(8, (at) => fermata.quota("q").tryTake(kinds[at % 4])),
+    ...times(32, (at) => fermata.quota("q").tryTake(kinds[at % 4])),
     fermata.quota("q").take({ timeoutMs: 0 }),
     fermata.quota("q").tryTake({ priority: 1 }),
     fermata.quota("other").tryTake(),
   ]);
   const denied = results.flatMap((result, at) => (result?.ok === false ? [at] : []));
-  assert.deepEqual(denied, [1, 5]);
-  const counted = kinds.map((kind, at) => ({ ...kind, count: at === 0 ? 3 : 2 }));
+  assert.deepEqual(
+    denied,
+    times(8, (at) => 4 * at + 1),
+  );
+  const counted = kinds.map((kind, at) => ({ ...kind, count: at === 0 ? 9 : 8 }));
   assert.deepEqual(cluster.bodies("/q/take"), [...counted, { priority: 1 }]);
   assert.deepEqual(cluster.bodies("/other/take"), [{}]);
 });

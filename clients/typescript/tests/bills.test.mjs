@@ -23,8 +23,8 @@ const post = (body) => ({ method: "POST", body: JSON.stringify(body) });
 const result = (model) =>
   JSON.stringify({ result: { message: { model, usage: { input_tokens: 10, output_tokens: 5 } } } });
 
-async function connect(t, override = metered, format = 5) {
-  const cluster = await node(t, override, { "fermata-members": "-", "fermata-format": format });
+async function connect(t, override = metered) {
+  const cluster = await node(t, override);
   const warnings = [];
   const logger = { warn: (message) => warnings.push(message) };
   return { cluster, warnings, quota: new Fermata({ url: cluster.url, logger }).quota("q") };
@@ -46,7 +46,7 @@ function* chunksOf(text) {
 for (const { preset, name, steps, prices = cases.prices, ...options } of cases.bills) {
   test(`${preset} bill: ${name}`, async (t) => {
     t.mock.method(Date, "now", () => cases.now * 1000);
-    const { cluster, warnings, quota } = await connect(t, metered, options.format);
+    const { cluster, warnings, quota } = await connect(t);
     let respond;
     const fetch = async (_, { body }) => respond(JSON.parse(body ?? "{}").stream_options ?? null);
     const limited = quota.fetch(preset, { fetch, prices, reserveMax: options.reserve_max });

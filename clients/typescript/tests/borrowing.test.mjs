@@ -1,18 +1,14 @@
 // A nested permit uses the slot of an enclosing `run()`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Fermata, QuotaTimeout } from "fermata-client";
-import { eventually, metered, node, problem, QUEUED, serve } from "./stand-in.mjs";
+import { Fermata } from "fermata-client";
+import { eventually, node, problem, QUEUED, serve } from "./stand-in.mjs";
 
 const limited = { timeout: 30_000 };
+const REJECTION = problem(400, "invalid_request", { field: "borrows" });
 
-const FORMAT_5 = { "fermata-members": "-", "fermata-format": "5" };
-
-/**
- * A quota with `max` slots, on format 4 unless `headers` say otherwise. `jobs` has every launch,
- * with its state and how often it is charged.
- */
-async function setUp(t, max, override = () => {}, options = {}, headers = {}) {
+/** A quota with `max` slots. `jobs` has every launch, with its state and how often it is charged. */
+async function setUp(t, max, override = () => {}, options = {}) {
   const jobs = new Map();
   const where = (isWanted) => [...jobs.values()].filter(isWanted);
   const inState = (state) => where((job) => job.state === state);
@@ -24,7 +20,7 @@ async function setUp(t, max, override = () => {}, options = {}, headers = {}) {
   };
   const launch = (body) => {
     if (body.borrows && jobs.get(body.borrows).state !== "active") {
-      return problem(400, "invalid_request", { field: "borrows" });
+      return REJECTION;
     }
     const job = jobs.get(body.id) ?? { ...body, state: "queued", attempt: 0, charges: 0 };
     jobs.set(body.id, job);
@@ -42,17 +38,13 @@ async function setUp(t, max, override = () => {}, options = {}, headers = {}) {
     for (const next of inState("queued")) if (tryStart(next)) cluster.report(view(next));
     return [200, { ...view(job), ended_at: body?.throttled ? undefined : "2027" }];
   };
-  const cluster = await node(
-    t,
-    (request) => {
-      const { path, body } = request;
-      const [, id] = /^\/v1\/jobs\/(.+)\/(completed|cancel)$/.exec(path) ?? [];
-      return (
-        override(request) || (path === "/v1/jobs" ? launch(body) : id && end(jobs.get(id), body))
-      );
-    },
-    headers,
-  );
+  const cluster = await node(t, (request) => {
+    const { path, body } = request;
+    const [, id] = /^\/v1\/jobs\/(.+)\/(completed|cancel)$/.exec(path) ?? [];
+    return (
+      override(request) || (path === "/v1/jobs" ? launch(body) : id && end(jobs.get(id), body))
+    );
+  });
   const fermata = new Fermata({ url: cluster.url, ...options });
   const charges = () => where(Boolean).reduce((sum, job) => sum + job.charges, 0);
   const lenderOf = (permit) => jobs.get(permit.id).borrows;
@@ -79,8 +71,8 @@ test("nested permits borrow in a chain, and in sequence", limited, async (t) => 
   assert.deepEqual([charges(), inState("complete").length], [15, 15]);
 });
 
-test("cluster that counts borrowers gets them all", limited, async (t) => {
-  const { cluster, fermata, quota, jobs, lenderOf } = await setUp(t, 1, undefined, {}, FORMAT_5);
+test("concurrent borrowers name the same lender", limited, async (t) => {
+  const { cluster, fermata, quota, jobs, lenderOf } = await setUp(t, 1);
   const fanOut = async (middle) => [
     middle,
     await Promise.all([1, 2, 3].map(() => quota.acquire())),
@@ -91,108 +83,18 @@ test("cluster that counts borrowers gets them all", limited, async (t) => {
   for (const permit of inner) await permit.release();
 });
 
-test("borrower of another quota names the holder on format 4", limited, async (t) => {
-  const { fermata, quota, lenderOf } = await setUp(t, 1);
-  await quota.run(async (holder) => {
-    assert.equal(await fermata.quota("b").run(() => fermata.quota("c").run(lenderOf)), holder.id);
-  });
-});
-
-test("lender has one borrower at a time", limited, async (t) => {
-  const { quota, inState, charges } = await setUp(t, 1);
-  const running = [];
-  const work = async () => {
-    await quota.tryTake();
-    running.push(inState("active").length);
-  };
-  await quota.run(() => Promise.all([1, 2, 3, 4].map(() => quota.run(work))));
-  assert.deepEqual(running, [2, 2, 2, 2]);
-  assert.deepEqual([charges(), inState("queued"), inState("active")], [5, [], []]);
-});
-
-test("concurrent nested permits also use free slots", limited, async (t) => {
-  const { quota, inState, charges } = await setUp(t, 3);
-  const done = gate();
-  let started = 0;
-  const work = () => (++started === 3 ? done.open() : done);
-  await quota.run(() => Promise.all([1, 2, 3].map(() => quota.run(work))));
-  assert.deepEqual([charges(), inState("complete").length], [4, 4]);
-});
-
-test("waiter takes its own slot if that is free first", limited, async (t) => {
-  const { quota, inState, lenderOf } = await setUp(t, 2);
-  const other = await quota.acquire();
-  await quota.run(async () => {
-    const borrower = await quota.acquire();
-    const waiter = quota.run(lenderOf);
-    await eventually(() => inState("queued").length);
-    await other.release();
-    assert.equal(await waiter, undefined);
-    await borrower.release();
-  });
-});
-
-test("own job that starts while it is withdrawn is settled at zero", limited, async (t) => {
-  const startFirst = (request) => {
-    if (request.path.endsWith("/cancel"))
-      Object.assign(inState("queued")[0], { state: "active", charges: 1 });
-    return metered(request);
-  };
-  const { cluster, quota, inState, charges } = await setUp(t, 1, startFirst);
-  await quota.run(async () => {
-    const borrower = await quota.acquire();
-    const waiter = quota.run(() => {});
-    await eventually(() => inState("queued").length);
-    await borrower.release();
-    await waiter;
-  });
-  assert.deepEqual([charges(), inState("complete").length], [3, 4]);
-  const { cost } = cluster.bodies("/completed").find(({ code }) => code === 1);
-  assert.deepEqual(cost, { requests: 0, tokens: 0, microusd: 0 });
-});
-
-test("waiter that gives up leaves the slot to the next", limited, async (t) => {
-  const { quota, inState, lenderOf } = await setUp(t, 1);
-  await quota.run(async (outer) => {
-    const borrower = await quota.acquire();
-    const controller = new AbortController();
-    const aborted = quota.acquire({ signal: controller.signal });
-    const late = quota.acquire({ timeoutMs: 50 });
-    const last = quota.run(lenderOf);
-    await assert.rejects(late, QuotaTimeout);
-    controller.abort();
-    await assert.rejects(aborted, { name: "AbortError" });
-    await borrower.release();
-    assert.equal(await last, outer.id);
-  });
-  assert.deepEqual(inState("queued"), []);
-});
-
-test("lender is released after a borrower that outlives the callback", limited, async (t) => {
-  const { cluster, quota, jobs, lenderOf } = await setUp(t, 1);
-  const ended = gate();
-  const [outer, borrower, later] = await quota.run(async (outer) => {
-    const later = ended.then(() => quota.run(lenderOf));
-    return [outer, await quota.acquire(), later];
-  });
-  ended.open();
-  await eventually(() => jobs.size === 3);
-  assert.deepEqual(cluster.bodies("/completed"), []);
-  await borrower.release();
-  assert.equal(await later, undefined);
-  assert.equal(cluster.bodies(`${outer.id}/completed`)[0].code, 0);
-});
-
 test("permit that outlives its caller borrows from the next one out", limited, async (t) => {
   const { quota, lenderOf } = await setUp(t, 1);
   await quota.run(async (outer) => {
-    const calls = await quota.run(() => [quota.run(lenderOf), quota.run(lenderOf)]);
-    assert.equal((await Promise.all(calls))[1], outer.id);
+    const ended = gate();
+    const [later] = await quota.run(() => [ended.then(() => quota.run(lenderOf))]);
+    ended.open();
+    assert.equal(await later, outer.id);
   });
 });
 
 test("only the same cluster borrows, unless it opts out", limited, async (t) => {
-  const { cluster, fermata, quota, lenderOf } = await setUp(t, 9, undefined, {}, FORMAT_5);
+  const { cluster, fermata, quota, lenderOf } = await setUp(t, 9);
   const elsewhere = await setUp(t, 9);
   await quota.run(async (outer) => {
     assert.equal(await quota.run(lenderOf, { borrow: false }), undefined);
@@ -219,11 +121,11 @@ test("one common URL shares the slot and the tenant", limited, async (t) => {
 });
 
 test("permit that opts out lends only its own slot", limited, async (t) => {
-  const { quota, lenderOf } = await setUp(t, 9);
+  const { cluster, quota } = await setUp(t, 9, ({ body }) => body?.borrows && REJECTION);
   const work = async (middle) => {
-    const lenders = await Promise.all([quota.run(lenderOf), quota.run(lenderOf)]);
-    assert.equal(lenders[0], middle.id);
-    assert.ok([middle.id, undefined].includes(lenders[1]));
+    await quota.run(() => {});
+    const lenders = cluster.bodies("/v1/jobs").map(({ borrows }) => borrows);
+    assert.deepEqual(lenders.slice(2), [middle.id, undefined]);
   };
   await quota.run(() => quota.run(work, { borrow: false }));
 });
@@ -246,7 +148,7 @@ test("borrower does not wait in the process's line", limited, async (t) => {
 test("borrower passes those that wait for its lender", limited, async (t) => {
   let lent;
   const wait = ({ body }) => lent && body?.borrows === lent && QUEUED;
-  const { cluster, quota } = await setUp(t, 1, wait, {}, FORMAT_5);
+  const { cluster, quota } = await setUp(t, 1, wait);
   const controller = new AbortController();
   const { signal } = controller;
   await quota.run(async (outer) => {
@@ -263,18 +165,11 @@ test("borrower passes those that wait for its lender", limited, async (t) => {
   });
 });
 
-for (const [status, code, field] of [
-  [400, "invalid_request", "borrows"],
-  [400, "unknown_field", "borrows"],
-  [409, "membership_conflict"],
-]) {
-  test(`borrower that gets ${code} takes an ordinary permit`, limited, async (t) => {
-    const refuse = ({ body }) => body?.borrows && problem(status, code, { field });
-    const { quota, charges } = await setUp(t, 3, refuse);
-    await quota.run(() => Promise.all([1, 2, 3].map(() => quota.run(() => {}))));
-    assert.equal(charges(), 4);
-  });
-}
+test("refused borrower takes an ordinary permit", limited, async (t) => {
+  const { quota, charges } = await setUp(t, 3, ({ body }) => body?.borrows && REJECTION);
+  await quota.run(() => Promise.all([1, 2, 3].map(() => quota.run(() => {}))));
+  assert.equal(charges(), 4);
+});
 
 test("lost permit lends nothing", limited, async (t) => {
   const cancel = ({ path }) => path.endsWith("/heartbeat") && [200, { cancel: true }];
@@ -314,25 +209,6 @@ test("fetch borrows until its body ends, also after a throttle", limited, async 
   assert.equal(refused.headers.get("fermata-error"), "QuotaTimeout");
 });
 
-test("throttled fetch that loses its own slot borrows", limited, async (t) => {
-  const { quota, inState } = await setUp(t, 2);
-  const throttle = gate();
-  const responses = [throttle.then(() => [429, "", { "retry-after": "1" }]), [200, "hello"]];
-  const vendor = await serve(t, () => responses.shift());
-  await quota.run(async () => {
-    const borrower = await quota.acquire();
-    const response = quota.fetch()(vendor.url);
-    await eventually(() => vendor.requests.length);
-    const rival = quota.acquire({ borrow: false });
-    await eventually(() => inState("queued").length);
-    await borrower.release();
-    throttle.open();
-    assert.equal(await (await response).json(), "hello");
-    await (await rival).release();
-  });
-  assert.deepEqual([inState("active"), inState("throttled")], [[], []]);
-});
-
 test("nested permit without a tenant takes the enclosing one", limited, async (t) => {
   const { fermata, quota, jobs } = await setUp(t, 5);
   const tenantOf = (quota, options) => quota.run(({ id }) => jobs.get(id).tenant, options);
@@ -353,29 +229,22 @@ test("nested permit without a tenant takes the enclosing one", limited, async (t
   assert.equal(await late, undefined);
 });
 
-for (const [format, headers] of [
-  [4, {}],
-  [5, FORMAT_5],
-]) {
-  test(`rejected lender is skipped on format ${format}`, limited, async (t) => {
-    let rejected;
-    const refuse = ({ body }) =>
-      body?.borrows &&
-      (body.quota === "r" || body.borrows === rejected) &&
-      problem(400, "invalid_request", { field: "borrows" });
-    const { fermata, quota, lenderOf } = await setUp(t, 2, refuse, {}, headers);
-    const work = (middle) => {
-      rejected = middle.id;
-      return quota.run(lenderOf);
-    };
-    await quota.run(async (outer) => assert.equal(await fermata.quota("r").run(work), outer.id));
-  });
-}
+test("rejected lender is skipped for the next one out", limited, async (t) => {
+  let rejected;
+  const refuse = ({ body }) =>
+    body?.borrows && (body.quota === "r" || body.borrows === rejected) && REJECTION;
+  const { fermata, quota, lenderOf } = await setUp(t, 2, refuse);
+  const work = (middle) => {
+    rejected = middle.id;
+    return quota.run(lenderOf);
+  };
+  await quota.run(async (outer) => assert.equal(await fermata.quota("r").run(work), outer.id));
+});
 
 test("deadlock is neither retried nor an outage", limited, async (t) => {
   const abort = ({ body }) =>
     body?.borrows && problem(429, "concurrency_limited", { job: { deadlock: "q" } });
-  const { cluster, quota } = await setUp(t, 1, abort, { failOpen: true }, FORMAT_5);
+  const { cluster, quota } = await setUp(t, 1, abort, { failOpen: true });
   await quota.run(async () => {
     await assert.rejects(quota.acquire(), { name: "ApiError", status: 409, code: "deadlock" });
     const response = await quota.fetch()("http://vendor.invalid");

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Fermata } from "fermata-client";
-import { eventually, node, problem } from "./stand-in.mjs";
+import { eventually, node } from "./stand-in.mjs";
 
 const stored = (definition) => (request) => request.method === "GET" && [200, definition];
 
@@ -70,12 +70,6 @@ for (const units of [[], ["microusd"]]) {
     assert.equal(warn.mock.callCount(), units.length);
   });
 }
-
-test("tenant() on an old node asks for an upgrade", async (t) => {
-  const cluster = await node(t, () => problem(405, "invalid_request"));
-  const expected = { name: "ApiError", status: 405, message: /upgrade the cluster/ };
-  await assert.rejects(new Fermata(cluster.url).quota("q").tenant("acme"), expected);
-});
 
 test("tenant without limits or spending", async (t) => {
   const cluster = await node(t, stored({ condition: { state: "ok", severity: "ok" } }));

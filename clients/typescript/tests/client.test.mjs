@@ -284,3 +284,20 @@ test("settlement in an unknown unit still releases the permit", async (t) => {
   assert.deepEqual(cluster.bodies("/completed").at(-1).cost, { tokens: 2 });
   assert.equal(warn.mock.callCount(), 1);
 });
+
+for (const [status, code, hasHint] of [
+  [400, "unknown_field", true],
+  [404, "not_found", true],
+  [405, "method_not_allowed", true],
+  [404, "unknown_pool", false],
+  [409, "membership_conflict", false],
+]) {
+  test(`${code} is final, and ${hasHint ? "states" : "omits"} the upgrade order`, async (t) => {
+    const cluster = await node(t, ({ body }) => body?.borrows && problem(status, code));
+    const quota = new Fermata(cluster.url).quota("q");
+    const hint = "; the node may be older than this client: upgrade nodes before clients";
+    const expected = { code, detail: code, message: hasHint ? code + hint : code };
+    await quota.run(() => assert.rejects(quota.acquire(), expected));
+    assert.equal(cluster.bodies("/v1/jobs").length, 2);
+  });
+}

@@ -13,8 +13,7 @@ const REFUSAL = problem(400, "invalid_request", { field: "borrows" });
 
 /** A client of a process that runs under `levels`. A `refusal` answers every loan. */
 async function under(t, levels, refusal) {
-  const headers = { "fermata-members": "-", "fermata-format": "7" };
-  const cluster = await node(t, ({ body }) => body?.borrows && refusal, headers);
+  const cluster = await node(t, ({ body }) => body?.borrows && refusal);
   const warnings = [];
   process.env.FERMATA_ENCLOSING = typeof levels === "string" ? levels : JSON.stringify(levels);
   const fermata = new Fermata({ url: cluster.url, logger: { warn: (it) => warnings.push(it) } });
@@ -56,14 +55,9 @@ test("tenant comes from the level of the same quota, or else from the job", limi
   assert.deepEqual(tenants, ["acme", "acme", "own", "own"]);
 });
 
-for (const [status, code, field] of [
-  [400, "invalid_request", "borrows"],
-  [400, "invalid_request", "borrows_attempt"],
-  [400, "unknown_field"],
-  [409, "membership_conflict"],
-]) {
-  test(`levels refused for ${field ?? code} warn and are not tried again`, limited, async (t) => {
-    const refusal = problem(status, code, { field });
+for (const field of ["borrows", "borrows_attempt"]) {
+  test(`levels refused for ${field} warn and are not tried again`, limited, async (t) => {
+    const refusal = problem(400, "invalid_request", { field });
     const { quota, loans, warnings } = await under(t, [PERMIT, JOB], refusal);
     await quota.run(idOf);
     await quota.run(idOf);

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { Fermata } from "fermata-client";
 import { eventually, node, serve } from "./stand-in.mjs";
 
-async function setUp(t, headers) {
-  const cluster = await node(t, undefined, headers);
+async function setUp(t) {
+  const cluster = await node(t);
   const outcomes = () =>
     cluster.bodies("/completed").map((it) => `${it.code} ${it.description ?? "-"}`);
   return { quota: new Fermata({ url: cluster.url }).quota("q"), outcomes };
@@ -85,7 +85,7 @@ async function sendAsSdk(quota, attempts, options) {
 
 for (const status of [500, 503, 0]) {
   test(`only the SDK's last attempt fails: ${status}`, async (t) => {
-    const { quota, outcomes } = await setUp(t, { "fermata-format": "5", "fermata-members": "" });
+    const { quota, outcomes } = await setUp(t);
     await sendAsSdk(quota, [status, status, 502].entries());
     assert.deepEqual(outcomes(), ["1 withdrawn", "1 withdrawn", "1 HTTP 502"]);
   });

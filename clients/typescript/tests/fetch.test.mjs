@@ -162,6 +162,7 @@ test("refused request keeps its job and is sent again", async (t) => {
       description: "withdrawn",
       cost: { tokens: 0 },
       throttled: { retry_after_s: 7 },
+      refused: {},
     },
     { attempt: 2, code: 0, cost: { tokens: 41 } },
   ]);
@@ -176,7 +177,8 @@ test("retries are bounded, and a streamed request has none", async (t) => {
   assert.equal(vendor.requests.length, 2);
   await limited(vendor.url, { method: "POST", body: new Blob(["x"]).stream(), duplex: "half" });
   assert.equal(vendor.requests.length, 3);
-  assert.equal(completions().filter((it) => it.throttled).length, 3);
+  // Only the first refusal of each call starts a backoff.
+  assert.equal(completions().filter((it) => it.throttled).length, 2);
 });
 
 test("permanent refusal reaches the caller and starts no backoff", async (t) => {

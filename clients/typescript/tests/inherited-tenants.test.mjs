@@ -9,7 +9,7 @@ const ACME = { tenant: "acme", tenant_inherited: true };
 const times = (length, value) => Array(length).fill(value);
 
 async function under(t, levels) {
-  const cluster = await node(t, undefined, { "fermata-members": "-", "fermata-format": "7" });
+  const cluster = await node(t);
   process.env.FERMATA_ENCLOSING = JSON.stringify(levels);
   const fermata = new Fermata(cluster.url);
   delete process.env.FERMATA_ENCLOSING;

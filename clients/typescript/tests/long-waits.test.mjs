@@ -22,7 +22,7 @@ const { Fermata } = loadShortened();
 const state = "queued";
 const gates = [
   { gate: "slot", open: false, running: 1, amount: 1, holders: ["holder"] },
-  { gate: "rate", open: false, id: "cap:q", max: 5, opens_at: "2027" },
+  { gate: "rate", open: false, name: 'requests/1m of quota "org"', max: 5, opens_at: "2027" },
   { gate: "rate", open: true, id: "unrelated" },
 ];
 
@@ -56,7 +56,7 @@ test("long waits log the cluster's explanation, rarely for each quota", async (t
   await Promise.all(calls);
   const cause =
     "no slot is free (1 of 1 in use, held by holder); " +
-    "the requests rate of the quota (5 requests) has no room until 2027; jobs ahead of it: 2";
+    'requests/1m of quota "org" (5 requests) has no room until 2027; jobs ahead of it: 2';
   const [{ id }] = cluster.bodies("/v1/jobs");
   const counts = "waiting calls: 300, in the cluster's queue: 257";
   assert.match(about("q")[0].message, /^fermata: still waiting for quota "q" after \d+ s \(/);
@@ -109,7 +109,7 @@ for (const gate of gates.slice(0, 2)) {
       "; this process holds 2 of the quota's permits, so the call may be waiting for its own " +
       "caller: finish the open stream or permit first, or raise `max`";
     assert.equal(explained().message.endsWith(hint), gate.gate === "slot");
-    assert.match(explained().message, / for tenant "acme"/);
+    assert.match(explained().message, gate.name ? /: requests\/1m of/ : / for tenant "acme"/);
   });
 }
 

@@ -96,20 +96,6 @@ test("release warns of an option, and still frees the slot", async (t) => {
   assert.equal(cluster.bodies("/completed").length, 1);
 });
 
-test("undocumented options that 0.3.0 accepted still work", async (t) => {
-  const cluster = await node(t);
-  const fermata = new Fermata(cluster.url);
-  const warn = t.mock.method(console, "warn", () => {});
-  const shared = { priority: 1, timeoutMs: 5 };
-  await fermata.quota("q").tryTake(shared);
-  assert.match(warn.mock.calls[0].arguments[0], /never waits/);
-  await fermata.quota("q").charge(shared);
-  await fermata.submit("e", { targets: ["gpu"] });
-  await fermata.defineQuota("q", { revision: 3 });
-  assert.deepEqual(cluster.bodies("/v1/jobs")[0].targets, ["gpu"]);
-  assert.equal(cluster.bodies("/v1/quotas/q")[0].revision, 3);
-});
-
 test("limits accept camel case and the API's names, but not both", async (t) => {
   const cluster = await node(t);
   const fermata = new Fermata(cluster.url);
@@ -131,13 +117,23 @@ test("limits accept camel case and the API's names, but not both", async (t) => 
   await assert.rejects(fermata.submit("e", { limits: both }), /limits\[0\].*capKey and cap_key/);
 });
 
-test("option of the wrong type warns once", async (t) => {
-  const { url } = await node(t);
-  const warnings = [];
-  const logger = { warn: (message) => warnings.push(message) };
-  const quota = new Fermata({ url, logger, failOpen: "true" }).quota("q", "100/1m");
-  quota.fetch("openai", { prices: new Map() });
-  for (let i = 0; i < 2; i++) await quota.charge({ cost: new Map([["tokens", 5]]) });
-  const names = warnings.map((it) => /(\w+) has the wrong type/.exec(it)[1]);
-  assert.deepEqual(names, ["failOpen", "definition", "prices", "cost"]);
+test("option of the wrong type is rejected", async (t) => {
+  const cluster = await node(t);
+  const fermata = new Fermata(cluster.url);
+  const quota = fermata.quota("q");
+  const calls = {
+    failOpen: () => new Fermata({ failOpen: "true" }),
+    definition: () => fermata.quota("q", "100/1m"),
+    perTenant: () => fermata.quota("q", { perTenant: new Map() }),
+    preset: () => quota.fetch(["openai"]),
+    prices: () => quota.fetch("openai", { prices: new Map() }),
+    cost: () => quota.charge({ cost: new Map([["tokens", 5]]) }),
+    params: () => fermata.submit("e", { params: new Map() }),
+  };
+  for (const [name, call] of Object.entries(calls)) {
+    await assert.rejects(async () => call(), new RegExp(`TypeError: invalid ${name}:`));
+  }
+  assert.throws(() => new Fermata({ apiKey: ["secret"] }), /apiKey: got Array, expected a string$/);
+  await assert.rejects(quota.tryTake({ timeoutMs: 5 }), /unknown option "timeoutMs"/);
+  assert.deepEqual(cluster.requests, []);
 });

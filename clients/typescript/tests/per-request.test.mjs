@@ -57,7 +57,7 @@ test("context gives defaults to every call", async (t) => {
   );
 });
 
-test("estimate follows recent outputs, and uncounted money and routes warn once", async (t) => {
+test("estimate follows recent outputs, and uncounted money and batches warn once", async (t) => {
   const { cluster, client, warnings } = await setUp(t, metered);
   const send = client();
   for (const url of [URL, URL, `${URL}/batches`])
@@ -67,7 +67,7 @@ test("estimate follows recent outputs, and uncounted money and routes warn once"
     [1000, 40, 0],
   );
   assert.equal(warnings.length, 2);
-  assert.match(warnings.join("\n"), /counts microusd.*give prices\n.*batches/);
+  assert.match(warnings.join("\n"), /counts microusd.*give prices\n.*a batch is charged/);
 });
 
 test("model without a price fails only if money is counted", async (t) => {
@@ -87,7 +87,8 @@ test("only a request that was not sent is refunded", async (t) => {
   }
   assert.deepEqual(
     cluster.bodies("/completed").map((it) => it.cost.tokens),
-    [0, 500],
+    // The budget keeps the worst case, which includes the input.
+    [0, 520],
   );
 });
 

@@ -47,20 +47,9 @@ for (const { preset, name, estimate, body, sse, cost } of cases.usage) {
   });
 }
 
-for (const {
-  preset,
-  name,
-  method,
-  headers,
-  models = ["a"],
-  format = 5,
-  ...rest
-} of cases.reactions) {
+for (const { preset, name, method, headers, models = ["a"], ...rest } of cases.reactions) {
   test(`${preset} reaction: ${name}`, async (t) => {
-    const cluster = await node(t, undefined, {
-      "fermata-members": "-",
-      "fermata-format": String(format),
-    });
+    const cluster = await node(t);
     const responses = [...rest.responses];
     const vendor = async () => {
       const { body = null, ...init } = responses.shift();
@@ -92,7 +81,6 @@ for (const { preset, name, headers, vendor } of cases.readings) {
     const cluster = await node(
       t,
       ({ method }) => method === "GET" && [200, { follow_vendor: true }],
-      { "fermata-members": "-", "fermata-format": "5" },
     );
     const fetch = async () => new Response(null, { headers });
     await new Fermata(cluster.url).quota("q").fetch(preset, { fetch })("http://vendor.invalid");

@@ -1,8 +1,8 @@
 // However a process ends, it releases its permit, and it ends as it would without the client.
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -72,32 +72,22 @@ for (const [name, code, expected] of cases) {
   });
 }
 
-const current = () => readFileSync(join(PACKAGE, "dist/index.js"));
-const RELEASED = join(PACKAGE, "../tests/released/0.3.0/fermata-client-0.3.0.tgz");
-const released = () => execFileSync("tar", ["-xzOf", RELEASED, "package/dist/index.js"]);
 const minified = () =>
   buildSync({ entryPoints: [join(PACKAGE, "dist/index.js")], minify: true, write: false })
     .outputFiles[0].text;
-const pairs = {
-  "two copies": [minified, minified],
-  "0.3.0 and a later copy": [released, current],
-  "a copy and a later 0.3.0": [current, released],
-};
 
-for (const [pair, sources] of Object.entries(pairs)) {
-  for (const [name, code, expected] of cases.filter(([, code]) => /SIGTERM/.test(code))) {
-    test(`${pair}: ${name}`, { timeout: 30_000 }, async (t) => {
-      const directory = temporaryDirectory(t);
-      const holds = sources.map((source, at) => {
-        const file = join(directory, `${at}.cjs`);
-        writeFileSync(file, source());
-        return `permit = await new (require("${file}").Fermata)().quota("q").acquire();
+for (const [name, code, expected] of cases.filter(([, code]) => /SIGTERM/.test(code))) {
+  test(`two copies: ${name}`, { timeout: 30_000 }, async (t) => {
+    const directory = temporaryDirectory(t);
+    const holds = [0, 1].map((at) => {
+      const file = join(directory, `${at}.cjs`);
+      writeFileSync(file, minified());
+      return `permit = await new (require("${file}").Fermata)().quota("q").acquire();
           permit.settle({ tokens: 5 });`;
-      });
-      const script = `(async () => { let permit; ${holds.join("")} ${code} })()`;
-      assert.equal(await endOf(t, ["--eval", script], 2), expected);
     });
-  }
+    const script = `(async () => { let permit; ${holds.join("")} ${code} })()`;
+    assert.equal(await endOf(t, ["--eval", script], 2), expected);
+  });
 }
 
 test("second signal does not cut the cleanup short", async (t) => {

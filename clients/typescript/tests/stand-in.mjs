@@ -70,6 +70,7 @@ export async function node(t, override = () => {}, headers = {}) {
     }
     if (path.startsWith("/v1/watches/")) return watches.poll(path, body);
     if (path === "/v1/cluster/leader") return [200, { leader: { term: 1 } }];
+    if (body?.tenants) return [200, { failures: [], rates: { unit: [] } }];
     if (body?.throttled) return [200, { state: "queued" }];
     if (/completed|cancel/.test(path)) return [200, { state: "complete", ended_at: "2027" }];
     return [200, { granted: body?.count }];
@@ -77,7 +78,7 @@ export async function node(t, override = () => {}, headers = {}) {
   const server = await serve(
     t,
     (request) => (request.path === "/v1/batch" ? batch(request, respond) : respond(request)),
-    headers,
+    { "fermata-members": "-", "fermata-format": 8, ...headers },
   );
   const report = (job) => watches.report(job);
   return { ...server, exchanges: server.requests, requests, bodies: bodiesOf(requests), report };

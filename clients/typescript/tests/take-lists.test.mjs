@@ -1,10 +1,9 @@
-// On format 5, takes that differ in their tenants and amounts share one request.
+// Takes that differ in their tenants and amounts share one request.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Fermata } from "fermata-client";
 import { eventually, node, problem } from "./stand-in.mjs";
 
-const HEADERS = { "fermata-format": "5", "fermata-members": "," };
 const times = (length, call) => Array.from({ length }, (_, at) => call(at));
 
 function results({ tenants }, failures = []) {
@@ -19,10 +18,8 @@ function results({ tenants }, failures = []) {
 }
 
 async function connect(t, respond = results) {
-  const cluster = await node(t, ({ body }) => body?.tenants && respond(body), HEADERS);
+  const cluster = await node(t, ({ body }) => body?.tenants && respond(body));
   const quota = new Fermata(cluster.url).quota("q");
-  // The response tells the format.
-  await quota.charge();
   return [cluster, quota];
 }
 
@@ -48,7 +45,7 @@ test("list is repeated with its key, and each take gets its own result", async (
     costs: { tokens: [0, 1, 2, 3], images: [5, 5, 5, 5] },
   };
   assert.deepEqual(cluster.bodies("/take"), [body, body]);
-  const [, first, repeat] = cluster.requests.map(({ headers }) => headers["idempotency-key"]);
+  const [first, repeat] = cluster.requests.map(({ headers }) => headers["idempotency-key"]);
   assert.equal(repeat, first);
 });
 

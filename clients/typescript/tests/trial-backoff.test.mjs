@@ -19,7 +19,7 @@ async function connect(
   fetch,
   { override, model = randomUUID(), timeoutMs } = { override: metered },
 ) {
-  const cluster = await node(t, override, { "fermata-members": "-", "fermata-format": 5 });
+  const cluster = await node(t, override);
   const quota = new Fermata({ url: cluster.url, logger: { warn() {} } }).quota("q");
   const limited = quota.fetch("openai", { prices: "auto", fetch, leaseMs: LEASE_MS, timeoutMs });
   const body = JSON.stringify({ model, max_tokens: 100 });

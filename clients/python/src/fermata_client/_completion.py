@@ -29,8 +29,6 @@ class Completion:
 
     async def settle(self, report: Json, cost: Amounts, whole_cost: PresetCost) -> Json | None:
         """Sends a completion, and then the charges, which may need its usage ID."""
-        if self._cluster.sender.cluster_format < _costs.BILLING_FORMAT:
-            return await self._complete(report, cost, whole_cost)
         job = await self._complete(report | present(usage_id=whole_cost.usage_id), cost, whole_cost)
         if whole_cost.charges:
             await asyncio.gather(*map(self._charge, whole_cost.charges))

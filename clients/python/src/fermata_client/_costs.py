@@ -14,8 +14,6 @@ COST_NAMES_MAX = 16
 MONEY = "microusd"
 # A shorter rate stands for the vendor's limiter, and any other for a budget.
 SHORT_TERM_S = 86400
-# The first format with `cost_max` and `usage_id`.
-BILLING_FORMAT = 5
 
 Amounts = dict[str, int]
 
@@ -43,7 +41,7 @@ class PresetCost:
     unmetered: str | None = None
     """The warning if the quota counts any of the units."""
     is_batch: bool = False
-    """A batch is charged when its result is read, if the cluster supports usage IDs."""
+    """A batch is charged when its result is read."""
     worst: Amounts = field(default_factory=dict)
     """The most that the request may cost. 0 means that it cannot spend the unit."""
     stated_worst: Amounts = field(default_factory=dict)
@@ -134,7 +132,7 @@ def refunded(preset_cost: PresetCost, definition: Json) -> Amounts:
 
 
 def accepted_units(definition: Json) -> set[str]:
-    """Includes the units whose last rate was removed. Older nodes do not list `usage.units`."""
+    """Includes the units whose last rate was removed."""
     return defined_units(definition).union((definition.get("usage") or {}).get("units", []))
 
 

@@ -95,10 +95,9 @@ def _check_units(cluster: Cluster, quota: str, estimate: PresetCost) -> None:
     if estimate.unpriced and _costs.MONEY in _costs.limited_units(definition):
         detail = f"quota {quota!r} counts {_costs.MONEY}, but {estimate.unpriced}"
         raise ApiError(400, {"code": "no_price", "detail": detail, "field": "prices"})
-    is_metered_later = estimate.is_batch and cluster.sender.cluster_format >= _costs.BILLING_FORMAT
-    if estimate.unmetered and not is_metered_later and not units.isdisjoint(estimate.units):
+    if estimate.unmetered and not units.isdisjoint(estimate.units):
         cluster.warn_once(f"quota {quota!r}: {estimate.unmetered}")
-    if is_metered_later and not (_costs.budget_units(definition) - {"requests"}).isdisjoint(estimate.units):
+    if estimate.is_batch and not (_costs.budget_units(definition) - {"requests"}).isdisjoint(estimate.units):
         cluster.warn_once(
             f"quota {quota!r}: a batch is charged only when its result is read, so it can overspend a budget"
         )

@@ -4,7 +4,7 @@ from . import _costs
 from ._call import path, present
 from ._completion import follow_up
 from ._lease import RELEASE_WAIT_S, Lease
-from ._lending import COUNTED_FORMAT, open_blocks
+from ._lending import open_blocks
 from ._runtime import is_on_loop, now
 
 # After a later response, as in a process that was paused, the loop checks that enough of the lease is left.
@@ -14,10 +14,7 @@ FRESH_S = 0.25
 class DirectLease(Lease):
     def _acquire_directly(self) -> bool:
         cluster = self.cluster
-        # On an older cluster, the loop keeps track of the borrowers.
-        if not cluster.may_bypass_loop(self.options.quota) or cluster.sender.cluster_format < COUNTED_FORMAT:
-            return False
-        if open_blocks():
+        if not cluster.may_bypass_loop(self.options.quota) or open_blocks():
             return False
         self._as_borrower.borrow_from_process()
         call = self._launch = self._launch_call(_costs.checked(self.options.cost), may_queue=True)
@@ -67,5 +64,5 @@ class DirectLease(Lease):
         self.is_released = True
         cluster.releases.discard(self._close)
         if self._as_lender:
-            self._as_lender.end(lambda: None)
+            self._as_lender.end()
         return True

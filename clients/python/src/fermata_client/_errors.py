@@ -2,6 +2,10 @@
 
 from typing import Any
 
+# A node does not know a field, a path or a method of the request.
+_UNKNOWN_TO_NODE = ("unknown_field", "not_found", "method_not_allowed")
+_UPGRADE_HINT = "; the node may be older than this client: upgrade nodes before clients"
+
 
 class FermataError(Exception):
     """The base of this package's errors."""
@@ -43,7 +47,8 @@ class ApiError(FermataError):
         self.field: str | None = problem.get("field")
 
     def __str__(self) -> str:
-        return f"{self.detail} ({self.status} {self.code})"
+        hint = _UPGRADE_HINT if self.code in _UNKNOWN_TO_NODE else ""
+        return f"{self.detail} ({self.status} {self.code}){hint}"
 
 
 class LeaseLost(FermataError):

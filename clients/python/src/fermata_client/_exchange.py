@@ -11,13 +11,12 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ._aliases import TrialEnded
-from ._costs import BILLING_FORMAT
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._limiter import Limiter
 from ._messages import Request, Response
 from ._outcome import WITHDRAWN, describe
 from ._readings import read_limits
-from ._refusals import Verdict, classify, github_refusal, retry_after, without_slowdowns
+from ._refusals import Verdict, classify, github_refusal, retry_after
 from ._request_lease import RequestLease
 from ._retry_state import RetryDecision, RetryState
 from ._runtime import log, now
@@ -165,23 +164,18 @@ class Exchange:
             self.added_headers = {**no_retry, "retry-after": str(math.ceil(decision.wait))}
         return False
 
-    def _has_slowdowns(self) -> bool:
-        return self._limiter.cluster.sender.cluster_format >= BILLING_FORMAT
-
     def _in_context(self, verdict: Verdict | None) -> Verdict | None:
-        """Adjusts a verdict to what other models got, and to what the cluster can do."""
-        if verdict is None:
-            return None
+        """Adjusts a verdict to what other models got."""
         served = self._limiter.served_models
-        if verdict.kind == "limit" and self._model and served.note_refusal(self._model, verdict):
+        if verdict and verdict.kind == "limit" and self._model and served.note_refusal(self._model, verdict):
             return Verdict("own", verdict.delay)
-        return verdict if self._has_slowdowns() else without_slowdowns(verdict)
+        return verdict
 
     def _decide(self, verdict: Verdict) -> RetryDecision:
         """Adds a refusal to the permit's report."""
         lease, decision = self.lease, self._retry_state.decide(verdict)
         lease.retry_after, lease.shares_backoff = decision.wait, decision.pauses
-        lease.outcome.refused = decision.report if self._has_slowdowns() else None
+        lease.outcome.refused = decision.report
         if not decision.is_about_account:
             lease.outcome.readings = None
         return decision

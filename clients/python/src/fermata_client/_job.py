@@ -63,9 +63,7 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
     checked = resolved(cluster, given)
     body |= present(cost=checked.cost if "cost" in body else None, priority=checked.priority)
     body |= checked.tenant_fields(is_launch=True)
-    # Older nodes reject the field, so it is sent only when used.
-    if boolean("replace", body.pop("replace", False)):
-        body["replace"] = True
+    boolean("replace", body.get("replace", False))
     if "limits" in body:
         body["limits"] = encode_limits(body["limits"])
     if "workflow" in body:

@@ -99,9 +99,8 @@ class Lease:
         def is_held() -> bool:
             return self.fencing_token is not None and self.loss() is None
 
-        source, cluster_format = self._as_borrower.lender, self.cluster.sender.cluster_format
-        key, tenant, may_borrow = self._quota_key(), self.options.tenant_name, self.options.borrow
-        self._as_lender = Lender(key, self.id, is_held, tenant, may_borrow, source, cluster_format)
+        options = self.options
+        self._as_lender = Lender(self._quota_key(), self.id, is_held, options.tenant_name, options.borrow)
         return self._as_lender
 
     def _quota_key(self) -> QuotaKey:
@@ -112,7 +111,9 @@ class Lease:
         if self.is_inherited() or self.is_released:
             return False
         self.outcome.fail(failure)
-        loop().post(functools.partial(self._as_lender.end, self._close) if self._as_lender else self._close)
+        if self._as_lender:
+            self._as_lender.end()
+        loop().post(self._close)
         self.is_released = True
         # The garbage collector may close a generator that holds a permit on the loop's own thread.
         return not is_on_loop()
@@ -133,7 +134,6 @@ class Lease:
         if self._closing and not self._is_failing_open():
             self._closing.add_done_callback(lambda _: loop().reply(caller))
         else:
-            # The release waits for the cluster, or for a borrower that has outlived the block.
             loop().reply(caller)
 
     def _is_failing_open(self) -> bool:
@@ -182,9 +182,7 @@ class Lease:
         try:
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
-            while await self._as_borrower.borrow_or(self._quota_key(), self._wait_in_turn):
-                if await self._wait_as_borrower():
-                    break
+            await self._wait_for_slot()
         except QuotaTimeout as error:
             cause = self._early_timeout.explained(error) if self._early_timeout else error
             raise type(cause)(f"quota {options.quota!r}: {cause}", cause.retry_after) from None
@@ -197,6 +195,21 @@ class Lease:
         finally:
             self._acquiring = None
 
+    async def _wait_for_slot(self) -> None:
+        """Borrows from the innermost lender that the cluster accepts, or else waits for a slot of its own."""
+        while self._as_borrower.choose_lender(self._quota_key()):
+            try:
+                return await self._wait_in_turn()
+            except ApiError as error:
+                if not is_refusal(error):
+                    raise
+            if self._is_accepted and self._launch:
+                # The job ends before another replaces it, so that only one pays the rates.
+                await self._withdraw(self._launch, self.cluster.config.unavailable_timeout)
+            self._launch = None
+            self._as_borrower.skip_lender(self.cluster.warn_once)
+        await self._wait_in_turn()
+
     async def _wait_in_turn(self) -> None:
         options = self.options
         free_units = self._estimate.free_units() if self._estimate else ()
@@ -206,31 +219,6 @@ class Lease:
         # A call that does not wait still has the whole unavailable timeout to find the leader.
         deadline = math.inf if options.timeout == 0 else self.deadline
         await _declared.with_quota(self.cluster, options.quota, wait, deadline)
-
-    async def _wait_as_borrower(self) -> bool:
-        """Returns false if the cluster rejects the lender."""
-        if self._closing:
-            # The caller's cancellation coincided with a lender's offer.
-            raise asyncio.CancelledError
-        if self._launch and isinstance(self._launch.body, dict) and "borrows" not in self._launch.body:
-            await self._abandon_launch()
-        try:
-            await self._wait_in_turn()
-        except ApiError as error:
-            if not is_refusal(error):
-                raise
-            if self._is_accepted:
-                await self._abandon_launch()
-            self._launch = None
-            self._as_borrower.skip_lender(error, self.cluster.warn_once)
-            return False
-        return True
-
-    async def _abandon_launch(self) -> None:
-        """Ends the job before another replaces it, so that only one pays the rates."""
-        if self._launch:
-            await self._withdraw(self._launch, self.cluster.config.unavailable_timeout)
-            self._launch = None
 
     def _stop(self) -> None:
         _long_waits.held.pop(self, None)
@@ -260,13 +248,12 @@ class Lease:
         queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
         body = present(
-            # First, because nodes recognize the borrowers of release 0.4.0 by their order of fields.
-            **self._as_borrower.launch_fields(self._quota_key()),
             id=self.id,
             quota=options.quota,
             cost=cost or None,
             cost_max=(self._reservation.choose(cost) or None) if self._reservation else None,
             **options.tenant_fields(is_launch=True),
+            **self._as_borrower.launch_fields(),
             priority=options.priority or None,
             executor="caller",
             confirm_immediate=True,
@@ -475,7 +462,6 @@ class Lease:
             self._stop()
             what = f"release permit {self.id} before its lease ends"
             self._closing = self.cluster.clean_up(what, self._finish())
-            self._closing.add_done_callback(lambda _: self._as_borrower.end())
         return self._closing
 
     async def _finish(self) -> None:
@@ -497,7 +483,7 @@ class Lease:
             cost = await _definitions.adjusted(self.cluster, quota, preset_cost, _costs.counted)
         backoff = self.retry_after if self.shares_backoff else None
         report = present(attempt=self._attempt) | self.outcome.report(backoff)
-        readings = self.outcome.limits(self.cluster.sender.cluster_format)
+        readings = self.outcome.limits()
         if readings and await _definitions.follows_vendor(self.cluster, quota):
             report["vendor"] = readings
         return await self._completion(self._launch, unavailable_timeout).settle(report, cost, preset_cost)

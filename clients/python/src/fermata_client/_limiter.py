@@ -141,10 +141,11 @@ class Limiter:
                 return _deferred.reader(meter, billing, request.method, path)
             if runs_model:
                 self._bound(meter, call)
+            elif call.is_batch:
+                meter.estimate.is_batch = True
             elif kind != "unknown":
                 name = path.rpartition("/")[2].rpartition(":")[2]
                 meter.estimate.unmetered = f"the vendor reports no tokens for POST …/{name}; use charge()"
-                meter.estimate.is_batch = call.is_batch
             return _deferred.StartMeter(meter, billing) if is_background or call.is_batch else meter
 
         return new_meter

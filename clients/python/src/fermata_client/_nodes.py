@@ -24,7 +24,7 @@ class Nodes:
         self.seeds = set(seeds)
         self.cluster_id: str | None = None
         self.format = 0
-        """The cluster's format, or 0 if its leader is too old to say."""
+        """The cluster's format, or 0 until a response has named it."""
         self.epoch = 0
         """How many times the cluster was replaced."""
         self._foreign_since = math.inf

@@ -4,7 +4,6 @@ import concurrent.futures
 from dataclasses import dataclass
 
 from ._call import Json, present
-from ._costs import BILLING_FORMAT
 
 # The description of a non-zero code that the cluster does not count as a failure.
 WITHDRAWN = "withdrawn"
@@ -52,7 +51,6 @@ class Outcome:
         code = int(description is not None)
         return present(code=code, description=description, throttled=throttled, refused=self.refused)
 
-    def limits(self, cluster_format: int) -> list[Json]:
-        """The readings that concern the whole quota. An older cluster cannot infer a window."""
-        readings = [] if self.is_tenant_account else self.readings or []
-        return [reading for reading in readings if reading["per_seconds"] or cluster_format >= BILLING_FORMAT]
+    def limits(self) -> list[Json] | None:
+        """The readings that concern the whole quota."""
+        return None if self.is_tenant_account else self.readings

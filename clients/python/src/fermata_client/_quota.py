@@ -16,7 +16,7 @@ from ._options import HttpOptions, Options, PermitOptions, TakeOptions, Tenant, 
 from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
 from ._rates import Rates
 from ._runtime import log
-from ._strict import strict, tolerates
+from ._strict import strict
 from ._takes import TakeResult
 from ._tenants import TenantStatus
 from ._transport import AsyncTransport, Transport
@@ -53,9 +53,8 @@ class _Quota:
             self._cluster, self.name, lambda: self._cluster.send(copy.copy(call)), limited=False
         )
 
-    def _tenant(self, tenant: str) -> Coroutine[Any, Any, TenantStatus]:
-        call = Call("GET", _budgets.tenant_path(self.name, tenant))
-        return _tenants.read(lambda: self._request(call))
+    async def _tenant(self, tenant: str) -> TenantStatus:
+        return _tenants.parse(await self._request(Call("GET", _budgets.tenant_path(self.name, tenant))))
 
     async def _edit(self, call: Call) -> Json:
         result: Json = {"warnings": []} | await self._request(call)
@@ -90,12 +89,10 @@ class Quota(_Quota):
         """Waits for a permit that the caller must release."""
         return self.permit(**options)._acquire()
 
-    @tolerates("lease")
     def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
         _takes.Take(self._cluster, Options(self.name, **options)).run()
 
-    @tolerates("timeout", "lease")
     def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
         return _takes.TryTake(self._cluster, Options(self.name, **options)).run()
@@ -199,12 +196,10 @@ class AsyncQuota(_Quota):
         """Waits for a permit that the caller must release."""
         return await self.permit(**options)._acquire()
 
-    @tolerates("lease")
     async def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
         await _takes.Take(self._cluster, Options(self.name, **options)).arun()
 
-    @tolerates("timeout", "lease")
     async def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
         return await _takes.TryTake(self._cluster, Options(self.name, **options)).arun()

@@ -74,11 +74,6 @@ def classify(refusal: Callable[[Response], Refusal], response: Response) -> Verd
     return _of_refusal(refusal(response))
 
 
-def without_slowdowns(verdict: Verdict) -> Verdict | None:
-    """A cluster before format 5 can only be paused."""
-    return verdict if verdict.kind in ("own", "overload") else _of_refusal(_as_refusal(verdict))
-
-
 def _of_refusal(refusal: Refusal) -> Verdict | None:
     if refusal is None:
         return None

@@ -20,13 +20,12 @@ class Reservation:
 
     def choose(self, cost: Amounts) -> Amounts:
         self.cost_max = {}
-        if self._cluster.sender.cluster_format >= _costs.BILLING_FORMAT:
-            _, definition = self._cluster.definitions.get(self._quota, (0, {}))
-            budgets, limited = _costs.budget_units(definition), _costs.limited_units(definition)
-            for unit, amount in self._worst.items():
-                is_free = unit in limited and amount == cost.get(unit) == 0
-                if is_free or (unit in budgets and amount > cost.get(unit, 0)):
-                    self.cost_max[unit] = amount
+        _, definition = self._cluster.definitions.get(self._quota, (0, {}))
+        budgets, limited = _costs.budget_units(definition), _costs.limited_units(definition)
+        for unit, amount in self._worst.items():
+            is_free = unit in limited and amount == cost.get(unit) == 0
+            if is_free or (unit in budgets and amount > cost.get(unit, 0)):
+                self.cost_max[unit] = amount
         self.held = {unit: amount for unit, amount in cost.items() if unit == _costs.MONEY} | self.cost_max
         return self.cost_max
 

@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Any, TypeVar
 
 C = TypeVar("C", bound=type)
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 def check_names(where: str, given: Iterable[str], allowed: Collection[str]) -> None:
@@ -15,16 +14,6 @@ def check_names(where: str, given: Iterable[str], allowed: Collection[str]) -> N
         if name not in allowed:
             expected = ", ".join(allowed) or "no options"
             raise TypeError(f"{where} got an unexpected keyword argument {name!r}; expected {expected}")
-
-
-def tolerates(*names: str) -> Callable[[F], F]:
-    """Lets options through that have no effect on a method, because release 0.3.0 accepted them."""
-
-    def mark(method: F) -> F:
-        vars(method)["_tolerated"] = frozenset(names)
-        return method
-
-    return mark
 
 
 def strict(cls: C) -> C:
@@ -52,11 +41,10 @@ def _keywords(method: Any) -> list[str] | None:
 
 def _checked(method: Callable[..., Any], allowed: list[str]) -> Callable[..., Any]:
     suffix = "()" if method.__name__.startswith("_") else f".{method.__name__}()"
-    tolerated: frozenset[str] = getattr(method, "_tolerated", frozenset())
 
     def call(self: object, /, *args: Any, **options: Any) -> Any:
         if options:
-            check_names(type(self).__name__ + suffix, options.keys() - tolerated, allowed)
+            check_names(type(self).__name__ + suffix, options, allowed)
         return method(self, *args, **options)
 
     async def acall(self: object, /, *args: Any, **options: Any) -> Any:

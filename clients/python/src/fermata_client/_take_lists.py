@@ -10,8 +10,6 @@ from ._errors import ApiError
 from ._runtime import loop, resolve, spawn
 from ._sender import Sender
 
-# The first format whose takes may have `tenants` and `costs`.
-TAKE_LISTS_FORMAT = 5
 # Beyond this many in flight, new takes are buffered until a response arrives, or for `LINGER_S`.
 LISTS_IN_FLIGHT_MAX = 2
 LINGER_S = 0.005
@@ -45,9 +43,7 @@ class TakeLists:
         """Makes a take that does not wait."""
         key = (quota, repr(body.get("priority")), "tenant_inherited" in body, *body.get("cost", ()))
         buffer = self._buffers.get(key) or _Buffer(key, quota, path)
-        if self._sender.cluster_format >= TAKE_LISTS_FORMAT and (result := await self._join(buffer, body)):
-            return result
-        return await self._send_alone(buffer, body)
+        return await self._join(buffer, body) or await self._send_alone(buffer, body)
 
     async def _send_alone(self, buffer: _Buffer, body: Json) -> Result:
         call = keyed_call(buffer.quota, buffer.path, body)

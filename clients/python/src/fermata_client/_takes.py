@@ -157,17 +157,11 @@ class TryTake(Use[TakeResult]):
     _direct_statuses = (200, 429)
     _result_if_open = TakeResult(True)
 
-    def _direct_call(self) -> Call | None:
-        # Only the loop logs the warning about a timeout.
-        return None if self._options.timeout else super()._direct_call()
-
     def _direct_result(self, result: Json) -> TakeResult:
         return _result(result["status"], result["body"], result.get("rate") or {})
 
     async def _run_on_loop(self) -> TakeResult:
         cluster, options = self._cluster, self._options
-        if options.timeout:
-            cluster.warn_once("try_take() never waits, and ignores timeout; use take() to wait")
         url = _path("quotas", options.quota, "take")
         if call := self._pop_sent():
             return _result(*await cluster.sender.request(call), call.rate or {})

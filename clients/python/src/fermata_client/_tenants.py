@@ -1,12 +1,11 @@
 """What limits one tenant. Unknown fields are ignored, and states and codes are open sets."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._call import Json, parse_time
-from ._errors import ApiError
 from ._strict import strict
 
 if TYPE_CHECKING:
@@ -133,14 +132,7 @@ class TenantStatus:
     """None if the cluster does not report it."""
 
 
-async def read(get: Callable[[], Awaitable[Json]]) -> TenantStatus:
-    try:
-        body = await get()
-    except ApiError as error:
-        if error.status != 405:
-            raise
-        detail = "tenant() needs nodes newer than 0.4.0; upgrade the cluster"
-        raise ApiError(405, error.problem | {"detail": detail}) from None
+def parse(body: Json) -> TenantStatus:
     condition = body["condition"]
     spending = _spending(body["spending"]) if body.get("spending") else None
     return _view(

@@ -14,6 +14,5 @@ def format_amount(count: int, unit: str) -> str:
 
 
 def rate_name(gate: Json) -> str:
-    """Older nodes give a gate no name."""
-    owner = f'for tenant "{gate["tenant"]}"' if gate.get("tenant") else "of the quota"
-    return gate.get("name") or f"the {gate.get('unit', 'requests')} rate {owner}"
+    """Only the rates of quotas have names."""
+    return gate.get("name") or f"the {gate.get('unit', 'requests')} rate"

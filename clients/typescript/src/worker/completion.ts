@@ -1,7 +1,6 @@
 // Ends a permit's job.
 import { ApiError, messageOf } from "../errors";
 import {
-  BILLING_FORMAT,
   type Charge,
   type Cost,
   jobPath,
@@ -50,14 +49,10 @@ export class Completion {
     const tenant = tenantOnly || undefined;
     const throttled =
       throttledMs === undefined ? undefined : { retry_after_s: throttledMs / 1000, tenant };
-    // An older cluster cannot infer a window.
-    const limits = readings?.filter(
-      (it) => it.per_seconds || this.cluster.format >= BILLING_FORMAT,
-    );
     const isFollowed =
-      limits?.length && !tenantOnly && (await this.cluster.definitions.followsVendor(this.quota));
-    const vendor = isFollowed ? limits : undefined;
-    const usage_id = this.cluster.format >= BILLING_FORMAT ? actualCost?.usageId : undefined;
+      readings?.length && !tenantOnly && (await this.cluster.definitions.followsVendor(this.quota));
+    const vendor = isFollowed ? readings : undefined;
+    const usage_id = actualCost?.usageId;
     const { attempt } = job;
     const send = async (cost?: Cost) => {
       const body = { attempt, code, description, cost, throttled, vendor, refused, usage_id };
@@ -83,7 +78,6 @@ export class Completion {
 
   /** Follows the completion, which may register the usage ID. Returns a warning if it fails. */
   async charge(charges: Charge[], tenant: TenantChoice): Promise<string | undefined> {
-    if (this.cluster.format < BILLING_FORMAT) return undefined;
     const path = `${quotaPath(this.quota)}/charge`;
     const send = (charge: Charge): Promise<unknown> =>
       this.#post(path, { ...charge, ...tenantFields(tenant) }).catch((error) => {

@@ -69,8 +69,7 @@ export function newLaunch(
     lease_s: leaseS,
     queue_timeout_s: timeoutS < Infinity ? timeoutS : undefined,
   });
-  // Nodes recognize the borrowers of release 0.4.0 by their order of fields, with `id` first.
-  const body = `{${PERMIT_FIELDS},"id":"${id}",${cost ? `"cost":${cost},` : ""}${fields.slice(1)}`;
+  const body = `{"id":"${id}",${PERMIT_FIELDS},${cost ? `"cost":${cost},` : ""}${fields.slice(1)}`;
   const delivery = { wasSent: false, batch: undefined, epoch: undefined };
   const renewal = new Renewal(cluster, id, leaseS * 1000, delivery);
   const mayEndEarly = demand.estimate && deadline < Infinity;

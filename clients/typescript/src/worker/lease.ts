@@ -8,7 +8,7 @@
 // `release` send those two without the machinery for waits and errors, which takes over if needed.
 import { setTimeout as sleep } from "node:timers/promises";
 import { ApiError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../errors";
-import { BILLING_FORMAT, decodeError, jobPath } from "../protocol";
+import { decodeError, jobPath } from "../protocol";
 import type { Cost, Grant, JobView, PackedReport, PresetCost, Report } from "../protocol";
 import { now } from "../time";
 import { type Answer, bodyOf, isSuccess, rejection } from "./answer";
@@ -269,15 +269,7 @@ export class Lease {
     launch.job = job;
     const { 0: page, 1: slot } = launch.renewal.hold(job.attempt, this.#holder);
     const token = job.start_index;
-    return [
-      job.id,
-      token?.index,
-      token?.ordinal,
-      page,
-      slot,
-      launch.warnings,
-      this.#cluster.format,
-    ];
+    return [job.id, token?.index, token?.ordinal, page, slot, launch.warnings];
   }
 
   #deadline(launch: Launch): number {
@@ -338,19 +330,15 @@ export class Lease {
     const definition = await this.#cluster.definitions.current(quota, estimate, adjust);
     if (!definition) return { cost: JSON.stringify(estimate.units) };
     const cost = adjust(definition);
-    const json = JSON.stringify(cost);
-    if (this.#cluster.format < BILLING_FORMAT || !this.#reservation) {
-      return { cost: json, warnings: checkUnits(quota, estimate, definition) };
-    }
-    const metered = estimate.isBatch ? { ...estimate, unmetered: undefined } : estimate;
-    const warnings = [...checkUnits(quota, metered, definition), ...this.#reservation.warnings];
+    const reservation = this.#reservation!;
+    const warnings = [...checkUnits(quota, estimate, definition), ...reservation.warnings];
     const isBudgeted = (unit: string) => unit !== "requests" && unit in estimate.units;
     if (estimate.isBatch && budgetUnits(definition).some(isBudgeted)) {
       warnings.push(
         `quota "${quota}": a batch is charged only when its result is read, so it can overspend a budget`,
       );
     }
-    return { cost: json, costMax: this.#reservation.choose(cost, definition), warnings };
+    return { cost: JSON.stringify(cost), costMax: reservation.choose(cost, definition), warnings };
   }
 }
 

@@ -127,10 +127,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
   const waits = (client.waits ??= new LongWaits(cluster, warn, heldCounter(cluster)));
   switch (call[0]) {
     case "request":
-      return cluster.send(call[3]).then((answer) => {
-        const isDeleted = call[3].method === "DELETE" && answer.status === 204;
-        return isDeleted ? undefined : bodyOf(answer);
-      });
+      return cluster.send(call[3]).then(bodyOf);
     case "submit":
       return submit(cluster, call[3], new Set(call[4]), settler(call[1]));
     case "declare":

@@ -21,7 +21,7 @@ export class Nodes {
   term = 0;
   /** Keeps a node of another cluster from applying a request. */
   clusterId: string | undefined;
-  /** The cluster's format, or 0 if its leader is too old to say. */
+  /** The cluster's format, or 0 until a response has named it. */
   format = 0;
   /** How many times the cluster was replaced. */
   epoch = 0;

@@ -1,6 +1,6 @@
 // Sends takes that do not wait as a few requests, and gives each take its outcome.
 import { pick } from "../json";
-import { encodeError, type Outcomes, type RateLeft, TAKE_LISTS_FORMAT } from "../protocol";
+import { encodeError, type Outcomes, type RateLeft } from "../protocol";
 import { now } from "../time";
 import { type Answer, isSuccess, rateOf, rejection } from "./answer";
 import type { PostOptions } from "./batcher";
@@ -60,10 +60,10 @@ export class TakeRequests<T extends Take> {
     this.#options = { began: now(), signal };
   }
 
-  send(takes: T[], hasLists = this.cluster.format >= TAKE_LISTS_FORMAT): void {
+  send(takes: T[], mayList = true): void {
     const groups = this.#groupIdentical(
       takes,
-      hasLists ? countOf(takes) / GROUP_SIZE_MIN : Infinity,
+      mayList ? countOf(takes) / GROUP_SIZE_MIN : Infinity,
     );
     if (!groups) for (const list of chunks(singles(takes), LIST_TAKES_MAX)) this.#sendList(list);
     for (const group of groups ?? []) {

@@ -133,7 +133,7 @@ function definedUnits(definition: Definition): string[] {
   return [...new Set([...limitedUnits(definition), ...declared])];
 }
 
-/** Includes the units whose last rate was removed. Older nodes do not list `usage.units`. */
+/** Includes the units whose last rate was removed. */
 const acceptedUnits = (definition: Definition) => [
   ...new Set(["requests", ...definedUnits(definition), ...(definition.usage?.units ?? [])]),
 ];

@@ -10,13 +10,6 @@ export function formatAmount(count: number, unit = "requests"): string {
   return `$${dollars.toLocaleString("en-US")}${decimals && `.${decimals.padEnd(2, "0")}`}`;
 }
 
-/** Older nodes give a gate no name. */
-export const rateName = ({
-  name,
-  unit = "requests",
-  tenant,
-}: {
-  name?: string;
-  unit?: string;
-  tenant?: string;
-}): string => name ?? `the ${unit} rate ${tenant ? `for tenant "${tenant}"` : "of the quota"}`;
+/** Only the rates of quotas have names. */
+export const rateName = ({ name, unit = "requests" }: { name?: string; unit?: string }): string =>
+  name ?? `the ${unit} rate`;

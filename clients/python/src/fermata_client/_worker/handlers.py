@@ -73,7 +73,7 @@ class Execution:
             log.error("job %s of event %r failed\n%s", self.job.id, self.job.event, description)
 
     def _end(self) -> None:
-        self._lender.end(lambda: None)
+        self._lender.end()
         self._on_end(self)
 
 
