@@ -3,8 +3,6 @@
 import signal
 from datetime import UTC, datetime, timedelta
 
-import pytest
-
 from harness.scenario import Case, Each
 from harness.shared_load import ACTUAL_TOKENS, chat
 from harness.vendor import TEXT
@@ -12,12 +10,6 @@ from harness.vendor import TEXT
 # Billing months begin far from today, so that none ends during a test.
 MONTH_START = datetime.now(UTC) - timedelta(days=10)
 MONTH, STARTS_ON = f"{MONTH_START:%Y-%m}", MONTH_START.day
-
-
-@pytest.fixture(autouse=True)
-def current_packages(request):
-    if request.config.getoption("--released") in ("0.3.0", "0.4.0"):
-        pytest.skip("releases up to 0.4.0 know no credits or declared units")
 
 
 def monthly(count):

@@ -54,10 +54,7 @@ def test_waiting_takes_of_a_killed_caller_are_never_charged(each: Each, cluster)
         assert cluster.used(quota) == {"requests": 2}
 
 
-def test_paused_caller_submits_its_expired_take_again(each: Each, cluster, request):
-    if request.config.getoption("--released") == "0.3.0":
-        pytest.skip("0.3.0 reports an expired take as a timeout")
-
+def test_paused_caller_submits_its_expired_take_again(each: Each, cluster):
     @each
     def _(case: Case):
         driver, quota = case.driver(), case.full_quota()
@@ -137,7 +134,7 @@ def test_withdrawn_permit_refunds_the_units_that_it_did_not_name(each: Each, clu
         assert cluster.used(quota) == {"tokens": 0, "images": 0}
 
 
-def test_exception_releases_the_permit(each: Each, cluster, pytestconfig):
+def test_exception_releases_the_permit(each: Each, cluster):
     @each
     def _(case: Case):
         driver, quota = case.driver(), case.quota(max=1, tokens=100)
@@ -146,8 +143,7 @@ def test_exception_releases_the_permit(each: Each, cluster, pytestconfig):
         assert cluster.usage(quota)["running"] == 0
         assert cluster.used(quota) == {"requests": 1, "tokens": 20}
         assert cluster.job(id)["code"] != 0
-        if pytestconfig.getoption("--released") != "0.3.0":
-            assert cluster.job(id)["description"] == "WorkError"
+        assert cluster.job(id)["description"] == "WorkError"
 
 
 def test_ctrl_c_releases_the_permit_and_leaves_the_queue(each: Each, cluster):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from harness.installed import RELEASES
 from harness.scenario import Case, Each
 from harness.wait import wait_for
 
@@ -11,7 +10,7 @@ BUDGET = {"unit": "tokens", "count": 1000, "period": "month"}
 
 @pytest.fixture(autouse=True)
 def current_packages(request):
-    if request.config.getoption("--released") in RELEASES[: RELEASES.index("0.7.0") + 1]:
+    if request.config.getoption("--released") == "0.7.0":
         pytest.skip("packages before 0.8.0 only create and replace quotas")
 
 

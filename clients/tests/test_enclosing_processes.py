@@ -13,12 +13,6 @@ from test_nested_permits import HeldVendor, granted, nested
 REFUSED = "cannot borrow from job"
 
 
-@pytest.fixture(autouse=True)
-def current_packages(request):
-    if request.config.getoption("--released") in ("0.3.0", "0.4.0", "0.5.0", "0.6.0"):
-        pytest.skip("packages before 0.7.0 do not read FERMATA_ENCLOSING")
-
-
 @pytest.mark.parametrize("role", ["submitter", "admin"], ids=["owns_the_job", "owns_the_worker"])
 def test_jobs_that_fill_the_quota_can_each_take_permits(each: Each, cluster, role):
     @each

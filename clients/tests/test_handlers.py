@@ -17,12 +17,6 @@ SERVER_TIMEOUT_S, LEASE_S = 4, 12
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 
 
-@pytest.fixture(autouse=True)
-def current_packages(request):
-    if request.config.getoption("--released") in ("0.3.0", "0.4.0", "0.5.0", "0.6.0"):
-        pytest.skip("packages before 0.7.0 have no workers")
-
-
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     """A cluster of its own, with a lease that is short enough to wait for."""

@@ -4,18 +4,10 @@ import re
 import subprocess
 import sys
 
-import pytest
-
 from harness.installed import CLIENTS
 from harness.scenario import Case, Each
 
 ONE_AT_A_TIME = [{"type": "job", "amount": 1}, {"type": "queue", "amount": 5}]
-
-
-@pytest.fixture(autouse=True)
-def skip_released(request):
-    if request.config.getoption("--released") in ("0.3.0", "0.4.0", "0.5.0"):
-        pytest.skip("releases up to 0.5.0 have neither option")
 
 
 def every_field(key):
@@ -51,7 +43,7 @@ def test_job_carries_its_limits(each: Each, cluster):
     def _(case: Case):
         driver, event, key = driver_with_limits(case), event_without_workers(case), case.name()
         limits = every_field(key)
-        # TypeScript programs for 0.5.0 could pass the API's names.
+        # TypeScript also accepts the API's names.
         for given in (spelled(case, limits), limits):
             job = cluster.job(driver.call("submit", event=event, limits=given)["id"])
             assert (job["state"], job["pool"]) == ("queued", f"cap:{key}")

@@ -10,18 +10,6 @@ from harness.vendor import TEXT
 from harness.wait import TIMEOUT_S, wait_for
 
 
-@pytest.fixture(autouse=True)
-def current_packages(request):
-    if request.config.getoption("--released") == "0.3.0":
-        pytest.skip("0.3.0 does not borrow")
-
-
-@pytest.fixture
-def packages_since_0_5(request):
-    if request.config.getoption("--released") in ("0.3.0", "0.4.0"):
-        pytest.skip("0.4.0 names a lender only if that has every slot that it needs")
-
-
 class HeldVendor:
     """Holds each call until the test lets one finish, and counts those that overlap."""
 
@@ -202,7 +190,6 @@ def test_childs_own_max_is_enforced(each: Each, limits):
         assert [reply.get("error") for reply in outer["inner"]] == ["QuotaTimeout"] * 2
 
 
-@pytest.mark.usefixtures("packages_since_0_5")
 def test_callers_that_fill_a_parent_call_a_sibling_with_a_tenant_max(each: Each, cluster):
     @each
     def _(case: Case):
@@ -236,7 +223,6 @@ def test_tenants_permits_inside_one_without_keep_the_tenants_max(each: Each, clu
         assert vendor.running_max == 1
 
 
-@pytest.mark.usefixtures("packages_since_0_5")
 def test_unrelated_quotas_in_between_pass_the_slot_on(each: Each):
     @each
     def _(case: Case):
@@ -244,7 +230,6 @@ def test_unrelated_quotas_in_between_pass_the_slot_on(each: Each):
         assert granted([case.driver().call(**nested(a, nested(b, nested(a, nested(b)))))]) == 4
 
 
-@pytest.mark.usefixtures("packages_since_0_5")
 def test_deadlock_fails_one_call_even_with_fail_open(each: Each):
     @each
     def _(case: Case):

@@ -3,8 +3,6 @@
 import subprocess
 import time
 
-import pytest
-
 from harness.scenario import Case, Each
 from harness.wait import wait_for
 
@@ -80,10 +78,7 @@ def test_define_permit_take_and_charge(each: Each, cluster, tmp_path):
         assert cluster.used(quota) == {"requests": 1}
 
 
-def test_take_reports_what_remains(each: Each, cluster, request):
-    if request.config.getoption("--released") == "0.3.0":
-        pytest.skip("0.3.0 does not report it")
-
+def test_take_reports_what_remains(each: Each, cluster):
     @each
     def _(case: Case):
         driver, quota = case.driver(), case.name()

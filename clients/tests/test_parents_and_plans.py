@@ -9,10 +9,8 @@ from harness.wait import wait_for
 
 
 @pytest.fixture(scope="module")
-def drivers(request, commands, cluster):
+def drivers(commands, cluster):
     """One admin's driver of each kind for the module, because importing an SDK takes seconds."""
-    if request.config.getoption("--released") == "0.3.0":
-        pytest.skip("0.3.0 knows no parents or plans")
     cases = [Case(kind, command, cluster) for kind, command in commands.items()]
     yield {case.kind: case.driver(cluster.env()) for case in cases}
     for case in cases:

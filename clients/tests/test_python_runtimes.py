@@ -25,10 +25,8 @@ PATCHES = {
 
 
 @pytest.fixture(scope="module")
-def commands(request, installed):
+def commands(installed):
     """Replaces the kinds of driver for the scenarios of this module."""
-    if request.config.getoption("--released") == "0.3.0":
-        pytest.skip("0.3.0 does not support monkey-patching")
     driver = str(installed.directory / "green_driver.py")
     return {library: [str(installed.python), "-Wignore", driver, library] for library in PATCHES}
 

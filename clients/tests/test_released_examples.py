@@ -1,7 +1,6 @@
-"""The examples of each release work with the current packages and nodes.
+"""The examples of the previous release work with the current packages and nodes.
 
-Unlike the tests of the current examples, these never follow a change to a package. An example
-whose code is the same in several releases runs once, from the first of them.
+Unlike the tests of the current examples, these never follow a change to a package.
 """
 
 import json
@@ -20,6 +19,8 @@ from harness.server import Server
 from harness.vendor import INPUT_TOKENS, OUTPUT_TOKENS, TEXT
 from harness.wait import TIMEOUT_S
 
+EXAMPLES = RELEASED / RELEASES[-1]
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
@@ -30,11 +31,8 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def node_examples(installed):
-    """Each release's examples, copied into the project that has the package."""
-    copies = {version: installed.node_dir / f"examples-{version}" for version in RELEASES}
-    for version, copy in copies.items():
-        shutil.copytree(RELEASED / version / "typescript", copy)
-    return copies
+    """The examples, copied into the project that has the package."""
+    return shutil.copytree(EXAMPLES / "typescript", installed.node_dir / "released-examples")
 
 
 def output(command, directory, variables):
@@ -46,7 +44,7 @@ def output(command, directory, variables):
 def python(cluster, installed):
     def run(program, **variables):
         command = [installed.python, "-B", "-c", program]
-        return output(command, RELEASED / "0.3.0/python", {**cluster.env("submitter"), **variables})
+        return output(command, EXAMPLES / "python", {**cluster.env("submitter"), **variables})
 
     return run
 
@@ -88,24 +86,10 @@ def test_python_own_preset(cluster, python):
     assert cluster.used("search") == {"credits": 7}
 
 
-def test_typescript_quickstart(cluster, node_examples):
-    command = ["node", "quickstart.mjs"]
-    assert output(command, node_examples["0.3.0"], cluster.env()) == "syncing 42\n"
-    assert cluster.used("salesforce") == {"requests": 1}
-
-
-def test_typescript_openai(cluster, vendor, node_examples):
-    set_quota(cluster, "gpt --max 20 --rate 500/1m --rate tokens=90000/1m")
-    sdk = {"OPENAI_BASE_URL": vendor.base_url("openai"), "OPENAI_API_KEY": vendor.account().key}
-    variables = {**cluster.env("submitter"), **sdk}
-    assert output(["node", "openai.mjs"], node_examples["0.3.0"], variables) == f"{TEXT}\n"
-    assert cluster.used("gpt") == {"requests": 1, "tokens": INPUT_TOKENS + OUTPUT_TOKENS}
-
-
 def test_typescript_web_handler(cluster, node_examples):
     set_quota(cluster, "pdf --max 10 --tenant-rate 2/1m")
     env = client_environment({**cluster.env("submitter"), "PORT": "0"})
-    command = ["node", node_examples["0.3.0"] / "web-handler.mjs"]
+    command = ["node", node_examples / "web-handler.mjs"]
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE) as server:
         try:
             url = f"http://127.0.0.1:{int(server.stdout.readline())}"
@@ -130,67 +114,41 @@ const fetch = new Fermata().quota("sf").fetch(salesforce, {{ timeoutMs: 5000 }})
 console.log((await fetch({json.dumps(server.url)})).status);
 """
         command = ["node", "--input-type=module", "--eval", program]
-        assert output(command, node_examples["0.3.0"], cluster.env("submitter")) == "429\n"
+        assert output(command, node_examples, cluster.env("submitter")) == "429\n"
     assert cluster.usage("sf")["rates"][0]["backoff_until"]
 
 
 @pytest.fixture
-def example_0_4(cluster, installed, node_examples):
-    """Runs a file of 0.4.0. Its Python and TypeScript examples share their quotas."""
+def example(cluster, installed, node_examples):
+    """Runs a file. The Python and TypeScript examples share their quotas."""
 
     def run(name, **variables):
         variables = {**cluster.env(), **variables}
         if name.endswith(".py"):
-            return output([installed.python, "-B", name], RELEASED / "0.4.0/python", variables)
-        return output(["node", name], node_examples["0.4.0"], variables)
+            return output([installed.python, "-B", name], EXAMPLES / "python", variables)
+        return output(["node", name], node_examples, variables)
 
     return run
 
 
-def test_openai_clients_with_prices(cluster, vendor, example_0_4):
+def test_openai_clients_with_prices(cluster, vendor, example):
     sdk = {"OPENAI_BASE_URL": vendor.base_url("openai"), "OPENAI_API_KEY": vendor.account().key}
     price = INPUT_TOKENS * 2.5 + OUTPUT_TOKENS * 10
     for calls, name in enumerate(["app.py", "main.mjs"], start=1):
-        assert example_0_4(name, **sdk) == f"{TEXT}\n"
+        assert example(name, **sdk) == f"{TEXT}\n"
         assert cluster.used("llm")["microusd"] == calls * price
 
 
-def test_permits_and_jobs(cluster, example_0_4, tmp_path):
-    assert example_0_4("permits.py") == "exporting 42\n"
+def test_permits(cluster, example):
+    assert example("permits.py") == "exporting 42\n"
     assert cluster.used("exports")["rows"] == 900 + 1 + 10
-    assert example_0_4("permits.mjs") == "exporting 42\n"
+    assert example("permits.mjs") == "exporting 42\n"
     assert cluster.used("exports")["rows"] == 911 + 900 + 10
 
-    cluster.api("PUT", "/v1/events/sync", {"quota": "exports"})
+
+def test_jobs_with_inline_limits(cluster, example, tmp_path):
+    cluster.api("PUT", "/v1/events/sync", {})
     (tmp_path / "fermata").symlink_to(cluster.binary)
     with Shell(tmp_path, cluster).start("./fermata worker --server w1 -- grep 42"):
-        assert example_0_4("submit.py") == "succeeded\n"
-        assert example_0_4("submit.mjs") == "succeeded\n"
-
-
-def test_budgets_in_dollars(cluster, installed, node_examples, vendor):
-    sdk = {"OPENAI_BASE_URL": vendor.base_url("openai"), "OPENAI_API_KEY": vendor.account().key}
-    variables = {**cluster.env(), **sdk}
-    price = INPUT_TOKENS * 2.5 + OUTPUT_TOKENS * 10
-    # The examples of 0.4.0 charge the same quota.
-    set_quota(cluster, "llm --rate microusd=500M/month")
-    before = cluster.used("llm")["microusd"]
-    examples = [
-        ([installed.python, "-B", "app.py"], RELEASED / "0.5.0/python"),
-        (["node", "main.mjs"], node_examples["0.5.0"]),
-    ]
-    for calls, (command, directory) in enumerate(examples, start=1):
-        assert output(command, directory, variables) == f"{TEXT}\n"
-        assert cluster.used("llm")["microusd"] == before + calls * price
-
-
-def test_jobs_with_inline_limits(cluster, installed, node_examples, tmp_path):
-    cluster.api("PUT", "/v1/events/sync", {})
-    examples = [
-        ([installed.python, "-B", "submit.py"], RELEASED / "0.6.0/python"),
-        (["node", "submit.mjs"], node_examples["0.6.0"]),
-    ]
-    (tmp_path / "fermata").symlink_to(cluster.binary)
-    with Shell(tmp_path, cluster).start("./fermata worker --server w2 -- grep 42"):
-        for command, directory in examples:
-            assert output(command, directory, cluster.env()) == "succeeded\n"
+        assert example("submit.py") == "succeeded\n"
+        assert example("submit.mjs") == "succeeded\n"

@@ -11,7 +11,6 @@ import pytest
 import test_cluster_failures
 import test_concurrent_calls
 import test_isolated_keys
-import test_nested_permits
 import test_operations
 from harness.installed import RELEASED, RELEASES, Released, run
 from harness.scenario import KINDS
@@ -50,13 +49,6 @@ def test_drivers_import_the_released_packages(released):
     assert list(released.directory.glob(f"venv/lib/*/*/fermata_client-{released.version}.*"))
     manifest = released.node_dir / "node_modules/fermata-client/package.json"
     assert json.loads(manifest.read_text())["version"] == released.version
-
-
-@pytest.mark.parametrize("path", ["chat embed rerank", "chat embed chat"])
-def test_borrowers_that_name_the_holder(released, each, cluster, path):
-    if released.version != "0.4.0":
-        pytest.skip("only 0.4.0 names the holder")
-    test_nested_permits.test_related_quotas_borrow(each, cluster, path)
 
 
 test_request_counts = test_operations.test_permit_takes_two_requests_and_take_one

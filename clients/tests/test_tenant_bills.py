@@ -9,7 +9,6 @@ import pytest
 
 from harness.driver import client_environment
 from harness.handlers import Event, new_key
-from harness.installed import RELEASES
 from harness.scenario import SHORT_LEASE_S, Case, Each
 from harness.spending import Journal, Step, ledger
 from harness.wait import wait_for
@@ -29,7 +28,7 @@ eval "$(echo "$FERMATA_PARAMS" | jq -r '.step | @sh "id=\\(.id) half=\\(.tokens 
 
 @pytest.fixture(autouse=True)
 def current_packages(request):
-    if request.config.getoption("--released") in RELEASES[: RELEASES.index("0.7.0") + 1]:
+    if request.config.getoption("--released") == "0.7.0":
         pytest.skip("packages before 0.8.0 neither confirm permits nor inherit every tenant")
 
 

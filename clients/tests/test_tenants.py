@@ -2,8 +2,6 @@
 
 from datetime import UTC, datetime, timedelta
 
-import pytest
-
 from harness.scenario import Case, Each
 from harness.shared_load import chat
 from harness.wait import wait_for
@@ -11,12 +9,6 @@ from harness.wait import wait_for
 DOLLAR = 10**6
 # Billing months begin far from today, so that none ends during a test.
 MONTH = f"month,starts_on={(datetime.now(UTC) - timedelta(days=10)).day}"
-
-
-@pytest.fixture(autouse=True)
-def current_packages(request):
-    if request.config.getoption("--released") in ("0.3.0", "0.4.0"):
-        pytest.skip("releases up to 0.4.0 know no tenant() or dollars")
 
 
 def family(case: Case):

@@ -14,8 +14,6 @@ from harness.scenario import KINDS, LONG_LEASE_S, SHORT_LEASE_S, Case, Each
 @pytest.fixture(scope="module")
 def commands(request, installed, tmp_path_factory):
     """Replaces the kinds of drivers for the scenarios of this module."""
-    if request.config.getoption("--released") == "0.3.0":
-        pytest.skip("0.3.0 supports only Node.js")
     if "typescript" not in (request.config.getoption("--driver") or KINDS):
         pytest.skip("the TypeScript driver is not selected")
     runtimes = install_runtimes(tmp_path_factory.mktemp("runtimes"))

@@ -113,10 +113,7 @@ def test_hopeless_call_raises_the_sdks_rate_limit_error(each: Each, cluster, ven
         assert "backoff_until" not in cluster.usage(quota)["rates"][0]
 
 
-def test_only_a_call_that_finally_fails_is_a_failure(each: Each, cluster, vendor, drivers, request):
-    if request.config.getoption("--released") in ("0.3.0", "0.4.0"):
-        pytest.skip("releases up to 0.4.0 do not recognize an SDK's retries")
-
+def test_only_a_call_that_finally_fails_is_a_failure(each: Each, cluster, vendor, drivers):
     @each
     def _(case: Case):
         driver, quota = drivers[case.kind], case.quota(max=1)
@@ -132,10 +129,7 @@ def test_only_a_call_that_finally_fails_is_a_failure(each: Each, cluster, vendor
         assert cluster.api("GET", f"/v1/usage/cap:{quota}")["total"]["failures"] == 1
 
 
-def test_spent_budget_fails_long_before_the_timeout(each: Each, cluster, vendor, drivers, request):
-    if request.config.getoption("--released") == "0.3.0":
-        pytest.skip("0.3.0 waits for its timeout")
-
+def test_spent_budget_fails_long_before_the_timeout(each: Each, cluster, vendor, drivers):
     @each
     def _(case: Case):
         driver, account, quota = drivers[case.kind], vendor.account(), case.name()

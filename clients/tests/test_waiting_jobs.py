@@ -1,15 +1,7 @@
 """Replacing, joining and promoting jobs that wait."""
 
-import pytest
-
 from harness.scenario import Case, Each
 from harness.wait import wait_for
-
-
-@pytest.fixture(autouse=True)
-def skip_released(request):
-    if request.config.getoption("--released") in ("0.3.0", "0.4.0", "0.5.0"):
-        pytest.skip("releases up to 0.5.0 cannot replace or promote a job")
 
 
 def blocked_event(case: Case) -> str:
@@ -45,10 +37,7 @@ def test_replace_cancels_only_the_tenants_waiting_job(each: Each, cluster):
         assert error["status"] == 400 and "dedup_key" in error["message"]
 
 
-def test_delay_max_bounds_a_debounce(each: Each, cluster, request):
-    if request.config.getoption("--released") == "0.6.0":
-        pytest.skip("0.6.0 has no delay_max")
-
+def test_delay_max_bounds_a_debounce(each: Each, cluster):
     @each
     def _(case: Case):
         driver = case.driver()

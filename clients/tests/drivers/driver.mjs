@@ -33,8 +33,7 @@ const takeOptions = (command) => ({
 const permitOptions = (command) => ({
   ...takeOptions(command),
   leaseMs: ms(command.lease_s),
-  // The package of 0.3.0 rejects this option, even without a value.
-  ...("borrow" in command && { borrow: command.borrow }),
+  borrow: command.borrow,
 });
 const permitReply = ({ id, fencingToken = null }) => ({ id, fencing_token: fencingToken });
 const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs, ...job }) => ({
@@ -50,8 +49,7 @@ const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs, ...job 
 
 const operations = {
   async define({ quota, max, queue, rate, units, plans }) {
-    const newer = { ...(units && { units }), ...(plans && { plans }) };
-    await fermata.defineQuota(quota, { max, queue, rate, ...newer });
+    await fermata.defineQuota(quota, { max, queue, rate, units, plans });
   },
   declare({ quota, rate, parents, plans, follow_vendor, units }) {
     fermata.quota(quota, { rate, parents, plans, followVendor: follow_vendor, units });

@@ -93,8 +93,7 @@ def describe_job(job):
         "replaced_by",
         "warnings",
     )
-    # Released packages lack some of them.
-    return {name: value for name in names if (value := getattr(job, name, None))}
+    return {name: value for name in names if (value := getattr(job, name))}
 
 
 class Driver:
