@@ -23,11 +23,11 @@ async function seed(cluster) {
   for (const [event, limit, short, long] of EVENTS) {
     await cluster.event(event, limit);
     if (short) {
-      await cluster.launch(event, short - 1);
-      await cluster.launch(event, 1, { id: event });
+      await cluster.submit(event, short - 1);
+      await cluster.submit(event, 1, { id: event });
       await cluster.api("GET", `jobs/${event}?wait=end`);
     }
-    await cluster.launch(event, long, { executor: "caller", confirm: true, lease_s: 600 });
+    await cluster.submit(event, long, { executor: "caller", confirm: true, lease_s: 600 });
   }
   await cluster.api("PUT", "quotas/github", {
     max: 10,

@@ -73,8 +73,8 @@ async function seedFailures(cluster) {
   for (const [id, count, error] of FAILURES) {
     await cluster.worker(id, `echo '${error}'; exit 1`);
     await cluster.api("PUT", `events/${id}`, { quota: "openai", targets: [id] });
-    await cluster.launch(id, count - 1, { tenant: "globex" });
-    await cluster.launch(id, 1, { tenant: "globex", id: `${id}-globex` });
+    await cluster.submit(id, count - 1, { tenant: "globex" });
+    await cluster.submit(id, 1, { tenant: "globex", id: `${id}-globex` });
     await cluster.api("GET", `jobs/${id}-globex?wait=end`);
     await cluster.api("POST", `servers/${id}/drain`);
   }
@@ -96,8 +96,8 @@ export async function seedIncident(cluster) {
   ])
     await cluster.api("PUT", `events/${id}`, { quota });
   const cost = { tokens: 4200 };
-  await cluster.launch("sms", 37);
-  await cluster.launch("chat", 60, { cost, tenant: "globex" });
-  await cluster.launch("chat", 180, { cost, tenant: "acme" });
-  await cluster.launch("chat", 1, { cost, tenant: "acme", id: "chat-acme" });
+  await cluster.submit("sms", 37);
+  await cluster.submit("chat", 60, { cost, tenant: "globex" });
+  await cluster.submit("chat", 180, { cost, tenant: "acme" });
+  await cluster.submit("chat", 1, { cost, tenant: "acme", id: "chat-acme" });
 }

@@ -30,7 +30,7 @@ const [pools, jobs, size] = Object.keys(defaults).map((name) => {
 });
 
 const key = (pool) => `tenant-${String(pool).padStart(7, "0")}`;
-const launch = (pool) => ({
+const submission = (pool) => ({
   executor: "caller",
   lease_s: 86400,
   limits: [
@@ -46,7 +46,7 @@ async function load(cluster) {
   for (let first = 0; first < pools + jobs; first += BATCH) {
     const length = Math.min(BATCH, pools + jobs - first);
     const { results } = await cluster.api("POST", "jobs", {
-      jobs: Array.from({ length }, (_, index) => launch(poolOf(first + index))),
+      jobs: Array.from({ length }, (_, index) => submission(poolOf(first + index))),
     });
     assert.equal(
       results.find((result) => result.problem),
@@ -71,8 +71,8 @@ function steps(page, cluster) {
       await page.getByRole("searchbox").fill(largest);
       await see(page.locator("tbody tr:only-child"), largest);
     },
-    async "show a new launch"() {
-      await cluster.api("POST", "jobs", launch(0));
+    async "show a new job"() {
+      await cluster.api("POST", "jobs", submission(0));
       await see(page.locator(".tiles"), (jobs + 1).toLocaleString("en"));
     },
     async "open the largest pool"() {

@@ -54,7 +54,7 @@ const PAGES = [
   ["bucket", "pools/rate:llm-tokens", "Backing off"],
   ["backoff", "pools/rate:llm-tokens", "Set backoff", "Back off"],
   ["job-cost", "jobs/summary-initech", "This job costs"],
-  ["launch-cost", "events/summarize", "Cost in", "Submit job"],
+  ["submit-cost", "events/summarize", "Cost in", "Submit job"],
   ["quotas", "quotas", "openai"],
   ["quota", "quotas/openai", "Usage by tenant"],
   ["parent", "quotas/ai", "Spending by quota"],
@@ -77,7 +77,7 @@ const PAGES = [
   ["job-waiting", "jobs/sync-acme", "Why it waits"],
   ["job-finished", "jobs/export-eu", "Succeeded"],
   ["events", "events", "Sync CRM"],
-  ["launch", "events/crm-sync", "The job ", "Submit job"],
+  ["submit", "events/crm-sync", "The job ", "Submit job"],
   ["event", "events/crm-sync", "Last results"],
   ["event-editor", "events/crm-sync/edit", "Max jobs"],
   ["workflow", "events/import/edit", "Step fetch"],
@@ -103,11 +103,11 @@ async function startWorkers(cluster) {
 async function seed(cluster) {
   for (const [id, title, jobs, limit] of EVENTS) {
     await cluster.event(id, limit, { title });
-    await cluster.launch(id, jobs);
+    await cluster.submit(id, jobs);
   }
-  await cluster.launch("crm-sync", 1, { id: "sync-acme", params: { account: "acme", full: true } });
-  await cluster.launch("export", 1, { id: "export-eu", params: { region: "eu" } });
-  await cluster.launch("geocode", 1, {
+  await cluster.submit("crm-sync", 1, { id: "sync-acme", params: { account: "acme", full: true } });
+  await cluster.submit("export", 1, { id: "export-eu", params: { region: "eu" } });
+  await cluster.submit("geocode", 1, {
     limits: [{ type: "job", amount: 4, rate: 250, window: 86400 }],
   });
   await cluster.api("PUT", "overrides/cap:stripe", {
@@ -123,7 +123,7 @@ async function seed(cluster) {
   await cluster.api("PUT", "events/warm-cache", {
     limits: [{ type: "rate", key: "cdn-purge", count: 5, per_seconds: 3600 }],
   });
-  await cluster.launch("warm-cache", 9);
+  await cluster.submit("warm-cache", 9);
   await cluster.key("billing", "submitter", { events: ["charge"], read: "own", priority_max: 0 });
 }
 
@@ -137,13 +137,13 @@ async function seedTenants(cluster) {
     ],
   });
   const cost = { "rate:llm-tokens": 1_250_000 };
-  await cluster.launch("summarize", 8, { tenant: "acme", cost });
-  await cluster.launch("summarize", 1, { id: "summary-acme", tenant: "acme", cost });
+  await cluster.submit("summarize", 8, { tenant: "acme", cost });
+  await cluster.submit("summarize", 1, { id: "summary-acme", tenant: "acme", cost });
   await cluster.api("GET", "jobs/summary-acme?wait=end");
   await cluster.api("POST", "windows/rate:llm-tokens/backoff", { for_s: 900 });
-  await cluster.launch("summarize", 4, { tenant: "acme", cost });
-  await cluster.launch("summarize", 2, { tenant: "globex", cost });
-  await cluster.launch("summarize", 1, { id: "summary-initech", tenant: "initech", cost });
+  await cluster.submit("summarize", 4, { tenant: "acme", cost });
+  await cluster.submit("summarize", 2, { tenant: "globex", cost });
+  await cluster.submit("summarize", 1, { id: "summary-initech", tenant: "initech", cost });
 }
 
 async function capturePages(browser, cluster, directory, pattern) {
@@ -176,7 +176,7 @@ async function capturePages(browser, cluster, directory, pattern) {
   await seedTenants(cluster);
   // Gives the live charts some history.
   for (let second = 0; second < 20; second++) {
-    await cluster.launch("send-email", 2);
+    await cluster.submit("send-email", 2);
     await sleep(1000);
   }
   for (const [name, path, text, action] of PAGES) {

@@ -55,10 +55,9 @@ export const allRates = (quota: StoredQuota) => [
   ...[undefined, ...planNames(quota)].flatMap((plan) => tenantLimits(quota, plan).rates ?? []),
 ];
 
-/** The billing day unless it is the 1st. It may be an ancestor's, but older nodes send no calendar. */
+/** The billing day unless it is the 1st. It may be an ancestor's. */
 export function monthStartsOn(quota?: StoredQuota) {
-  const calendar =
-    quota && (quota.usage.calendar ?? allRates(quota).find(({ period }) => period === "month"));
+  const calendar = quota?.usage.calendar;
   return calendar?.starts_on === 1 ? undefined : calendar?.starts_on;
 }
 

@@ -56,8 +56,8 @@ pageTest(
   { failures: /status of 403/ },
   async (page, open) => {
     await cluster.event("viewed", hourly(1));
-    await cluster.launch("viewed");
-    await cluster.launch("viewed", 1, { id: "waiting" });
+    await cluster.submit("viewed");
+    await cluster.submit("viewed", 1, { id: "waiting" });
     await open("pools", { key: await cluster.key("wall", "viewer") });
     for (const [path, text] of Object.entries({
       overview: "event:viewed",
@@ -133,27 +133,17 @@ pageTest(
   "logout ends a copied cookie, and reports a failure",
   { failures: /status of (401|503)/ },
   async (page, open) => {
-    const mockLogout = (handler) => page.route("**/v1/session", handler, { times: 1 });
     await open("events");
     const copy = await page.context().cookies();
-    await mockLogout((route) => route.fulfill({ status: 503, json: { detail: "no leader" } }));
+    const refuse = (route) => route.fulfill({ status: 503, json: { detail: "no leader" } });
+    await page.route("**/v1/session", refuse, { times: 1 });
     await button(page, "Log out").click();
     await see(page.getByRole("dialog"), "You may still be logged in");
     await capture(page, "logout-failed");
     await confirm(page, "Try again");
-    await gone(page.getByText("Only this browser"));
+    await button(page, "Log in").waitFor();
     await page.context().addCookies(copy);
     assert.equal(await send(page, "GET", "stats"), 401);
-
-    await logIn(page, cluster.adminKey);
-    await mockLogout(async (route) => {
-      await page.context().clearCookies();
-      await route.fulfill({ status: 204, headers: { "Fermata-Session": "cookie-removed" } });
-    });
-    await button(page, "Log out").click();
-    await see(page, "Only this browser is logged out");
-    await button(page, "Log in").waitFor();
-    await capture(page, "logout-partial");
   },
 );
 
@@ -228,7 +218,7 @@ pageTest(
     await cluster.api("PUT", "events/report", { quota: "shared" });
     await cluster.api("PUT", "events/secret-event", { quota: "shared" });
     for (const id of ["secret-1", "secret-2"]) {
-      await cluster.launch("secret-event", 1, { id, tenant: "secret-tenant" });
+      await cluster.submit("secret-event", 1, { id, tenant: "secret-tenant" });
     }
     await cluster.api("PUT", "overrides/cap:shared", { amount: 9 });
     await cluster.api("PUT", "overrides/cap:secret-pool", { amount: 9 });
@@ -270,7 +260,7 @@ pageTest(
 pageTest("actions that a key lacks are hidden", {}, async (page, open) => {
   await cluster.event("listed", { amount: 1, cap_key: "granted" }, { targets: ["nowhere"] });
   await cluster.event("unlisted", {});
-  await cluster.launch("listed", 1, { id: "foreign" });
+  await cluster.submit("listed", 1, { id: "foreign" });
   await open("events", {
     key: await cluster.key("bound", "submitter", { capacity_keys: ["granted"], read: "all" }),
   });
@@ -315,7 +305,7 @@ pageTest(
       { ...hourly(5), cap_key: markup("key") },
       { title: markup("title") },
     );
-    await cluster.launch("markup", 1, { id: "markup", params: { text: markup("output") } });
+    await cluster.submit("markup", 1, { id: "markup", params: { text: markup("output") } });
     await cluster.api("PUT", `overrides/${encodeURIComponent(pool)}`, {
       count: 4,
       note: markup("note"),
@@ -358,7 +348,7 @@ pageTest(
     proxy.connect(follower.url);
     await open("pools", { url: proxy.url });
     proxy.disconnect();
-    await cluster.launch("proxied", 2);
+    await cluster.submit("proxied", 2);
     await see(page, "Data is stale");
     proxy.connect(follower.url);
     await see(row(page, "event:proxied"), "2 / 5");

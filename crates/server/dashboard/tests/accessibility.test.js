@@ -51,14 +51,14 @@ test("the cluster has work in every severity", async () => {
   await define("idle", {});
   await cluster.worker("failing", "echo refused; exit 1");
   await cluster.api("PUT", "events/ask", { quota: "gpt", targets: ["failing"] });
-  await cluster.launch("ask", 1, { id: "broken" });
+  await cluster.submit("ask", 1, { id: "broken" });
   await cluster.api("GET", "jobs/broken?wait=end");
   await cluster.api("POST", "quotas/gpt/charge", { tenant: "acme", cost: { microusd: 95e6 } });
   await cluster.api("POST", "quotas/gpt/overrides", { rates: [tokens(500)] });
   await cluster.api("POST", "quotas/gpt/backoff", { for_s: 3600 });
   await permit("gpt", { id: "held", tenant: "acme" });
   await cluster.event("sync", hourly(1), { targets: ["echo"] });
-  await cluster.launch("sync", 3, { tenant: "acme" });
+  await cluster.submit("sync", 3, { tenant: "acme" });
   await cluster.api("POST", "windows/event:sync/backoff", { for_s: 3600 });
   await cluster.api("PUT", "pauses/event:sync", { note: "incident 7" });
   await cluster.key("wall", "viewer");

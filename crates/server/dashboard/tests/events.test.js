@@ -67,9 +67,9 @@ pageTest("the form sets targets and max, and shows warnings", {}, async (page, o
 
 pageTest("an event shows its last results and its last success", {}, async (page, open) => {
   await cluster.event("nightly", {}, { max: 3, targets: ["echo"] });
-  await cluster.launch("nightly", 1, { id: "monday" });
+  await cluster.submit("nightly", 1, { id: "monday" });
   await hasState("monday", "complete");
-  await cluster.launch("nightly", 1, { id: "tuesday", ...HELD });
+  await cluster.submit("nightly", 1, { id: "tuesday", ...HELD });
   await open("events");
   await hasTexts(cells(row(page, "nightly"), "Running"), ["1 / 3"]);
   await see(cells(row(page, "nightly"), "Last result"), "Succeeded");
@@ -92,7 +92,7 @@ pageTest("a paused event shows its note, and holds its jobs", {}, async (page, o
   await field(page, "Note").fill(note);
   await confirm(page, "Pause");
   await see(page, `until it is resumed (note: "${note}")`);
-  await cluster.launch("invoices", 1, { id: "held" });
+  await cluster.submit("invoices", 1, { id: "held" });
   await visit(page, "jobs/held");
   await see(page.locator(".gate", { hasText: "Event invoices" }), note);
   await capture(page, "event-gate");
@@ -130,42 +130,12 @@ pageTest("a pool's pause outlasts a cleared backoff", {}, async (page, open) => 
   await gone(page.getByText(/^Paused$/));
 });
 
-pageTest("below format 6, Pause sets a backoff", {}, async (page, open) => {
-  await define("old", {});
-  const json = { ...(await cluster.api("GET", "cluster")), format: 5 };
-  await page.route("**/v1/cluster", (route) => route.fulfill({ json }));
-  await page.route("**/v1/pauses/*", (route) => route.abort());
-  await open("quotas/old");
-  await button(page, "Pause").click();
-  await confirm(page, "Pause");
-  await see(page, /backoff · ends in 1\dm/);
-  await button(page, "Resume").click();
-  await confirm(page, "Resume");
-  await gone(button(page, "Resume"));
-});
-
-// The page assumes the latest format until it has loaded the real one.
-const REJECTED = { failures: /condition=true/ };
-
-pageTest("under a leader of 0.6.0, a paused event offers Resume", REJECTED, async (page, open) => {
-  await cluster.event("legacy", {}, { max: 1 });
-  await cluster.api("PUT", "pauses/event:legacy", {});
-  const json = { ...(await cluster.api("GET", "cluster")), format: 6 };
-  await page.route("**/v1/cluster", (route) => route.fulfill({ json }));
-  await page.route(/condition=true/, (route) => route.abort());
-  await open("events");
-  await hasTexts(cells(row(page, "legacy"), "Status"), ["Paused"]);
-  await button(row(page, "legacy"), "Resume").click();
-  await confirm(page, "Resume");
-  await hasTexts(cells(row(page, "legacy"), "Status"), ["Enabled"]);
-});
-
 pageTest("a waiting job is promoted, and a replaced one links on", {}, async (page, open) => {
   await cluster.event("deploy", {}, { max: 1 });
-  await cluster.launch("deploy", 1, { id: "running", ...HELD });
-  await cluster.launch("deploy", 1, { id: "first" });
+  await cluster.submit("deploy", 1, { id: "running", ...HELD });
+  await cluster.submit("deploy", 1, { id: "first" });
   for (const id of ["old", "new"])
-    await cluster.launch("deploy", 1, { id, dedup_key: "prod", replace: true });
+    await cluster.submit("deploy", 1, { id, dedup_key: "prod", replace: true });
   await open("jobs/old");
   await see(page, "This job was replaced by");
   await hasTexts(button(page, "Promote"), []);

@@ -14,7 +14,7 @@ import {
 } from "./harness/browser.js";
 import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
-import { define, showsNoIds, tokens } from "./harness/quotas.js";
+import { define, showsNoIds } from "./harness/quotas.js";
 
 const DOWN = "OperationalError: database is down";
 const INVALID = "ValueError: <u>bad</u> input";
@@ -30,7 +30,7 @@ async function fail(quota, event, error, count) {
     `--group=${event}`,
   ]);
   await cluster.api("PUT", `events/${event}`, { quota, targets: [event] });
-  await cluster.launch(event, count, { tenant: "acme" });
+  await cluster.submit(event, count, { tenant: "acme" });
   await hasJobs(`event=${event}&result=failed`, count);
 }
 
@@ -85,25 +85,4 @@ pageTest("a viewer can only show a group", {}, async (page, open) => {
   await fail("watched", "watch", DOWN, 1);
   await open("quotas/watched", { key: await cluster.key("wall", "viewer") });
   await hasTexts(cells(card(page, "Failures by error"), "Actions"), ["Show"]);
-});
-
-pageTest("below format 4, controls name the upgrade command", {}, async (page, open) => {
-  await define("old", { rates: [tokens(1000)] });
-  await fail("old", "legacy", DOWN, 1);
-  // This binary cannot found a cluster on format 3.
-  const json = { ...(await cluster.api("GET", "cluster")), format: 3 };
-  await page.route("**/v1/cluster", (route) => route.fulfill({ json }));
-  await page.route("**/v1/quotas/old/backoff", (route) => route.abort());
-  await open("quotas/old");
-  const controls = ["Override", "Reset", "Dismiss"].map((name) => button(page, name));
-  for (const control of [...controls, button(row(page, "acme"), "Pause")]) {
-    await control.click();
-    await see(page.getByRole("dialog"), "fermata cluster upgrade");
-    await confirm(page, "Close");
-  }
-  for (const action of ["Pause", "Resume"]) {
-    await button(page, action).first().click();
-    await confirm(page, action);
-  }
-  await gone(button(page, "Resume"));
 });

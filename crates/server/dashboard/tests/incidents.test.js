@@ -36,11 +36,11 @@ async function runBulk(page, action, result) {
 
 pageTest("failed jobs are found and rerun once", {}, async (page, open) => {
   await cluster.event("audit", hourly(50));
-  await cluster.launch("audit");
+  await cluster.submit("audit");
   await cluster.worker("broken", "echo database is down; exit 3", ["--max-jobs=8", "--group=db"]);
   await cluster.event("invoice", {}, { targets: ["db"] });
-  await cluster.launch("invoice", 1, { id: "first", tenant: "globex", dedup_key: "order-1001" });
-  await cluster.launch("invoice", 11, { tenant: "acme" });
+  await cluster.submit("invoice", 1, { id: "first", tenant: "globex", dedup_key: "order-1001" });
+  await cluster.submit("invoice", 11, { tenant: "acme" });
   await hasJobs("result=failed", 12);
   await cluster.api("POST", "servers/broken/drain");
   await cluster.worker("repaired", "true", ["--max-jobs=8", "--group=db"]);
@@ -99,15 +99,15 @@ pageTest(
       });
     }
     await cluster.event("calm", { ...hourly(50), cap_key: "calm" });
-    await cluster.launch("calm");
+    await cluster.submit("calm");
     const cost = { "rate:llm": 3000 };
-    await cluster.launch("summarize", 1, { cost: { "rate:llm": 29700 } });
+    await cluster.submit("summarize", 1, { cost: { "rate:llm": 29700 } });
     const jobs = [...Array(80).keys()].map((n) => ({ event: "translate", tenant: `t${n}`, cost }));
     await cluster.api("POST", "jobs", { jobs });
     for (const count of [200, 200, 200, 199]) {
-      await cluster.launch("summarize", count, { tenant: "zeta", cost });
+      await cluster.submit("summarize", count, { tenant: "zeta", cost });
     }
-    await cluster.launch("summarize", 1, { id: "last", tenant: "zeta", cost });
+    await cluster.submit("summarize", 1, { id: "last", tenant: "zeta", cost });
 
     await open("");
     await see(row(page, "cap:vendor"), /^Waiting$/);
@@ -230,8 +230,8 @@ pageTest("a bulk retry follows the filters, and takes several steps", {}, async 
   });
   await cluster.api("PUT", "overrides/event:late", { amount: 0 });
   // Permits cannot be retried, so they fill the first step without a large write.
-  for (let batch = 0; batch < 5; batch++) await cluster.launch("late", 200, { executor: "caller" });
-  await cluster.launch("late", 5, { tenant: "acme" });
+  for (let batch = 0; batch < 5; batch++) await cluster.submit("late", 200, { executor: "caller" });
+  await cluster.submit("late", 5, { tenant: "acme" });
   await hasJobs("event=late&state=queued", 0);
   await open("jobs?event=late&result=failed");
   await field(page, "Time").selectOption("Custom range");
@@ -258,7 +258,7 @@ pageTest("a bulk retry follows the filters, and takes several steps", {}, async 
 pageTest("a rerun that failed too is rerun only on request", {}, async (page, open) => {
   await cluster.worker("faulty", "exit 3");
   await cluster.event("stubborn", {}, { targets: ["faulty"] });
-  await cluster.launch("stubborn", 1, { id: "once" });
+  await cluster.submit("stubborn", 1, { id: "once" });
   await hasJobs("event=stubborn&result=failed", 1);
   await cluster.api("POST", "jobs/once/retry");
   await hasJobs("event=stubborn&result=failed", 2);

@@ -26,10 +26,10 @@ const visibleTexts = (links) =>
 
 pageTest("tabs count the jobs that match the filters", {}, async (page, open) => {
   await cluster.event("line", { amount: 1 });
-  await cluster.launch("line", 1, { id: "holder", ...HELD });
-  await cluster.launch("line", 2, HELD);
+  await cluster.submit("line", 1, { id: "holder", ...HELD });
+  await cluster.submit("line", 2, HELD);
   await cluster.event("other", {});
-  await cluster.launch("other", 1, { id: "done" });
+  await cluster.submit("other", 1, { id: "done" });
   await open("jobs");
   await hasTabs(
     page,
@@ -63,7 +63,7 @@ pageTest("IDs with the same beginning can be told apart", {}, async (page, open)
   await cluster.event("twins", {}, { targets: ["failing"] });
   cluster.cli("job", "submit", "twins", "--count", "12");
   for (const region of ["eu", "us"])
-    await cluster.launch("twins", 1, { id: `nightly-import-of-${region}-customer-accounts-2027` });
+    await cluster.submit("twins", 1, { id: `nightly-import-of-${region}-customer-accounts-2027` });
   await open("jobs?event=twins");
   await hasTexts(cells(page, "State"), Array(14).fill("Failed (code 1)"));
   const shown = await visibleTexts(cells(page, "Job").getByRole("link"));
@@ -72,7 +72,7 @@ pageTest("IDs with the same beginning can be told apart", {}, async (page, open)
 });
 
 pageTest("counts that are not known are left out", {}, async (page, open) => {
-  await cluster.launch("line", 300, HELD);
+  await cluster.submit("line", 300, HELD);
   await open("jobs");
   await hasTabs(
     page,

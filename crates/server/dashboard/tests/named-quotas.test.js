@@ -216,7 +216,7 @@ pageTest(
   },
 );
 
-pageTest("a launch names a quota, and has one cost field per unit", {}, async (page, open) => {
+pageTest("a submission names a quota, and has one cost field per unit", {}, async (page, open) => {
   await define("chat", { rates: [tokens(1000), tokens(5000, 86400)] });
   await cluster.api("PUT", "events/ask", {});
   await open("events/ask");

@@ -25,9 +25,9 @@ pageTest(
     await page.clock.setSystemTime(new Date("2001-01-01"));
     await open("pools");
     const pool = row(page, "event:rise");
-    await cluster.launch("rise");
+    await cluster.submit("rise");
     await hasTexts(cells(pool, "Usage"), ["1 / 3"]);
-    await cluster.launch("rise", 4);
+    await cluster.submit("rise", 4);
     await hasTexts(cells(pool, "Usage"), ["3 / 3"]);
     await hasTexts(cells(pool, "Queued"), ["2"]);
     await see(cells(pool, "Expires in"), /^59m/);
@@ -43,7 +43,7 @@ pageTest("an expired window disappears", {}, async (page, open) => {
   await cluster.event("brief", { rate: 1000, window: 2, style: "sliding" });
   await open("pools");
   await eventually(async () => {
-    await cluster.launch("brief");
+    await cluster.submit("brief");
     await row(page, "event:brief").getByRole("meter").waitFor({ timeout: 2000 });
   });
   await gone(row(page, "event:brief"));
@@ -54,7 +54,7 @@ pageTest("pools can be searched and sorted, and show mismatches", {}, async (pag
   await cluster.event("two", { ...hourly(1), cap_key: "sort-b", amount: 2 });
   await cluster.event("three", { ...hourly(1), cap_key: "sort-b", amount: 3 });
   await cluster.event("other", hourly(1));
-  for (const event of ["one", "two", "three", "other"]) await cluster.launch(event, 2);
+  for (const event of ["one", "two", "three", "other"]) await cluster.submit(event, 2);
   await open("pools");
   await page.getByRole("searchbox").fill("SORT-");
   await button(page, "Pool or key").click();
@@ -66,7 +66,7 @@ pageTest("pools can be searched and sorted, and show mismatches", {}, async (pag
 
 pageTest("an override is set by keyboard and cleared", {}, async (page, open) => {
   await cluster.event("raise", hourly(1));
-  await cluster.launch("raise", 4);
+  await cluster.submit("raise", 4);
   await open("pools");
   const pool = row(page, "event:raise");
   await button(pool, "Override").press("Enter");
@@ -91,7 +91,7 @@ pageTest(
       ["low", 0],
       ["high", 5],
     ]) {
-      await cluster.launch("line", 1, { id, priority, executor: "caller", lease_s: 600 });
+      await cluster.submit("line", 1, { id, priority, executor: "caller", lease_s: 600 });
     }
     await cluster.api("POST", "jobs/holder/started", { attempt: 1 });
     await open("pools/event:line");
@@ -202,7 +202,7 @@ pageTest("the editor sets every limit field of a workflow node", {}, async (page
   ]);
 });
 
-pageTest("a new event is previewed and launched with exact parameters", {}, async (page, open) => {
+pageTest("a new event is previewed and submitted with exact parameters", {}, async (page, open) => {
   await open("events");
   await button(page, "New event").click();
   await field(page, "ID").fill("fresh");
@@ -226,7 +226,7 @@ pageTest(
   {},
   async (page, open) => {
     await cluster.event("skip", { ...hourly(1), mode: "skip" });
-    await cluster.launch("skip", 3);
+    await cluster.submit("skip", 3);
     await open("system");
     const skipped = page.locator(".counter", { hasText: "Aborted: rate limited" });
     await hasTexts(skipped.locator("b"), ["2"]);
@@ -235,10 +235,10 @@ pageTest(
     await gone(skipped);
     await button(page, "Reset all windows").click();
     await see(page, "may start at once");
-    // Without a quota, the request must be one that older formats accept.
+    // A cluster that is held on format 7 keeps its budgets only on request.
     const reset = page.waitForRequest((request) => request.method() === "DELETE");
     await confirm(page, "Reset all windows");
-    assert.match((await reset).url(), /\/v1\/windows$/);
+    assert.match((await reset).url(), /\/v1\/windows\?keep_budgets=true$/);
     await assert.rejects(cluster.api("GET", "windows/event:skip"), /unknown_window/);
     await visit(page, "system/settings");
     await field(page, "Retention (seconds)").fill("7200");
@@ -259,7 +259,7 @@ pageTest(
 );
 
 pageTest(
-  "a server is drained and leadership is transferred",
+  "a worker is drained and leadership is transferred",
   { failures: /status of 503/ },
   async (page, open) => {
     await cluster.worker("spare", "true");
@@ -303,14 +303,14 @@ pageTest(
   { failures: /status of 503/ },
   async (page, open) => {
     await cluster.event("failover", hourly(10));
-    await cluster.launch("failover", 1, { id: "before" });
+    await cluster.submit("failover", 1, { id: "before" });
     await cluster.api("GET", "jobs/before?wait=end");
     const { leader, follower } = await cluster.roles();
     await open("pools", { url: follower.url });
     const starts = cells(row(page, "event:failover"), "Usage");
     await hasTexts(starts, ["1 / 10"]);
     await cluster.kill(leader);
-    await cluster.launch("failover", 2);
+    await cluster.submit("failover", 2);
     await hasTexts(starts, ["3 / 10"]);
     await see(page, "● Live");
     await cluster.kill(cluster.nodes.find((node) => node !== follower));

@@ -13,7 +13,7 @@ pageTest("a pool with room is under Pools, and not on the first page", {}, async
   const first = (await tabs.allTextContents()).slice(0, 5);
   assert.deepEqual(first, ["Overview", "Jobs", "Events", "Pools", "Quotas"]);
   await cluster.event("calm", hourly(5));
-  await cluster.launch("calm", 2);
+  await cluster.submit("calm", 2);
   await see(row(page, "calm"), "Succeeded");
   await see(card(page, "Limits that hold up work"), "None.");
   assert.doesNotMatch(await page.locator("main").innerText(), /quota/i);
@@ -27,7 +27,7 @@ pageTest("a pool with room is under Pools, and not on the first page", {}, async
 pageTest("quotas and pools that hold up work share one table", {}, async (page, open) => {
   await define("unrelated", { rates: [tokens(1000)] });
   await cluster.event("sync", { ...hourly(2), cap_key: "crm" });
-  await cluster.launch("sync", 5);
+  await cluster.submit("sync", 5);
   await open("");
   await hasTexts(names(page), ["cap:crm"]);
   await hasTexts(cells(page, "Usage"), ["2 / 2"]);

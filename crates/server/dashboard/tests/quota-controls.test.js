@@ -302,7 +302,7 @@ pageTest("resetting all windows keeps the budgets", {}, async (page, open) => {
   await define("kept", { rates: [tokens(1000), monthly(9000)] });
   await charge("kept", "acme", 70);
   await cluster.event("inline", hourly(1));
-  await cluster.launch("inline");
+  await cluster.submit("inline");
   await open("system");
   await button(page, "Reset all windows").click();
   await see(page, "Quotas keep their budgets");

@@ -19,7 +19,7 @@ pageTest("a backoff is set, explained and cleared", {}, async (page, open) => {
   await field(page, "Duration (seconds)").fill("1800");
   await confirm(page, "Set backoff");
   await see(page, /backoff · ends in 29m/);
-  await cluster.launch("calm", 1, { id: "held" });
+  await cluster.submit("calm", 1, { id: "held" });
   await visit(page, "jobs/held");
   await see(card(page, "Why it waits"), "no limit in event:calm");
   await see(card(page, "Why it waits"), /Backoff ends in 29m/);
@@ -62,8 +62,8 @@ pageTest(
   async (page, open) => {
     const markup = `<u class=markup>${"w".repeat(60)}</u>`;
     await cluster.event("turns", hourly(1));
-    await cluster.launch("turns", 4, { tenant: "acme" });
-    await cluster.launch("turns", 1, { id: "marked", tenant: markup });
+    await cluster.submit("turns", 4, { tenant: "acme" });
+    await cluster.submit("turns", 1, { id: "marked", tenant: markup });
     async function check(scope) {
       await see(scope, markup);
       assert.equal(await page.locator(".markup").count(), 0);
@@ -92,9 +92,9 @@ pageTest(
     for (const id of ["large", "small"]) {
       await cluster.api("PUT", `events/${id}`, { limits: [bucket("tokens", 1e12)] });
     }
-    await cluster.launch("large", 1, { cost: { "rate:tokens": 1e12 - 100 } });
-    await cluster.launch("large", 1, { id: "essay", cost: { "rate:tokens": 1e12 } });
-    await cluster.launch("small", 1, { id: "title", cost: { "rate:tokens": 20 } });
+    await cluster.submit("large", 1, { cost: { "rate:tokens": 1e12 - 100 } });
+    await cluster.submit("large", 1, { id: "essay", cost: { "rate:tokens": 1e12 } });
+    await cluster.submit("small", 1, { id: "title", cost: { "rate:tokens": 20 } });
     await open("pools");
     const usage = cells(page.locator("tr", { hasText: /^rate:tokens/ }), "Usage");
     await hasTexts(usage, ["999.9B / 1T"]);
@@ -111,7 +111,7 @@ pageTest(
 
 pageTest("a throttled job counts its throttles", {}, async (page, open) => {
   await cluster.event("vendor", hourly(5));
-  await cluster.launch("vendor", 1, { id: "refused", executor: "caller", lease_s: 600 });
+  await cluster.submit("vendor", 1, { id: "refused", executor: "caller", lease_s: 600 });
   await cluster.api("POST", "jobs/refused/started", { attempt: 1 });
   await cluster.api("POST", "jobs/refused/completed", {
     attempt: 1,
@@ -126,7 +126,7 @@ pageTest("a throttled job counts its throttles", {}, async (page, open) => {
 });
 
 pageTest(
-  "a launch sets a tenant and a cost, and drops inherited rates",
+  "a submission sets a tenant and a cost, and drops inherited rates",
   { failures: /status of 400/ },
   async (page, open) => {
     await cluster.api("PUT", "events/chat", { limits: [bucket("chat", 1000)] });

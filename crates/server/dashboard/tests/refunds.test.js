@@ -5,7 +5,7 @@ import { cluster, hasTexts, hourly, pageTest } from "./harness/fixture.js";
 
 /** Leaves a job starting, because its caller never confirms the start. */
 async function leaveStarting(event, id) {
-  await cluster.launch(event, 1, { id, executor: "caller", lease_s: 600 });
+  await cluster.submit(event, 1, { id, executor: "caller", lease_s: 600 });
   assert.equal((await cluster.api("GET", `jobs/${id}`)).state, "starting");
 }
 

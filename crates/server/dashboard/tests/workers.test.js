@@ -8,7 +8,7 @@ pageTest("a worker is failing from its fifth failure until a success", {}, async
   await cluster.worker("flaky", 'test "$FERMATA_JOB" = good');
   await cluster.api("PUT", "events/sync", { targets: ["flaky"] });
   async function run(id) {
-    await cluster.launch("sync", 1, { id });
+    await cluster.submit("sync", 1, { id });
     await cluster.api("GET", `jobs/${id}?wait=end`);
   }
   for (const id of ["a", "b", "c", "d"]) await run(id);

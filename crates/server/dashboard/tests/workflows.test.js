@@ -79,7 +79,7 @@ pageTest("a rerun of a run or its step leads to the new run", {}, async (page, o
     node("archive", "ok", "fetch"),
     node("send", "ok", "check", "fetch"),
   ]);
-  await cluster.launch("close", 1, { id: "close-1" });
+  await cluster.submit("close", 1, { id: "close-1" });
   await ended("close-1");
   await open("jobs/close-1");
   await see(steps(page, "Details"), ERROR);
@@ -107,7 +107,7 @@ pageTest("a rerun of a run or its step leads to the new run", {}, async (page, o
 
 pageTest("a run is promoted while it waits, and cancelled", {}, async (page, open) => {
   await workflow("held", [node("a", "bad"), node("b", "stuck"), node("c", "ok", "b")]);
-  await cluster.launch("held", 1, { id: "held-1", delay_s: 3600 });
+  await cluster.submit("held", 1, { id: "held-1", delay_s: 3600 });
   await open("jobs/held-1");
   await hasTexts(actions(page), ["Promote", "Cancel job"]);
   await capture(page, "run-delayed");
@@ -137,7 +137,7 @@ pageTest("a graph of 256 steps scrolls inside its box", {}, async (page, open) =
     "large",
     nodes.map((it) => ({ ...it, after: [...new Set(it.after)] })),
   );
-  await cluster.launch("large", 1, { id: "large-1" });
+  await cluster.submit("large", 1, { id: "large-1" });
   await open("jobs/large-1");
   await see(page, "16 waiting, 240 pending");
   assert.equal(await graph(page).locator("a").count(), 256);
@@ -150,7 +150,7 @@ pageTest("a graph of 256 steps scrolls inside its box", {}, async (page, open) =
 pageTest("a script's workflow offers no submission, schedule or rerun", {}, async (page, open) => {
   await workflow("scripted", [{ id: "load", event: "load" }], { run: "caller" });
   await cluster.api("PUT", "events/load", { targets: ["broken"] });
-  await cluster.launch("scripted", 1, { id: "script-1" });
+  await cluster.submit("scripted", 1, { id: "script-1" });
   await cluster.api("POST", "jobs", { id: "load-1", workflow: { job: "script-1", node: "load" } });
   await ended("load-1");
   await cluster.api("POST", "jobs/script-1/cancel");

@@ -34,7 +34,6 @@ export interface Reply<T> {
   data: T;
   text: string;
   etag: string;
-  headers: Headers;
 }
 
 /** Sends a request to `v1/PATH`. A string body is sent as it is. */
@@ -72,7 +71,7 @@ export async function request<T>(
   if (text && !isJson) throw new ApiError("The response is not JSON. Check the reverse proxy.");
   // Proxies that compress responses weaken ETags, and If-Match needs a strong one.
   const etag = response.headers.get("ETag")?.replace(/^W\//, "") ?? "";
-  return { data: data as T, text, etag, headers: response.headers };
+  return { data: data as T, text, etag };
 }
 
 export const get = async <T>(path: string) => (await request<T>("GET", path)).data;

@@ -26,7 +26,7 @@ export type Job = With<Schemas["JobView"], "limits">;
 export type LeaderChange = Schemas["LeaderChange"];
 export type LimitOverride = Schemas["LimitOverride"];
 export type LimitUsage = Schemas["LimitUsage"];
-export type Memory = Schemas["MemoryView"];
+export type Memory = With<Schemas["MemoryView"], "budget_bytes">;
 export type Override = Schemas["Override"];
 export type Page<T> = Omit<Schemas["JobViewPage"], "items"> & { items: T[] };
 export type Pause = Schemas["PauseView"];
@@ -42,7 +42,6 @@ export type RateUsage = Schemas["RateUsage"];
 export type ScheduleStatus = Schemas["ScheduleStatus"];
 export type Reason = Schemas["Reason"];
 export type Retention = Schemas["Retention"];
-export type Server = Schemas["ServerView"];
 export type Session = Schemas["SessionView"];
 export type Spending = Schemas["Spending"];
 export type Stats = Schemas["Statistics"];
@@ -54,6 +53,7 @@ export type UsageCounts = Schemas["UsageCounts"];
 export type UsageGap = Schemas["UsageGap"];
 export type UsageHistory = Schemas["UsageHistory"];
 export type WaitsFor = Schemas["Gate"];
+export type WorkerView = Schemas["ServerView"];
 
 /** The response to an edit. */
 export type Warned = { warnings?: EditWarning[] };

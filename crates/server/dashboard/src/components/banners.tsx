@@ -3,7 +3,6 @@ import type { Cluster } from "../api/types";
 import { duration } from "../format";
 import { useNow } from "../state/clock";
 import { route } from "../state/route";
-import { partialLogout } from "../state/session";
 import { heartbeat, rejection, visible } from "../state/stream";
 import { Badge } from "./values";
 
@@ -88,13 +87,4 @@ export function SecurityWarnings({ cluster }: { cluster?: Cluster }) {
       ))}
     </>
   );
-}
-
-export function LogoutWarning() {
-  return partialLogout.use() ? (
-    <p class="notice warn" role="alert">
-      <b>Only this browser is logged out.</b> Until the cluster is upgraded to state format 3,
-      copies of the cookie work until they expire or the key is revoked.
-    </p>
-  ) : null;
 }

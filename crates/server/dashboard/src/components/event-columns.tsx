@@ -2,7 +2,6 @@
 import { withQuery } from "../api/http";
 import type { EventDefinition } from "../api/types";
 import { ResumeReason } from "../dialogs/pause";
-import { eventPool } from "../ids";
 import { EventName } from "./event-name";
 import { LastResult } from "./event-results";
 import { describeNextRun, describeNotRun, NextRun } from "./schedule";
@@ -12,17 +11,12 @@ import { Badge, Ratio } from "./values";
 
 export const queuedHref = (event: string) => withQuery("#/jobs", { event, state: "queued" });
 
-export function EventStatus({ event: { condition, enabled, pause } }: { event: EventDefinition }) {
-  if (condition) return <Status condition={condition} scope={{}} />;
-  if (pause) return <Badge tone="warn">Paused</Badge>;
-  return <Badge>{enabled ? "Enabled" : "Disabled"}</Badge>;
-}
+/** Adds to an event the status that these columns show. */
+export const STATUS_QUERY = { status: "true", condition: "true" };
 
-/** The first pause that holds the event, which may be its quota's. Older nodes report only its own. */
-export function pauseOf({ id, condition, pause }: EventDefinition) {
-  if (condition) return condition.reasons?.find(({ code }) => code === "pause");
-  return pause ? { scope: eventPool(id) } : undefined;
-}
+/** The first pause that holds the event, which may be its quota's. */
+export const pauseOf = ({ condition }: EventDefinition) =>
+  condition?.reasons?.find(({ code }) => code === "pause");
 
 export const ResumeEvent = ({ event }: { event: EventDefinition }) => (
   <ResumeReason reason={pauseOf(event)} />
@@ -30,7 +24,11 @@ export const ResumeEvent = ({ event }: { event: EventDefinition }) => (
 
 export const EVENT_COLUMNS: Column<EventDefinition>[] = [
   { title: "Event", cell: ({ id, title }) => <EventName id={id} title={title} /> },
-  { title: "Status", kind: "wide", cell: (event) => <EventStatus event={event} /> },
+  {
+    title: "Status",
+    kind: "wide",
+    cell: ({ condition }) => <Status condition={condition} scope={{}} />,
+  },
   {
     title: "Last result",
     optional: true,
@@ -39,15 +37,14 @@ export const EVENT_COLUMNS: Column<EventDefinition>[] = [
   {
     title: "Running",
     kind: "numeric",
-    optional: true,
-    cell: ({ running, max }) => running != null && <Ratio value={running} max={max} />,
+    cell: ({ running, max }) => <Ratio value={running ?? 0} max={max} />,
   },
   {
     title: "Queued",
     kind: "numeric",
-    optional: true,
-    cell: ({ id, queued }) =>
-      queued != null && <Ratio value={queued} href={queued ? queuedHref(id) : undefined} />,
+    cell: ({ id, queued }) => (
+      <Ratio value={queued ?? 0} href={queued ? queuedHref(id) : undefined} />
+    ),
   },
   {
     title: "Next run",

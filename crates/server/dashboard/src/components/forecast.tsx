@@ -14,7 +14,7 @@ import { PauseText } from "./pause";
 import { conditionOf, Status } from "./status";
 import { Badge, Countdown, Link, WindowLink } from "./values";
 
-const serverName = (id: string) => (id === REDACTED ? "a hidden worker" : id);
+const workerName = (id: string) => (id === REDACTED ? "a hidden worker" : id);
 
 function gateTitle({ name, tenant }: Gate, kind: string) {
   if (name) return name;
@@ -101,14 +101,14 @@ function GateUsage({ gate, quota }: { gate: Gate; quota?: string | null }) {
     case "rate":
       return <RateUsage gate={gate} quota={quota} />;
     case "server": {
-      const servers = (gate.servers ?? []).map(({ id, online, enabled, room }) => {
-        const name = serverName(id);
+      const workers = (gate.servers ?? []).map(({ id, online, enabled, room }) => {
+        const name = workerName(id);
         if (!online || !enabled) return `${name} is ${online ? "disabled" : "offline"}`;
         return room == null ? `${name} has room` : `${name} has ${number(room)} free`;
       });
       return (
         <>
-          <b>Worker</b>: {servers.join(", ") || "none matches the job's targets"}
+          <b>Worker</b>: {workers.join(", ") || "none matches the job's targets"}
           {gate.oversized && <small>The job's weight exceeds the capacity of each worker</small>}
         </>
       );
@@ -133,7 +133,7 @@ function Outcome({ forecast }: { forecast: Forecast }) {
     );
   }
   if (state !== "queued" && state !== "delayed") {
-    return <p class="notice good">The job starts now{server && ` on ${serverName(server)}`}.</p>;
+    return <p class="notice good">The job starts now{server && ` on ${workerName(server)}`}.</p>;
   }
   const ahead = position ? `waits behind ${plural(position, "job")}` : "is first in the queue";
   const estimate = !earliest_is_exact && forecast.estimated_at;

@@ -34,17 +34,9 @@ const usage = (id: string, query: Query) =>
 
 /** Tells when periods begin: with the server's days for a quota, and else in the browser's zone. */
 async function calendar({ id, isQuota, startsOn }: Subject) {
-  const days = isQuota
-    ? await usage(id, { ...LOCAL_DAYS, since: inSeconds(-32 * 86400) })
-    : undefined;
-  return (period: Period, ms: number) => {
-    const midnight = periodStart(period, ms, days && (days.time_zone ?? "UTC"), startsOn);
-    // Before format 5, the server's days are whole hours of UTC.
-    const day = days?.points.find(
-      ({ at }) => Math.abs(Date.parse(at) - midnight.getTime()) < HOUR_MS,
-    );
-    return day?.at ?? midnight.toISOString();
-  };
+  const days = isQuota ? await usage(id, { ...LOCAL_DAYS, since: inSeconds(-86400) }) : undefined;
+  const zone = days && (days.time_zone ?? "UTC");
+  return (period: Period, ms: number) => periodStart(period, ms, zone, startsOn).toISOString();
 }
 
 const last = (hours: number) => () => ({ since: inSeconds(-3600 * hours), step: "minute" });

@@ -29,7 +29,7 @@ export function QuotaControls({ quota, of }: { quota: StoredQuota; of?: TenantUs
       />
       {!admin && canBackOff && (
         <DialogButton label="Back off">
-          <QuotaBackoffDialog name={quota.name} tenant={tenant} label="Back off" />
+          <QuotaBackoffDialog name={quota.name} tenant={tenant} />
         </DialogButton>
       )}
       {canEdit && (

@@ -5,11 +5,11 @@ import type { Cluster } from "../api/types";
 import { words } from "../format";
 import { usePoll } from "../state/poll";
 import { route } from "../state/route";
-import { readsAll, partialLogout, refreshSession, session } from "../state/session";
+import { readsAll, refreshSession, session } from "../state/session";
 import { resetHeartbeat } from "../state/stream";
 import { theme, toggleTheme } from "../state/theme";
 import { useEventTitleUpdates } from "../state/titles";
-import { HealthBanner, LiveBadge, LogoutWarning, SecurityWarnings } from "./banners";
+import { HealthBanner, LiveBadge, SecurityWarnings } from "./banners";
 import { closeDialog, dialog, FormDialog, Overlays } from "./dialog";
 
 const SECTIONS = [
@@ -24,8 +24,7 @@ const SECTIONS = [
 ];
 
 async function logOut() {
-  const { headers } = await request("DELETE", "session");
-  partialLogout.set(headers.get("Fermata-Session") === "cookie-removed");
+  await request("DELETE", "session");
   await refreshSession();
 }
 
@@ -104,7 +103,6 @@ export function Shell({ children }: { children: ComponentChildren }) {
       </div>
       <main ref={main} tabIndex={-1} class="stack">
         <SecurityWarnings cluster={cluster} />
-        <LogoutWarning />
         {children}
       </main>
       <Overlays />

@@ -43,8 +43,8 @@ export function SpendingByQuota({
     return [current, await loadSpending(quota, { tenant, month: monthBefore(current) })] as const;
   }
   const state = usePoll(quota, load, SPENDING_INTERVAL_MS);
-  // The cluster's format has no ledger yet, or the key may not read it.
-  if (state.error?.status === 409 || state.error?.status === 403) return null;
+  // The key may not read the ledger.
+  if (state.error?.status === 403) return null;
   if (!state.data) return <LoadState {...state} />;
   const [current, last] = state.data;
   const unit = spendingUnit(limits, current, last);

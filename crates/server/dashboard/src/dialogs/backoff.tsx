@@ -7,7 +7,7 @@ import { session, useCanBackOff, useIsAdmin } from "../state/session";
 
 export const BACKOFF_S_MAX = 32 * 86400;
 
-export const backoffPath = (id: string) => `${resource("windows", id)}/backoff`;
+const backoffPath = (id: string) => `${resource("windows", id)}/backoff`;
 
 function BackoffDialog({ id, name }: { id: string; name: string }) {
   const max = session.use()?.backoff_max_s ?? BACKOFF_S_MAX;

@@ -10,7 +10,6 @@ import { number, plural, words } from "../format";
 import { byPool } from "../ids";
 import { refresh } from "../state/poll";
 import { useIsAdmin } from "../state/session";
-import { IfUpgraded } from "./upgrade";
 
 const PROBLEMS_MAX = 5;
 
@@ -225,17 +224,15 @@ export function DismissGroupDialog(props: { filter: Filter; errorLine: string })
     };
   };
   return (
-    <IfUpgraded title="Dismiss jobs">
-      <BulkDialog verb="Dismiss" participle="dismissed" step={step} {...props}>
-        {() => (
-          <p class="muted">
-            The jobs stay in the list, but no longer count in the status, and bulk reruns skip them.
-            This cannot be undone.
-            {!admin && " Only your own jobs are dismissed."}
-          </p>
-        )}
-      </BulkDialog>
-    </IfUpgraded>
+    <BulkDialog verb="Dismiss" participle="dismissed" step={step} {...props}>
+      {() => (
+        <p class="muted">
+          The jobs stay in the list, but no longer count in the status, and bulk reruns skip them.
+          This cannot be undone.
+          {!admin && " Only your own jobs are dismissed."}
+        </p>
+      )}
+    </BulkDialog>
   );
 }
 

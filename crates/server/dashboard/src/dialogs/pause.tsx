@@ -1,25 +1,14 @@
 import { useState } from "preact/hooks";
 import { request, resource, withQuery } from "../api/http";
 import type { Reason, Schemas } from "../api/types";
-import {
-  Confirm,
-  dialog,
-  DialogButton,
-  FormDialog,
-  LoadingDialog,
-  ResultDialog,
-} from "../components/dialog";
+import { Confirm, dialog, DialogButton, FormDialog, ResultDialog } from "../components/dialog";
 import { Fields, type Options } from "../components/form";
 import { Status } from "../components/status";
 import { describeScope, duration } from "../format";
 import { quotaPool } from "../ids";
-import { useLoad } from "../state/poll";
 import { useIsAdmin } from "../state/session";
-import { loadUsage } from "../state/tenants";
-import { clearQuotaBackoff, DURATIONS_S, QuotaBackoffDialog } from "./quota-backoff";
-import { hasPauses, PAUSES_NEED_UPGRADE } from "./upgrade";
+import { clearQuotaBackoff, DURATIONS_S } from "./quota-backoff";
 
-const HOLDING = ["blocked", "spent", "paused"];
 const ENDS: Options = [
   [undefined, "Until resumed"],
   ...DURATIONS_S.map((seconds): Options[0] => [seconds, duration(seconds)]),
@@ -43,7 +32,7 @@ export const quotaTarget = (quota: string, tenant?: string): PauseTarget => ({
 const describe = ({ id, quota, tenant }: PauseTarget) =>
   quota ? describeScope(quota, tenant) : id;
 
-function PauseForm(target: PauseTarget) {
+function PauseDialog(target: PauseTarget) {
   const [draft, setDraft] = useState({ tenant: target.tenant });
   const scope = describe({ ...target, ...draft });
   return (
@@ -72,20 +61,6 @@ function PauseForm(target: PauseTarget) {
         }}
       />
     </FormDialog>
-  );
-}
-
-function PauseDialog(target: PauseTarget) {
-  const { data, error } = useLoad("format", hasPauses);
-  if (data) return <PauseForm {...target} />;
-  const isOld = data === false;
-  if (isOld && target.quota)
-    return <QuotaBackoffDialog name={target.quota} tenant={target.tenant} label="Pause" />;
-  return (
-    <LoadingDialog
-      title={`Pause ${describe(target)}`}
-      error={isOld ? PAUSES_NEED_UPGRADE : error}
-    />
   );
 }
 
@@ -121,11 +96,6 @@ function StillHeld({ title, reasons }: { title: string; reasons: Reason[] }) {
 async function resume({ id, quota, tenant, hasBackoff }: PauseTarget) {
   // A resume ends only the backoff at its own ID, and each further rate has another.
   if (quota && hasBackoff) await clearQuotaBackoff({ name: quota, tenant });
-  if (quota && hasBackoff && !(await hasPauses())) {
-    // The backoff has ended, so a failed read is not a failure of the form.
-    const usage = await loadUsage(quota, tenant).catch(() => undefined);
-    return usage?.condition?.reasons?.filter(({ state }) => HOLDING.includes(state));
-  }
   const path = withQuery(resource("pauses", id), { tenant });
   return (await request<Schemas["ResumeView"]>("DELETE", path)).data.still;
 }

@@ -1,14 +1,11 @@
-// The backoff of a quota or tenant. It also stands in for a pause below format 6.
+// The backoff of a quota or tenant.
 import { useState } from "preact/hooks";
-import { get, request, resource, withQuery } from "../api/http";
-import type { StoredQuota } from "../api/types";
+import { request, resource, withQuery } from "../api/http";
 import { Confirm, FormDialog } from "../components/dialog";
 import { Fields, type Options } from "../components/form";
 import { describeScope, duration } from "../format";
-import { quotaPool } from "../ids";
 import { session } from "../state/session";
-import { BACKOFF_S_MAX, backoffPath } from "./backoff";
-import { IfUpgraded, isUpgraded, NEEDS_UPGRADE } from "./upgrade";
+import { BACKOFF_S_MAX } from "./backoff";
 
 export const DURATIONS_S = [30, 300, 900, 3600, 4 * 3600, 86400, 7 * 86400];
 
@@ -19,35 +16,24 @@ interface Scope {
 
 const quotaBackoffPath = (name: string) => `${resource("quotas", name)}/backoff`;
 
-// Below format 4, the routes of windows can still back off a whole quota.
-async function backOff({ name, tenant }: Scope, for_s: number) {
-  if (await isUpgraded()) return request("POST", quotaBackoffPath(name), { for_s, tenant });
-  if (tenant) throw NEEDS_UPGRADE;
-  return request("POST", backoffPath(quotaPool(name)), { for_s });
-}
+const backOff = ({ name, tenant }: Scope, for_s: number) =>
+  request("POST", quotaBackoffPath(name), { for_s, tenant });
 
-export async function clearQuotaBackoff({ name, tenant }: Scope) {
-  if (await isUpgraded()) return request("DELETE", withQuery(quotaBackoffPath(name), { tenant }));
-  if (tenant) throw NEEDS_UPGRADE;
-  // A vendor's refusal also backs off the quota's further rates.
-  const { pool, usage } = await get<StoredQuota>(resource("quotas", name));
-  const windows = [pool, ...usage.rates.slice(1).map((rate) => rate.window)];
-  return Promise.all(windows.map((id) => request("DELETE", backoffPath(id))));
-}
+export const clearQuotaBackoff = ({ name, tenant }: Scope) =>
+  request("DELETE", withQuery(quotaBackoffPath(name), { tenant }));
 
-export function QuotaBackoffDialog({ name, tenant, label }: Scope & { label: string }) {
+export function QuotaBackoffDialog({ name, tenant }: Scope) {
   const max = session.use()?.backoff_max_s ?? BACKOFF_S_MAX;
   const [draft, setDraft] = useState({ for_s: Math.min(900, max), tenant });
   const scope = describeScope(name, draft.tenant);
-  const title = `${label} ${scope}`;
   const options: Options = [...DURATIONS_S.filter((s) => s < max), max].map((s) => [
     s,
     duration(s),
   ]);
-  const form = (
+  return (
     <FormDialog
-      title={title}
-      submit={label}
+      title={`Back off ${scope}`}
+      submit="Back off"
       done={`Paused ${scope}`}
       onSubmit={() => backOff({ name, tenant: draft.tenant || undefined }, draft.for_s)}
     >
@@ -66,7 +52,6 @@ export function QuotaBackoffDialog({ name, tenant, label }: Scope & { label: str
       />
     </FormDialog>
   );
-  return tenant ? <IfUpgraded title={title}>{form}</IfUpgraded> : form;
 }
 
 export function ClearQuotaBackoff(target: Scope) {

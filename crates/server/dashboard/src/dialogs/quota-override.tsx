@@ -12,7 +12,6 @@ import { inSeconds } from "../state/clock";
 import { usePoll } from "../state/poll";
 import { overridesPath } from "../state/quota";
 import { loadUsage } from "../state/tenants";
-import { IfUpgraded, isUpgraded, NEEDS_UPGRADE } from "./upgrade";
 
 interface Scope {
   name: string;
@@ -22,16 +21,12 @@ interface Scope {
 export const limitKey = (rate?: QuotaRate | null) => (rate ? rateKey(rate) : "max");
 
 export function ClearOverrides({ name, tenant }: Scope) {
-  async function clear() {
-    if (!(await isUpgraded())) throw NEEDS_UPGRADE;
-    await request("DELETE", withQuery(overridesPath(name), { tenant }));
-  }
   return (
     <Confirm
       label="Clear overrides"
       title={`Clear the overrides of ${describeScope(name, tenant)}?`}
       done="Overrides cleared"
-      onSubmit={clear}
+      onSubmit={() => request("DELETE", withQuery(overridesPath(name), { tenant }))}
     >
       The defined limits apply again at once, which may start queued jobs.
       {!tenant && " Tenants keep their own overrides."}
@@ -143,19 +138,11 @@ function OverrideForm({
   );
 }
 
-function OverrideLoader({ title, name, tenant }: Scope & { title: string }) {
+export function QuotaOverrideDialog({ name, tenant }: Scope) {
+  const title = `Override ${describeScope(name, tenant)}`;
   const { data, error } = usePoll(title, () => loadUsage(name, tenant));
   if (!data) return <LoadingDialog title={title} error={error} />;
   return (
     <OverrideForm title={title} name={name} tenant={tenant} limits={limitsOf(data, name, tenant)} />
-  );
-}
-
-export function QuotaOverrideDialog(scope: Scope) {
-  const title = `Override ${describeScope(scope.name, scope.tenant)}`;
-  return (
-    <IfUpgraded title={title}>
-      <OverrideLoader title={title} {...scope} />
-    </IfUpgraded>
   );
 }

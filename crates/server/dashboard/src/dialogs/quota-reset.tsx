@@ -7,7 +7,6 @@ import { describeScope, nameRate, number, plural, quantity, words } from "../for
 import { rateKey } from "../ids";
 import { rateName } from "../rates";
 import { useLastLoaded, useLoad } from "../state/poll";
-import { IfUpgraded } from "./upgrade";
 
 const NOTHING_CHOSEN = "Tick at least one rate to reset.";
 
@@ -36,7 +35,8 @@ interface Scope {
   tenant?: string;
 }
 
-function ResetForm({ title, name, tenant }: Scope & { title: string }) {
+export function QuotaResetDialog({ name, tenant }: Scope) {
+  const title = `Reset ${describeScope(name, tenant)}?`;
   // Until the user chooses, the server does: the rates that are shorter than a day.
   const [chosen, setChosen] = useState<QuotaRate[]>();
   async function send(rates: QuotaRate[] | undefined, dry_run: boolean) {
@@ -83,14 +83,5 @@ function ResetForm({ title, name, tenant }: Scope & { title: string }) {
         {ticked.length ? describeStarts(preview.data) : "Nothing will be reset."}
       </p>
     </FormDialog>
-  );
-}
-
-export function QuotaResetDialog(scope: Scope) {
-  const title = `Reset ${describeScope(scope.name, scope.tenant)}?`;
-  return (
-    <IfUpgraded title={title}>
-      <ResetForm title={title} {...scope} />
-    </IfUpgraded>
   );
 }

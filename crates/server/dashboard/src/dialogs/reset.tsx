@@ -44,10 +44,8 @@ export function ResetDialog({ pool }: { pool: Pool }) {
 
 const hasQuotas = async () => (await listQuotas(1)).items.length > 0;
 
-/** Older formats reject `keep_budgets`, so it is sent only if there is a quota now. */
-async function resetAll() {
-  await request("DELETE", (await hasQuotas()) ? "windows?keep_budgets=true" : "windows");
-}
+/** Format 7 discards the budgets unless `keep_budgets` is set. */
+const resetAll = () => request("DELETE", "windows?keep_budgets=true");
 
 export function ResetAllDialog() {
   const { pools } = useStream(["pools"], { limit: 1 });

@@ -1,4 +1,4 @@
-import { get, request, resource, withQuery, toApiError } from "../api/http";
+import { get, request, resource, withQuery } from "../api/http";
 import type {
   Page,
   Quota,
@@ -19,15 +19,8 @@ const RECENT_S_MIN = 900;
 const LISTED_MAX = 50;
 
 /** The first quotas by name. */
-export async function listQuotas(limit = LISTED_MAX): Promise<Page<StoredQuota>> {
-  try {
-    return await get<Page<StoredQuota>>(withQuery("quotas", { limit }));
-  } catch (error) {
-    // A cluster whose format has no quotas yet refuses to list them.
-    if (toApiError(error).status === 409) return { items: [] };
-    throw error;
-  }
-}
+export const listQuotas = (limit = LISTED_MAX) =>
+  get<Page<StoredQuota>>(withQuery("quotas", { limit }));
 
 export const useQuotaList = () => usePoll("quotas", () => listQuotas());
 
@@ -39,13 +32,7 @@ export const useOverrides = (name: string) =>
 
 export async function checkQuota(name: string, draft: Quota): Promise<Warned> {
   const quota = { ...draft, usage: undefined };
-  try {
-    return (await request<Warned>("POST", `${resource("quotas", name)}/check`, { quota })).data;
-  } catch (error) {
-    // During a rolling upgrade the leader may lack the route, which must not prevent an edit.
-    if (toApiError(error).status === 404) return {};
-    throw error;
-  }
+  return (await request<Warned>("POST", `${resource("quotas", name)}/check`, { quota })).data;
 }
 
 export interface RecentUsage {

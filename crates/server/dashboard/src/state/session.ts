@@ -9,9 +9,6 @@ export async function refreshSession() {
   session.set(await get<Session>("session"));
 }
 
-/** Whether the last logout only removed the cookie, as it does below state format 3. */
-export const partialLogout = createStore(false);
-
 export const useIsAdmin = () => session.use()?.role === "admin";
 
 export const useCanRetry = () => ["admin", "submitter"].includes(session.use()?.role ?? "");
@@ -47,7 +44,7 @@ function isBoundTo(event: string | null | undefined, capacityKey: unknown) {
   return events.some((id) => id === event) || capacity_keys.some((key) => key === capacityKey);
 }
 
-export function useCanLaunch({ id, quota, category, limits }: EventDefinition) {
+export function useCanSubmit({ id, quota, category, limits }: EventDefinition) {
   const { role, targets, capacity_keys = [] } = session.use() ?? {};
   if (role !== "submitter") return role === "admin";
   // Without targets, a key submits only what the caller runs, and the dashboard runs nothing.

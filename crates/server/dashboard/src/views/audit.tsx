@@ -1,9 +1,8 @@
-import type { AuditEntry, Cluster, Plan, QuotaRate } from "../api/types";
-import { Card, Empty, LoadState } from "../components/layout";
+import type { AuditEntry, Plan, QuotaRate } from "../api/types";
+import { Card, Empty } from "../components/layout";
 import { type Column, PagedTable } from "../components/table";
 import { Badge, Link, TenantLink, Time } from "../components/values";
 import { describePlan, describeRateFully, nameWindow, number, unitName, words } from "../format";
-import { usePoll } from "../state/poll";
 
 function action({ operation, action }: AuditEntry) {
   // Keys and quotas are recorded as `put_settings`, which older clients understand.
@@ -68,15 +67,11 @@ const COLUMNS: Column<AuditEntry>[] = [
 ];
 
 export function AuditView() {
-  const cluster = usePoll<Cluster>("cluster");
-  if (!cluster.data) return <LoadState {...cluster} />;
-  // Only quotas are shown with their values, which format 1 would reject.
-  const values = (cluster.data.format ?? 0) >= 3 ? "true" : undefined;
   return (
     <Card title="Audit log" aside="Newest first">
       <PagedTable
         path="audit"
-        query={{ values }}
+        query={{ values: "true" }}
         columns={COLUMNS}
         rowKey={(entry) => entry.number}
         empty={

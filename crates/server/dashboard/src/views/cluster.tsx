@@ -1,5 +1,5 @@
 import { request, resource, withQuery } from "../api/http";
-import type { Cluster, ClusterNode, LeaderChange, Server } from "../api/types";
+import type { Cluster, ClusterNode, LeaderChange, WorkerView } from "../api/types";
 import { Confirm } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { byId, type Column, PagedTable, Table } from "../components/table";
@@ -74,16 +74,14 @@ function LeaderChanges({ changes = [] }: { changes?: LeaderChange[] }) {
           rows={changes}
           rowKey={({ at, term }) => `${term} ${at}`}
           columns={CHANGE_COLUMNS}
-          empty={
-            <p class="body muted">None recorded. A cluster records them from state format 6.</p>
-          }
+          empty={<p class="body muted">None recorded.</p>}
         />
       </Card>
     </div>
   );
 }
 
-function serverStatus({ id, draining, enabled, failing, online }: Server) {
+function workerStatus({ id, draining, enabled, failing, online }: WorkerView) {
   if (draining && online) return <Badge tone="warn">Draining</Badge>;
   if (!enabled) return <Badge>Disabled</Badge>;
   if (online && failing) {
@@ -101,7 +99,7 @@ function serverStatus({ id, draining, enabled, failing, online }: Server) {
   return online ? <Badge tone="good">Online</Badge> : <Badge tone="bad">Offline</Badge>;
 }
 
-const SERVER_COLUMNS: Column<Server>[] = [
+const WORKER_COLUMNS: Column<WorkerView>[] = [
   {
     title: "Worker",
     cell: ({ id }) => (
@@ -110,7 +108,7 @@ const SERVER_COLUMNS: Column<Server>[] = [
       </a>
     ),
   },
-  { title: "Status", cell: serverStatus },
+  { title: "Status", cell: workerStatus },
   { title: "Groups", cell: ({ groups }) => groups.join(", ") || "–" },
   { title: "Only events", optional: true, cell: ({ events }) => events?.join(", ") },
   {
@@ -122,11 +120,11 @@ const SERVER_COLUMNS: Column<Server>[] = [
         `${number(weight)}, no limit`
       ),
   },
-  { title: "Running", kind: "numeric", cell: (server) => number(server.active + server.starting) },
-  { title: "Last poll", kind: "numeric", cell: (server) => <Ago at={server.seen_at} /> },
+  { title: "Running", kind: "numeric", cell: (worker) => number(worker.active + worker.starting) },
+  { title: "Last poll", kind: "numeric", cell: (worker) => <Ago at={worker.seen_at} /> },
 ];
 
-const SERVER_ACTIONS: Column<Server> = {
+const WORKER_ACTIONS: Column<WorkerView> = {
   title: "Actions",
   kind: "buttons",
   cell({ id, enabled, groups, max_jobs, revision }) {
@@ -206,7 +204,7 @@ export function ClusterView() {
         <PagedTable
           path="servers"
           rowKey={byId}
-          columns={[...SERVER_COLUMNS, admin && SERVER_ACTIONS]}
+          columns={[...WORKER_COLUMNS, admin && WORKER_ACTIONS]}
           empty={
             <Empty title="No workers yet" command="fermata worker --server worker-1 -- ./run-job">
               Start a worker to run jobs:

@@ -1,16 +1,16 @@
 import { resource, withQuery } from "../api/http";
 import type { EventDefinition } from "../api/types";
 import { EventBacklog } from "../components/event-backlog";
-import { EventStatus, queuedHref, ResumeEvent } from "../components/event-columns";
+import { queuedHref, ResumeEvent, STATUS_QUERY } from "../components/event-columns";
 import { Ended, EventResults, ResultJob } from "../components/event-results";
 import { Graph } from "../components/graph";
 import { Card, LoadState, PageHeader, Tile } from "../components/layout";
 import { describeNextRun, describeNotRun, NextRun, NotRun } from "../components/schedule";
+import { Status } from "../components/status";
 import { Ago, JobState, Ratio } from "../components/values";
 import { Warnings } from "../components/warnings";
-import { LaunchButton } from "../dialogs/launch";
 import { Pause } from "../dialogs/pause";
-import { useStatusQuery } from "../dialogs/upgrade";
+import { SubmitButton } from "../dialogs/submit";
 import { number } from "../format";
 import { eventPool } from "../ids";
 import { usePoll } from "../state/poll";
@@ -45,7 +45,7 @@ function Summary({ event }: { event: EventDefinition }) {
 }
 
 function Actions({ event }: { event: EventDefinition }) {
-  const { id, quota, running } = event;
+  const { id, quota } = event;
   return (
     <>
       {quota && (
@@ -60,19 +60,18 @@ function Actions({ event }: { event: EventDefinition }) {
         {useIsAdmin() ? "Edit" : "Definition"}
       </a>
       <ResumeEvent event={event} />
-      {running != null && <Pause id={eventPool(id)} />}
-      <LaunchButton event={event} />
+      <Pause id={eventPool(id)} />
+      <SubmitButton event={event} />
     </>
   );
 }
 
 function Details({ event, path }: { event: EventDefinition; path: string }) {
-  const { id, run, nodes, running, schedule_status, warnings } = event;
-  const hasStatus = running != null;
+  const { id, run, nodes, schedule_status, warnings } = event;
   return (
     <>
       <section class="event-status" aria-label="Status">
-        <EventStatus event={event} />
+        <Status condition={event.condition} scope={{}} />
       </section>
       <Warnings messages={warnings} />
       {needsScript(event) && (
@@ -80,9 +79,9 @@ function Details({ event, path }: { event: EventDefinition; path: string }) {
           A script runs this workflow: <code>fermata exec --event {id} -- COMMAND</code>
         </p>
       )}
-      {hasStatus && <Summary event={event} />}
+      <Summary event={event} />
       <EventBacklog event={id} />
-      {hasStatus && <EventResults path={path} />}
+      <EventResults path={path} />
       {schedule_status && <NotRun status={schedule_status} />}
       {run === "cluster" && nodes && (
         <Card title="Order of steps" aside="A step runs once those before it have succeeded">
@@ -101,7 +100,7 @@ function Details({ event, path }: { event: EventDefinition; path: string }) {
 
 export function EventView({ id }: { id: string }) {
   const path = resource("events", id);
-  const state = usePoll<EventDefinition>(withQuery(path, useStatusQuery()));
+  const state = usePoll<EventDefinition>(withQuery(path, STATUS_QUERY));
   const event = state.data;
   return (
     <>

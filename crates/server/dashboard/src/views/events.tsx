@@ -2,13 +2,12 @@ import { useState } from "preact/hooks";
 import { ApiError, request, resource, toApiError } from "../api/http";
 import type { EventDefinition, Limit } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
-import { EVENT_COLUMNS, ResumeEvent } from "../components/event-columns";
+import { EVENT_COLUMNS, ResumeEvent, STATUS_QUERY } from "../components/event-columns";
 import { Fields } from "../components/form";
 import { Empty, PageHeader } from "../components/layout";
 import { byId, type Column, PagedTable } from "../components/table";
 import { Link } from "../components/values";
-import { LaunchButton } from "../dialogs/launch";
-import { useStatusQuery } from "../dialogs/upgrade";
+import { SubmitButton } from "../dialogs/submit";
 import { describeLimit, describeQueueTimeout, number, plural } from "../format";
 import { editorHref } from "../state/route";
 import { useIsAdmin } from "../state/session";
@@ -80,14 +79,13 @@ function NewEventDialog() {
 
 export function EventsView() {
   const admin = useIsAdmin();
-  const query = useStatusQuery();
   const actions: Column<EventDefinition> = {
     title: "Actions",
     kind: "buttons",
     cell: (event) => (
       <>
         <ResumeEvent event={event} />
-        <LaunchButton event={event} />
+        <SubmitButton event={event} />
         <a class="button" href={editorHref(event.id)}>
           {admin ? "Edit" : "Definition"}
         </a>
@@ -106,7 +104,7 @@ export function EventsView() {
       <div class="card events">
         <PagedTable
           path="events"
-          query={query}
+          query={STATUS_QUERY}
           columns={[...COLUMNS, actions]}
           rowKey={byId}
           empty={

@@ -1,9 +1,8 @@
 import { useState } from "preact/hooks";
 import { ApiError, request, toApiError } from "../api/http";
-import { LogoutWarning } from "../components/banners";
 import { Fields, type FieldSpec, Form } from "../components/form";
 import { route } from "../state/route";
-import { partialLogout, refreshSession, session } from "../state/session";
+import { refreshSession, session } from "../state/session";
 
 const DURATION: FieldSpec = {
   label: "Stay logged in",
@@ -28,7 +27,6 @@ export function LoginView() {
       if (status !== 401) throw error;
       throw new ApiError("This key is unknown, expired or revoked.", 401, "key");
     }
-    partialLogout.set(false);
     await refreshSession();
     if (!session.get()?.role) throw new ApiError("Allow cookies for this site and try again.");
     if (route.get().section === "login") location.hash = "#/";
@@ -39,7 +37,6 @@ export function LoginView() {
         <img src="assets/icon.svg" alt="" />
         fermata
       </h1>
-      <LogoutWarning />
       {session.use()?.role === "billing" && (
         <p class="notice warn" role="alert">
           A billing key cannot use the dashboard. Log in with another key.

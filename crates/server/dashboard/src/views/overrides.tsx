@@ -10,7 +10,6 @@ import { ClearOverride, OverrideDialog } from "../dialogs/override";
 import { quotaTarget, Resume } from "../dialogs/pause";
 import { ClearQuotaBackoff } from "../dialogs/quota-backoff";
 import { ClearLimit, limitKey } from "../dialogs/quota-override";
-import { useMayHavePauses } from "../dialogs/upgrade";
 import { describeOverride, describeScope, plural, words } from "../format";
 import { parseQuotaBucket } from "../ids";
 import { type DetailedOverride, useOverrideDetails } from "../state/override-details";
@@ -151,7 +150,6 @@ function Pauses() {
 }
 
 export function OverridesView() {
-  const mayHavePauses = useMayHavePauses();
   const admin = useIsAdmin();
   const readsAll = useReadsAll();
   const { page, pager } = usePages<Schemas["OverrideView"]>("overrides");
@@ -190,7 +188,7 @@ export function OverridesView() {
         )}
         <Pager {...pager} />
       </Card>
-      {mayHavePauses && <Pauses />}
+      <Pauses />
       <Card title="Backoffs">
         <PagedTable<Backoff>
           path="backoffs"

@@ -2,7 +2,7 @@
 import { get, withQuery } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
 import type { EventDefinition, Page, StoredQuota } from "../api/types";
-import { EVENT_COLUMNS, pauseOf, ResumeEvent } from "../components/event-columns";
+import { EVENT_COLUMNS, pauseOf, ResumeEvent, STATUS_QUERY } from "../components/event-columns";
 import { FailedTile } from "../components/flow";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { POOL_ACTIONS, POOL_COLUMNS, type PoolRow, withBlockers } from "../components/pool-columns";
@@ -10,7 +10,6 @@ import { NextRun } from "../components/schedule";
 import { urgency } from "../components/status";
 import { byId, type Column, Table } from "../components/table";
 import { JobTiles } from "../components/totals";
-import { useStatusQuery } from "../dialogs/upgrade";
 import { number } from "../format";
 import { jobsMax, limitsOf, scarcestRate } from "../rates";
 import { usePoll } from "../state/poll";
@@ -183,7 +182,7 @@ export function OverviewView() {
     sort: "status",
     limit: STREAMED_MAX,
   });
-  const path = withQuery("events", { ...useStatusQuery(), limit: EVENTS_READ_MAX });
+  const path = withQuery("events", { ...STATUS_QUERY, limit: EVENTS_READ_MAX });
   const events = usePoll<Page<EventDefinition>>(path, get);
   const isUnused = events.data?.items.length === 0 && pools?.total === 0;
   return (

@@ -83,8 +83,7 @@ function BudgetDialog({ bytes }: { bytes: number }) {
 function Memory() {
   const admin = useIsAdmin();
   const { data } = usePoll<Memory>("settings/memory");
-  // Clusters on state format 1 have no budget.
-  if (!data?.budget_bytes) return null;
+  if (!data) return null;
   const mebibytes = (bytes: number) => Math.ceil(bytes / 2 ** 20);
   return (
     <Card
@@ -134,7 +133,6 @@ function RetentionDialog({ current }: { current: Retention }) {
 
 function FailedRetention() {
   const admin = useIsAdmin();
-  // Clusters below state format 3 reject this.
   const { data } = usePoll<Retention>("settings/retention", get, 15_000);
   if (!data) return null;
   return (

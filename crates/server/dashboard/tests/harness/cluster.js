@@ -81,9 +81,8 @@ export class Cluster {
       this.nodes.push({ id, child, url: ready.client_url, peer: ready.peer_address });
     }
     await eventually(async () => {
-      const { nodes, format } = await this.api("GET", "cluster");
+      const { nodes } = await this.api("GET", "cluster");
       assert.equal(nodes.filter((node) => node.voter).length, size);
-      assert(format >= 4, "the controls of quotas need format 4");
     });
   }
 
@@ -147,7 +146,7 @@ export class Cluster {
     });
   }
 
-  launch(event, count = 1, fields) {
+  submit(event, count = 1, fields) {
     return this.api("POST", "jobs", { jobs: Array(count).fill({ event, ...fields }) });
   }
 

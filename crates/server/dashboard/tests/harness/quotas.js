@@ -18,7 +18,7 @@ export const define = (name, quota) => cluster.api("PUT", path(name), quota);
 export const charge = (name, tenant, tokens) =>
   cluster.api("POST", `${path(name)}/charge`, { tenant, cost: { tokens } });
 
-/** Launches a job that keeps its slot for the whole test. */
+/** Submits a job that keeps its slot for the whole test. */
 export const permit = (quota, fields) =>
   cluster.api("POST", "jobs", {
     jobs: [{ quota, executor: "caller", confirm: true, lease_s: 600, ...fields }],

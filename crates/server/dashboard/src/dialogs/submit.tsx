@@ -15,7 +15,7 @@ import { INHERIT_RATES } from "../components/limit-editor";
 import { figure, unitName } from "../format";
 import { usePoll, useSettled } from "../state/poll";
 import { href } from "../state/route";
-import { session, useCanLaunch, useCanSetLimits } from "../state/session";
+import { session, useCanSubmit, useCanSetLimits } from "../state/session";
 import { needsScript } from "../workflow";
 
 interface Draft {
@@ -77,7 +77,7 @@ function tenantSpec(tenants?: string[] | null): FieldSpec | false {
   return options.length > 0 && { label: "Tenant", options };
 }
 
-function LaunchDialog({ event }: { event: EventDefinition }) {
+function SubmitDialog({ event }: { event: EventDefinition }) {
   const [draft, setDraft] = useState<Draft>({ event: event.id });
   const settled = useSettled(draft);
   const { tenants, priority_max } = session.use() ?? {};
@@ -86,7 +86,7 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
   const preview = usePoll(JSON.stringify(settled), async () =>
     request<Forecast>("POST", "jobs?dry_run=true", body(settled)),
   );
-  async function launch() {
+  async function submit() {
     try {
       const { data } = await request<Job>("POST", "jobs", body(draft), {
         "Idempotency-Key": key.current,
@@ -103,7 +103,7 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
       title={`Submit a job of ${event.id}`}
       submit="Submit"
       done="Job submitted"
-      onSubmit={launch}
+      onSubmit={submit}
       error={settled === draft ? preview.error : undefined}
     >
       <Fields
@@ -140,10 +140,10 @@ function LaunchDialog({ event }: { event: EventDefinition }) {
   );
 }
 
-export function LaunchButton({ event }: { event: EventDefinition }) {
-  return useCanLaunch(event) && event.enabled && !needsScript(event) ? (
+export function SubmitButton({ event }: { event: EventDefinition }) {
+  return useCanSubmit(event) && event.enabled && !needsScript(event) ? (
     <DialogButton label="Submit job">
-      <LaunchDialog event={event} />
+      <SubmitDialog event={event} />
     </DialogButton>
   ) : null;
 }
