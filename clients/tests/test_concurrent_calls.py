@@ -107,15 +107,15 @@ def test_waiting_or_cancelled_call_delays_no_other(each: Each, cluster):
         with relay.paused():
             relay.take_requests()
             driver.call("spawn", calls=[use] * 4)
-            wait_for(lambda: relay.routes().count("POST /v1/jobs") == 4, "the launches")
+            wait_for(lambda: relay.routes().count("POST /v1/jobs") == 4, "the submissions")
             driver.call("abort", calls=[1, 2])
         errors = [result.get("error") for result in driver.join()]
         assert errors == [None, "Cancelled", "Cancelled", None]
         cluster.wait_for_usage(shared, running=0, queued=0)
-        # A withdrawal may launch a placeholder, which has no limits.
+        # A withdrawal may submit a placeholder, which has no limits.
         bodies = [call.body for request in relay.requests for call in request.calls]
-        launches = [body for body in bodies if shared in body and '"limits"' in body]
-        assert len(launches) == 4, "the shared request was sent again"
+        submissions = [body for body in bodies if shared in body and '"limits"' in body]
+        assert len(submissions) == 4, "the shared request was sent again"
 
 
 def test_many_waiters_share_a_few_sockets(each: Each, cluster, pytestconfig):

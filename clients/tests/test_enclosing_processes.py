@@ -17,11 +17,20 @@ REFUSED = "cannot borrow from job"
 def test_jobs_that_fill_the_quota_can_each_take_permits(each: Each, cluster, role):
     @each
     def _(case: Case):
-        quota, gate, server = case.quota(max=2), HeldVendor(case), case.name()
+        quota, gate, worker_id = case.quota(max=2), HeldVendor(case), case.name()
         # The driver's only command is the job's parameters.
         text = f'curl -s {gate.url} > /dev/null && echo "$FERMATA_PARAMS" | "$@"'
         script = ["sh", "-c", text, "sh", *case.child_command(role), "{}"]
-        command = [cluster.binary, "worker", "--server", server, "--max-jobs", "2", "--", *script]
+        command = [
+            cluster.binary,
+            "worker",
+            "--server",
+            worker_id,
+            "--max-jobs",
+            "2",
+            "--",
+            *script,
+        ]
         worker = subprocess.Popen(command, env=client_environment(cluster.env()))
         case.cleanup.enter_context(worker)
         case.cleanup.callback(worker.kill)
@@ -29,7 +38,7 @@ def test_jobs_that_fill_the_quota_can_each_take_permits(each: Each, cluster, rol
         driver = case.driver()
 
         def submit(event: str) -> str:
-            cluster.api("PUT", f"/v1/events/{event}", {"quota": quota, "targets": [server]})
+            cluster.api("PUT", f"/v1/events/{event}", {"quota": quota, "targets": [worker_id]})
             return str(
                 driver.call("submit", event=event, params=nested(quota, nested(quota)))["id"]
             )

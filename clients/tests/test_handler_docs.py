@@ -37,8 +37,8 @@ def test_workers_run_a_job_with_a_worker_key(cluster, shell):
         with shell.start(worker, FERMATA_API_KEY=key) as log:
             assert "code 0" in shell.run(submit)
             assert "account 42" in log.read_text()
-            (server,) = [it for it in cluster.api("GET", "/v1/servers")["items"] if it["online"]]
-            shell.run(f"fermata workers drain {server['id']} --wait")
+            (stored,) = [it for it in cluster.api("GET", "/v1/servers")["items"] if it["online"]]
+            shell.run(f"fermata workers drain {stored['id']} --wait")
 
 
 def test_tests_pass(shell):

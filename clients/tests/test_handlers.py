@@ -13,7 +13,7 @@ from harness.handlers import Event, Worker, new_key
 from harness.scenario import Case, Each
 from harness.wait import keep_checking, wait_for
 
-SERVER_TIMEOUT_S, LEASE_S = 4, 12
+WORKER_TIMEOUT_S, LEASE_S = 4, 12
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 
 
@@ -22,8 +22,8 @@ def cluster(tmp_path_factory):
     """A cluster of its own, with a lease that is short enough to wait for."""
     with running_cluster(tmp_path_factory.mktemp("handlers")) as cluster:
         timeouts = {
-            "server_timeout_s": SERVER_TIMEOUT_S,
-            "job_timeout_s": LEASE_S - SERVER_TIMEOUT_S,
+            "server_timeout_s": WORKER_TIMEOUT_S,
+            "job_timeout_s": LEASE_S - WORKER_TIMEOUT_S,
         }
         cluster.api("PUT", "/v1/settings", cluster.api("GET", "/v1/settings") | timeouts)
         yield cluster
@@ -182,14 +182,14 @@ def test_drain_finishes_running_jobs_and_takes_no_more(each: Each, cluster):
     @each
     def _(case: Case):
         for how in (signal.SIGTERM, signal.SIGINT, None):
-            event, server = Event(case), case.name()
-            worker = event.worker(server=server)
+            event, worker_id = Event(case), case.name()
+            worker = event.worker(server=worker_id)
             job = event.running(worker)
             if how:
                 worker.process.send_signal(how)
             else:
-                cluster.api("POST", f"/v1/servers/{server}/drain")
-            path = f"/v1/servers/{server}"
+                cluster.api("POST", f"/v1/servers/{worker_id}/drain")
+            path = f"/v1/servers/{worker_id}"
             wait_for(lambda path=path: cluster.api("GET", path)["draining"], "the drain")
             later = event.submit()
             event.release()
@@ -246,8 +246,8 @@ def reported_drain(relay, declined: list[str]) -> bool:
 def test_kill_during_a_drain_requeues_jobs_that_allow_it(each: Each, cluster, requeue):
     @each
     def _(case: Case):
-        event, relay, server = Event(case), case.relay(), case.name()
-        worker = event.worker({"FERMATA_URL": relay.url}, server=server, **requeue)
+        event, relay, worker_id = Event(case), case.relay(), case.name()
+        worker = event.worker({"FERMATA_URL": relay.url}, server=worker_id, **requeue)
         decline = event.gate.with_name("decline")
         job = event.running(worker)
         early = event.running(worker, report={"retry": False})
@@ -261,7 +261,7 @@ def test_kill_during_a_drain_requeues_jobs_that_allow_it(each: Each, cluster, re
             assert event.wait_for(lost)["reason"] == "server_lost"
         if not requeue:
             event.release()
-            event.worker(server=server)
+            event.worker(server=worker_id)
             assert event.wait_for(job)["result"] == "succeeded"
 
 
@@ -346,12 +346,12 @@ def test_cancelled_coroutine_keeps_its_slot_until_its_thread_ends(cluster, insta
 def test_new_worker_waits_for_the_draining_one_and_supersedes_another(each: Each, cluster):
     @each
     def _(case: Case):
-        event, server = Event(case), case.name()
-        env = {"FERMATA_API_KEY": new_key(case, "worker", server=server)}
+        event, worker_id = Event(case), case.name()
+        env = {"FERMATA_API_KEY": new_key(case, "worker", server=worker_id)}
         old = event.worker(env)
         job = event.running(old)
         old.process.terminate()
-        wait_for(lambda: cluster.api("GET", f"/v1/servers/{server}")["draining"], "the drain")
+        wait_for(lambda: cluster.api("GET", f"/v1/servers/{worker_id}")["draining"], "the drain")
         new = event.worker(env)
         new.wait_for_log("previous worker")
         event.release()
@@ -364,12 +364,12 @@ def test_new_worker_waits_for_the_draining_one_and_supersedes_another(each: Each
 def test_restarted_worker_takes_its_new_events_within_those_of_an_admin(each: Each, cluster):
     @each
     def _(case: Case):
-        (a, b, c), server = (Event(case) for _ in range(3)), case.name()
-        path, env = f"/v1/servers/{server}", {"FERMATA_API_KEY": new_key(case, "worker")}
+        (a, b, c), worker_id = (Event(case) for _ in range(3)), case.name()
+        path, env = f"/v1/servers/{worker_id}", {"FERMATA_API_KEY": new_key(case, "worker")}
 
         def runs(events: list[Event], runnable: Event, waiting: Event) -> Worker:
             left = waiting.submit()
-            worker = a.worker(env, server=server, events=[event.id for event in events])
+            worker = a.worker(env, server=worker_id, events=[event.id for event in events])
             assert runnable.wait_for(runnable.submit())["code"] == 0
             assert cluster.job(left)["state"] == "queued"
             cluster.api("POST", f"/v1/jobs/{left}/cancel")
@@ -407,8 +407,8 @@ def audit(pool: str, amount: int, workers: list[Worker], jobs: dict) -> None:
     """Checks what the handlers noted against the jobs' committed starts."""
     records = [{"record": "expect", "pool": pool, "amount": amount}]
     for id, job in jobs.items():
-        launch = {"pool": pool, "priority": 0, "sent_us": 0, "answered_us": 0}
-        records.append({"record": "launch", "job": id, **launch})
+        submission = {"pool": pool, "priority": 0, "sent_us": 0, "answered_us": 0}
+        records.append({"record": "launch", "job": id, **submission})
         records.append(
             {"record": "ended", "job": id, "attempt": job["attempt"], "code": job["code"]}
         )
@@ -435,8 +435,8 @@ def test_lost_responses_run_each_job_once(each: Each, cluster):
     @each
     def _(case: Case):
         event, relay, polls = Event(case), case.relay(), set()
-        server = case.name()
-        worker = event.worker({"FERMATA_URL": relay.url}, server=server)
+        worker_id = case.name()
+        worker = event.worker({"FERMATA_URL": relay.url}, server=worker_id)
         event.wait_for(event.submit())
 
         def is_first_report(request) -> bool:

@@ -98,26 +98,26 @@ def test_take_reports_what_remains(each: Each, cluster):
 
 
 def start_worker(case: Case, program: str) -> str:
-    """Returns its server's ID."""
-    cluster, server = case.cluster, case.name()
-    command = [cluster.binary, "worker", "--server", server, "--", program]
+    """Returns its ID."""
+    cluster, worker_id = case.cluster, case.name()
+    command = [cluster.binary, "worker", "--server", worker_id, "--", program]
     worker = case.cleanup.enter_context(subprocess.Popen(command, env=cluster.env()))
     case.cleanup.callback(worker.kill)
 
     def is_online():
-        servers = cluster.api("GET", "/v1/servers")["items"]
-        return any(each["id"] == server and each["online"] for each in servers)
+        workers = cluster.api("GET", "/v1/servers")["items"]
+        return any(each["id"] == worker_id and each["online"] for each in workers)
 
     wait_for(is_online, "the worker")
-    return server
+    return worker_id
 
 
 def test_submit_await_and_cancel_jobs(each: Each, cluster):
     @each
     def _(case: Case):
-        driver, event, server = case.driver(), case.name(), start_worker(case, "true")
+        driver, event, worker_id = case.driver(), case.name(), start_worker(case, "true")
         quota = case.full_quota()
-        cluster.api("PUT", f"/v1/events/{event}", {"quota": quota, "targets": [server]})
+        cluster.api("PUT", f"/v1/events/{event}", {"quota": quota, "targets": [worker_id]})
         first, second = (driver.call("submit", event=event, params={"n": n}) for n in (1, 2))
         assert first["state"] == second["state"] == "queued"
         assert cluster.job(second["id"])["params"] == {"n": 2}

@@ -115,10 +115,10 @@ class Load:
         self.case, self.random, self.journal = case, random.Random(seed), Journal(case)
         self.quota, self.other = case.quota(max=3, tokens=PLENTY), case.quota(tokens=PLENTY)
         self.steps: dict[str, Step] = {}
-        server = case.name()
+        worker_id = case.name()
         self.child = Event(case, quota=self.quota)
         self.house = Event(case, quota=self.quota, tenant="house")
-        self.command = Event(case, quota=case.quota(tokens=PLENTY), targets=[server])
+        self.command = Event(case, quota=case.quota(tokens=PLENTY), targets=[worker_id])
         self.unharmed = Event(case)
         self.journal.worker(self.child, self.house, self.unharmed)
         cluster, key = case.cluster, f"FERMATA_API_KEY={case.cluster.keys['submitter']}"
@@ -133,7 +133,7 @@ class Load:
             self.other,
             self.journal.path,
         ]
-        flags = ["--server", server, "--event", self.command.id]
+        flags = ["--server", worker_id, "--event", self.command.id]
         worker = subprocess.Popen(
             [cluster.binary, "worker", *flags, "--", *script], env=client_environment(cluster.env())
         )

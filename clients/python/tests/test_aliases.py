@@ -26,7 +26,7 @@ def test_stream_reveals_its_model_before_it_ends(node, quota):
         chunks = first.iter_bytes()
         next(chunks)
         assert client.post(URL, json=REQUEST).status_code == 200
-    assert ["microusd" in launch["cost_max"] for launch in node.bodies("jobs")] == [False, True]
+    assert ["microusd" in submission["cost_max"] for submission in node.bodies("jobs")] == [False, True]
 
 
 @pytest.mark.parametrize(("limits_money", "status"), [(True, 429), (False, 200)])

@@ -111,13 +111,13 @@ def test_bill(case, node, wrap, monkeypatch, caplog):
             assert step["refused"] in response.text
             continue
         assert response.content.decode() == step.get("received", vendor.text)
-        (launch,), (report,), charges = map(node.bodies, ("jobs", "completed", "charge"))
+        (submission,), (report,), charges = map(node.bodies, ("jobs", "completed", "charge"))
         for charge in charges:
             del charge["cost"]["input_tokens"], charge["cost"]["output_tokens"]
         assert (report.get("usage_id"), charges) == (step.get("usage_id"), step.get("charges", []))
         seen = {
-            "estimate": launch["cost"],
-            "cost_max": launch.get("cost_max"),
+            "estimate": submission["cost"],
+            "cost_max": submission.get("cost_max"),
             "cost": report["cost"],
             "stream_options": vendor.stream_options,
         }

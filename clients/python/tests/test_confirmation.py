@@ -24,8 +24,8 @@ def on_confirmation(node, respond):
 
 def test_immediate_grant_needs_no_confirmation(node, quota):
     quota.acquire().release()
-    (launch,) = node.bodies("jobs")
-    assert launch["confirm_immediate"] and "confirm" not in launch and not node.bodies("started")
+    (submission,) = node.bodies("jobs")
+    assert submission["confirm_immediate"] and "confirm" not in submission and not node.bodies("started")
 
 
 def test_requeued_start_is_awaited_and_confirmed_again(node, quota):

@@ -125,7 +125,7 @@ def test_follower_gets_no_direct_calls(quota, server, node):
     assert (server.direct, len(keys(node))) == (["take"], 3)
 
 
-def test_queued_permit_waits_without_a_second_launch(quota, server, node):
+def test_queued_permit_waits_without_a_second_submission(quota, server, node):
     def start_once_watched(request, _):
         if "watches" in request.url.path and (job := next(iter(node.jobs.values())))["state"] == "queued":
             node.start(job)

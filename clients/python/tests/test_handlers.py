@@ -182,7 +182,7 @@ def test_coroutine_that_a_coroutine_returns_is_awaited():
 
 def drained(node, handler):
     """Runs a worker whose node offers one job and drains meanwhile. Returns the completion."""
-    launches = [{"job": "j", "event": "a", "attempt": 1}]
+    offers = [{"job": "j", "event": "a", "attempt": 1}]
 
     async def respond(request, body):
         if not request.url.path.endswith("/poll"):
@@ -190,8 +190,8 @@ def drained(node, handler):
         await asyncio.sleep(3600 if body["wait_ms"] else 0)
         started = [it | {"state": "active"} for it in body.get("started", [])]
         completed = [it | {"state": "queued"} for it in body.get("completed", [])]
-        updates = {"launches": launches[:], "started": started, "completed": completed, "stop": []}
-        launches.clear()
+        updates = {"launches": offers[:], "started": started, "completed": completed, "stop": []}
+        offers.clear()
         return httpx2.Response(200, json={"lease_ms": 150_000, "server_timeout_ms": 30_000, **updates})
 
     def draining(job):

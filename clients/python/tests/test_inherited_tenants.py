@@ -45,14 +45,14 @@ def in_job(fermata, tenant, handler):
 
 
 def sent(node):
-    """The tenant's fields of each launch, take and charge."""
+    """The tenant's fields of each submission, take and charge."""
     actions = ("/jobs", "/take", "/charge")
     bodies = [body for request, body in node.requests if request.url.path.endswith(actions)]
     return [{name: body[name] for name in FIELDS if name in body} for body in bodies]
 
 
 def spend(fermata, **options):
-    """Makes three launches, and then three takes and charges."""
+    """Makes three submissions, and then three takes and charges."""
     quota, vendor = fermata.quota("q"), httpx2.MockTransport(lambda _: httpx2.Response(200))
     quota.acquire(**options).release()
     quota.http_client(inner=vendor, **options).get("http://vendor.invalid")

@@ -153,7 +153,7 @@ def test_timeout_has_the_cause_and_delay_of_the_server(node, quota):
 
 
 @pytest.mark.parametrize("is_applied", [False, True])
-def test_cancellation_during_a_launch_reserves_its_id_or_returns_its_cost(node, async_quota, is_applied):
+def test_cancellation_during_a_submission_reserves_its_id_or_returns_its_cost(node, async_quota, is_applied):
     def intercept(request, body):
         if len(node.requests) == 1:
             if is_applied:

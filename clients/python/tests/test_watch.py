@@ -13,7 +13,7 @@ from fermata_client import ApiError, AsyncFermata, Fermata, QuotaTimeout, Unavai
 def full(node, monkeypatch):
     node.is_full = True
     monkeypatch.setattr(_watch, "POLL_MIN_S", 0)
-    monkeypatch.setattr(_lease, "RELAUNCH_PAUSE_S", 0)
+    monkeypatch.setattr(_lease, "RESUBMIT_PAUSE_S", 0)
 
 
 def is_poll(request):

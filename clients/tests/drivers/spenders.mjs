@@ -24,8 +24,8 @@ async function spend(step, way = step.way) {
       return setImmediate().then(() => spend(step, way === "thread" ? "take" : "permit"));
     case "submit": {
       const { dedup_key: dedupKey, delay = 0 } = step.options;
-      const launch = { ...spec, params: { step }, dedupKey, delayMs: delay * 1000 };
-      return note("submitted", step, { job: (await fermata.submit(step.event, launch)).id });
+      const options = { ...spec, params: { step }, dedupKey, delayMs: delay * 1000 };
+      return note("submitted", step, { job: (await fermata.submit(step.event, options)).id });
     }
     case "background":
       await startAndRead(quota, step);

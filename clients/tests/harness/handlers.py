@@ -57,8 +57,8 @@ class Event:
         return Worker(self.case, env or {}, {"events": [self.id], "max_jobs": 4, **options})
 
     def submit(self, params: dict[str, Any] | None = None, **fields: Any) -> str:
-        launch = {"id": self.case.name(), "event": self.id, "params": params, **fields}
-        return str(self.case.cluster.api("POST", "/v1/jobs", launch)["id"])
+        submission = {"id": self.case.name(), "event": self.id, "params": params, **fields}
+        return str(self.case.cluster.api("POST", "/v1/jobs", submission)["id"])
 
     def running(self, worker: Worker, **params: Any) -> str:
         """Starts a job that goes on until `release`."""

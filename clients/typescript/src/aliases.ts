@@ -86,7 +86,7 @@ function endTrial(key: string): void {
 export class Trial {
   #key: string | undefined;
 
-  /** Returns the estimate to launch with, which needs no price if this is the trial call. */
+  /** Returns the estimate to submit with, which needs no price if this is the trial call. */
   claim(estimate: PresetCost): PresetCost {
     const { untried } = estimate;
     if (untried && trialWaitMs(untried) === 0 && !trials.has(untried)) {

@@ -158,20 +158,20 @@ export class Borrower {
   /** Waits for a permit. After a throttle, `requeue` waits with the job that it already has. */
   async acquire(
     signal: AbortSignal | undefined,
-    launch: Request,
+    submit: Request,
     requeue?: Request,
   ): Promise<Grant> {
     if (!requeue) this.#lender = this.lenders.find((lender) => lender.mayLend);
     const lender = this.#lender;
     try {
-      return await (requeue ?? launch)(signal, lender);
+      return await (requeue ?? submit)(signal, lender);
     } catch (error) {
       if (!lender || !isBadLender(error)) throw error;
       this.session.warnRarely(
         `cannot borrow from ${lender.noteRefusal()}: ${REFUSED}; ${CONSEQUENCE}`,
       );
       this.lenders = this.lenders.filter((it) => it !== lender);
-      return this.acquire(signal, launch);
+      return this.acquire(signal, submit);
     }
   }
 }

@@ -1,4 +1,4 @@
-// Passes the launches, releases and immediate takes of one tick to the worker as one operation each,
+// Passes the submissions, releases and immediate takes of one tick to the worker as one operation each,
 // since an operation costs several times as much as a call in it.
 import { postOf, sendDirectly } from "./lone-take";
 import type { Demand, ErrorData, Outcomes, PackedReport, RateLeft, TakeList } from "./protocol";
@@ -28,12 +28,12 @@ function settle<K extends keyof Outcomes>(
   }
 }
 
-export function launch(
+export function submit(
   settings: string,
   body: string,
   hasChosenId: boolean,
 ): Promise<Outcomes["submit"]> {
-  return joinable(settings, "/v1/jobs", Launches).add(body, hasChosenId);
+  return joinable(settings, "/v1/jobs", Submissions).add(body, hasChosenId);
 }
 
 /** `done` is called once. */
@@ -74,8 +74,8 @@ function joinable<T>(
   return operation;
 }
 
-/** One client's launches. */
-class Launches {
+/** One client's submissions. */
+class Submissions {
   readonly #bodies: string[] = [];
   readonly #chosen: number[] = [];
   readonly #waiters: Waiter<"submit">[] = [];

@@ -6,7 +6,7 @@ import type { FetchOptions } from "./fetch";
 import type { Handler, WorkerOptions } from "./handlers/options";
 import { Worker } from "./handlers/worker";
 import { chooseTenant } from "./inherited-tenant";
-import { checkSubmitOptions, encodeLaunch, Job, type SubmitOptions } from "./job";
+import { checkSubmitOptions, encodeSubmission, Job, type SubmitOptions } from "./job";
 import type { QuotaChoice } from "./limiter";
 import { checkNames, checkNoOptions, isLiteral } from "./options";
 import type { PresetChoice } from "./presets";
@@ -60,16 +60,16 @@ export class Fermata {
     return quota;
   }
 
-  /** Launches an event as a job for the cluster's workers. */
+  /** Submits an event as a job for the cluster's workers. */
   async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
     checkSubmitOptions(options);
     const id = options.id ?? randomUUID();
     const quota = options.quota ?? "";
     const spec = inContext(options);
     const tenant = chooseTenant(this.#session, quota, spec.tenant);
-    const body = JSON.stringify(encodeLaunch(id, event, spec, tenant));
+    const body = JSON.stringify(encodeSubmission(id, event, spec, tenant));
     return this.#session.declared.withQuota(quota, async () => {
-      const outcome = await this.#session.launch(body, id === options.id);
+      const outcome = await this.#session.submit(body, id === options.id);
       if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
       if ("error" in outcome) throw decodeError(outcome.error);
       for (const text of outcome.warnings ?? []) this.#session.warn(`event "${event}": ${text}`);

@@ -9,7 +9,7 @@ import {
   type JobResult,
   type JobState,
   type JobView,
-  launchTenantFields,
+  submissionTenantFields,
   type TenantChoice,
 } from "./protocol";
 import type { Session } from "./session";
@@ -151,7 +151,7 @@ export class Job {
 }
 
 /** @internal */
-export function encodeLaunch(
+export function encodeSubmission(
   id: string,
   event: string,
   options: SubmitOptions,
@@ -165,7 +165,7 @@ export function encodeLaunch(
     delay_max_s: seconds("delayMaxMs", delayMaxMs),
     queue_timeout_s: seconds("queueTimeoutMs", queueTimeoutMs),
     ...rest,
-    ...launchTenantFields(tenant),
+    ...submissionTenantFields(tenant),
     id,
     event,
     cost: cost && checkCost(cost),

@@ -95,8 +95,8 @@ export class Permit {
     if (traceparent) demand.traceparent = traceparent;
     const borrower = mayBorrow ? Borrower.find(session) : undefined;
     const origin = { session, lease: nextId(), demand, signal, borrower };
-    const launch = request(origin);
-    const wait = () => borrower?.acquire(signal, launch) ?? launch(signal);
+    const submit = request(origin);
+    const wait = () => borrower?.acquire(signal, submit) ?? submit(signal);
     const { quota } = demand;
     // A call that does not wait still has the whole unavailable timeout to find the leader.
     const deadline = demand.waits ? demand.deadline : Infinity;

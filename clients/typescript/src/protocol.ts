@@ -58,7 +58,7 @@ export interface FencingToken {
 
 export type JobState = "delayed" | "queued" | "starting" | "active" | "complete" | "aborted";
 
-/** `rejected` means that a limit aborted the job at its launch. */
+/** `rejected` means that a limit aborted the job at its submission. */
 export type JobResult = "succeeded" | "failed" | "cancelled" | "rejected";
 
 /** The fields of the HTTP API's job that this package reads. */
@@ -113,8 +113,8 @@ export const tenantFields = ({ tenant, tenantSource }: TenantChoice) => ({
   tenant_inherited: tenantSource === "inherited" || undefined,
 });
 
-/** Only a launch can get a tenant from elsewhere, so only it has to decline one. */
-export const launchTenantFields = (choice: TenantChoice) => ({
+/** Only a submission can get a tenant from elsewhere, so only it has to decline one. */
+export const submissionTenantFields = (choice: TenantChoice) => ({
   ...tenantFields(choice),
   no_tenant: choice.tenantSource === "none" || undefined,
 });

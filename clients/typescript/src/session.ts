@@ -1,4 +1,4 @@
-import { launch, release, takeNow } from "./bulk";
+import { release, submit, takeNow } from "./bulk";
 import { type FermataOptions, readConnection } from "./config";
 import { Declared } from "./declared";
 import type { QuotaDefinition } from "./definition";
@@ -123,8 +123,8 @@ export class Session {
     release(this.#routed?.settings ?? this.#ownSettings, lease, report, done);
   }
 
-  launch(body: string, hasChosenId: boolean) {
-    return launch(this.#settings, body, hasChosenId);
+  submit(body: string, hasChosenId: boolean) {
+    return submit(this.#settings, body, hasChosenId);
   }
 
   takeNow(path: string, demand: Demand, signal?: AbortSignal) {

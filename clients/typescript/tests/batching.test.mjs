@@ -291,7 +291,7 @@ test("waiters of many tenants share a few sockets and renew together", async (t)
   assert.ok(cluster.sockets.size <= 9);
 });
 
-test("backlog of launches delays no renewal or release", async (t) => {
+test("backlog of submissions delays no renewal or release", async (t) => {
   let respond;
   const held = new Promise((resolve) => (respond = resolve));
   const cluster = await node(t, ({ body }) => body?.event && held);

@@ -68,14 +68,14 @@ for (const { preset, name, steps, prices = cases.prices, ...options } of cases.b
         continue;
       }
       assert.equal(await response.text(), step.received ?? text);
-      const [launch] = cluster.bodies("/jobs");
+      const [submission] = cluster.bodies("/jobs");
       const [{ cost, usage_id }] = cluster.bodies("/completed");
       const month = ({ tokens, microusd }) => ({ tokens, microusd });
       const charges = cluster.bodies("/charge").map((it) => ({ ...it, cost: month(it.cost) }));
       assert.deepEqual([usage_id, charges], [step.usage_id, step.charges ?? []]);
       const seen = {
-        estimate: launch.cost,
-        cost_max: launch.cost_max ?? null,
+        estimate: submission.cost,
+        cost_max: submission.cost_max ?? null,
         cost,
         stream_options: sent,
       };

@@ -7,7 +7,7 @@ import { eventually, node, problem, QUEUED, serve } from "./stand-in.mjs";
 const limited = { timeout: 30_000 };
 const REJECTION = problem(400, "invalid_request", { field: "borrows" });
 
-/** A quota with `max` slots. `jobs` has every launch, with its state and how often it is charged. */
+/** A quota with `max` slots. `jobs` has every submission, with its state and how often it is charged. */
 async function setUp(t, max, override = () => {}, options = {}) {
   const jobs = new Map();
   const where = (isWanted) => [...jobs.values()].filter(isWanted);
@@ -18,7 +18,7 @@ async function setUp(t, max, override = () => {}, options = {}) {
     Object.assign(job, { state: "active", attempt: job.attempt + 1, charges: job.charges + 1 });
     return true;
   };
-  const launch = (body) => {
+  const submit = (body) => {
     if (body.borrows && jobs.get(body.borrows).state !== "active") {
       return REJECTION;
     }
@@ -33,7 +33,7 @@ async function setUp(t, max, override = () => {}, options = {}) {
     if (!job) return undefined;
     if (!body && job.state === "active") return [200, view(job)];
     if (body?.cost?.requests === 0) job.charges--;
-    // A throttled job goes on only when its launch is repeated.
+    // A throttled job goes on only when its submission is repeated.
     job.state = body?.throttled ? "throttled" : "complete";
     for (const next of inState("queued")) if (tryStart(next)) cluster.report(view(next));
     return [200, { ...view(job), ended_at: body?.throttled ? undefined : "2027" }];
@@ -42,7 +42,7 @@ async function setUp(t, max, override = () => {}, options = {}) {
     const { path, body } = request;
     const [, id] = /^\/v1\/jobs\/(.+)\/(completed|cancel)$/.exec(path) ?? [];
     return (
-      override(request) || (path === "/v1/jobs" ? launch(body) : id && end(jobs.get(id), body))
+      override(request) || (path === "/v1/jobs" ? submit(body) : id && end(jobs.get(id), body))
     );
   });
   const fermata = new Fermata({ url: cluster.url, ...options });

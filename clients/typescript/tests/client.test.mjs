@@ -7,7 +7,7 @@ import { inspect } from "node:util";
 import { Fermata, LeaseLost, QueueFull, Unavailable } from "fermata-client";
 import { eventually, HANG, node, problem, QUEUED } from "./stand-in.mjs";
 
-const isLaunch = ({ path }) => path === "/v1/jobs";
+const isSubmission = ({ path }) => path === "/v1/jobs";
 
 test("counts are read as by the CLI and the Python client", async (t) => {
   const cases = JSON.parse(readFileSync(new URL("../../tests/rates.json", import.meta.url)));
@@ -188,7 +188,7 @@ test("cancelled waiter is an ApiError, and gives up a slot that it just got", as
 test("permit's timeout has the quota and the cluster's cause and delay", async (t) => {
   const denial = problem(429, "rate_limited");
   const cluster = await node(t, (request) => {
-    if (!isLaunch(request)) return undefined;
+    if (!isSubmission(request)) return undefined;
     if (cluster.bodies("/v1/jobs").length > 1) return denial;
     const { id, queue_timeout_s } = request.body;
     const job = { id, state: "aborted", reason: "rate_limited", ended_at: "2027" };
@@ -219,11 +219,11 @@ test("rejected field is named", async (t) => {
   });
 });
 
-test("abort blocks the ID of a launch that has not arrived", async (t) => {
+test("abort blocks the ID of a submission that has not arrived", async (t) => {
   let isBlocked = false;
   const cluster = await node(t, (request) => {
     if (request.body?.confirm_immediate) return HANG;
-    isBlocked ||= isLaunch(request);
+    isBlocked ||= isSubmission(request);
     return !isBlocked && request.path.endsWith("/cancel") && problem(404, "unknown_job");
   });
   const controller = new AbortController();
@@ -231,14 +231,14 @@ test("abort blocks the ID of a launch that has not arrived", async (t) => {
   await eventually(() => cluster.requests.length);
   controller.abort(new Error("mine"));
   await assert.rejects(permit, /mine/);
-  const [launch, blocker] = cluster.bodies("/v1/jobs");
-  assert.ok(blocker.id === launch.id && blocker.delay_s > 0);
+  const [submission, blocker] = cluster.bodies("/v1/jobs");
+  assert.ok(blocker.id === submission.id && blocker.delay_s > 0);
   assert.equal(cluster.bodies("/cancel").length, 2);
 });
 
-test("job whose lease expired in the queue is launched again", async (t) => {
+test("job whose lease expired in the queue is submitted again", async (t) => {
   const ended = [[201, { state: "aborted", reason: "lease_expired", ended_at: "2027" }]];
-  const cluster = await node(t, (request) => isLaunch(request) && ended.pop());
+  const cluster = await node(t, (request) => isSubmission(request) && ended.pop());
   const id = await new Fermata(cluster.url).quota("q").run((permit) => permit.id);
   const [first, second] = cluster.bodies("/v1/jobs");
   assert.ok(id === second.id && id !== first.id);

@@ -4,14 +4,14 @@ import { test } from "node:test";
 import { Fermata } from "fermata-client";
 import { eventually, HANG, node, problem, QUEUED } from "./stand-in.mjs";
 
-/** The permit waits, and then starts unconfirmed. Repeats of its launch get `repeats`. */
+/** The permit waits, and then starts unconfirmed. Repeats of its submission get `repeats`. */
 async function offered(t, confirm, repeats = [], options = {}) {
-  const launches = [QUEUED, ...repeats];
+  const submissions = [QUEUED, ...repeats];
   const cluster = await node(t, ({ path, body }) => {
     if (path.endsWith("/started")) return confirm(body);
     if (path.endsWith("/cancel")) return [200, { state: "active", attempt: 1 }];
     if (path !== "/v1/jobs") return undefined;
-    const [status, job] = launches.shift();
+    const [status, job] = submissions.shift();
     return [status, { id: body.id, ...job }];
   });
   const permit = new Fermata(cluster.url).quota("q").acquire(options);
@@ -23,8 +23,8 @@ async function offered(t, confirm, repeats = [], options = {}) {
 test("immediate grant needs no confirmation", async (t) => {
   const cluster = await node(t);
   await new Fermata(cluster.url).quota("q").run(() => {});
-  const [launch] = cluster.bodies("/v1/jobs");
-  assert.ok(launch.confirm_immediate && !("confirm" in launch));
+  const [submission] = cluster.bodies("/v1/jobs");
+  assert.ok(submission.confirm_immediate && !("confirm" in submission));
   assert.deepEqual(cluster.bodies("/started"), []);
 });
 

@@ -18,9 +18,9 @@ async function under(t, levels, refusal) {
   process.env.FERMATA_ENCLOSING = typeof levels === "string" ? levels : JSON.stringify(levels);
   const fermata = new Fermata({ url: cluster.url, logger: { warn: (it) => warnings.push(it) } });
   delete process.env.FERMATA_ENCLOSING;
-  const launches = () => cluster.bodies("/v1/jobs");
-  const loans = () => launches().map((body) => [body.borrows, body.borrows_attempt]);
-  return { fermata, quota: fermata.quota("q"), launches, loans, warnings };
+  const submissions = () => cluster.bodies("/v1/jobs");
+  const loans = () => submissions().map((body) => [body.borrows, body.borrows_attempt]);
+  return { fermata, quota: fermata.quota("q"), submissions, loans, warnings };
 }
 
 const idOf = (permit) => permit.id;
@@ -47,11 +47,11 @@ test("opting out hides the levels", limited, async (t) => {
 });
 
 test("tenant comes from the level of the same quota, or else from the job", limited, async (t) => {
-  const { fermata, quota, launches } = await under(t, [PERMIT, { ...JOB, lender: null }]);
+  const { fermata, quota, submissions } = await under(t, [PERMIT, { ...JOB, lender: null }]);
   await quota.run(idOf, { borrow: false });
   await fermata.quota("r").run(idOf);
   await quota.run(() => quota.run(idOf), { tenant: "own" });
-  const tenants = launches().map(({ tenant }) => tenant);
+  const tenants = submissions().map(({ tenant }) => tenant);
   assert.deepEqual(tenants, ["acme", "acme", "own", "own"]);
 });
 
@@ -78,9 +78,9 @@ test("malformed value has no levels", limited, async (t) => {
   const attempts = ["2", -1, 1.5, true, 2 ** 32].map((attempt) => ({ ...JOB, attempt }));
   const levels = [null, { lender: "job" }, { ...JOB, tenant: 1 }, ...attempts];
   for (const value of ["", "[", "7", JOB, ...levels.map((level) => [JOB, level])]) {
-    const { quota, launches } = await under(t, value);
+    const { quota, submissions } = await under(t, value);
     await quota.run(idOf);
-    const [{ borrows, tenant }] = launches();
+    const [{ borrows, tenant }] = submissions();
     assert.deepEqual([borrows, tenant], NONE, JSON.stringify(value));
   }
 });

@@ -45,16 +45,13 @@ test("made-up job stops with its signal", () => {
 
 /** Runs a worker whose node offers one job for each handler, and ends the jobs in `state`. */
 async function working(t, handlers, { format = 8, state = "complete", ...options } = {}) {
-  const launches = Object.keys(handlers).map((event) => ({ job: event, event, attempt: 1 }));
+  const offers = Object.keys(handlers).map((event) => ({ job: event, event, attempt: 1 }));
   const respond = ({ path, body }) => {
     if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
     const results = (list = [], state) => list.map(({ job, attempt }) => ({ job, attempt, state }));
     const [started, completed] = [results(body.started, "active"), results(body.completed, state)];
     const lease = { lease_ms: 150_000, server_timeout_ms: 30_000 };
-    const response = [
-      200,
-      { ...lease, launches: launches.splice(0), started, completed, stop: [] },
-    ];
+    const response = [200, { ...lease, launches: offers.splice(0), started, completed, stop: [] }];
     return body.wait_ms ? HANG : response;
   };
   const headers = { "fermata-members": "http://127.0.0.1:0", "fermata-format": format };

@@ -21,7 +21,7 @@ async function under(t, levels) {
   return { fermata, quota: fermata.quota("q"), sent };
 }
 
-/** Makes three launches, and then three takes and charges. */
+/** Makes three submissions, and then three takes and charges. */
 async function spend(fermata, options) {
   const quota = fermata.quota("q");
   await quota.run(() => {}, options);

@@ -193,7 +193,7 @@ class Fermata(_Client):
         return self.quota(name)
 
     def submit(self, event: str | None = None, **options: Unpack[SubmitOptions]) -> Job:
-        """Launches a job for a worker."""
+        """Submits a job for a worker."""
         return Job(self._cluster, self._cluster.run(_job.submit(self._cluster, event, options)))
 
     def job(self, id: str) -> Job:
@@ -248,7 +248,7 @@ class AsyncFermata(_Client):
         return self.quota(name)
 
     async def submit(self, event: str | None = None, **options: Unpack[SubmitOptions]) -> AsyncJob:
-        """Launches a job for a worker."""
+        """Submits a job for a worker."""
         return AsyncJob(self._cluster, await self._cluster.arun(_job.submit(self._cluster, event, options)))
 
     async def job(self, id: str) -> AsyncJob:

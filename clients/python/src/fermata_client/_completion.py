@@ -17,12 +17,17 @@ ENDED_CODES = ("final", "stale_attempt", "unknown_job")
 
 class Completion:
     def __init__(
-        self, cluster: Cluster, launch: Call, unavailable_timeout: float, is_preset: bool, sent: Call | None
+        self,
+        cluster: Cluster,
+        submission: Call,
+        unavailable_timeout: float,
+        is_preset: bool,
+        sent: Call | None,
     ) -> None:
         """`sent` is the completion, if the caller's thread has sent it."""
-        assert isinstance(launch.body, dict)
+        assert isinstance(submission.body, dict)
         self._cluster = cluster
-        self._launch, self._spec = launch, launch.body
+        self._submission, self._spec = submission, submission.body
         self._unavailable_timeout = unavailable_timeout
         self._is_preset = is_preset
         self._sent = sent
@@ -65,11 +70,11 @@ class Completion:
 
     async def withdraw(self) -> None:
         """Ends a job whose current attempt no one executes, and returns its cost."""
-        if not self._launch.may_be_applied:
+        if not self._submission.may_be_applied:
             return
         spec, job = self._spec, await self._post("cancel")
         if job is None:
-            # The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
+            # The submission may still be on its way. A job that never starts takes its ID, or finds it taken.
             blocker = {name: spec[name] for name in ("id", "quota", "executor", "lease_s")}
             blocker["delay_s"] = min(2 * spec["lease_s"], DURATION_MAX_S)
             with contextlib.suppress(QuotaTimeout, ApiError):
@@ -91,11 +96,14 @@ class Completion:
             return error.problem.get("job")
 
     async def _send(self, url: str, body: Json | None) -> Json:
-        call, self._sent = self._sent or follow_up(self._launch, url, body, self._unavailable_timeout), None
+        call, self._sent = (
+            self._sent or follow_up(self._submission, url, body, self._unavailable_timeout),
+            None,
+        )
         return await self._cluster.sender.send(call)
 
 
-def follow_up(launch: Call, url: str, body: Json | None, unavailable_timeout: float) -> Call:
+def follow_up(submission: Call, url: str, body: Json | None, unavailable_timeout: float) -> Call:
     call = Call("POST", url, body, is_batched=True, unavailable_timeout=unavailable_timeout)
-    call.response_timeout = launch.response_timeout
-    return call.following(launch)
+    call.response_timeout = submission.response_timeout
+    return call.following(submission)

@@ -125,7 +125,7 @@ def fitted(
 
 
 def refunded(preset_cost: PresetCost, definition: Json) -> Amounts:
-    """Includes the units that a launch did not name, which cost 1 each."""
+    """Includes the units that a submission did not name, which cost 1 each."""
     # A quota can accept more units than one cost may name, so those with a limit come first.
     names = [*preset_cost.units, *sorted(limited_units(definition)), *sorted(accepted_units(definition))]
     return dict.fromkeys(list(dict.fromkeys(names))[:COST_NAMES_MAX], 0)

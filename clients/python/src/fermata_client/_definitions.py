@@ -52,7 +52,9 @@ async def adjusted(
     return preset_cost.units if definition is None else adjust(preset_cost, definition)
 
 
-async def launch_cost(cluster: Cluster, options: Options, estimate: PresetCost, is_refit: bool) -> Amounts:
+async def submission_cost(
+    cluster: Cluster, options: Options, estimate: PresetCost, is_refit: bool
+) -> Amounts:
     has_tenant, priority = options.tenant_name is not None, options.priority or 0
     fit = functools.partial(_costs.fitted, has_tenant=has_tenant, priority=priority, is_refit=is_refit)
     cost = await adjusted(cluster, options.quota, estimate, fit)

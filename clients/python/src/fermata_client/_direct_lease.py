@@ -1,4 +1,4 @@
-"""The permit of a synchronous caller, whose own thread launches and completes it if no other call is open."""
+"""The permit of a synchronous caller, whose own thread submits and completes it if no other call is open."""
 
 from . import _costs
 from ._call import path, present
@@ -17,11 +17,11 @@ class DirectLease(Lease):
         if not cluster.may_bypass_loop(self.options.quota) or open_blocks():
             return False
         self._as_borrower.borrow_from_process()
-        call = self._launch = self._launch_call(_costs.checked(self.options.cost), may_queue=True)
+        call = self._submission = self._submission_call(_costs.checked(self.options.cost), may_queue=True)
         cluster.releases.add(self._close)
         if not (exchange := cluster.sender.send_directly(call)):
             # Whether it may queue depends on its turn.
-            self._launch = None
+            self._submission = None
             return False
         job = (exchange.wait() or {}).get("body") or {}
         is_fresh = now() < call.sent_at + FRESH_S
@@ -47,15 +47,15 @@ class DirectLease(Lease):
             super().release(failure, wait)
 
     def _release_directly(self, failure: str | None) -> bool:
-        cluster, launch = self.cluster, self._launch
+        cluster, submission = self.cluster, self._submission
         has_report = self.retry_after is not None or self.outcome.readings
-        if has_report or not launch or self.is_released or self.is_inherited() or is_on_loop():
+        if has_report or not submission or self.is_released or self.is_inherited() or is_on_loop():
             return False
         if not (cluster.may_bypass_loop(self.options.quota) and cluster.new_leases.withdraw(self._adopt)):
             return False
         self.outcome.fail(failure)
         report = present(attempt=self._attempt, cost=self.settled or None) | self.outcome.report(None)
-        call = follow_up(launch, path("jobs", self.id, "completed"), report, self.options.lease)
+        call = follow_up(submission, path("jobs", self.id, "completed"), report, self.options.lease)
         if not (exchange := cluster.sender.send_directly(call)):
             return False
         if (exchange.wait() or {}).get("status") != 200:

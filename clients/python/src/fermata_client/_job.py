@@ -62,7 +62,7 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
     given = Options(body.get("quota", ""), body.get("cost"), body.pop("tenant", None), body.get("priority"))
     checked = resolved(cluster, given)
     body |= present(cost=checked.cost if "cost" in body else None, priority=checked.priority)
-    body |= checked.tenant_fields(is_launch=True)
+    body |= checked.tenant_fields(is_submission=True)
     boolean("replace", body.get("replace", False))
     if "limits" in body:
         body["limits"] = encode_limits(body["limits"])
@@ -72,8 +72,10 @@ async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) ->
         if name in body:
             body[f"{name}_s"] = math.ceil(body.pop(name))
     try:
-        launch = Call("POST", "/v1/jobs", body, is_batched=True, has_chosen_id=options.get("id") is not None)
-        job = await _declared.with_quota(cluster, checked.quota, lambda: cluster.send(launch))
+        submission = Call(
+            "POST", "/v1/jobs", body, is_batched=True, has_chosen_id=options.get("id") is not None
+        )
+        job = await _declared.with_quota(cluster, checked.quota, lambda: cluster.send(submission))
     except Unavailable as error:
         error.job_id = body["id"]
         raise

@@ -1,4 +1,4 @@
-"""The life of one permit on the background loop: launch, wait, renew and complete."""
+"""The life of one permit on the background loop: submit, wait, renew and complete."""
 
 import asyncio
 import contextlib
@@ -30,8 +30,8 @@ USABLE_SHARE = 5 / 6
 # How long a caller waits for a release, or for leaving the queue. Both go on in the background.
 RELEASE_WAIT_S = 3
 WITHDRAWAL_WAIT_S = 2
-# The least time between the launches of a job that the watch cannot follow.
-RELAUNCH_PAUSE_S = 0.25
+# The least time between the submissions of a job that the watch cannot follow.
+RESUBMIT_PAUSE_S = 0.25
 
 _FINAL_STATES = ("complete", "aborted")
 
@@ -71,7 +71,7 @@ class Lease:
         self._loss: str | None = None
         self._usable_until = math.inf
         self._renewed_at = -math.inf
-        self._launch: Call | None = None
+        self._submission: Call | None = None
         self._sent_completion: Call | None = None
         self._is_accepted = False
         self._report: Report | None = None
@@ -188,9 +188,9 @@ class Lease:
             raise type(cause)(f"quota {options.quota!r}: {cause}", cause.retry_after) from None
         except Unavailable as error:
             self.cluster.fail_open(options.quota, error)
-            if self._launch:
-                self.cluster.clean_up(f"withdraw job {self.id}", self._withdraw(self._launch))
-            self._launch = self._attempt = self.fencing_token = self.retry_after = self._loss = None
+            if self._submission:
+                self.cluster.clean_up(f"withdraw job {self.id}", self._withdraw(self._submission))
+            self._submission = self._attempt = self.fencing_token = self.retry_after = self._loss = None
             self._usable_until = math.inf
         finally:
             self._acquiring = None
@@ -203,10 +203,10 @@ class Lease:
             except ApiError as error:
                 if not is_refusal(error):
                     raise
-            if self._is_accepted and self._launch:
+            if self._is_accepted and self._submission:
                 # The job ends before another replaces it, so that only one pays the rates.
-                await self._withdraw(self._launch, self.cluster.config.unavailable_timeout)
-            self._launch = None
+                await self._withdraw(self._submission, self.cluster.config.unavailable_timeout)
+            self._submission = None
             self._as_borrower.skip_lender(self.cluster.warn_once)
         await self._wait_in_turn()
 
@@ -232,18 +232,18 @@ class Lease:
         self._attempt, self.retry_after, self.settled, self.actual_cost = None, None, {}, None
         if job is None or job["state"] in _FINAL_STATES:
             # The cluster is not backing off for this refusal, or may not be.
-            self._launch = None
+            self._submission = None
             await asyncio.sleep(delay)
-        elif self._launch:
-            self._launch.deadline = self.deadline
+        elif self._submission:
+            self._submission.deadline = self.deadline
 
-    async def _new_launch(self, may_queue: bool, is_refit: bool) -> Call:
+    async def _new_submission(self, may_queue: bool, is_refit: bool) -> Call:
         options, cost = self.options, _costs.checked(self.options.cost)
         if self._estimate:
-            cost = await _definitions.launch_cost(self.cluster, options, self._estimate, is_refit)
-        return self._launch_call(cost, may_queue)
+            cost = await _definitions.submission_cost(self.cluster, options, self._estimate, is_refit)
+        return self._submission_call(cost, may_queue)
 
-    def _launch_call(self, cost: _costs.Amounts, may_queue: bool) -> Call:
+    def _submission_call(self, cost: _costs.Amounts, may_queue: bool) -> Call:
         options, left = self.options, self.deadline - now()
         queue_timeout = max(0, math.ceil(left)) if left < math.inf else None
         self.id, self._is_accepted, self._throttled_attempt = loop().new_id(), False, None
@@ -252,8 +252,8 @@ class Lease:
             quota=options.quota,
             cost=cost or None,
             cost_max=(self._reservation.choose(cost) or None) if self._reservation else None,
-            **options.tenant_fields(is_launch=True),
-            **self._as_borrower.launch_fields(),
+            **options.tenant_fields(is_submission=True),
+            **self._as_borrower.submission_fields(),
             priority=options.priority or None,
             executor="caller",
             confirm_immediate=True,
@@ -271,16 +271,16 @@ class Lease:
         return call
 
     async def _wait(self, may_queue: bool) -> None:
-        """Returns once the job is active. Whenever its state is in doubt, the launch is repeated."""
+        """Returns once the job is active. Whenever its state is in doubt, the submission is repeated."""
         job: Json = {}
         while True:
-            call, job = await self._send_launch(may_queue, retry_after(job))
+            call, job = await self._send_submission(may_queue, retry_after(job))
             if job.get("cancel") or job["state"] in _FINAL_STATES:
                 if (reason := job.get("reason") or "cancelled") != "lease_expired":
                     detail = f"job {self.id} ended while it waited for quota {self.options.quota!r}: {reason}"
                     raise ApiError(409, {"code": "final", "detail": detail, "job": job})
                 log.warning("the lease of job %s expired while it waited; queueing again", self.id)
-                self._launch = None
+                self._submission = None
                 continue
             if job["state"] not in ("starting", "active"):
                 job = await self._await_start(call)
@@ -290,15 +290,15 @@ class Lease:
                 self._note_start(job)
                 return self._keep()
             if job.get("state") not in _FINAL_STATES:
-                await asyncio.sleep(call.sent_at + RELAUNCH_PAUSE_S - now())
+                await asyncio.sleep(call.sent_at + RESUBMIT_PAUSE_S - now())
 
-    async def _confirm(self, launch: Call, job: Json) -> Json:
+    async def _confirm(self, submission: Call, job: Json) -> Json:
         """Accepts a permit that has waited, which is refunded otherwise. Returns nothing if too late."""
         url, body = path("jobs", self.id, "started"), {"attempt": job["attempt"]}
         call = Call("POST", url, body, is_batched=True, fail_open_quota=self.options.quota)
-        call.response_timeout = launch.response_timeout
+        call.response_timeout = submission.response_timeout
         try:
-            confirmed = await self.cluster.sender.send(call.following(launch))
+            confirmed = await self.cluster.sender.send(call.following(submission))
         except ApiError as error:
             if error.code not in ENDED_CODES:
                 raise
@@ -320,39 +320,41 @@ class Lease:
         """After a late response, renews first, so that the work gets most of a lease."""
         fresh_for = self.options.lease / 2 + 0.25
         if now() >= self._renewed_at + fresh_for:
-            # A repeated launch would wait for a commit, and be as late again.
+            # A repeated submission would wait for a commit, and be as late again.
             heartbeat = self._heartbeat(job["attempt"])
             with contextlib.suppress(FermataError):
                 if not (await self.cluster.sender.send(heartbeat)).get("cancel"):
                     self._renewed_at = heartbeat.sent_at
         return now() < self._renewed_at + fresh_for and not self._is_orphan()
 
-    async def _send_launch(self, may_queue: bool, reported_delay: float | None) -> tuple[Call, Json]:
-        """Launches the job, or renews its lease by repeating that."""
+    async def _send_submission(self, may_queue: bool, reported_delay: float | None) -> tuple[Call, Json]:
+        """Submits the job, or renews its lease by repeating that."""
         may_refit = self._estimate is not None
         while True:
-            call = self._launch = self._launch or await self._new_launch(may_queue, is_refit=not may_refit)
+            call = self._submission = self._submission or await self._new_submission(
+                may_queue, is_refit=not may_refit
+            )
             try:
                 job = await self.cluster.sender.send(call)
             except ApiError as error:
                 was_rejected = error.status in (400, 401, 403, 404) and not self._is_accepted
                 if was_rejected or error.code == "deadlock":
-                    self._launch = None
-                if not self._launch and self._reservation and self._reservation.lower(error):
+                    self._submission = None
+                if not self._submission and self._reservation and self._reservation.lower(error):
                     continue
-                if self._launch or not (may_refit and _costs.is_rejection(error)):
+                if self._submission or not (may_refit and _costs.is_rejection(error)):
                     raise
                 may_refit = False
                 await _definitions.load(self.cluster, self.options.quota)
             except QuotaTimeout as error:
                 # The cluster has ended the job, or made none. A repeat gets the cause, but no delay.
-                self._launch, error.retry_after = None, error.retry_after or reported_delay
+                self._submission, error.retry_after = None, error.retry_after or reported_delay
                 raise
             else:
                 self._is_accepted, self._renewed_at = True, call.sent_at
                 return call, job
 
-    async def _await_start(self, launch: Call) -> Json:
+    async def _await_start(self, submission: Call) -> Json:
         """Returns the watch's report, or nothing if the cluster has to be asked."""
         watch = self.cluster.sender.watch
         if now() < self.deadline:
@@ -366,7 +368,7 @@ class Lease:
                 early_timeout = spawn(checks.watch(self.id, self._reservation.cost_max, self._report))
             try:
                 with self.cluster.long_waits.queued(self.options.quota, self.id):
-                    job = await wait_until(self._report, launch.deadline)
+                    job = await wait_until(self._report, submission.deadline)
             finally:
                 if early_timeout:
                     early_timeout.cancel()
@@ -406,7 +408,7 @@ class Lease:
         call = Call("POST", path("jobs", self.id, "heartbeat"), body, is_batched=True, is_renewal=True)
         call.response_timeout = min(RESPONSE_TIMEOUT_S, max(0.5, lease / 6))
         call.unavailable_timeout = lease / 3
-        return call.following(self._launch) if self._launch else call
+        return call.following(self._submission) if self._submission else call
 
     async def _renew(self) -> None:
         """Renews once. This goes on after a local loss or a cancellation: the work still needs its slot."""
@@ -418,7 +420,7 @@ class Lease:
                 break
             except FermataError as error:
                 if self._report:
-                    # The watch reports an outage. After another error, the waiter repeats its launch.
+                    # The watch reports an outage. After another error, the waiter repeats its submission.
                     if not isinstance(error, Unavailable) or self._is_orphan():
                         return resolve(self._report)
                 elif self._is_orphan():
@@ -470,12 +472,12 @@ class Lease:
             # A throttle requeues the job, but no one would execute its next attempt.
             if job is None or job["state"] in _FINAL_STATES:
                 return
-        if self._launch:
-            await self._withdraw(self._launch)
+        if self._submission:
+            await self._withdraw(self._submission)
 
     async def _complete(self, unavailable_timeout: float) -> Json | None:
         """Completes the attempt that ran, and returns the job."""
-        assert self._launch
+        assert self._submission
         quota = self.options.quota
         preset_cost = self._final_cost()
         cost = preset_cost.units
@@ -486,7 +488,7 @@ class Lease:
         readings = self.outcome.limits()
         if readings and await _definitions.follows_vendor(self.cluster, quota):
             report["vendor"] = readings
-        return await self._completion(self._launch, unavailable_timeout).settle(report, cost, preset_cost)
+        return await self._completion(self._submission, unavailable_timeout).settle(report, cost, preset_cost)
 
     def _final_cost(self) -> PresetCost:
         if not (self._estimate and self._reservation):
@@ -494,14 +496,14 @@ class Lease:
         cost = self.actual_cost or self.cost_so_far() or replace(self._estimate, is_unknown=True)
         return cost.at_least(self._reservation.held) if cost.is_unknown else cost
 
-    async def _withdraw(self, launch: Call, unavailable_timeout: float | None = None) -> None:
-        await self._completion(launch, unavailable_timeout or self.options.lease).withdraw()
+    async def _withdraw(self, submission: Call, unavailable_timeout: float | None = None) -> None:
+        await self._completion(submission, unavailable_timeout or self.options.lease).withdraw()
 
-    def _completion(self, launch: Call, unavailable_timeout: float) -> Completion:
+    def _completion(self, submission: Call, unavailable_timeout: float) -> Completion:
         sent, self._sent_completion = self._sent_completion, None
         return Completion(
-            self.cluster, launch, unavailable_timeout, is_preset=self._estimate is not None, sent=sent
+            self.cluster, submission, unavailable_timeout, is_preset=self._estimate is not None, sent=sent
         )
 
     def _is_orphan(self) -> bool:
-        return self._launch is not None and self.cluster.sender.is_orphan(self._launch)
+        return self._submission is not None and self.cluster.sender.is_orphan(self._submission)

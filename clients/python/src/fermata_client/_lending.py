@@ -126,7 +126,7 @@ class Borrower:
         self._may_borrow = may_borrow
         self._rejected: list[Lender] = []
 
-    def launch_fields(self) -> dict[str, Any]:
+    def submission_fields(self) -> dict[str, Any]:
         return {"borrows": self.lender.job, "borrows_attempt": self.lender.attempt} if self.lender else {}
 
     def borrow_from_process(self) -> None:

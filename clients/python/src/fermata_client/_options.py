@@ -120,10 +120,10 @@ class Options:
     def tenant_name(self) -> str | None:
         return None if self.tenant is NO_TENANT else self.tenant
 
-    def tenant_fields(self, is_launch: bool) -> Json:
-        """Only a launch can get a tenant from elsewhere, so only it has to decline one."""
+    def tenant_fields(self, is_submission: bool) -> Json:
+        """Only a submission can get a tenant from elsewhere, so only it has to decline one."""
         if self.tenant is NO_TENANT:
-            return {"no_tenant": True} if is_launch else {}
+            return {"no_tenant": True} if is_submission else {}
         if self.is_tenant_inherited:
             return {"tenant": self.tenant, "tenant_inherited": True}
         return {} if self.tenant is None else {"tenant": self.tenant}

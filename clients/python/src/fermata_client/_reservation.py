@@ -1,4 +1,4 @@
-"""Chooses a launch's `cost_max`: the worst case for budgets, and 0 for what the call cannot spend."""
+"""Chooses a submission's `cost_max`: the worst case for budgets, and 0 for what the call cannot spend."""
 
 from . import _costs
 from ._cluster import Cluster
@@ -14,9 +14,9 @@ class Reservation:
         self._cluster, self._quota = cluster, quota
         self._worst, self._stated = dict(estimate.worst), estimate.stated_worst
         self.cost_max: Amounts = {}
-        """That of the last launch."""
+        """That of the last submission."""
         self.held: Amounts = {}
-        """The worst case that the last launch holds, in budgets or in other rates of money."""
+        """The worst case that the last submission holds, in budgets or in other rates of money."""
 
     def choose(self, cost: Amounts) -> Amounts:
         self.cost_max = {}
@@ -30,7 +30,7 @@ class Reservation:
         return self.cost_max
 
     def lower(self, error: ApiError) -> bool:
-        """Returns whether to launch again. Only the cluster knows a budget's plan, credits and override."""
+        """Returns whether to submit again. Only the cluster knows a budget's plan, credits and override."""
         field, _, unit = (error.field or "").partition(".")
         if field != "cost_max" or unit not in self._worst:
             return False

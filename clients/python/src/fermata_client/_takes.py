@@ -50,7 +50,7 @@ _path = functools.lru_cache(maxsize=256)(path)
 
 
 def _body(action: str, options: Options) -> Json:
-    body = options.tenant_fields(is_launch=False)
+    body = options.tenant_fields(is_submission=False)
     if options.cost:
         body["cost"] = options.cost
     if options.priority and action == "take":

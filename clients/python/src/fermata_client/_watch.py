@@ -14,7 +14,7 @@ from ._runtime import loop, now, resolve, spawn
 HOLD_S = 10
 # A node without room for a long poll responds at once.
 POLL_MIN_S = 0.5
-# The server's limits are 20,000 IDs in a request, and 100,000 in a watch. Further jobs wait for room.
+# The node's limits are 20,000 IDs in a request, and 100,000 in a watch. Further jobs wait for room.
 CHANGES_MAX = 10_000
 JOBS_MAX = 100_000
 

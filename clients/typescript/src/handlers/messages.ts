@@ -3,7 +3,7 @@
 export interface WorkerSettings {
   events: string[];
   maxJobs: number;
-  server: string | undefined;
+  workerId: string | undefined;
   groups: string[];
   graceMs: number;
   drainTimeoutMs: number;

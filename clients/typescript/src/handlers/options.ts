@@ -15,7 +15,7 @@ export type Handler = (job: RunningJob) => unknown;
 export interface WorkerOptions {
   /** Jobs that run at once, in units of job weight. Default: the number of CPUs. */
   maxJobs?: number;
-  /** The worker's ID. Default: the API key's server, or else an ID that no other worker has. */
+  /** The worker's ID. Default: the API key's worker, or else an ID that no other worker has. */
   server?: string;
   /** Groups that events can target. */
   groups?: readonly string[];
@@ -56,7 +56,7 @@ export function checkWorker(
   return {
     events,
     maxJobs,
-    server,
+    workerId: server,
     groups: [groups].flat().map(String),
     graceMs: checkMs("graceMs", options.graceMs ?? 10_000),
     drainTimeoutMs: checkMs("drainTimeoutMs", options.drainTimeoutMs ?? 3_600_000) || Infinity,

@@ -7,7 +7,7 @@ import { Definitions } from "./units";
 import { Watch } from "./watch";
 
 export class Cluster extends Sender {
-  /** Launches, takes and charges. */
+  /** Submissions, takes and charges. */
   readonly calls: Batcher = new Batcher(this);
   /** Confirmations, completions and withdrawals, which a backlog of calls must not delay. */
   readonly releases: Batcher = new Batcher(this);

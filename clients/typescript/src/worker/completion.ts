@@ -36,7 +36,7 @@ export class Completion {
     private readonly id: string,
     private readonly quota: string,
     private readonly leaseS: number,
-    private readonly launch: Delivery,
+    private readonly submission: Delivery,
   ) {}
 
   /** Completes the job's attempt. Returns whether the job goes on to another one. */
@@ -100,7 +100,7 @@ export class Completion {
       });
     const job = await cancel().catch(async (error) => {
       if (!hasEnded(error)) throw error;
-      // The launch may still be on its way. A job that never starts takes its ID, or finds it taken.
+      // The submission may still be on its way. A job that never starts takes its ID, or finds it taken.
       const { id, quota, leaseS } = this;
       const blocker = { id, quota, executor: "caller", lease_s: leaseS, delay_s: 2 * leaseS };
       await this.#post("/v1/jobs", blocker).catch((error) => {
@@ -120,7 +120,7 @@ export class Completion {
 
   async #post(path: string, body?: object): Promise<JobView> {
     const post = { path, body: JSON.stringify(body) };
-    const options = { persistMs: this.leaseS * 1000, follows: this.launch };
+    const options = { persistMs: this.leaseS * 1000, follows: this.submission };
     return bodyOf(await this.cluster.releases.send(post, options));
   }
 }

@@ -21,7 +21,7 @@ export class Declarations {
         stored.then(resolve, reject);
       });
     try {
-      // As for a launch, even a short timeout leaves time to reach the leader.
+      // As for a submission, even a short timeout leaves time to reach the leader.
       return await until(Math.max(deadline, now() + FAILOVER_MS), signal, wait);
     } catch (error) {
       throw error === TIMED_OUT ? await this.sender.timeoutError(quota, false, false) : error;

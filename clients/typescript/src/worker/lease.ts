@@ -1,6 +1,6 @@
 // The life of a permit: a job that the caller executes.
 //
-//   launch ──► wait ──► confirm ──► held ──► completed
+//   submit ──► wait ──► confirm ──► held ──► completed
 //               ▲                     │
 //               └─────────────────────┘ throttled
 //
@@ -16,7 +16,7 @@ import type { Cluster } from "./cluster";
 import { Completion, successPost } from "./completion";
 import { groupOf, type Ticket } from "./line";
 import { EarlyTimeout } from "./early-timeout";
-import { type FittedCost, type Launch, type LeaseDemand, newLaunch } from "./launch";
+import { type FittedCost, type Submission, type LeaseDemand, newSubmission } from "./submission";
 import type { Wait } from "./long-waits";
 import { hasEnded, type Holder } from "./renewal";
 import { Reservation } from "./reservation";
@@ -25,7 +25,7 @@ import type { Signal } from "./signal";
 import { briefly, TIMED_OUT, track, until, WITHDRAWAL_WAIT_MS } from "./tasks";
 import { budgetUnits, checkUnits, counted, fit, isCostError } from "./units";
 
-const RELAUNCH_PAUSE_MS = 250;
+const RESUBMIT_PAUSE_MS = 250;
 const UNEXPLAINED_REASONS = ["cancelled", "lease_expired"];
 export class Lease {
   readonly #cluster: Cluster;
@@ -34,7 +34,7 @@ export class Lease {
   readonly #reservation: Reservation | undefined;
   /** Set by `acquire` and `requeue`, with which every wait begins. */
   #waiting!: Wait;
-  #launch: Launch | undefined;
+  #submission: Submission | undefined;
 
   constructor(cluster: Cluster, demand: LeaseDemand, holder: Holder) {
     this.#cluster = cluster;
@@ -49,17 +49,21 @@ export class Lease {
     const ticket = this.#enter(signal);
     const wait = () => this.#orWithdraw(signal, () => this.#waitInTurn(ticket, signal, began));
     if (this.#reservation || (ticket && ticket.turn !== true)) return wait();
-    const launch = (this.#launch = newLaunch(this.#cluster, this.#demand, Boolean(ticket)));
-    launch.first = this.#send(launch, signal, began);
-    return launch.first.then((answer) => {
+    const submission = (this.#submission = newSubmission(
+      this.#cluster,
+      this.#demand,
+      Boolean(ticket),
+    ));
+    submission.first = this.#send(submission, signal, began);
+    return submission.first.then((answer) => {
       const job = answer.body as JobView;
       if (!isSuccess(answer) || job.state !== "active" || job.cancel || signal.reason)
         return wait();
-      launch.renewal.renewed(answer.sentAt);
-      if (!launch.renewal.isFresh) return wait();
-      launch.first = undefined;
+      submission.renewal.renewed(answer.sentAt);
+      if (!submission.renewal.isFresh) return wait();
+      submission.first = undefined;
       ticket?.line.finish(ticket);
-      return this.#hold(launch, job);
+      return this.#hold(submission, job);
     }, wait);
   }
 
@@ -83,21 +87,21 @@ export class Lease {
     const began = now();
     try {
       return await this.#orWithdraw(signal, async () => {
-        const launch = this.#launch;
-        if (launch?.job) {
-          launch.renewal.requeue();
+        const submission = this.#submission;
+        if (submission?.job) {
+          submission.renewal.requeue();
           // Not abortable, or a withdrawal could overtake it and lose the backoff.
-          const [completion, job] = [this.#completion(launch), launch.job];
+          const [completion, job] = [this.#completion(submission), submission.job];
           const completed = this.#fitted(report).then((it) => completion.complete(job, it));
           if (!(await briefly(completed, true))) this.#forget();
-          else if (!launch.mayQueue && this.#demand.waits) {
+          else if (!submission.mayQueue && this.#demand.waits) {
             // Its queue timeout is 0, so the wait takes a new job.
             this.#forget();
             track(completed.then(() => completion.withdraw()));
           }
         }
         if (now() >= this.#demand.deadline) throw TIMED_OUT;
-        if (this.#launch) return this.#wait(signal, began, true);
+        if (this.#submission) return this.#wait(signal, began, true);
         return this.#waitInTurn(this.#enter(signal), signal, began);
       });
     } catch (error) {
@@ -112,15 +116,15 @@ export class Lease {
   }
 
   lose(reason: string): void {
-    this.#launch?.renewal.lose(reason);
+    this.#submission?.renewal.lose(reason);
   }
 
   /** `done` gets a warning if the cluster did not accept the whole report. */
   release(report: PackedReport, done: (warning?: string) => void): void {
-    const launch = this.#forget();
-    if (!launch?.job) return done();
-    const { id, job, delivery } = launch;
-    const end = () => void this.#end(launch, job, report).then(done);
+    const submission = this.#forget();
+    if (!submission?.job) return done();
+    const { id, job, delivery } = submission;
+    const end = () => void this.#end(submission, job, report).then(done);
     if (typeof report !== "string" || this.#reservation) return end();
     this.#cluster.releases.add(
       successPost(id, job.attempt, report),
@@ -131,8 +135,12 @@ export class Lease {
     );
   }
 
-  async #end(launch: Launch, job: JobView, packed: PackedReport): Promise<string | undefined> {
-    const [completion, report] = [this.#completion(launch), unpack(packed)];
+  async #end(
+    submission: Submission,
+    job: JobView,
+    packed: PackedReport,
+  ): Promise<string | undefined> {
+    const [completion, report] = [this.#completion(submission), unpack(packed)];
     try {
       const fitted = this.#demand.estimate ? await this.#fitted(report) : report;
       if (await completion.complete(job, fitted)) await completion.withdraw();
@@ -154,15 +162,15 @@ export class Lease {
     return { ...report, actualCost, cost: definition ? adjust(definition) : actualCost.units };
   }
 
-  #completion({ id, delivery }: Launch): Completion {
+  #completion({ id, delivery }: Submission): Completion {
     return new Completion(this.#cluster, id, this.#demand.quota, this.#demand.leaseS, delivery);
   }
 
-  #forget(): Launch | undefined {
-    const launch = this.#launch;
-    this.#launch = undefined;
-    launch?.renewal.stop();
-    return launch;
+  #forget(): Submission | undefined {
+    const submission = this.#submission;
+    this.#submission = undefined;
+    submission?.renewal.stop();
+    return submission;
   }
 
   /** Leaves the queue if `wait` fails. */
@@ -172,7 +180,7 @@ export class Lease {
       signal.throwIfAborted();
       return grant;
     } catch (error) {
-      const launch = this.#forget();
+      const submission = this.#forget();
       // A job that was cancelled as it started still has its slot.
       const isRefused =
         error instanceof ApiError
@@ -181,9 +189,9 @@ export class Lease {
       if (error instanceof QuotaTimeout) {
         error.message = `quota "${this.#demand.quota}" granted no permit: ${error.message}`;
       }
-      let isAnswered = !launch;
-      if ((launch?.delivery.wasSent || launch?.delivery.batch) && !isRefused) {
-        const withdrawn = this.#completion(launch)
+      let isAnswered = !submission;
+      if ((submission?.delivery.wasSent || submission?.delivery.batch) && !isRefused) {
+        const withdrawn = this.#completion(submission)
           .withdraw()
           .then(
             () => true,
@@ -193,12 +201,12 @@ export class Lease {
         else isAnswered = await briefly(withdrawn, false, WITHDRAWAL_WAIT_MS);
       }
       const { quota } = this.#demand;
-      const wasAccepted = Boolean(launch?.wasQueued || launch?.job);
+      const wasAccepted = Boolean(submission?.wasQueued || submission?.job);
       const cause =
         error === TIMED_OUT
           ? await this.#cluster.timeoutError(quota, isAnswered, wasAccepted)
           : error;
-      throw launch?.timeoutChecks ? launch.timeoutChecks.explained(quota, cause) : cause;
+      throw submission?.timeoutChecks ? submission.timeoutChecks.explained(quota, cause) : cause;
     }
   }
 
@@ -210,7 +218,7 @@ export class Lease {
   ): Promise<Grant> {
     const { quota, estimate } = this.#demand;
     for (let hasRefitted = false; ;) {
-      const launch = (this.#launch ??= newLaunch(
+      const submission = (this.#submission ??= newSubmission(
         this.#cluster,
         this.#demand,
         mayQueue,
@@ -218,7 +226,7 @@ export class Lease {
       ));
       let job;
       try {
-        job = await this.#poll(launch, signal, began, onQueued);
+        job = await this.#poll(submission, signal, began, onQueued);
       } catch (error) {
         // `Line.run` may retry, which needs a new job.
         if (error instanceof (mayQueue ? QueueFull : QuotaTimeout)) this.#forget();
@@ -232,7 +240,8 @@ export class Lease {
         await this.#cluster.definitions.read(quota, signal);
         continue;
       }
-      if (job.state === "starting" && !job.cancel) job = await this.#confirm(launch, job, signal);
+      if (job.state === "starting" && !job.cancel)
+        job = await this.#confirm(submission, job, signal);
       if (job.reason === "lease_expired" || job.state === "complete") {
         // This process was paused or cut off while it waited, or the job was not requeued.
         this.#forget();
@@ -240,45 +249,48 @@ export class Lease {
         const { reason = "cancelled" } = job;
         const what = reason === "cancelled" ? reason : `aborted (${reason})`;
         throw new ApiError(409, "final", `permit "${job.id}" was ${what} while it waited`);
-      } else if (job.state === "active" && job.attempt === launch.job?.attempt) {
+      } else if (job.state === "active" && job.attempt === submission.job?.attempt) {
         // The throttled completion has not arrived yet.
-        await sleep(RELAUNCH_PAUSE_MS);
-      } else if (job.state === "active" && launch.renewal.isFresh) {
-        return this.#hold(launch, job);
+        await sleep(RESUBMIT_PAUSE_MS);
+      } else if (job.state === "active" && submission.renewal.isFresh) {
+        return this.#hold(submission, job);
       }
     }
   }
 
   /** Accepts a permit that has waited, which is refunded otherwise. */
-  async #confirm(launch: Launch, job: JobView, signal: Signal): Promise<JobView> {
+  async #confirm(submission: Submission, job: JobView, signal: Signal): Promise<JobView> {
     const body = JSON.stringify({ attempt: job.attempt });
-    const post = { path: `${jobPath(launch.id)}/started`, body };
+    const post = { path: `${jobPath(submission.id)}/started`, body };
     try {
-      const answer = await this.#cluster.releases.send(post, { signal, follows: launch.delivery });
+      const answer = await this.#cluster.releases.send(post, {
+        signal,
+        follows: submission.delivery,
+      });
       const confirmed = bodyOf<Partial<JobView>>(answer);
-      launch.renewal.renewed(answer.sentAt);
+      submission.renewal.renewed(answer.sentAt);
       return { ...job, ...confirmed };
     } catch (error) {
       if (!hasEnded(error)) throw error;
-      // The repeat of the launch finds out whether the job was requeued or has ended.
+      // The repeat of the submission finds out whether the job was requeued or has ended.
       return job;
     }
   }
 
-  #hold(launch: Launch, job: JobView): Grant {
-    launch.job = job;
-    const { 0: page, 1: slot } = launch.renewal.hold(job.attempt, this.#holder);
+  #hold(submission: Submission, job: JobView): Grant {
+    submission.job = job;
+    const { 0: page, 1: slot } = submission.renewal.hold(job.attempt, this.#holder);
     const token = job.start_index;
-    return [job.id, token?.index, token?.ordinal, page, slot, launch.warnings];
+    return [job.id, token?.index, token?.ordinal, page, slot, submission.warnings];
   }
 
-  #deadline(launch: Launch): number {
-    return (launch.job ? undefined : launch.explainedBy) ?? this.#demand.deadline;
+  #deadline(submission: Submission): number {
+    return (submission.job ? undefined : submission.explainedBy) ?? this.#demand.deadline;
   }
 
-  #send(launch: Launch, signal: Signal, began: number): Promise<Answer> {
-    const { body, delivery } = launch;
-    let end = this.#demand.waits ? this.#deadline(launch) : Infinity;
+  #send(submission: Submission, signal: Signal, began: number): Promise<Answer> {
+    const { body, delivery } = submission;
+    let end = this.#demand.waits ? this.#deadline(submission) : Infinity;
     if (end < Infinity) {
       if (delivery.wasSent && now() >= end) throw TIMED_OUT;
       // A free quota grants a permit even if the timeout is too short to reach the leader.
@@ -290,36 +302,36 @@ export class Lease {
     );
   }
 
-  /** Sends the launch or repeats it, and waits until the job has started or ended. */
+  /** Sends the submission or repeats it, and waits until the job has started or ended. */
   async #poll(
-    launch: Launch,
+    submission: Submission,
     signal: Signal,
     began: number,
     onQueued?: () => void,
   ): Promise<JobView> {
-    const deadline = this.#deadline(launch);
+    const deadline = this.#deadline(submission);
     for (let retryAfterMs: number | undefined; ;) {
-      const sent = launch.first ?? this.#send(launch, signal, began);
-      launch.first = undefined;
+      const sent = submission.first ?? this.#send(submission, signal, began);
+      submission.first = undefined;
       const answer = await sent;
       if (answer.status === 429 && retryAfterMs) {
         throw decodeError({ ...rejection(answer.status, answer.body), retryAfterMs });
       }
-      const launched = bodyOf<JobView>(answer);
-      launch.renewal.renewed(answer.sentAt);
-      if (launched.state !== "queued" && launched.state !== "delayed") return launched;
-      launch.wasQueued = true;
+      const submitted = bodyOf<JobView>(answer);
+      submission.renewal.renewed(answer.sentAt);
+      if (submitted.state !== "queued" && submitted.state !== "delayed") return submitted;
+      submission.wasQueued = true;
       onQueued?.();
-      const watched = until(deadline, signal, (signal) => this.#watch(launch, signal));
-      const job = await this.#waiting.queued(launch.id, watched);
-      this.#cluster.throwIfReplaced(launch.delivery.epoch);
+      const watched = until(deadline, signal, (signal) => this.#watch(submission, signal));
+      const job = await this.#waiting.queued(submission.id, watched);
+      this.#cluster.throwIfReplaced(submission.delivery.epoch);
       // If a limit aborted the job, the repeat gets the error, but without the delay.
       if (job && (!job.reason || UNEXPLAINED_REASONS.includes(job.reason))) return job;
       retryAfterMs = job?.retryAfterMs;
     }
   }
 
-  #watch({ id, timeoutChecks }: Launch, signal: Signal) {
+  #watch({ id, timeoutChecks }: Submission, signal: Signal) {
     const started = this.#cluster.watch().wait(id, "start", signal);
     return timeoutChecks ? started.finally(timeoutChecks.start(signal)) : started;
   }

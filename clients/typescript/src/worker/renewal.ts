@@ -109,13 +109,13 @@ class Schedule {
 export class Renewal {
   readonly #cluster: Cluster;
   readonly #id: string;
-  readonly #launch: Delivery;
+  readonly #submission: Delivery;
   readonly #leaseMs: number;
   readonly #schedule: Schedule;
   readonly #key: number;
   /** Created by the first heartbeat, which most permits never need. */
   #stopped: Signal | undefined;
-  /** When the last successful launch or heartbeat was sent. The lease counts from there. */
+  /** When the last successful submission or heartbeat was sent. The lease counts from there. */
   #renewedAt = -Infinity;
   #isRenewing = false;
   /** Whether the cluster rejected the last heartbeat, which is no outage. */
@@ -126,8 +126,8 @@ export class Renewal {
   /** Set while the work may run. */
   #holder: { validUntil: SharedTime; notify: Holder } | undefined;
 
-  constructor(cluster: Cluster, id: string, leaseMs: number, launch: Delivery) {
-    this.#launch = launch;
+  constructor(cluster: Cluster, id: string, leaseMs: number, submission: Delivery) {
+    this.#submission = submission;
     this.#cluster = cluster;
     this.#id = id;
     this.#leaseMs = leaseMs;
@@ -199,7 +199,7 @@ export class Renewal {
     this.#isRenewing = true;
     const path = `${jobPath(this.#id)}/heartbeat`;
     const signal = (this.#stopped ??= new Signal());
-    const options = { signal, persistMs: this.#leaseMs, follows: this.#launch };
+    const options = { signal, persistMs: this.#leaseMs, follows: this.#submission };
     while (!signal.reason) {
       const attempt = this.#attempt;
       try {
@@ -209,7 +209,7 @@ export class Renewal {
         this.renewed(answer.sentAt);
         break;
       } catch (error) {
-        if (this.#cluster.isReplaced(this.#launch.epoch))
+        if (this.#cluster.isReplaced(this.#submission.epoch))
           return this.lose("the cluster was replaced");
         // While the job waits, the watch finds out what happened.
         const isHeld = attempt !== undefined && attempt === this.#attempt;

@@ -1,4 +1,4 @@
-// Chooses a launch's `cost_max`: the worst case for budgets, and 0 for what the call cannot spend.
+// Chooses a submission's `cost_max`: the worst case for budgets, and 0 for what the call cannot spend.
 import { ApiError } from "../errors";
 import { type Cost, MONEY, type PresetCost } from "../protocol";
 import { budgetUnits, type Definition, limitedUnits } from "./units";
@@ -12,7 +12,7 @@ export class Reservation {
   readonly freeUnits: string[];
   readonly #worst: Map<string, number>;
   readonly #stated: Cost;
-  /** The worst case that the last launch holds, in budgets or in other rates of money. */
+  /** The worst case that the last submission holds, in budgets or in other rates of money. */
   #held: Cost = {};
 
   constructor(
@@ -48,7 +48,7 @@ export class Reservation {
     return { ...cost, units, shortTerm };
   }
 
-  /** Returns whether to launch again. Only the cluster knows a budget's plan, credits and override. */
+  /** Returns whether to submit again. Only the cluster knows a budget's plan, credits and override. */
   lower(error: unknown): boolean {
     if (!(error instanceof ApiError)) return false;
     const [field, unit = ""] = error.field?.split(".") ?? [];

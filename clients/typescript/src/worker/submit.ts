@@ -21,7 +21,7 @@ export function submit(
       cluster.calls.add(
         { path: "/v1/jobs", body, hasChosenId: chosen.has(at) },
         options,
-        (answer) => settle(at, launched(answer)),
+        (answer) => settle(at, submitted(answer)),
         (error) => settle(at, { error: encodeError(error) }),
       ),
     );
@@ -29,7 +29,7 @@ export function submit(
 }
 
 /** A new job's state is much cheaper to pass on than the job. */
-function launched(answer: Answer): Outcomes["submit"] {
+function submitted(answer: Answer): Outcomes["submit"] {
   if (!isSuccess(answer)) return { error: rejection(answer.status, answer.body) };
   const job = answer.body as JobView;
   const hasHistory = job.ended_at ?? job.retry_of ?? job.replaced_by ?? job.description ?? job.code;

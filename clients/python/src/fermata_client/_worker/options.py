@@ -17,7 +17,7 @@ class WorkerOptions(TypedDict, total=False):
     max_jobs: int
     """Jobs that run at once, in units of job weight. The default is the number of CPUs."""
     server: str | None
-    """The worker's ID. The default is the API key's server, or else an ID that no other worker has."""
+    """The worker's ID. The default is the API key's worker, or else an ID that no other worker has."""
     groups: Sequence[str]
     """Groups that events can target."""
     grace: float
@@ -32,7 +32,7 @@ class WorkerOptions(TypedDict, total=False):
 class Settings:
     events: list[str]
     max_jobs: int
-    server: str | None
+    worker_id: str | None
     groups: list[str]
     grace: float
     drain_timeout: float
@@ -44,14 +44,14 @@ def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool)
     max_jobs = integer("max_jobs", options.get("max_jobs", os.cpu_count() or 1))
     if not 1 <= max_jobs <= JOBS_MAX:
         raise ValueError(f"max_jobs: expected 1 to {JOBS_MAX}, got {max_jobs}")
-    server, groups = options.get("server"), options.get("groups", ())
-    if not (server is None or (isinstance(server, str) and server)):
-        raise TypeError(f"server: expected an ID, got {server!r}")
+    worker_id, groups = options.get("server"), options.get("groups", ())
+    if not (worker_id is None or (isinstance(worker_id, str) and worker_id)):
+        raise TypeError(f"server: expected an ID, got {worker_id!r}")
     drain_timeout = options.get("drain_timeout", 3600)
     return Settings(
         sorted(handlers),
         max_jobs,
-        server,
+        worker_id,
         [groups] if isinstance(groups, str) else list(groups),
         _duration("grace", options.get("grace", 10)),
         # As in the CLI, 0 is no timeout.

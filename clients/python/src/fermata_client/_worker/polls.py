@@ -45,12 +45,12 @@ class Polls:
         self,
         sender: Sender,
         settings: Settings,
-        server: str,
+        worker_id: str,
         ledger: Ledger,
         on_response: OnResponse,
         wake: Callable[[], None],
     ) -> None:
-        self.server = server
+        self.worker_id = worker_id
         self.incarnation = time.time_ns() // 1000
         self.number = 0
         self.usable_until = math.inf
@@ -68,7 +68,7 @@ class Polls:
         self._pauses = dict.fromkeys(PollKind, 0.0)
         self._long_poll_at = -math.inf
         self._renewed_at = -math.inf
-        self._server_timeout = 0.0
+        self._worker_timeout = 0.0
         self._reported_drain: Json = {"draining": False}
         self._failing_since = math.inf
         self._has_warned = False
@@ -110,8 +110,8 @@ class Polls:
         except Exception as error:
             self.error, made_progress = error, False
         self._ledger.watchers = [it for it in self._ledger.watchers if it is not forgotten]
-        # The server timeout is 0 until the first response.
-        has_waited = self._server_timeout > 0 and now() - began >= min(PAUSE_MAX_S, self._server_timeout / 6)
+        # The worker timeout is 0 until the first response.
+        has_waited = self._worker_timeout > 0 and now() - began >= min(PAUSE_MAX_S, self._worker_timeout / 6)
         longer = min(max(pause * 2, PAUSE_MIN_S), PAUSE_MAX_S)
         self._pauses[kind] = 0 if made_progress or has_waited else longer
         if kind is PollKind.REPORT and made_progress:
@@ -122,12 +122,12 @@ class Polls:
     async def _exchange(self, kind: PollKind, forgotten: set[Key]) -> bool:
         """Returns whether it made progress, and raises what ends the worker."""
         is_report = kind is PollKind.REPORT
-        interval = min(self._server_timeout / 3, WAIT_MAX_S)
+        interval = min(self._worker_timeout / 3, WAIT_MAX_S)
         # After a failure, the lease needs a quick renewal.
         wait = 0 if is_report or self._failing_since < math.inf else interval
         drain = self._drain()
         body = self.body() | {"wait_ms": round(wait * 1000)} | (self._ledger.reports() if is_report else {})
-        call = Call("POST", path("servers", self.server, "poll"), body, hold=wait)
+        call = Call("POST", path("servers", self.worker_id, "poll"), body, hold=wait)
         # The worker's jobs belong to this cluster, and not to one that replaces it.
         call.epoch, call.may_be_applied = self._epoch, True
         # A report waits for a commit.
@@ -142,7 +142,7 @@ class Polls:
         if not self._renew(response, call.sent_at):
             return False
         if response.get("standby") and not self.is_on_standby:
-            log.warning("waiting until the previous worker %s has drained", self.server)
+            log.warning("waiting until the previous worker %s has drained", self.worker_id)
         self.is_on_standby = bool(response.get("standby"))
         is_first_response = not interval
         has_recovered = self._failing_since < math.inf
@@ -162,7 +162,7 @@ class Polls:
         if sent_at > self._renewed_at:
             self._renewed_at, self.usable_until = sent_at, usable_until
             self.exit_at = sent_at + lease - min(EXIT_MARGIN_S, lease / 24)
-            self._server_timeout = response["server_timeout_ms"] / 1000
+            self._worker_timeout = response["server_timeout_ms"] / 1000
         return True
 
     async def _on_rejection(self, error: FermataError, body: Json, sent_at: float) -> bool:
@@ -171,9 +171,9 @@ class Polls:
         if error.code == "unknown_server" and sent_at < self._renewed_at:
             # It may have been registered since.
             return False
-        # Only an offline server expires, so any other was deleted on purpose.
-        if error.code == "unknown_server" and now() >= self._renewed_at + self._server_timeout:
-            await register(self._sender, self._settings, self.server)
+        # Only an offline worker expires, so any other was deleted on purpose.
+        if error.code == "unknown_server" and now() >= self._renewed_at + self._worker_timeout:
+            await register(self._sender, self._settings, self.worker_id)
             return False
         if error.status == 400:
             dropped = [self._ledger.drop_cost(key_of(result)) for result in body.get("completed", ())]
@@ -189,5 +189,5 @@ class Polls:
         self._failing_since = min(self._failing_since, now())
         if now() >= self._failing_since + WARN_AFTER_S and not self._has_warned:
             self._has_warned = True
-            log.warning("worker %s cannot reach the cluster, and keeps trying: %s", self.server, cause)
+            log.warning("worker %s cannot reach the cluster, and keeps trying: %s", self.worker_id, cause)
         return False

@@ -1,4 +1,4 @@
-"""Defines a worker's server."""
+"""Registers a worker."""
 
 import os
 import re
@@ -15,13 +15,13 @@ from .options import Settings
 HOST_LENGTH_MAX = 40
 
 
-async def register(sender: Sender, settings: Settings, server: str | None) -> str:
-    """Returns the server's ID. It keeps trying while the cluster is unreachable."""
+async def register(sender: Sender, settings: Settings, worker_id: str | None) -> str:
+    """Returns the worker's ID. It keeps trying while the cluster is unreachable."""
     while True:
         try:
-            server = server or await _default_id(sender)
-            if await _define(sender, settings, server):
-                return server
+            worker_id = worker_id or await _default_id(sender)
+            if await _define(sender, settings, worker_id):
+                return worker_id
         except Unavailable as error:
             log.warning("the worker is not registered yet: %s", error)
 
@@ -33,9 +33,9 @@ async def _default_id(sender: Sender) -> str:
     return session.get("server") or f"{host or 'worker'}-{os.urandom(4).hex()}"
 
 
-async def _define(sender: Sender, settings: Settings, server: str) -> bool:
-    """Returns false after a concurrent edit, which may have disabled the server."""
-    status, known = await sender.request(Call("GET", path("servers", server)))
+async def _define(sender: Sender, settings: Settings, worker_id: str) -> bool:
+    """Returns false after a concurrent edit, which may have disabled the worker."""
+    status, known = await sender.request(Call("GET", path("servers", worker_id)))
     if status >= 300 and known.get("code") != "unknown_server":
         raise error_of(status, known)
     body = {
@@ -45,16 +45,18 @@ async def _define(sender: Sender, settings: Settings, server: str) -> bool:
         "enabled": known.get("enabled", True),
         "revision": known.get("revision", 0),
     }
-    status, stored = await sender.request(Call("PUT", path("servers", server), body, prefer="ephemeral"))
+    status, stored = await sender.request(Call("PUT", path("servers", worker_id), body, prefer="ephemeral"))
     if stored.get("code") == "revision_conflict":
         return False
     if status >= 300:
         raise error_of(status, stored)
     if not stored["enabled"]:
-        log.warning("worker %s is disabled and gets no jobs until `fermata workers enable`", server)
+        log.warning("worker %s is disabled and gets no jobs until `fermata workers enable`", worker_id)
     for field in ("events", "groups"):
         if set(stored.get(field, ())) != set(body[field]):
-            log.warning("an admin has set the %s of worker %s; it has %s", field, server, stored.get(field))
+            log.warning(
+                "an admin has set the %s of worker %s; it has %s", field, worker_id, stored.get(field)
+            )
     for event in settings.events:
         status, _ = await sender.request(Call("GET", path("events", event)))
         if status == 404:

@@ -25,13 +25,13 @@ LEAVE_TIME_S = 3
 REPORT_TIME_S = 10
 
 
-async def leave(sender: Sender, server: str, incarnation: int) -> None:
+async def leave(sender: Sender, worker_id: str, incarnation: int) -> None:
     """Tells the cluster that it need not wait for the lease to end."""
-    call = Call("POST", path("servers", server, "leave"), {"incarnation": incarnation})
+    call = Call("POST", path("servers", worker_id, "leave"), {"incarnation": incarnation})
     try:
         await asyncio.wait_for(sender.send(call), LEAVE_TIME_S)
     except (FermataError, asyncio.TimeoutError) as error:
-        log.warning("worker %s failed to leave the cluster: %s", server, str(error) or "no response")
+        log.warning("worker %s failed to leave the cluster: %s", worker_id, str(error) or "no response")
 
 
 def _print(why: str) -> None:
@@ -60,7 +60,7 @@ def exit_now(why: str) -> NoReturn:
     os._exit(1)
 
 
-def exit_and_report(why: str, config: Config, server: str, poll: Json) -> NoReturn:
+def exit_and_report(why: str, config: Config, worker_id: str, poll: Json) -> NoReturn:
     _print(why)
     _flush_output()
     # In a frozen or embedded program, the executable is not an interpreter.
@@ -69,7 +69,7 @@ def exit_and_report(why: str, config: Config, server: str, poll: Json) -> NoRetu
         if is_python and os.name == "posix":
             settings = config.portable._replace(url=config.urls, api_key=config.key, api_key_file=None)
             with tempfile.TemporaryFile() as file:
-                pickle.dump((settings, server, poll), file)
+                pickle.dump((settings, worker_id, poll), file)
                 file.seek(0)
                 os.dup2(file.fileno(), 0)
             code = f"import sys; sys.path[:] = {sys.path!r}; import {__name__} as it; it.report()"
@@ -80,13 +80,13 @@ def exit_and_report(why: str, config: Config, server: str, poll: Json) -> NoRetu
 
 def report() -> NoReturn:
     """The main function of the new interpreter."""
-    settings, server, poll = pickle.load(sys.stdin.buffer)
+    settings, worker_id, poll = pickle.load(sys.stdin.buffer)
     done = Blocked()
 
     async def send() -> None:
         sender = Sender(settings.load())
-        await sender.send(Call("POST", path("servers", server, "poll"), poll | {"wait_ms": 0}))
-        await leave(sender, server, poll["incarnation"])
+        await sender.send(Call("POST", path("servers", worker_id, "poll"), poll | {"wait_ms": 0}))
+        await leave(sender, worker_id, poll["incarnation"])
 
     loop().post(lambda: spawn(send()).add_done_callback(lambda _: done.complete(None, None)))
     done.result(REPORT_TIME_S)

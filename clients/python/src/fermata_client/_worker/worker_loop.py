@@ -102,13 +102,15 @@ class WorkerLoop:
         # Its own connections, which closing the client must not disturb.
         sender = Sender(config)
         try:
-            self._registering = spawn(register(sender, self._settings, self._settings.server))
+            self._registering = spawn(register(sender, self._settings, self._settings.worker_id))
             await asyncio.wait([self._registering])
             if self._registering.cancelled():
                 return
-            server = self._registering.result()
-            log.info("worker %s takes the jobs of %s", server, ", ".join(self._settings.events))
-            polls = self._polls = Polls(sender, self._settings, server, self._ledger, self._apply, self._wake)
+            worker_id = self._registering.result()
+            log.info("worker %s takes the jobs of %s", worker_id, ", ".join(self._settings.events))
+            polls = self._polls = Polls(
+                sender, self._settings, worker_id, self._ledger, self._apply, self._wake
+            )
             try:
                 await self._work()
             finally:
@@ -116,7 +118,7 @@ class WorkerLoop:
             if polls.error:
                 raise polls.error
             if not polls.is_on_standby:
-                await shutdown.leave(sender, server, polls.incarnation)
+                await shutdown.leave(sender, worker_id, polls.incarnation)
         finally:
             sender.close()
         unreported = len(self._ledger.ended)
@@ -181,7 +183,7 @@ class WorkerLoop:
             polls = self._polls
             polls.is_draining = True
             report = polls.body() | {"completed": list(self._ledger.ended.values())}
-            shutdown.exit_and_report(why, self._config, polls.server, report)
+            shutdown.exit_and_report(why, self._config, polls.worker_id, report)
 
     def _tell(self, execution: Execution, reason: str) -> bool:
         is_new = execution not in self._grace_ends
@@ -207,7 +209,7 @@ class WorkerLoop:
             if offer.get("event") not in self._settings.events and self._drain_ends is None:
                 # Only a drain returns an offer without a failure or a timeout.
                 self._failure = (
-                    f"job {offer['job']} is of an event without a handler; check the server's filter"
+                    f"job {offer['job']} is of an event without a handler; check the worker's filter"
                 )
                 self.drain()
             if self._drain_ends is None and key_of(offer) not in forgotten:

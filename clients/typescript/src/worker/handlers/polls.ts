@@ -9,7 +9,7 @@ import { Failure, RESPONSE_MS } from "../retry";
 import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
 import { keyOf, type Ledger, type Reference } from "./ledger";
-import { serverPath, type Warn } from "./registration";
+import { workerPath, type Warn } from "./registration";
 
 const WAIT_MS_MAX = 10_000;
 const PAUSE_MS_MIN = 10;
@@ -72,7 +72,7 @@ export class Polls {
   #epoch: number | undefined;
   #longPollAt = -Infinity;
   #renewedAt = -Infinity;
-  #serverTimeoutMs = 0;
+  #workerTimeoutMs = 0;
   #reportedDrain = JSON.stringify({ draining: false });
   #failingSince = Infinity;
   #hasWarned = false;
@@ -81,7 +81,7 @@ export class Polls {
   constructor(
     private readonly sender: Sender,
     private readonly settings: WorkerSettings,
-    readonly server: string,
+    readonly workerId: string,
     private readonly ledger: Ledger,
     private readonly listener: Listener,
   ) {}
@@ -123,7 +123,7 @@ export class Polls {
     }
     this.ledger.watchers.delete(forgotten);
     const hasWaited =
-      now() - began >= Math.min(PAUSE_MS_MAX, this.#serverTimeoutMs / 6 || Infinity);
+      now() - began >= Math.min(PAUSE_MS_MAX, this.#workerTimeoutMs / 6 || Infinity);
     const longerMs = Math.min(Math.max(slot.pauseMs * 2, PAUSE_MS_MIN), PAUSE_MS_MAX);
     slot.pauseMs = madeProgress || hasWaited ? 0 : longerMs;
     if (slot === this.#report && madeProgress) this.#longPollAt = now() + QUIET_MS;
@@ -135,7 +135,7 @@ export class Polls {
   async #exchange(isReport: boolean, forgotten: Set<string>, signal: Signal): Promise<boolean> {
     // The worker's jobs belong to this cluster, and not to one that replaces it.
     this.sender.throwIfReplaced(this.#epoch);
-    const intervalMs = Math.floor(Math.min(this.#serverTimeoutMs / 3, WAIT_MS_MAX));
+    const intervalMs = Math.floor(Math.min(this.#workerTimeoutMs / 3, WAIT_MS_MAX));
     const wasFailing = this.#failingSince < Infinity;
     // After a failure, the lease needs a quick renewal.
     const waitMs = isReport || wasFailing ? 0 : intervalMs;
@@ -148,7 +148,7 @@ export class Polls {
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
     const responseMs = intervalMs ? Math.min(timeoutMsMax, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
     const answer = await this.sender.attempt(
-      { method: "POST", path: `${serverPath(this.server)}/poll`, body },
+      { method: "POST", path: `${workerPath(this.workerId)}/poll`, body },
       { signal, responseMs: waitMs + responseMs, isLongPoll: waitMs > 0 },
     );
     if (answer instanceof Failure) return this.#noteFailure(answer.message);
@@ -157,7 +157,7 @@ export class Polls {
     const response = answer.body as PollResponse;
     if (!this.#renew(response, answer.sentAt)) return false;
     if (response.standby && !this.isOnStandby) {
-      this.listener.warn(`waiting until the previous worker ${this.server} has drained`);
+      this.listener.warn(`waiting until the previous worker ${this.workerId} has drained`);
     }
     this.isOnStandby = response.standby === true;
     const isFirstResponse = !intervalMs;
@@ -177,7 +177,7 @@ export class Polls {
       [this.#renewedAt, this.usableUntil] = [sentAt, usableUntil];
       this.killAt = sentAt + leaseMs - marginMs;
       this.exitAt = this.killAt - marginMs;
-      this.#serverTimeoutMs = server_timeout_ms;
+      this.#workerTimeoutMs = server_timeout_ms;
     }
     return true;
   }
@@ -191,8 +191,8 @@ export class Polls {
     if (error.code === "unknown_server") {
       // It may have been registered since.
       if (sentAt < this.#renewedAt) return false;
-      // Only an offline server expires, so any other was deleted on purpose.
-      if (now() >= this.#renewedAt + this.#serverTimeoutMs) {
+      // Only an offline worker expires, so any other was deleted on purpose.
+      if (now() >= this.#renewedAt + this.#workerTimeoutMs) {
         await this.listener.register();
         return false;
       }
@@ -211,7 +211,7 @@ export class Polls {
     if (now() >= this.#failingSince + WARN_AFTER_MS && !this.#hasWarned) {
       this.#hasWarned = true;
       this.listener.warn(
-        `worker ${this.server} cannot reach the cluster, and keeps trying: ${cause}`,
+        `worker ${this.workerId} cannot reach the cluster, and keeps trying: ${cause}`,
       );
     }
     return false;

@@ -1,4 +1,4 @@
-// Defines a worker's server.
+// Registers a worker.
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";
 import { Unavailable } from "../../errors";
@@ -10,7 +10,7 @@ import { type Answer, bodyOf } from "../answer";
 /** Leaves room for the suffix within an ID's 64 bytes. */
 const HOST_LENGTH_MAX = 40;
 
-interface Server {
+interface StoredWorker {
   enabled: boolean;
   revision: number;
   events?: string[];
@@ -20,14 +20,14 @@ interface Server {
 type Send = (request: ApiRequest) => Promise<Answer>;
 export type Warn = (message: string) => void;
 
-export const serverPath = (server: string) => `/v1/servers/${encodeURIComponent(server)}`;
+export const workerPath = (workerId: string) => `/v1/servers/${encodeURIComponent(workerId)}`;
 
-/** Returns the server's ID. It keeps trying while the cluster is unreachable. */
+/** Returns the worker's ID. It keeps trying while the cluster is unreachable. */
 export async function register(send: Send, settings: WorkerSettings, warn: Warn): Promise<string> {
-  for (let { server } = settings; ;) {
+  for (let { workerId } = settings; ;) {
     try {
-      server ??= await defaultId(send);
-      if (await define(send, settings, server, warn)) return server;
+      workerId ??= await defaultId(send);
+      if (await define(send, settings, workerId, warn)) return workerId;
     } catch (error) {
       if (!(error instanceof Unavailable)) throw error;
       warn(`the worker is not registered yet: ${error.message}`);
@@ -45,24 +45,24 @@ async function defaultId(send: Send): Promise<string> {
   return typeof bound === "string" ? bound : `${host}-${randomBytes(4).toString("hex")}`;
 }
 
-/** Returns false after a concurrent edit, which may have disabled the server. */
-async function define(send: Send, settings: WorkerSettings, server: string, warn: Warn) {
+/** Returns false after a concurrent edit, which may have disabled the worker. */
+async function define(send: Send, settings: WorkerSettings, workerId: string, warn: Warn) {
   const { events, groups, maxJobs } = settings;
-  const path = serverPath(server);
+  const path = workerPath(workerId);
   const read = await send({ method: "GET", path });
   const isNew = pick(read.body, "code") === "unknown_server";
-  const { enabled, revision } = isNew ? { enabled: true, revision: 0 } : bodyOf<Server>(read);
+  const { enabled, revision } = isNew ? { enabled: true, revision: 0 } : bodyOf<StoredWorker>(read);
   const body = JSON.stringify({ events, groups, max_jobs: maxJobs, enabled, revision });
   const written = await send({ method: "PUT", path, body, prefer: "ephemeral" });
   if (pick(written.body, "code") === "revision_conflict") return false;
-  const stored = bodyOf<Server>(written);
+  const stored = bodyOf<StoredWorker>(written);
   if (!stored.enabled) {
-    warn(`worker ${server} is disabled and gets no jobs until \`fermata workers enable\``);
+    warn(`worker ${workerId} is disabled and gets no jobs until \`fermata workers enable\``);
   }
   const listed = (names: string[] = []) => [...new Set(names)].sort().join(", ");
   for (const field of ["events", "groups"] as const) {
     if (listed(stored[field]) === listed(settings[field])) continue;
-    warn(`an admin has set the ${field} of worker ${server}; it has [${listed(stored[field])}]`);
+    warn(`an admin has set the ${field} of worker ${workerId}; it has [${listed(stored[field])}]`);
   }
   for (const event of events) {
     const found = await send({ method: "GET", path: `/v1/events/${encodeURIComponent(event)}` });

@@ -20,7 +20,7 @@ import { ABORTED, Signal } from "../signal";
 import { until } from "../tasks";
 import { keyOf, Ledger, type Reference, type Running } from "./ledger";
 import { type AttemptResult, type PollResponse, Polls } from "./polls";
-import { register, serverPath, type Warn } from "./registration";
+import { register, workerPath, type Warn } from "./registration";
 
 const CODE_INTERRUPTED = 75;
 /** How long a worker that has stopped its jobs tries to report them. */
@@ -80,19 +80,19 @@ export class WorkerLoop {
   /** `exit` is aborted when the process exits. No handler runs from then on. */
   async run(exit: Signal): Promise<void> {
     exit.onAbort(() => this.#onExit());
-    const define = (server = this.settings.server) =>
+    const define = (workerId = this.settings.workerId) =>
       register(
         (request) => this.sender.send(request, { signal: this.#registering }),
-        { ...this.settings, server },
+        { ...this.settings, workerId },
         this.warn,
       );
-    const server = await define().catch((error) => {
+    const workerId = await define().catch((error) => {
       if (error !== ABORTED) throw error;
     });
-    if (!server) return;
-    const polls = (this.#polls = new Polls(this.sender, this.settings, server, this.#ledger, {
+    if (!workerId) return;
+    const polls = (this.#polls = new Polls(this.sender, this.settings, workerId, this.#ledger, {
       apply: (response, forgotten) => this.#apply(response, forgotten),
-      register: () => define(server),
+      register: () => define(workerId),
       wake: () => this.#wake(),
       warn: this.warn,
     }));
@@ -125,12 +125,12 @@ export class WorkerLoop {
 
   /** Tells the cluster that it need not wait for the lease to end. */
   async #leave(): Promise<void> {
-    const { server, incarnation } = this.#polls;
-    const [path, body] = [`${serverPath(server)}/leave`, JSON.stringify({ incarnation })];
+    const { workerId, incarnation } = this.#polls;
+    const [path, body] = [`${workerPath(workerId)}/leave`, JSON.stringify({ incarnation })];
     await until(now() + LEAVE_MS, new Signal(), (signal) =>
       this.sender.send({ method: "POST", path, body }, { signal }).then(bodyOf),
     ).catch((error) =>
-      this.warn(`worker ${server} failed to leave the cluster: ${messageOf(error)}`),
+      this.warn(`worker ${workerId} failed to leave the cluster: ${messageOf(error)}`),
     );
   }
 
@@ -261,7 +261,7 @@ export class WorkerLoop {
       if (this.#drainEnds !== undefined) break;
       if (!this.settings.events.includes(offer.event!)) {
         // Only a drain returns an offer without a failure or a timeout.
-        this.#failure = `job ${offer.job} is of an event without a handler; check the server's filter`;
+        this.#failure = `job ${offer.job} is of an event without a handler; check the worker's filter`;
         this.#drain();
       } else if (!forgotten.has(keyOf(offer))) this.#ledger.addOffer(offer);
     }

@@ -1,5 +1,5 @@
-// Builds the launch of a permit's job.
-import { type Cost, type JobView, launchTenantFields, type PermitDemand } from "../protocol";
+// Builds the submission of a permit's job.
+import { type Cost, type JobView, submissionTenantFields, type PermitDemand } from "../protocol";
 import { now } from "../time";
 import type { Answer } from "./answer";
 import type { Delivery } from "./batcher";
@@ -12,7 +12,7 @@ import { Renewal } from "./renewal";
 const ROUNDING_MS_MAX = 250;
 /** How long to wait for that explanation. */
 const EXPLANATION_MS = 1000;
-/** What the launches of all permits share, as JSON without the braces. */
+/** What the submissions of all permits share, as JSON without the braces. */
 const PERMIT_FIELDS = JSON.stringify({
   executor: "caller",
   confirm_immediate: true,
@@ -20,8 +20,8 @@ const PERMIT_FIELDS = JSON.stringify({
   limits: [{ type: "retry", amount: 0, duration: 0 }],
 }).slice(1, -1);
 
-/** One job. Every repeat of its launch must have the same body. */
-export interface Launch {
+/** One job. Every repeat of its submission must have the same body. */
+export interface Submission {
   delivery: Delivery;
   wasQueued?: boolean;
   id: string;
@@ -47,12 +47,12 @@ export interface FittedCost {
   warnings?: string[];
 }
 
-export function newLaunch(
+export function newSubmission(
   cluster: Cluster,
   demand: LeaseDemand,
   mayQueue: boolean,
   { cost, costMax, warnings }: FittedCost = demand,
-): Launch {
+): Submission {
   const { quota, priority, deadline, leaseS, borrows, borrowsAttempt } = demand;
   const time = deadline < Infinity ? now() : 0;
   const timeoutS = mayQueue ? Math.max(0, Math.ceil((deadline - time) / 1000)) : 0;
@@ -61,7 +61,7 @@ export function newLaunch(
   const id = newJobId();
   const fields = JSON.stringify({
     quota,
-    ...launchTenantFields(demand),
+    ...submissionTenantFields(demand),
     priority,
     cost_max: costMax,
     borrows,
