@@ -56,6 +56,17 @@ class Cluster:
     def start(self) -> None:
         self._form()
         self.wait_until_healthy()
+        self._create_keys()
+
+    def start_held(self, backup: Path) -> None:
+        """Starts one node that stays on the format of a backup."""
+        restore = [self.binary, "restore", str(backup), "--data", str(self.directory / "n1")]
+        subprocess.run(restore, env={}, capture_output=True, check=True)
+        self._start_node(1, "--hold-format")
+        self.leader()
+        self._create_keys()
+
+    def _create_keys(self) -> None:
         for role in ("admin", "submitter"):
             self.keys[role] = self.cli("key", "create", role, "--role", role).stdout.strip()
             assert self.keys[role], f"no {role} key was created"
@@ -145,9 +156,9 @@ class Cluster:
         for id in (1, 2, 3):
             self._start_node(id)
 
-    def _start_node(self, id: int) -> None:
+    def _start_node(self, id: int, flags: str = "") -> None:
         peers = ",".join(node.peer_address for node in self.nodes.values() if node.id != id)
-        flags = f"--id {id} --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 "
+        flags += f" --id {id} --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 "
         self._spawn(id, flags + (f"--join {peers}" if peers else "--bootstrap"), env={})
         self._wait_until_ready(id)
 
