@@ -80,7 +80,6 @@ def exercise(deployment: Deployment) -> None:
     # The published port then belongs to a follower, whose leader hints the host cannot follow.
     deployment.make_leader(second)
     _check_access(deployment)
-    require("Deprecated" not in deployment.curl("/metrics", "--fail"), "no deprecated metrics")
     _use_up_rate(deployment)
     deployment.cli("backup", "/tmp/backup")
     passed("jobs and a backup work through a follower's published port")

@@ -45,7 +45,6 @@ x-conductor-environment: &conductor-environment
   # The origins from which a browser may use the dashboard.
   FERMATA_PUBLIC_URL: https://localhost:7400,https://localhost:7410,https://localhost:7420
   FERMATA_METRICS_POOLS: ${FERMATA_METRICS_POOLS:-0}
-  FERMATA_HIDE_DEPRECATED_METRICS: "true"
 
 x-client-environment: &client-environment
   FERMATA_URL: https://conductor-1:7400,https://conductor-2:7400,https://conductor-3:7400

@@ -70,7 +70,6 @@ spec:
             - {name: FERMATA_PEER_LISTEN, value: "[::]:7401"}
             - {name: FERMATA_TIME_ZONE, value: UTC}
             - {name: FERMATA_LOG_FORMAT, value: json}
-            - {name: FERMATA_HIDE_DEPRECATED_METRICS, value: "true"}
             - {name: FERMATA_BOOTSTRAP_KEY_FILE, value: /etc/fermata/node/bootstrap.key}
             - {name: FERMATA_TLS_CA, value: /etc/fermata/trust/ca.pem}
             - {name: FERMATA_TLS_CERT, value: /etc/fermata/node/node.pem}

@@ -26,9 +26,6 @@ class Metric:
     help: str
     labels: list[str]
 
-    def is_alias(self) -> bool:
-        return self.help.startswith("Deprecated")
-
 
 def declared(root: Path) -> dict[str, str]:
     """Maps the name of each metric to its part of the page."""
@@ -78,7 +75,7 @@ def parts(cluster: Cluster, root: Path) -> dict[str, str]:
     create_samples(cluster)
     rows: dict[str, list[list[str]]] = {}
     for name, metric in sorted(scrape_all(cluster, set(scopes)).items()):
-        part = "deprecated" if metric.is_alias() else scopes.get(name)
+        part = scopes.get(name)
         if part is None:
             sys.exit(f"FAILED: {__file__} does not find the declaration of {name}")
         labels = "{" + ",".join(metric.labels) + "}" if metric.labels else ""

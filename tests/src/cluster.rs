@@ -326,7 +326,7 @@ impl Cluster {
     /// Waits until the node has `count` open long polls.
     pub async fn wait_for_long_polls(&self, id: u64, count: u64, deadline: Duration) {
         let metrics = self.url(id, "/metrics");
-        let line = format!("\nfermata_edge_held {count}\n");
+        let line = format!("\nfermata_http_long_polls {count}\n");
         wait_for(
             &format!("node {id} has {count} long polls"),
             deadline,

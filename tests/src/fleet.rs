@@ -123,7 +123,7 @@ impl Fleet {
 /// Waits until a worker is online.
 pub async fn wait_until_online(client: &Client, server: &str) {
     wait_for(&format!("{server} is online"), DEADLINE, async || {
-        let view = client.server(server).await.ok()?;
+        let view = client.get_server(server).await.ok()?;
         view.online.then_some(())
     })
     .await;
@@ -132,7 +132,7 @@ pub async fn wait_until_online(client: &Client, server: &str) {
 /// Waits until a worker is offline and, if `loses_jobs`, its jobs are lost.
 pub async fn wait_until_offline(client: &Client, server: &str, loses_jobs: bool) {
     wait_for(&format!("{server} is offline"), DEADLINE, async || {
-        let view = client.server(server).await.ok()?;
+        let view = client.get_server(server).await.ok()?;
         let is_offline = !view.online && (!loses_jobs || view.active == 0);
         is_offline.then_some(())
     })

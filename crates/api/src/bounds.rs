@@ -40,7 +40,6 @@ pub const EVENT_JOBS_MAX: u64 = 100_000;
 /// Maximum cron expressions of an event (S198).
 pub const SCHEDULES_MAX: usize = 8;
 /// Maximum `timeout_s` of a start action.
-#[doc(hidden)]
 pub const ACTION_TIMEOUT_S_MAX: u64 = 300;
 /// Maximum nodes of a workflow.
 pub const NODES_MAX: usize = 256;
@@ -52,15 +51,10 @@ pub const POLL_WAIT_MS_MAX: u64 = 30_000;
 pub const WAIT_S_MAX: u64 = 3_600;
 /// Maximum `amount` of a concurrency or queue limit (S3).
 pub const AMOUNT_MAX: u64 = 10_000_000;
-/// Maximum units per window, capacity of a token bucket, and cost (S3, S62). A cluster on format 1
-/// allows 1,000,000.
+/// Maximum units per window, capacity of a token bucket, and cost (S3, S62).
 pub const COUNT_MAX: u64 = 1_000_000_000_000;
-/// Maximum starts per window, and maximum capacity of a token bucket, in format 1 (S3).
-pub const RATE_MAX: u64 = 1_000_000;
 /// Maximum units and windows in the `cost` of a launch or completion (S62).
 pub const COSTS_MAX: usize = 16;
-/// Longest backoff of a pool or bucket in format 2, in seconds (S66).
-pub const BACKOFF_S_MAX: u64 = 86_400;
 /// Longest backoff of a pool or bucket, in seconds (S83).
 pub const LONG_BACKOFF_S_MAX: u64 = 32 * 86_400;
 /// Maximum rates of a quota, and of its per-tenant limits (S78).

@@ -11,8 +11,6 @@ use crate::integer::NOT_INTEGER;
 use crate::object::Object;
 use crate::problem::{ErrorCode, ProblemDetails};
 
-pub use crate::compat::decode::*;
-
 /// Replaces Rust type names in serde's messages with the allowed range.
 const NUMBERS: [(&str, &str); 4] = [
     (

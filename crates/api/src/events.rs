@@ -21,8 +21,6 @@ use crate::time::Timestamp;
 use crate::triggers::{self, ScheduleStatus};
 use crate::workflows::Runner;
 
-pub use crate::compat::events::*;
-
 /// A named job definition. A `PUT` replaces it, and absent fields take their defaults. The exceptions are
 /// `schedule`, `time_zone`, `notify`, `owner` and `tenant`, which older clients do not know: an absent one
 /// keeps its stored value, and `null` removes it. An absent `enabled` keeps its stored value too.

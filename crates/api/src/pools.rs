@@ -14,8 +14,6 @@ use crate::time::Timestamp;
 use crate::warnings::EditWarning;
 use crate::{bounds, integer};
 
-pub use crate::compat::pools::*;
-
 /// A pool in a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename = "PoolView")]

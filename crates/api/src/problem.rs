@@ -11,8 +11,6 @@ use utoipa::ToSchema;
 use crate::excerpt::sanitize;
 use crate::job_view::Job;
 
-pub use crate::compat::problem::*;
-
 /// Maximum size of `detail`, which limits how much input an error can echo.
 pub const DETAIL_BYTES_MAX: usize = 1_024;
 

@@ -34,8 +34,6 @@ use crate::quotas::Throttled;
 use crate::time::Timestamp;
 use crate::{integer, object};
 
-pub use crate::compat::servers::*;
-
 /// The code of an attempt that its worker interrupted and that exited with 0: `EX_TEMPFAIL` (S75).
 pub const CODE_INTERRUPTED: u8 = 75;
 

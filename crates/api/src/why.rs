@@ -24,8 +24,6 @@ use crate::problem::{ProblemDetails, split_result};
 use crate::time::Timestamp;
 use crate::workflows::{Runner, Step};
 
-pub use crate::compat::why::*;
-
 /// Explains a job's state, or predicts it in a dry run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename = "WhyView")]

@@ -34,7 +34,6 @@ pub mod quota;
 mod rate_model;
 mod record;
 mod report;
-#[doc(hidden)]
 pub mod schedules;
 
 pub use history::{Contradiction, History, HistoryError};

@@ -50,7 +50,7 @@ async fn main() {
         .collect();
     let client = cluster.client();
     wait_for("the workers are online", DEADLINE, async || {
-        let servers = client.servers(&Default::default()).await.ok()?.items;
+        let servers = client.list_servers(&Default::default()).await.ok()?.items;
         (servers.iter().filter(|server| server.online).count() == WORKERS).then_some(())
     })
     .await;

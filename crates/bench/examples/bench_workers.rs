@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use fermata_api::servers::ServerBody;
+use fermata_api::servers::ServerDefinition;
 use fermata_client::worker::{Ending, Run, WorkerOptions};
 use fermata_client::{Client, ClientOptions};
 use fermata_e2e::{Cluster, DEADLINE, load_average, wait_for};
@@ -33,11 +33,9 @@ async fn main() {
     let mut polling = JoinSet::new();
     for number in 0..workers {
         let server = format!("w{number}");
-        let body = ServerBody {
-            max_jobs: Some(1),
-            ..ServerBody::default()
-        };
-        client.put_server(&server, &body).await.expect("a server");
+        let mut body = ServerDefinition::default();
+        body.max_jobs = Some(1);
+        client.save_server(&server, &body).await.expect("a server");
         // Each worker has its own connections, like a separate process.
         let own = ClientOptions {
             connections_max: 2,

@@ -7,7 +7,10 @@
 use fermata_calendar::Zone;
 use fermata_pool::command::{Command, Launch};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
-use fermata_replica::{Config, FORMAT_LATEST, Leadership, Replica, Start, Timing};
+use fermata_replica::{
+    Config, FORMAT_LATEST, Leadership, Replica, Start, Timers, UpgradePolicy,
+    environment::Environment,
+};
 use std::error::Error;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -41,11 +44,13 @@ async fn open(node: u64, folder: &TempDir, start: Start) -> Result<Replica, Box<
         peer_advertise: "127.0.0.1:0".to_owned(),
         client_url: String::new(),
         time_zone: Zone::built_in("UTC")?,
-        timing: Timing::Fast,
+        timers: Timers::FAST,
+        bootstrap_expect: None,
+        upgrade: UpgradePolicy::Automatic,
         start,
         format_max: FORMAT_LATEST,
     };
-    Ok(Replica::open(config).await?)
+    Ok(Replica::open(config, Environment::machine()).await?)
 }
 
 fn leads(replica: &Replica) -> bool {

@@ -14,7 +14,8 @@ use fermata_calendar::Zone;
 use fermata_pool::command::{Command, Event, Launch};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_replica::{
-    Config, FORMAT_LATEST, Leadership, ProposeError, Replica, SnapshotTaken, Start, Timing,
+    Config, FORMAT_LATEST, Leadership, ProposeError, Replica, SnapshotTaken, Start, Timers,
+    UpgradePolicy, environment::Environment,
 };
 use std::error::Error;
 use std::process::ExitCode;
@@ -80,11 +81,13 @@ async fn open(node: u64, folder: &TempDir, start: Start) -> Fallible<Replica> {
         peer_advertise: "127.0.0.1:0".to_owned(),
         client_url: String::new(),
         time_zone: Zone::built_in("UTC")?,
-        timing: Timing::Fast,
+        timers: Timers::FAST,
+        bootstrap_expect: None,
+        upgrade: UpgradePolicy::Automatic,
         start,
         format_max: FORMAT_LATEST,
     };
-    Ok(Replica::open(config).await?)
+    Ok(Replica::open(config, Environment::machine()).await?)
 }
 
 /// Waits for something that a member comes to by itself.

@@ -12,7 +12,6 @@ const FORM: &str = "five fields (minute, hour, day of the month, month and day o
 /// Why an expression was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{cause}; expected {allowed}")]
-#[non_exhaustive]
 pub struct InvalidExpression {
     /// What is wrong, as a clause that follows the expression.
     pub cause: String,

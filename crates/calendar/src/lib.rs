@@ -33,10 +33,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use boundaries::Boundaries;
-#[doc(hidden)]
 pub use cron::{Expression, InvalidExpression};
 pub use error::CalendarError;
-#[doc(hidden)]
 pub use schedule::Schedule;
 
 use offsets::Offsets;

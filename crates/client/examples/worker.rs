@@ -11,7 +11,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use fermata_client::Client;
-use fermata_client::api::servers::ServerBody;
+use fermata_client::api::servers::ServerDefinition;
 use fermata_client::worker::{Ending, Run, WorkerOptions};
 use serde::Deserialize;
 
@@ -25,11 +25,9 @@ struct Work {
 async fn main() -> Result<(), Box<dyn Error>> {
     let url = std::env::var("FERMATA_URL").unwrap_or_else(|_| "http://127.0.0.1:7400".to_owned());
     let client = Client::connect(url.split(','))?;
-    let server = ServerBody {
-        max_jobs: Some(4),
-        ..ServerBody::default()
-    };
-    client.register_server("example", &server).await?;
+    let mut definition = ServerDefinition::default();
+    definition.max_jobs = Some(4);
+    client.register_worker("example", &definition).await?;
     println!("working; Ctrl-C drains, a second one stops what runs");
     let worker = client.worker(WorkerOptions::new("example"));
     let handle = worker.handle();

@@ -4,7 +4,7 @@ use std::iter::successors;
 use std::time::Duration;
 
 use fermata_api::jobs::Job;
-use fermata_api::problem::{ErrorCode, Problem, ProblemDetails};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use thiserror::Error;
 
 /// Why a request failed.
@@ -26,14 +26,9 @@ pub enum ClientError {
     /// client does not understand.
     #[error("the request cannot be sent: {0}")]
     InvalidRequest(String),
-    /// The cluster rejected the request. This variant cannot hold a whole job, so only deprecated
-    /// methods use it for a rejection that has one.
-    #[deprecated(
-        since = "0.3.0",
-        note = "use `ClientError::code` or `ClientError::problem`, which cover every rejection"
-    )]
+    /// The cluster rejected the request.
     #[error("{0}")]
-    Refused(Box<Problem>),
+    Refused(Box<ProblemDetails>),
     /// The API key is missing, unknown, expired or revoked (HTTP 401). If this ends a wait for a
     /// job, the job may exist.
     #[error("authentication failed: {detail}")]
@@ -79,19 +74,11 @@ pub enum ClientError {
         /// The decoding error.
         detail: String,
     },
-    /// The cluster rejected the request and returned the job concerned; see [`ClientError::job`].
-    #[error("{0}")]
-    #[non_exhaustive]
-    JobRefused(Box<ProblemDetails>),
 }
 
-#[expect(deprecated, reason = "released code matches on `Refused`")]
 impl From<Box<ProblemDetails>> for ClientError {
     fn from(problem: Box<ProblemDetails>) -> Self {
-        match problem.job {
-            Some(_) => Self::JobRefused(problem),
-            None => Self::Refused(Box::new((*problem).into())),
-        }
+        Self::Refused(problem)
     }
 }
 
@@ -102,7 +89,6 @@ impl From<ProblemDetails> for ClientError {
 }
 
 /// Rejections.
-#[expect(deprecated, reason = "these methods replace matching on `Refused`")]
 impl ClientError {
     /// Whether the cluster rejected the request.
     #[must_use]
@@ -115,7 +101,6 @@ impl ClientError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(problem) => Some(problem.code),
-            Self::JobRefused(problem) => Some(problem.code),
             _ => None,
         }
     }
@@ -124,8 +109,7 @@ impl ClientError {
     #[must_use]
     pub fn problem(&self) -> Option<ProblemDetails> {
         match self {
-            Self::Refused(problem) => Some(Problem::clone(problem).into()),
-            Self::JobRefused(problem) => Some(ProblemDetails::clone(problem)),
+            Self::Refused(problem) => Some(ProblemDetails::clone(problem)),
             _ => None,
         }
     }
@@ -136,8 +120,7 @@ impl ClientError {
     /// Returns any other error unchanged.
     pub fn into_problem(self) -> Result<Box<ProblemDetails>, Self> {
         match self {
-            Self::Refused(problem) => Ok(Box::new((*problem).into())),
-            Self::JobRefused(problem) => Ok(problem),
+            Self::Refused(problem) => Ok(problem),
             error => Err(error),
         }
     }

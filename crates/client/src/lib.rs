@@ -68,10 +68,11 @@
 //! `FERMATA_*` variables. [`ClientError::is_unauthenticated`], [`ClientError::is_forbidden`] and
 //! [`ClientError::is_tls`] identify the related errors.
 //!
-//! # Newer servers
+//! # Versions
 //!
-//! The client ignores unknown response fields. It replaces or omits unknown enum values and logs a
-//! warning. `docs/reference/upgrades.md` in the repository lists the fallbacks.
+//! Upgrade the nodes before their clients. The client ignores unknown response fields. It replaces or
+//! omits unknown enum values and logs a warning. `docs/reference/upgrades.md` in the repository lists
+//! the fallbacks.
 //!
 //! # Caveats
 //!
@@ -85,14 +86,12 @@
 
 #![forbid(unsafe_code)]
 
-// The layers, from the top: `compat` (deprecated items), `permit` and `worker`, `endpoints` (one file per
-// resource), `transport` (node selection, retries, batches and the watch), and `response` (decoding).
+// The layers, from the top: `permit` and `worker`, `endpoints` (one file per resource),
+// `transport` (node selection, retries, batches and the watch), and `response` (decoding).
 mod batches;
-mod compat;
 mod description;
 mod endpoints;
 mod error;
-mod formats;
 mod ids;
 mod notify;
 pub mod permit;
@@ -102,8 +101,6 @@ mod transport;
 pub mod worker;
 
 pub use batches::split_batches;
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::{PermitError, PermitOutcome, batches, batches_extended};
 #[doc(hidden)]
 pub use description::CUT_MARK;
 pub use endpoints::attempts::CompleteBuilder;
@@ -128,4 +125,4 @@ pub use transport::options::ClientOptions;
 
 /// The request and response types of the HTTP API.
 pub use fermata_api as api;
-pub use fermata_api::jobs::{Job, Launch, LaunchRequest};
+pub use fermata_api::jobs::{Job, Launch};

@@ -36,14 +36,12 @@ pub fn with_unit(unit: &str, count: u64) -> String {
 }
 
 /// Such as `1 job` or `2 jobs`.
-#[doc(hidden)]
 #[must_use]
 pub fn plural(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// An amount that a window counts. A window without a unit counts starts.
-#[doc(hidden)]
 #[must_use]
 pub fn of_window(unit: Option<&str>, count: u64) -> String {
     unit.map_or_else(|| plural(count, "start"), |unit| with_unit(unit, count))

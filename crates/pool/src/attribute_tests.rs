@@ -104,10 +104,7 @@ fn commands_convert_to_format_2_and_back() {
             command: Box::new(put_event("e").with(vec![Attribute::NoInheritedRates])),
         },
     ] {
-        assert_eq!(
-            (command.format_min(), command.format()),
-            (QUOTAS, ATTRIBUTES)
-        );
+        assert_eq!(command.format(), ATTRIBUTES);
         let legacy = command.clone().for_format(QUOTAS);
         assert_eq!(legacy.format(), QUOTAS, "{legacy:?}");
         assert_eq!(legacy.for_format(ATTRIBUTES), command);
@@ -149,7 +146,6 @@ fn invalid_attribute_lists_are_rejected() {
 #[test]
 fn conversion_to_format_2_never_drops_an_attribute() {
     let invalid = launch("j").with(vec![tenant(), Attribute::Count(1)]);
-    assert_eq!(invalid.format_min(), ATTRIBUTES);
     assert_eq!(invalid.clone().for_format(QUOTAS), invalid);
 }
 

@@ -13,7 +13,6 @@
 //!
 //! | Directory | Contents |
 //! |---|---|
-//! | `compat` | Released methods that wrap current ones |
 //! | `explain` | Predictions: why a job waits, forecasts, dry runs |
 //! | `query` | Read-only views |
 //! | `engine` | `Pool`, its commands, snapshots and restore, and the types that do their work |
@@ -61,7 +60,6 @@ mod access_tests;
 #[cfg(test)]
 mod attribute_tests;
 mod collections;
-mod compat;
 mod engine;
 mod explain;
 #[cfg(test)]
@@ -76,19 +74,18 @@ mod series_tests;
 pub use collections::{steps, violations};
 pub use engine::Pool;
 pub use engine::context::MOVES_PER_ENTRY_MAX;
-pub use explain::{batch_dry_run as rehearsal, outlook, report as why};
+pub use explain::{batch_dry_run, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
-    access, attribute, audit, format, id, job, job_spec, job_spec as terms, ledger, limits, memory,
-    outcome, queue, quota, refund, rerun, scope, series, server, session, time, trace, window,
+    access, attribute, audit, declaration, format, id, job, job_spec, ledger, limits, memory,
+    outcome, queue, quota, refund, rerun, scope, series, server, session, time, trace, triggers,
+    window, workflow,
 };
-#[doc(hidden)]
-pub use model::{declaration, triggers, workflow};
 
 /// The replicated state, its header and its stored definitions.
 pub mod state {
     pub use crate::engine::Pool;
-    pub use crate::model::format::{FORMAT_FIRST, FORMAT_LATEST};
+    pub use crate::model::format::{FORMAT_FIRST, FORMAT_LATEST, FORMAT_SERVED_MIN};
     pub use crate::schema::header::{
         Header, LastNumbers, StoredCategory, StoredEvent, StoredQuota,
     };
@@ -105,7 +102,6 @@ pub mod command {
 
 /// The limits of a caller, and why its work waits or is refused.
 pub mod condition {
-    #[doc(hidden)]
     pub use crate::explain::holdup::Holdup;
     pub use crate::explain::limits::{LimitView, Measure};
     pub use crate::explain::reason::{Cause, StatusReason as Reason};

@@ -9,6 +9,7 @@ use crate::model::memory::{
     BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, GRACE_BYTES_MAX, GRACE_S,
 };
 use crate::model::outcome::{Outcome, Refusal};
+use crate::model::submission::Submission;
 use crate::model::time::Stamp;
 use crate::parts::jobs::params_key;
 use crate::schema::rows::Row;
@@ -216,15 +217,14 @@ fn dry_runs_agree_with_launches() {
         },
     };
     for batch in (0..400).map(launch).collect::<Vec<_>>().chunks(50) {
-        let mut dry_run = pool
-            .rehearse(&Vec::from_iter(batch), at, &calendar)
-            .unwrap();
-        for launch in batch {
+        let submissions = Vec::from_iter(batch.iter().map(|it| Submission::new(it, &[])));
+        let mut dry_run = pool.dry_run_batch(&submissions, at, &calendar).unwrap();
+        for (launch, submission) in batch.iter().zip(&submissions) {
             let predicted = [
-                dry_run.would(launch).err(),
-                pool.would(launch, at, &calendar).err(),
+                dry_run.predict(submission).err(),
+                pool.dry_run(submission, at, &calendar).err(),
             ];
-            dry_run.launch(launch);
+            dry_run.submit(submission);
             let is_full = submit(&mut pool, launch.clone()) == FULL;
             for refusal in predicted {
                 assert_eq!(refusal, is_full.then_some(Refusal::ClusterFull));

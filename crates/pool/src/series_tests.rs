@@ -6,7 +6,7 @@ use crate::model::limits::RateLimit;
 use crate::model::named_quota::{Quota, QuotaUse};
 use crate::model::quota::Take;
 use crate::model::time::{Instant, Stamp};
-use crate::query::Resolution;
+use crate::query::{HistoryOptions, Resolution};
 use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -57,7 +57,8 @@ fn size_limit_drops_the_oldest_points_of_the_largest_group() {
 
     let read = |scope, resolution| {
         let range = (minute(0)..minute(90), resolution);
-        pool.usage_history(scope, range, None, minute(89)).unwrap()
+        pool.usage_history(scope, range, None, &HistoryOptions::default(), minute(89))
+            .unwrap()
     };
     assert_eq!(read("cap:q", Resolution::Minute).total.counts.starts, 90);
     assert_eq!(read("rate:a", Resolution::Hour).total.counts.starts, 90);

@@ -2,7 +2,7 @@
 //!
 //! [`Replica`] is the entry point. Each layer imports only from those listed after it:
 //!
-//! - `node`: startup, the public handle, and the task that submits scheduled jobs and notifications.
+//! - `node`: startup and the public handle.
 //! - `rpc`: handlers for incoming peer requests.
 //! - `leader`: proposals, lease expiry and read index rounds.
 //! - `cluster`: membership, peer status, divergence detection and format upgrades.
@@ -15,7 +15,7 @@
 //!
 //! # Limitations
 //!
-//! - Only the transport authenticates peers ([`Replica::open_with_transport`]).
+//! - Only the transport authenticates peers ([`environment::Transport`]).
 //! - Reads on a follower may be stale ([`Replica::copy_age`]).
 
 #![forbid(unsafe_code)]
@@ -52,17 +52,13 @@ pub use crate::core::leases::ServerLease;
 pub use crate::core::proposal_queue::{Proposed, QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX};
 pub use crate::format::raft::NodeId;
 pub use crate::format::wire::FORWARDED_BYTES_MAX;
-pub use crate::model::config::{Config, Member, Options, Start, Timing, UpgradePolicy};
+pub use crate::model::config::{Config, Member, Start, UpgradePolicy};
 pub use crate::model::error::ReplicaError;
 pub use crate::model::request_error::{ForwardError, HeardError, MembershipError, ProposeError};
 pub use crate::model::status::{Health, Leadership, MemberStatus, Report, Role, RoundTrip, Status};
 pub use crate::model::timers::{Timer, Timers, TimersError};
 pub use crate::node::renewals::Arrival;
 pub use crate::node::replica::{Replica, SnapshotTaken};
-#[doc(hidden)]
-pub use crate::node::schedules::parse_expressions;
-#[doc(hidden)]
-pub use crate::node::triggers::JobTemplates;
 pub use crate::peer::forward::ForwardedHandler;
 pub use crate::store::data_dir::automatic_id;
 pub use crate::store::state_machine::CopyEvent;

@@ -7,9 +7,10 @@
 //! - `middleware`: load shedding, long polls, format checks and leader forwarding.
 //! - `handlers`, `stream`, `dashboard`, `telemetry`: the endpoints.
 //! - `start_actions`: HTTP requests that the leader sends before it offers an attempt.
+//! - `triggers`: the task with which the leader submits scheduled jobs, notifications and steps.
 //! - `state`: the replica handle, capacity limits, notifications and the leader's bookkeeping.
 //! - `protocol`, `idempotency`: extractors, responses, job ids and request fingerprints.
-//! - `compat`, `warnings`: released signatures and clients; the likely mistakes in an edit.
+//! - `warnings`: the likely mistakes in an edit.
 //! - `convert`, `config`: conversion between stored and HTTP types; limits and options.
 //!
 //! Tasks run on the runtime that calls [`serve`]. The binary uses a dedicated one, so that HTTP
@@ -22,7 +23,6 @@
 
 #![forbid(unsafe_code)]
 
-mod compat;
 mod config;
 mod connection_slots;
 mod convert;
@@ -39,6 +39,7 @@ mod state;
 mod stream;
 mod telemetry;
 mod tls;
+mod triggers;
 mod waiting;
 mod warnings;
 mod write_timeout;
@@ -63,13 +64,14 @@ use crate::state::AppState;
 use crate::telemetry::audit_log::AuditLog;
 
 pub use config::{
-    AllowedHosts, Auth, AuthConfigError, AuthMode, Config, InvalidHost, Options, PublicUrl, TlsMode,
+    AllowedHosts, Auth, AuthConfigError, AuthMode, InvalidHost, Options, PublicUrl, TlsMode,
 };
 pub use fermata_replica::RATE_SPANS_TARGET;
 pub use fermata_replica::environment::bind;
 pub use listener::ServeError;
 pub use middleware::observe::REQUEST_SPANS_TARGET;
 pub use tls::peers::PeerTransport;
+pub use triggers::submit_triggered_jobs;
 pub use waiting::serve_waiting;
 
 /// Validates definitions without a cluster, and returns them as a `GET` would after a `PUT`.
@@ -77,21 +79,18 @@ pub use waiting::serve_waiting;
 /// Rules that depend on the cluster, such as whether a category exists, are not checked. The
 /// `revision` is returned unchanged.
 pub mod normalize {
-    pub use crate::compat::normalize::{category, event, settings};
     pub use crate::convert::normalize::{
-        BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT, HTTPS_START_ACTIONS, NAMED_QUOTAS,
-        PLANS_MAX, QUOTAS, category_definition, cluster_settings, event_definition, large_count,
-        quota_definition,
+        BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT, PLANS_MAX, category_definition,
+        cluster_settings, cron_expression, event_definition, quota_definition,
     };
-    #[doc(hidden)]
-    pub use crate::convert::normalize::{TRIGGERS, cron_expression};
 }
 
 /// The types needed to open the replica that [`serve`] takes.
 pub mod member {
+    pub use fermata_replica::environment::Environment;
     pub use fermata_replica::{
-        Config, FORMAT_LATEST, MEMBERS_MAX, Member, NodeId, Options, Replica, ReplicaError, Start,
-        Timer, Timers, TimersError, Timing, UpgradePolicy, Zone, automatic_id, backup,
+        Config, FORMAT_LATEST, MEMBERS_MAX, Member, NodeId, Replica, ReplicaError, Start, Timer,
+        Timers, TimersError, UpgradePolicy, Zone, automatic_id, backup,
     };
 }
 
@@ -105,24 +104,10 @@ pub mod member {
 pub async fn serve(
     listener: TcpListener,
     replica: Replica,
-    config: Config,
-    shutdown: impl Future<Output = ()> + Send,
-) -> Result<(), ServeError> {
-    serve_with(listener, replica, config, Options::default(), shutdown).await
-}
-
-/// Like [`serve`], with optional features such as authentication and TLS.
-///
-/// # Errors
-/// As [`serve`].
-pub async fn serve_with(
-    listener: TcpListener,
-    replica: Replica,
-    config: Config,
     options: Options,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), ServeError> {
-    run_boxed(listener, replica, config, options, Box::pin(shutdown)).await
+    run_boxed(listener, replica, options, Box::pin(shutdown)).await
 }
 
 /// An `async fn` is compiled in each crate that awaits it. A boxed one is compiled only here.
@@ -130,22 +115,20 @@ pub async fn serve_with(
 fn run_boxed(
     listener: TcpListener,
     replica: Replica,
-    config: Config,
     options: Options,
     shutdown: BoxFuture<'_, ()>,
 ) -> BoxFuture<'_, Result<(), ServeError>> {
-    Box::pin(run(listener, replica, config, options, shutdown))
+    Box::pin(run(listener, replica, options, shutdown))
 }
 
 async fn run(
     listener: TcpListener,
     replica: Replica,
-    config: Config,
     options: Options,
     shutdown: BoxFuture<'_, ()>,
 ) -> Result<(), ServeError> {
     let (close, closing) = watch::channel(false);
-    let app = AppState::new(replica.clone(), &config, options.clone(), closing);
+    let app = AppState::new(replica.clone(), options.clone(), closing);
     let (stop_audit, audit_stopped) = oneshot::channel();
     let audit = tokio::spawn(AuditLog::new(replica.clone()).follow(audit_stopped));
     let router = routes::router(&app);
@@ -154,13 +137,7 @@ async fn run(
     let keys = tokio::spawn(middleware::auth::maintain(app.clone()));
     let metrics = tokio::spawn(telemetry::metrics::follow(app.clone()));
     let denials = tokio::spawn(state::denials::commit_periodically(app.clone()));
-    let triggers = tokio::spawn(replica.clone().submit_triggered_jobs(
-        fermata_replica::JobTemplates {
-            new_id: || idempotency::job_id::choose(None, None, 0).into(),
-            notification_params: convert::triggers::notification_params,
-            step_params: convert::workflows::step_params,
-        },
-    ));
+    let triggers = tokio::spawn(submit_triggered_jobs(replica.clone()));
     let actions = tokio::spawn(start_actions::run(app));
     let forwarded = router.clone();
     // The replica invokes this on its own threads, so move the work to the server's runtime.
@@ -172,7 +149,7 @@ async fn run(
     let served = listener::listen(
         listener,
         router,
-        config.connections_max,
+        options.connections_max,
         &options,
         shutdown,
         close,

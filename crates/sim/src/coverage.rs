@@ -5,7 +5,7 @@ use std::fmt;
 
 const PREFIX: &str = "  quotas:";
 
-/// Each counter's name, and its least average per run. Some runs never leave format 1.
+/// Each counter's name, and its least average per run.
 const COUNTERS: [(&str, u64); 18] = [
     ("starts", 20),
     ("refunds", 1),

@@ -8,19 +8,15 @@ use crate::peers::Peers;
 use crate::protocol;
 use crate::scenario::Scenario;
 use crate::trace::EventKind;
+use fermata_pool::format::FORMAT_SERVED_MIN;
 use fermata_replica::environment::Environment;
-use fermata_replica::{
-    Config, CopyEvent, FORMAT_LATEST, JobTemplates, Options, Replica, Start, Timing, Zone,
-};
+use fermata_replica::{Config, CopyEvent, FORMAT_LATEST, Replica, Start, UpgradePolicy, Zone};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
-
-/// Numbers the jobs that leaders submit. A process simulates one run.
-static JOB_IDS: AtomicU32 = AtomicU32::new(0);
 
 /// Each node has another time zone. Leaders use their own, and the states must still agree (F17).
 const ZONES: [&str; 4] = [
@@ -47,31 +43,21 @@ pub(crate) struct Node {
 #[derive(Clone, Debug)]
 pub(crate) struct Binary {
     initial: u32,
-    /// The format of a release that the first upgrade installs.
-    intermediate: Option<u32>,
     current: Arc<AtomicU32>,
 }
 
 impl Binary {
-    /// Most seeds start on a released format, so that their upgrades cross a real format change.
+    /// Most seeds start on the previous release's format, so that their upgrades cross a real format change.
     pub(crate) fn for_seed(scenario: Scenario, seed: u64) -> Binary {
-        let initial = match seed % 4 {
-            // Older binaries do not report their disks.
-            _ if scenario == Scenario::PartialFailures => FORMAT_LATEST,
-            _ if scenario == Scenario::Schedules => FORMAT_LATEST,
-            // Some commands exist only on this format.
-            _ if scenario == Scenario::Commands => 2,
-            0 => 2,
-            2 => 1,
-            3 => 3,
-            _ => FORMAT_LATEST,
+        let initial = match scenario {
+            // These scenarios never upgrade.
+            Scenario::PartialFailures | Scenario::Schedules => FORMAT_LATEST,
+            Scenario::Commands => FORMAT_SERVED_MIN,
+            _ if seed % 4 == 1 => FORMAT_LATEST,
+            _ => FORMAT_SERVED_MIN,
         };
-        // Nested permits, overrides and queues are then in use when one of the two newest formats
-        // changes their rules.
-        let has_two_upgrades = scenario == Scenario::Commands && !seed.is_multiple_of(2);
         Binary {
             initial,
-            intermediate: has_two_upgrades.then_some(FORMAT_LATEST - 1 - u32::from(seed % 4 == 3)),
             current: Arc::new(AtomicU32::new(initial)),
         }
     }
@@ -79,8 +65,7 @@ impl Binary {
     /// Installs the next binary, which is a simulated future one if the node began with the current
     /// one.
     pub(crate) fn upgrade(&self) {
-        let intermediate = self.intermediate.filter(|it| *it > self.format_max());
-        let format_max = intermediate.unwrap_or(FORMAT_LATEST.max(self.initial + 1));
+        let format_max = FORMAT_LATEST.max(self.initial + 1);
         self.current.store(format_max, Ordering::Relaxed);
     }
 
@@ -110,8 +95,11 @@ impl Node {
             peer_advertise: self.peers.address(self.number),
             client_url: String::new(),
             time_zone: Zone::built_in(zone).ok()?,
-            timing: Timing::Fast,
+            timers: self.scenario.timers(),
             start,
+            bootstrap_expect: (self.scenario == Scenario::Formation)
+                .then_some(crate::NODES as usize),
+            upgrade: UpgradePolicy::Automatic,
             format_max: self.binary.format_max(),
         })
     }
@@ -123,11 +111,7 @@ impl Node {
             transport: self.peers.transport(self.network.clone()),
             wall: Arc::new(self.clock.clone()),
         };
-        let mut options = Options::default().with_timers(self.scenario.timers());
-        if self.scenario == Scenario::Formation {
-            options = options.with_bootstrap_expect(crate::NODES as usize);
-        }
-        let opening = Replica::open_in_with(config, options, environment, self.disk.clone());
+        let opening = Replica::open_in(config, environment, self.disk.clone());
         let replica = match opening.await {
             Ok(replica) => replica,
             Err(error) => {
@@ -142,11 +126,7 @@ impl Node {
         }
         tokio::spawn(protocol::serve(replica.clone(), self.network.clone()));
         if self.scenario.has_schedules() {
-            tokio::spawn(replica.clone().submit_triggered_jobs(JobTemplates {
-                new_id: || format!("triggered-{}", JOB_IDS.fetch_add(1, Ordering::Relaxed)).into(),
-                notification_params: |_, _| None,
-                step_params: |_, _| None,
-            }));
+            tokio::spawn(fermata_server::submit_triggered_jobs(replica.clone()));
         }
         if self.scenario.checks_health() {
             tokio::spawn(check_health(replica.clone(), self.observer.clone()));
@@ -186,7 +166,7 @@ async fn watch(replica: Replica, node: Node) {
         let status = replica.status();
         let stamp = replica.read(|pool| pool.stamp().at.us());
         node.observer
-            .format(node.number, status.format, node.binary.format_max(), stamp);
+            .format(node.number, status.format, node.binary.format_max());
         if let Some(index) = status.applied {
             let message = format!("{index} {:016x} {stamp}", status.digest);
             node.network

@@ -14,7 +14,7 @@ pub(crate) enum Scenario {
     LostWrite,
     /// Safety of costs, settlement, backoff, tenants and named quotas under frequent failovers.
     Quotas,
-    /// Every command and attribute, during upgrades from format 2 and frequent failovers.
+    /// Every command and attribute, during an upgrade and frequent failovers.
     Commands,
     /// Schedules and notifications under frequent failovers, across two due times.
     Schedules,

@@ -11,6 +11,15 @@ use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Error as _, Visitor};
 use serde::{Deserializer, Serialize, forward_to_deserialize_any};
 
+/// Only old logs have these. Attributes have replaced them (S74).
+const FORMAT_2_COMMANDS: [&str; 5] = [
+    "LaunchWith",
+    "LaunchWithOptions",
+    "CompletedWithReport",
+    "PutEventWith",
+    "PutLargeOverride",
+];
+
 /// The best result that a variant has had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Seen {
@@ -26,6 +35,7 @@ pub(crate) struct Variants(BTreeMap<(&'static str, &'static str), Seen>);
 impl Default for Variants {
     fn default() -> Self {
         let all = names::<Command>().chain(names::<Attribute>());
+        let all = all.filter(|(_, variant)| !FORMAT_2_COMMANDS.contains(variant));
         Variants(all.map(|name| (name, Seen::Never)).collect())
     }
 }

@@ -5,7 +5,6 @@ use std::io;
 
 /// A failure to start or supervise a command.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A system call failed.
     #[error("cannot {action}")]

@@ -29,7 +29,6 @@ pub struct Authority {
 }
 
 /// A new node certificate and its private key.
-#[non_exhaustive]
 pub struct Issued {
     /// The certificate.
     pub certificate_pem: String,

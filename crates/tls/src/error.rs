@@ -10,7 +10,6 @@ use rustls::{AlertDescription, CertificateError, InvalidMessage};
 
 /// Unusable certificates or keys. Messages never quote a file's contents.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TlsError {
     /// A file is unreadable or has the wrong contents.
     #[error("cannot use {}: {reason}", path.display())]

@@ -29,8 +29,8 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
     """Yields each failed check."""
     # A build during the run must not change what a restarted node executes.
     new_binary = str(shutil.copy(os.environ["FERMATA_BIN"], directory / "fermata"))
-    clients = install_clients(directory / "clients")
-    cluster = SoakCluster(os.environ["FERMATA_0_6_0_BIN"], directory)
+    released, clients = install_clients(directory)
+    cluster = SoakCluster(os.environ["FERMATA_RELEASED_BIN"], directory)
     cleanup.callback(cluster.stop)
     cluster.start()
     quotas = Quotas(cluster, Random(f"{seed} edits"), minutes)
@@ -40,7 +40,7 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
         workers.start(name)
     callers = [
         cleanup.enter_context(closing(Caller(name, command, cluster, Random(f"{seed} {name}"))))
-        for name, command in commands(clients, "caller").items()
+        for name, command in commands(released, "caller").items()
     ]
     resources = Resources(cluster)
     triggers = cleanup.enter_context(closing(Triggers(cluster, commands(clients, "handlers"))))

@@ -10,7 +10,7 @@ from pathlib import Path
 from random import Random
 from threading import Thread
 
-from harness.installed import Installed
+from harness.installed import RELEASES, Installed, Released
 from harness.wait import TIMEOUT_S, wait_for
 
 from .nodes import SoakCluster
@@ -47,10 +47,13 @@ class WithoutSdks(Installed):
         (self.directory / "package.json").write_text('{"private": true}')
 
 
-def install_clients(directory: Path) -> Installed:
-    installed = WithoutSdks(directory)
-    shutil.copytree(Path(__file__).parent / "callers", directory, dirs_exist_ok=True)
-    return installed
+def install_clients(directory: Path) -> tuple[Installed, Installed]:
+    """The previous release's packages, which run through the upgrade, and the current ones."""
+    released = Released(directory / "released", RELEASES[-1], with_dependencies=False)
+    current = WithoutSdks(directory / "clients")
+    for installed in (released, current):
+        shutil.copytree(Path(__file__).parent / "callers", installed.directory, dirs_exist_ok=True)
+    return released, current
 
 
 def commands(installed: Installed, program: str) -> dict[str, list[str]]:

@@ -57,7 +57,7 @@ class Schedule:
 
     def run(self, new_binary: str, resources: Resources) -> None:
         faults = self._faults
-        with self._step("load on 0.6.0"):
+        with self._step("load on 0.7.0"):
             time.sleep(OLD_RELEASE_UNTIL * self._length_s)
         self._upgrade(new_binary)
         for caller in faults.callers:
@@ -93,10 +93,10 @@ class Schedule:
                 cluster.start_nodes(node)
                 cluster.wait_until_healthy()
                 time.sleep(UPGRADE_STEP * self._length_s)
-        with self._step("raise the format from 6 to 7"):
-            assert cluster.api("GET", "/v1/cluster")["format"] == 6, "the format is not 6"
+        with self._step("raise the format from 7 to 8"):
+            assert cluster.api("GET", "/v1/cluster")["format"] == 7, "the format is not 7"
             cluster.run("cluster upgrade")
-            wait_for(lambda: cluster.api("GET", "/v1/cluster")["format"] == 7, "format 7")
+            wait_for(lambda: cluster.api("GET", "/v1/cluster")["format"] == 8, "format 8")
             time.sleep(UPGRADE_STEP * self._length_s)
         with self._step("upgrade the workers"):
             for name in WORKERS:

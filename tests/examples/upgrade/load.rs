@@ -17,7 +17,6 @@ use tokio::time::MissedTickBehavior;
 
 use crate::named_quotas;
 use crate::quotas::{self, TENANTS};
-use crate::release::Release;
 use crate::version::Version::Released;
 
 pub(crate) const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
@@ -72,18 +71,14 @@ impl Load {
             let lock = cluster.directory().join("exec.lock");
             tasks.spawn(run_execs(cluster.urls(), lock, Arc::clone(&progress)));
         }
-        if Release::under_test().has_named_quotas() {
-            named_quotas::define(cluster).await;
-        }
-        if Release::under_test().has_quotas() {
-            quotas::define_event(cluster).await;
-            for tenant in TENANTS {
-                tasks.spawn(run_metered_jobs(
-                    cluster.client(),
-                    tenant,
-                    Arc::clone(&progress),
-                ));
-            }
+        named_quotas::define(cluster).await;
+        quotas::define_event(cluster).await;
+        for tenant in TENANTS {
+            tasks.spawn(run_metered_jobs(
+                cluster.client(),
+                tenant,
+                Arc::clone(&progress),
+            ));
         }
         let mut load = Self {
             recorder,
@@ -105,9 +100,7 @@ impl Load {
         } = &*self.progress;
         let jobs_target = jobs.load(Relaxed) + 2 * LIMITS.starts_per_window;
         let execs_target = execs.load(Relaxed) + EXEC_LOOPS + 1;
-        let has_quotas = Release::under_test().has_quotas();
-        let metered_target =
-            has_quotas.then(|| metered_jobs.load(Relaxed) + TENANTS.len() as u64 + 1);
+        let metered_target = metered_jobs.load(Relaxed) + TENANTS.len() as u64 + 1;
         wait_for(
             "jobs and exec commands complete",
             2 * DEADLINE,
@@ -117,8 +110,8 @@ impl Load {
                 }
                 (jobs.load(Relaxed) >= jobs_target
                     && execs.load(Relaxed) >= execs_target
-                    && metered_target.is_none_or(|target| metered_jobs.load(Relaxed) >= target))
-                .then_some(())
+                    && metered_jobs.load(Relaxed) >= metered_target)
+                    .then_some(())
             },
         )
         .await;
@@ -145,16 +138,11 @@ impl Load {
         );
         assert!(report.holds(), "the history check failed");
         assert!(report.counts.ends >= self.progress.jobs.load(Relaxed));
-        if Release::under_test().has_quotas() {
-            let jobs = self.progress.metered_jobs.load(Relaxed);
-            quotas::assert_charged_for(&cluster.client(), jobs).await;
-            println!("{jobs} jobs with costs were each charged once");
-        }
-        if Release::under_test().has_named_quotas() {
-            let rounds = self.progress.metered_jobs.load(Relaxed);
-            named_quotas::assert_charged_for(cluster, rounds).await;
-            println!("{rounds} permits, takes and charges of a named quota each counted once");
-        }
+        let jobs = self.progress.metered_jobs.load(Relaxed);
+        quotas::assert_charged_for(&cluster.client(), jobs).await;
+        println!("{jobs} jobs with costs were each charged once");
+        named_quotas::assert_charged_for(cluster, jobs).await;
+        println!("{jobs} permits, takes and charges of a named quota each counted once");
     }
 }
 
@@ -175,10 +163,8 @@ async fn run_metered_jobs(client: Client, tenant: &str, progress: Arc<Progress>)
     while !progress.stopping.load(Relaxed) {
         interval.tick().await;
         quotas::run_job(&client, tenant).await;
-        if Release::under_test().has_named_quotas() {
-            // Boxed to keep this task's future small.
-            Box::pin(named_quotas::run_round(&client, tenant)).await;
-        }
+        // Boxed to keep this task's future small.
+        Box::pin(named_quotas::run_round(&client, tenant)).await;
         progress.metered_jobs.fetch_add(1, Relaxed);
     }
 }

@@ -1,4 +1,4 @@
-//! Rolling upgrade from a released binary to the current one. Run it with `scripts/upgrade-test`.
+//! Rolling upgrade from the previous release to the current one. Run it with `scripts/upgrade-test`.
 
 #![expect(clippy::expect_used, reason = "a test fails by panicking")]
 
@@ -6,7 +6,6 @@ mod load;
 mod named_quotas;
 mod nodes;
 mod quotas;
-mod release;
 mod requests;
 mod retries;
 mod snapshots;
@@ -20,17 +19,16 @@ use serde_json::json;
 
 use load::Load;
 use nodes::NODES;
-use release::Release;
 use version::Version::{Current, Released};
+
+/// The format of the previous release.
+const FORMAT: u32 = 7;
 
 #[tokio::main]
 async fn main() {
-    let Release {
-        version, format, ..
-    } = Release::under_test();
-    println!("step: start three nodes, workers and exec of release {version}");
+    println!("step: start three nodes, workers and exec of the previous release");
     let mut cluster = nodes::start_released(&[]).await;
-    nodes::wait_for_format(&cluster, *format).await;
+    nodes::wait_for_format(&cluster, FORMAT).await;
     let settings = Settings {
         params_bytes_max: PARAMS_BYTES_MAX as u64,
         ..Settings::default()
@@ -43,11 +41,7 @@ async fn main() {
     upgrade_nodes(&mut cluster, &mut load).await;
     roll_back_one_node(&mut cluster, &mut load).await;
     let newest = nodes::newest_format(&cluster, 3).await;
-    if newest == *format {
-        roll_back_after_finishing(&mut cluster, &mut load).await;
-    } else {
-        raise_format(&mut cluster, &mut load, newest).await;
-    }
+    raise_format(&mut cluster, &mut load, newest).await;
 
     println!("step: check the history and the final digests");
     load.finish(&cluster).await;
@@ -55,23 +49,19 @@ async fn main() {
 
     println!("step: upgrade a second cluster without --hold-format");
     upgrade_automatically(newest).await;
-    println!("upgrade test from {version} passed");
+    println!("upgrade test passed");
 }
 
 /// Both peers of a node that catches up run the same version, so an unplanned election cannot
 /// change the direction of the snapshot transfer.
 async fn upgrade_nodes(cluster: &mut Cluster, load: &mut Load) {
-    let release = Release::under_test();
     println!("step: upgrade node 3, which catches up from a released snapshot");
     nodes::stop_and_compare_digests(cluster, 3).await;
     snapshots::catch_up(cluster, 3, Current).await;
     requests::check_leader(cluster, load, 1).await;
     let upgrade = Current.run(&cluster.urls(), &["cluster", "upgrade"]).await;
-    if !release.has_upgrade_route() {
-        upgrade.expect_err("the leader has no upgrade route");
-    }
-    // A released leader raises the format no higher than its own.
-    nodes::wait_for_format(cluster, release.format).await;
+    upgrade.expect_err("two nodes still run the previous release");
+    nodes::wait_for_format(cluster, FORMAT).await;
     requests::check_leader(cluster, load, 3).await;
     assert_upgrade_blocked(cluster, 3, &[1, 2]).await;
 
@@ -91,39 +81,24 @@ async fn upgrade_nodes(cluster: &mut Cluster, load: &mut Load) {
     for leader in [1, 3] {
         requests::check_leader(cluster, load, leader).await;
     }
-    nodes::wait_for_format(cluster, release.format).await;
+    nodes::wait_for_format(cluster, FORMAT).await;
 }
 
 /// The current binary wrote both the snapshot and the log of node 3.
 async fn roll_back_one_node(cluster: &mut Cluster, load: &mut Load) {
-    let release = Release::under_test();
     println!("step: roll node 3 back, then upgrade it again");
     nodes::stop_and_compare_digests(cluster, 3).await;
     assert_upgrade_blocked(cluster, 2, &[3]).await;
-    nodes::start(cluster, 3, Released, release.rollback_flags).await;
+    nodes::start(cluster, 3, Released, &["--hold-format"]).await;
     assert_upgrade_blocked(cluster, 2, &[3]).await;
     requests::check_leader(cluster, load, 3).await;
     nodes::stop_and_compare_digests(cluster, 3).await;
     nodes::start(cluster, 3, Current, &[]).await;
-    nodes::wait_for_format(cluster, release.format).await;
-}
-
-/// Without a newer format, `cluster upgrade` changes nothing, so the release can still read all that
-/// the current binary writes.
-async fn roll_back_after_finishing(cluster: &mut Cluster, load: &mut Load) {
-    println!("step: finish the upgrade, which has no format to raise");
-    let upgrade = Current.run(&cluster.urls(), &["cluster", "upgrade"]).await;
-    upgrade.expect("the cluster already has the newest format");
-    requests::check_leader(cluster, load, 2).await;
-    assert_audit_has_values(cluster, 3).await;
-    roll_back_one_node(cluster, load).await;
-    requests::check_leader(cluster, load, 3).await;
+    nodes::wait_for_format(cluster, FORMAT).await;
 }
 
 async fn raise_format(cluster: &mut Cluster, load: &mut Load, newest: u32) {
-    let release = Release::under_test();
-    let [log_error, snapshot_error] = [release.newer_log_error, release.newer_snapshot_error]
-        .map(|error| error.replace("FORMAT", &newest.to_string()));
+    let error = format!("has format {newest}");
     println!("step: raise the format");
     let before_rise = nodes::applied(cluster, 3).await;
     let upgrade = Current.run(&cluster.urls(), &["cluster", "upgrade"]).await;
@@ -135,7 +110,7 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load, newest: u32) {
     println!("step: the released binary refuses a log in the current format");
     // A graceful stop would leave a snapshot in the current format.
     cluster.kill(3).await;
-    let snapshot = nodes::assert_rollback_refused(cluster, 3, &log_error).await;
+    let snapshot = nodes::assert_rollback_refused(cluster, 3, &error).await;
     assert!(
         snapshot <= before_rise,
         "the snapshot must be in the old format"
@@ -145,7 +120,7 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load, newest: u32) {
     println!("step: the released binary refuses a snapshot in the current format");
     snapshots::compact_logs(cluster, &[3]).await;
     nodes::stop(cluster, 3).await;
-    let snapshot = nodes::assert_rollback_refused(cluster, 3, &snapshot_error).await;
+    let snapshot = nodes::assert_rollback_refused(cluster, 3, &error).await;
     assert!(
         snapshot >= after_rise,
         "the snapshot must be in the current format"
@@ -157,11 +132,11 @@ async fn raise_format(cluster: &mut Cluster, load: &mut Load, newest: u32) {
 async fn upgrade_automatically(newest: u32) {
     let keys = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = nodes::start_released(&retries::key_flags(keys.path())).await;
-    nodes::wait_for_format(&cluster, Release::under_test().format).await;
+    nodes::wait_for_format(&cluster, FORMAT).await;
     retries::fail_job(&cluster).await;
     let launch = retries::KeyedLaunch::send(&cluster).await;
     for id in NODES {
-        nodes::wait_for_format(&cluster, Release::under_test().format).await;
+        nodes::wait_for_format(&cluster, FORMAT).await;
         nodes::stop_and_compare_digests(&mut cluster, id).await;
         nodes::start(&mut cluster, id, Current, &[]).await;
         launch.repeat(&cluster).await;
@@ -172,31 +147,14 @@ async fn upgrade_automatically(newest: u32) {
     cluster.assert_same_state().await;
 }
 
-/// `leader` runs the current binary. If that has no newer format, there is nothing to block.
+/// `leader` runs the current binary.
 async fn assert_upgrade_blocked(cluster: &Cluster, leader: u64, blockers: &[u64]) {
-    let release = Release::under_test();
-    let (upgrade, values) = nodes::with_leader(cluster, leader, async || {
-        let urls = [cluster.node(leader).url()];
-        let upgrade = Current.run(&urls, &["cluster", "upgrade"]).await;
-        (upgrade, Current.run(&urls, &["audit", "--values"]).await)
-    })
-    .await;
-    let mut blocked = Vec::new();
-    if nodes::newest_format(cluster, leader).await == release.format {
-        upgrade.expect("the cluster already has the newest format");
-    } else {
-        blocked.push(upgrade);
-    }
-    if release.has_audit_values() {
-        values.expect("the release's format has audit values");
-    } else {
-        blocked.push(values);
-    }
-    for result in blocked {
-        let error = result.expect_err("the cluster must stay on the release's format");
-        for id in blockers {
-            assert!(error.contains(&format!("node {id}")), "{error}");
-        }
+    let urls = [cluster.node(leader).url()];
+    let upgrade = async || Current.run(&urls, &["cluster", "upgrade"]).await;
+    let result = nodes::with_leader(cluster, leader, upgrade).await;
+    let error = result.expect_err("the cluster must stay on the release's format");
+    for id in blockers {
+        assert!(error.contains(&format!("node {id}")), "{error}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The part of the load that needs format 3: permits, takes and charges of a named quota. Each must
+//! Part of the load: permits, takes and charges of a named quota. Each must
 //! count exactly once, for the quota and for its tenant, whichever version and format commits it.
 
 use fermata_client::Client;
@@ -38,6 +38,8 @@ pub(crate) async fn define(cluster: &Cluster) {
 /// Settles a permit below its estimate, then sends a take and a charge.
 pub(crate) async fn run_round(client: &Client, tenant: &str) {
     let launch = client.submit(EVENT).tenant(tenant);
+    // A leader of the previous release does not know `confirm_immediate`, the default.
+    let launch = launch.confirm(true);
     let permit = launch.cost(UNIT, ESTIMATED_COST).permit().acquire().await;
     let permit = permit.expect("the permit is granted");
     let job = permit.finish(0).cost(UNIT, ACTUAL_COST).send().await;

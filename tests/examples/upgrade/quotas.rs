@@ -1,4 +1,4 @@
-//! The part of the load that needs format 2: permits with costs and tenants, which are settled at
+//! Part of the load: permits with costs and tenants, which are settled at
 //! completion. Each must be charged exactly once, whichever version and format commits it.
 
 use fermata_client::Client;
@@ -25,6 +25,8 @@ pub(crate) async fn define_event(cluster: &Cluster) {
 /// Acquires a permit and completes it below its estimate.
 pub(crate) async fn run_job(client: &Client, tenant: &str) {
     let launch = client.submit(EVENT).tenant(tenant);
+    // A leader of the previous release does not know `confirm_immediate`, the default.
+    let launch = launch.confirm(true);
     let permit = launch.cost(WINDOW, ESTIMATED_COST).permit().acquire().await;
     let permit = permit.expect("the permit is granted");
     let job = permit.finish(0).cost(WINDOW, ACTUAL_COST).send().await;

@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use crate::load::{self, Load};
 use crate::nodes::{self, NODES};
-use crate::release::Release;
 use crate::version::Version::{self, Current, Released};
 
 /// Format 1 hashes the escaped note into the digest, so both versions must escape it alike:
@@ -39,14 +38,6 @@ pub(crate) async fn check_leader(cluster: &Cluster, load: &mut Load, leader: u64
                 )
                 .await,
             );
-        }
-        // Released nodes do not label a record with its quota and tenant.
-        let records = pages
-            .iter_mut()
-            .filter_map(|page| page["items"].as_array_mut())
-            .flatten();
-        for record in records.filter_map(|record| record.as_object_mut()) {
-            record.retain(|field, _| field != "quota" && field != "tenant");
         }
         pages.iter().all(|page| *page == pages[0]).then_some(())
     })
@@ -101,13 +92,9 @@ async fn edit_through(cluster: &Cluster, id: u64) {
         {"type": "time", "duration": 60},
         {"type": "retry", "amount": 2, "duration": 5},
     ]);
-    let mut event = json!({"title": NOTE, "targets": ["offline"], "limits": limits});
-    let mut sizes = json!({"amount": 0, "note": note});
-    if Release::under_test().has_quotas() {
-        // Formats 2 and 3 encode these in different commands.
-        event["inherit_rates"] = json!(false);
-        sizes["count"] = json!(10_000_000_000_u64);
-    }
+    let event =
+        json!({"title": NOTE, "targets": ["offline"], "limits": limits, "inherit_rates": false});
+    let sizes = json!({"amount": 0, "note": note, "count": 10_000_000_000_u64});
     for (path, body) in [
         ("/v1/settings", settings),
         ("/v1/categories/edited", json!({"title": "plain"})),

@@ -11,18 +11,14 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::nodes::NODES;
-use crate::release::Release;
 use crate::requests;
 use crate::version::Version::{Current, Released};
 
 const FAILED_JOB: &str = "failed-before-upgrade";
 const EVENT: &str = "orders";
 
-/// The flags of a node that checks keys if the release has them, but requires none.
+/// The flags of a node that checks keys, but requires none.
 pub(crate) fn key_flags(directory: &Path) -> Vec<String> {
-    if !Release::under_test().has_api_keys() {
-        return Vec::new();
-    }
     let file = Security::create(directory).key_file().display().to_string();
     let flags = ["--auth", "optional", "--bootstrap-key-file", &file];
     flags.map(str::to_owned).to_vec()
@@ -59,30 +55,27 @@ pub(crate) async fn rerun_failed_job(cluster: &Cluster) {
 /// A launch with an `Idempotency-Key`. It has an API key if the release has keys, because format 3
 /// derives the job's id from the key's owner too.
 pub(crate) struct KeyedLaunch {
-    authorization: Option<String>,
+    authorization: String,
     job: Value,
 }
 
 impl KeyedLaunch {
     pub(crate) async fn send(cluster: &Cluster) -> Self {
         cluster.define_event(EVENT, json!({})).await;
-        let mut authorization = None;
-        if Release::under_test().has_api_keys() {
-            let admin = Client::builder(cluster.urls()).api_key(BOOTSTRAP_KEY);
-            let request = serde_json::from_value(json!({"id": "shop", "role": "submitter"}));
-            let admin = admin.build().expect("valid URLs and key");
-            let created = admin.create_key(request.expect("a key request")).await;
-            let secret = created.expect("a new key").secret;
-            authorization = Some(format!("Bearer {}", secret.expose()));
-        }
-        let job = launch(cluster, 1, authorization.as_deref()).await;
+        let admin = Client::builder(cluster.urls()).api_key(BOOTSTRAP_KEY);
+        let request = serde_json::from_value(json!({"id": "shop", "role": "submitter"}));
+        let admin = admin.build().expect("valid URLs and key");
+        let created = admin.create_key(request.expect("a key request")).await;
+        let secret = created.expect("a new key").secret;
+        let authorization = format!("Bearer {}", secret.expose());
+        let job = launch(cluster, 1, &authorization).await;
         Self { authorization, job }
     }
 
     /// Repeats it through every node.
     pub(crate) async fn repeat(&self, cluster: &Cluster) {
         for id in NODES {
-            let job = launch(cluster, id, self.authorization.as_deref()).await;
+            let job = launch(cluster, id, &self.authorization).await;
             assert_eq!(job, self.job, "node {id} launched another job");
         }
         let path = format!("/v1/jobs?event={EVENT}");
@@ -92,15 +85,13 @@ impl KeyedLaunch {
 }
 
 /// Returns the job's id. The job is delayed, so it needs no worker.
-async fn launch(cluster: &Cluster, id: u64, authorization: Option<&str>) -> Value {
+async fn launch(cluster: &Cluster, id: u64, authorization: &str) -> Value {
     let url = cluster.url(id, "/v1/jobs");
     let body = json!({"event": EVENT, "delay_s": 3_600});
     let mut response = wait_for("the launch has an outcome", DEADLINE, async || {
         let request = cluster.http().request(Method::POST, &url).json(&body);
         let mut request = request.header("idempotency-key", "order-1001");
-        if let Some(value) = authorization {
-            request = request.header("authorization", value);
-        }
+        request = request.header("authorization", authorization);
         let response = request.send().await;
         (!response.status.is_server_error()).then_some(response)
     })

@@ -1,4 +1,4 @@
-//! Forces snapshots and snapshot transfers. Release 0.1.0 takes a snapshot only after 64 MiB of
+//! Forces snapshots and snapshot transfers. A running node takes a snapshot only after 64 MiB of
 //! log, so the test has to write that much.
 
 use std::path::{Path, PathBuf};

@@ -223,7 +223,7 @@ async fn f09_only_dead_workers_lose_leases_across_transfers() {
     let poller = tokio::spawn(poller);
     // Going offline takes a third of the lease.
     wait_for("the dead worker is offline", DEADLINE, async || {
-        let server = client.server("dead").await.ok()?;
+        let server = client.get_server("dead").await.ok()?;
         (!server.online).then_some(())
     })
     .await;

@@ -213,7 +213,7 @@ async fn idle_cluster_writes_nothing() {
     let worker = WorkerOptions::sleeping("idler", cluster.urls());
     let _worker = Worker::start(worker, cluster.directory());
     wait_for("the worker is online", DEADLINE, async || {
-        let server = client.server("idler").await.ok()?;
+        let server = client.get_server("idler").await.ok()?;
         server.online.then_some(())
     })
     .await;

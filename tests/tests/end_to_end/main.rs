@@ -21,6 +21,7 @@ mod nfs;
 mod paused_nodes;
 mod peer_partitions;
 mod quotas;
+mod recorded_clusters;
 mod secrets;
 mod secure_clients;
 mod secure_start_actions;

@@ -31,7 +31,7 @@ async fn forwarded_poll_ends_when_paused_leader_is_replaced() {
     let is_held = wait_for("the leader holds the poll", DEADLINE, async || {
         let metrics = http.get(&cluster.url(leader, "/metrics")).await;
         let text = String::from_utf8_lossy(&metrics.body).into_owned();
-        text.contains("\nfermata_edge_held 1\n").then_some(())
+        text.contains("\nfermata_http_long_polls 1\n").then_some(())
     });
     tokio::select! {
         response = &mut held => panic!("the poll returned early: {}", response.json),

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, binary, wait_for};
+use fermata_e2e::{Cluster, DEADLINE, binary, wait_for};
 use fermata_tls::{Authority, Identity};
 use serde_json::json;
 use tokio::io::AsyncReadExt;
@@ -80,17 +80,4 @@ async fn start_actions_verify_the_receiver_and_obey_the_host_list() {
         .await;
     assert_eq!(saved.status, 400);
     assert_eq!(saved.json["field"], "on_start.url");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn https_start_actions_need_format_2() {
-    let cluster = Cluster::start_with(ClusterOptions {
-        nodes: 1,
-        flags: vec!["--hold-format".to_owned()],
-        ..ClusterOptions::default()
-    })
-    .await;
-    let event = json!({"on_start": {"url": "https://hooks.test/"}});
-    let saved = cluster.api(1).put("/v1/events/e", &event).await;
-    assert_eq!(saved.code(), "membership_conflict");
 }

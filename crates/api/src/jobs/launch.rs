@@ -226,7 +226,7 @@ impl<'a> LaunchBody<'a> {
 
 /// Builds an item from the text and the parse result of each job. Returns `None` if the body is not
 /// a batch.
-pub(crate) fn decode_batch<'a, T: Deserialize<'a>, I>(
+fn decode_batch<'a, T: Deserialize<'a>, I>(
     body: &'a [u8],
     item: impl Fn(&'a str, Result<T, ProblemDetails>) -> I,
 ) -> Result<Option<Vec<I>>, ProblemDetails> {

@@ -15,15 +15,12 @@ use crate::quotas::Throttled;
 use crate::vendor::{VendorReading, VendorRefusal};
 use crate::{bounds, integer, object};
 
-pub(crate) use launch::decode_batch;
 pub use launch::{
     Batch, BatchResponse, BatchResult, Launch, LaunchBody, LaunchQuery, MinimalBatchResponse,
     MinimalBatchResult, MinimalJob, ParsedLaunch,
 };
 pub use search::JobSearch;
 
-pub use crate::compat::jobs::*;
-pub use crate::compat::launch::*;
 pub use crate::job_view::{
     AbortReason, Executor, Job, JobResult, JobState, LogPlace, MetaLine, Wait, WorkflowNode,
 };

@@ -2,8 +2,5 @@
 
 #![expect(clippy::expect_used, reason = "a failed expectation fails the test")]
 
-mod extended;
-mod released_clients;
-mod released_types;
 mod requests;
 mod responses;

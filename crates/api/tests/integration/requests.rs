@@ -7,7 +7,7 @@ use fermata_api::jobs::{Batch, CompletionReport, Launch, LaunchBody, Priority, S
 use fermata_api::limits::{JobLimit, Limit, QueueLimit, RateLimit, RetryLimit, TimeLimit};
 use fermata_api::pools::Override;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_api::servers::{ServerBody, WorkerPoll};
+use fermata_api::servers::{ServerDefinition, WorkerPoll};
 use fermata_api::settings::Settings;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -44,7 +44,7 @@ fn invalid_bodies_name_the_field() {
             "event" => error_of::<EventDefinition>(body),
             "started" => error_of::<StartedRequest>(body),
             "completed" => error_of::<CompletionReport>(body),
-            "server" => error_of::<ServerBody>(body),
+            "server" => error_of::<ServerDefinition>(body),
             "poll" => error_of::<WorkerPoll>(body),
             "override" => error_of::<Override>(body),
             "settings" => error_of::<Settings>(body),
@@ -112,7 +112,7 @@ fn valid_bodies_round_trip() {
     round_trip::<EventDefinition>(&documents["event"]);
     round_trip::<Launch>(&documents["launch"]);
     round_trip::<Batch>(&documents["batch"]);
-    round_trip::<ServerBody>(&documents["server"]);
+    round_trip::<ServerDefinition>(&documents["server"]);
     round_trip::<WorkerPoll>(&documents["poll"]);
     round_trip::<CompletionReport>(&documents["completed"]);
     round_trip::<Override>(&documents["override"]);

@@ -15,7 +15,7 @@ use fermata_api::problem::{DETAIL_BYTES_MAX, ErrorCode, ProblemDetails};
 use fermata_api::query::Page;
 use fermata_api::quotas::{BackoffView, TakeView, TenantView};
 use fermata_api::routes;
-use fermata_api::servers::{PollResponse, Server, ServerView};
+use fermata_api::servers::{PollResponse, Server};
 use fermata_api::settings::MemoryView;
 use fermata_api::stats::StatsView;
 use fermata_api::time::Timestamp;
@@ -42,7 +42,7 @@ fn responses_round_trip() {
     round_trip::<MinimalBatchResponse>(&documents["minimal_batch"]);
     round_trip::<Page<Job>>(&documents["jobs"]);
     round_trip::<PollResponse>(&documents["poll"]);
-    round_trip::<ServerView>(&documents["server"]);
+    round_trip::<Server>(&documents["server"]);
     round_trip::<Pool>(&documents["pool"]);
     round_trip::<Window>(&documents["window"]);
     round_trip::<Explanation>(&documents["why"]);
@@ -102,7 +102,7 @@ fn tenant_csv_has_each_range_and_the_gaps() {
 fn unknown_response_fields_are_ignored() {
     let server = json!({"id": "s", "groups": [], "enabled": true, "revision": 1, "online": true, "draining": false, "starting": 0,
         "active": 0, "weight": 0, "added_in_a_later_version": 1});
-    assert!(serde_json::from_value::<ServerView>(server).is_ok());
+    assert!(serde_json::from_value::<Server>(server).is_ok());
 }
 
 #[test]

@@ -26,5 +26,5 @@ pub use history::{
     Backoff, Clear, Completion, Disposition, History, Job, JobEnd, Quota, Span, Start, Style, Take,
     Throttle,
 };
-pub use invariants::{check, check_with_backfilling, check_with_upgrades};
+pub use invariants::check;
 pub use report::{Counts, Invariant, Report, Violation};

@@ -4,7 +4,6 @@ use std::fmt;
 
 /// An invariant. Each has a file in `quota/invariants` or `quota/named`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Invariant {
     /// No window admits more units than its rate.
     Cost,
@@ -39,7 +38,6 @@ pub struct Violation {
 
 /// How much was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Counts {
     /// Observed starts.
     pub starts: u64,
@@ -69,7 +67,6 @@ pub struct Counts {
 
 /// The result of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Report {
     /// How much was checked.
     pub counts: Counts,

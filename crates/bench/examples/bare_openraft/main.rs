@@ -21,7 +21,7 @@ mod peer;
 use crate::counter::Counter;
 use crate::log::Log;
 use crate::peer::{Network, answer_peer};
-use fermata_replica::Timing;
+use fermata_replica::Timers;
 use openraft::BasicNode;
 use openraft::async_runtime::WatchReceiver;
 use openraft::error::{ClientWriteError, RaftError};
@@ -130,7 +130,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (peer_listener, client_listener) = (bind(peer).await?, bind(client).await?);
 
     let log = Log::open(Path::new(folder)).map_err(because("the log cannot be opened"))?;
-    let config = Arc::new(Timing::Fast.raft_config(0));
+    let config = Arc::new(openraft::Config {
+        // The replica has its own probe, and openraft alone needs this one.
+        quorum_loss_probe_interval: Some(1_000),
+        ..Timers::FAST.raft_config(0)
+    });
     let raft = Raft::new(node, config, Network { own: node }, log, Counter::default()).await?;
     if node == 1 && !raft.is_initialized().await? {
         let members = peers.split(',').map(BasicNode::new);

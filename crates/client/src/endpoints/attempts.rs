@@ -98,14 +98,13 @@ impl CompleteBuilder {
         self
     }
 
-    /// Ends the job with this attempt, even if it has retries left or was throttled (S188). Needs
-    /// format 6.
+    /// Ends the job with this attempt, even if it has retries left or was throttled (S188).
     pub fn without_retry(mut self) -> Self {
         self.completion.retry = Some(false);
         self
     }
 
-    /// Adds a limit from the vendor's response, for a quota with `follow_vendor`. Needs format 4.
+    /// Adds a limit from the vendor's response, for a quota with `follow_vendor`.
     pub fn vendor(mut self, reading: VendorReading) -> Self {
         self.completion.vendor.push(reading);
         self

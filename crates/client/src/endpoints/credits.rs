@@ -6,7 +6,6 @@ use fermata_api::routes;
 
 use super::quota_use::keyed;
 use crate::error::ClientError;
-use crate::formats::LEDGER;
 use crate::transport::Client;
 
 /// A credit, from [`Client::credit_quota`].
@@ -31,7 +30,7 @@ pub struct CreditBuilder {
     key: Option<String>,
 }
 
-/// Credits. Below format 5, these requests fail with `membership_conflict`.
+/// Credits.
 impl Client {
     /// Prepares to add to budgets of a quota until their current periods end.
     pub fn credit_quota(&self, name: impl Into<String>) -> CreditBuilder {
@@ -53,8 +52,7 @@ impl Client {
         request: &ClearCreditsRequest,
     ) -> Result<CreditView, ClientError> {
         let target = routes::path(routes::QUOTA_CREDITS_CLEAR, name);
-        let response = self.post(target, request).await;
-        self.explain_old_nodes(LEDGER, response).await
+        self.post(target, request).await
     }
 }
 
@@ -91,7 +89,6 @@ impl CreditBuilder {
     /// another request.
     pub async fn send(self) -> Result<CreditView, ClientError> {
         let call = keyed(routes::QUOTA_CREDITS, &self.quota, &self.request, self.key)?;
-        let response = self.client.send(&call).await?.value();
-        self.client.explain_old_nodes(LEDGER, response).await
+        self.client.send(&call).await?.value()
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use fermata_api::events::{Category, EventDefinition, EventResults, EventsQuery};
-use fermata_api::problem::ErrorCode;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
@@ -11,7 +10,6 @@ use http::Method;
 use serde_json::value::RawValue;
 
 use crate::error::ClientError;
-use crate::formats::{EVENT_CONTROLS, SAFE_DEFAULTS};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
@@ -58,11 +56,10 @@ impl Client {
     /// starts (S218). Needs the admin role.
     ///
     /// # Errors
-    /// Codes include `event_missing`, and `membership_conflict` before format 8.
+    /// Codes include `event_missing`, and `membership_conflict` until the cluster's upgrade is complete.
     pub async fn release_event(&self, id: &str) -> Result<(), ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::EVENT_RELEASE, id));
-        let response = self.send(&call).await?.accepted();
-        self.explain_old_nodes(SAFE_DEFAULTS, response).await
+        self.send(&call).await?.accepted()
     }
 
     /// Returns an event.
@@ -84,21 +81,14 @@ impl Client {
         self.page(routes::EVENTS, query).await
     }
 
-    /// Like [`Client::get_event`], with its running jobs, pause and last results. An older leader
-    /// reports none of these.
+    /// Like [`Client::get_event`], with its running jobs, pause and last results.
     ///
     /// # Errors
     /// Codes include `event_missing`.
     pub async fn get_event_with_status(&self, id: &str) -> Result<EventDefinition, ClientError> {
-        // Older nodes reject the parameters that they do not know.
-        for query in ["status=true&condition=true", "status=true"] {
-            let target = format!("{}?{query}", routes::path(routes::EVENT, id));
-            match self.get(target).await {
-                Err(error) if error.code() == Some(ErrorCode::UnknownField) => {}
-                response => return response,
-            }
-        }
-        self.get_event(id).await
+        let route = routes::path(routes::EVENT, id);
+        self.get(format!("{route}?status=true&condition=true"))
+            .await
     }
 
     /// Like [`Client::list_events`], with the fields of [`Client::get_event_with_status`].
@@ -110,23 +100,16 @@ impl Client {
         query: &PageQuery,
     ) -> Result<Page<EventDefinition>, ClientError> {
         let mut with_status = EventsQuery::from(query.clone());
-        for condition in [Some(true), None] {
-            (with_status.status, with_status.condition) = (Some(true), condition);
-            match self.page(routes::EVENTS, &with_status).await {
-                Err(error) if error.code() == Some(ErrorCode::UnknownField) => {}
-                response => return response,
-            }
-        }
-        self.list_events(query).await
+        (with_status.status, with_status.condition) = (Some(true), Some(true));
+        self.page(routes::EVENTS, &with_status).await
     }
 
     /// Returns the last 20 results of an event's jobs, and its last success (S185).
     ///
     /// # Errors
-    /// Codes include `event_missing`, and `membership_conflict` before format 6.
+    /// Codes include `event_missing`.
     pub async fn event_results(&self, id: &str) -> Result<EventResults, ClientError> {
-        let response = self.get(routes::path(routes::EVENT_RESULTS, id)).await;
-        self.explain_old_nodes(EVENT_CONTROLS, response).await
+        self.get(routes::path(routes::EVENT_RESULTS, id)).await
     }
 
     /// Deletes the event.
@@ -197,7 +180,7 @@ impl Client {
     /// Returns how long failed jobs are kept.
     ///
     /// # Errors
-    /// Codes include `membership_conflict` before format 3.
+    /// See [`ClientError`].
     pub async fn retention(&self) -> Result<Retention, ClientError> {
         self.get(routes::RETENTION.to_owned()).await
     }
@@ -205,7 +188,7 @@ impl Client {
     /// Sets how long failed jobs are kept. Lowering it may evict some.
     ///
     /// # Errors
-    /// Codes include `invalid_request`, and `membership_conflict` before format 3.
+    /// Codes include `invalid_request`.
     pub async fn put_retention(&self, retention: &Retention) -> Result<Retention, ClientError> {
         self.put(routes::RETENTION.to_owned(), retention).await
     }
@@ -221,7 +204,7 @@ impl Client {
     /// Sets the memory budget. Lowering it may evict finished jobs.
     ///
     /// # Errors
-    /// Codes include `invalid_request`, and `membership_conflict` on format 1.
+    /// Codes include `invalid_request`.
     pub async fn set_memory_budget(&self, bytes: u64) -> Result<MemoryView, ClientError> {
         self.put(routes::MEMORY.to_owned(), &MemoryBudget::new(bytes))
             .await

@@ -52,7 +52,7 @@ impl Client {
     /// `already_retried`.
     ///
     /// # Errors
-    /// Codes include `invalid_request`, and `membership_conflict` before format 3.
+    /// Codes include `invalid_request`.
     pub async fn retry_matching(
         &self,
         request: &RetryRequest,
@@ -72,12 +72,11 @@ impl Client {
     /// Dismisses up to 1,000 matching failures. Repeat with the returned cursor until there is none.
     ///
     /// # Errors
-    /// Codes include `invalid_request`, and `membership_conflict` before format 4.
+    /// Codes include `invalid_request`.
     pub async fn dismiss_failures(
         &self,
         request: &DismissRequest,
     ) -> Result<DismissProgress, ClientError> {
-        let response = self.post(routes::DISMISS.to_owned(), request).await;
-        self.explain_old_nodes(4, response).await
+        self.post(routes::DISMISS.to_owned(), request).await
     }
 }

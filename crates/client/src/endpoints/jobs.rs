@@ -12,7 +12,6 @@ use http::Method;
 
 use super::submit::log_warnings;
 use crate::error::ClientError;
-use crate::formats::EVENT_CONTROLS;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
@@ -66,7 +65,7 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `unknown_job`, `final` if the job has ended, `invalid_request` for a priority
-    /// below the job's own, and `membership_conflict` before format 6.
+    /// below the job's own.
     pub async fn promote_job(
         &self,
         id: &str,
@@ -75,8 +74,7 @@ impl Client {
         let mut options = PromoteOptions::default();
         options.priority = priority;
         let target = routes::path(routes::JOB_PROMOTE, id);
-        let response = self.post(target, &options).await;
-        self.explain_old_nodes(EVENT_CONTROLS, response).await
+        self.post(target, &options).await
     }
 
     /// Cancels a job. Also succeeds if the job was already cancelled, since an earlier response may

@@ -9,11 +9,10 @@ use http::{HeaderValue, Method};
 
 use super::quota_controls::tenant_path;
 use crate::error::ClientError;
-use crate::formats::{LEDGER, NAMED_QUOTAS};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
-/// Named quotas. Below format 3, these requests fail with `membership_conflict`.
+/// Named quotas.
 impl Client {
     /// Creates or replaces a quota and returns it with its new revision. If `revision` is set, it
     /// must match the stored one.
@@ -23,13 +22,7 @@ impl Client {
     pub async fn put_quota(&self, name: &str, quota: &Quota) -> Result<Quota, ClientError> {
         let target = routes::path(routes::QUOTA, name);
         self.check_replace::<Quota>(&target, quota.revision).await?;
-        let response = self.put(target, quota).await;
-        let format = if quota.units.is_empty() {
-            NAMED_QUOTAS
-        } else {
-            LEDGER
-        };
-        self.explain_old_nodes(format, response).await
+        self.put(target, quota).await
     }
 
     /// Returns a quota and its usage.
@@ -37,8 +30,7 @@ impl Client {
     /// # Errors
     /// Codes include `unknown_pool`.
     pub async fn get_quota(&self, name: &str) -> Result<Quota, ClientError> {
-        let response = self.get(routes::path(routes::QUOTA, name)).await;
-        self.explain_old_nodes(NAMED_QUOTAS, response).await
+        self.get(routes::path(routes::QUOTA, name)).await
     }
 
     /// Returns a page of quotas and their usage, by name.
@@ -46,8 +38,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn list_quotas(&self, query: &PageQuery) -> Result<Page<Quota>, ClientError> {
-        let response = self.page(routes::QUOTAS, query).await;
-        self.explain_old_nodes(NAMED_QUOTAS, response).await
+        self.page(routes::QUOTAS, query).await
     }
 
     /// Deletes a quota.
@@ -55,8 +46,7 @@ impl Client {
     /// # Errors
     /// Codes include `unknown_pool`, and `in_use` while events or unfinished jobs use it.
     pub async fn delete_quota(&self, name: &str) -> Result<(), ClientError> {
-        let response = self.delete(routes::path(routes::QUOTA, name)).await;
-        self.explain_old_nodes(NAMED_QUOTAS, response).await
+        self.delete(routes::path(routes::QUOTA, name)).await
     }
 
     /// Deletes a quota if it has this revision.
@@ -68,8 +58,7 @@ impl Client {
             .map_err(|error| ClientError::InvalidRequest(error.to_string()))?;
         let mut call = ApiRequest::new(Method::DELETE, routes::path(routes::QUOTA, name));
         call.header = Some(("if-match", tag));
-        let response = self.send(&call).await?.accepted();
-        self.explain_old_nodes(NAMED_QUOTAS, response).await
+        self.send(&call).await?.accepted()
     }
 
     /// Returns a page of the tenants with queued jobs or takes, the largest backlog first.
@@ -83,11 +72,10 @@ impl Client {
     ) -> Result<Page<TenantUsage>, ClientError> {
         let route = routes::path(routes::QUOTA_TENANTS, name);
         let query = TenantsQuery::new(TenantSort::Backlog, query.clone());
-        self.explain_old_nodes(NAMED_QUOTAS, self.page(&route, &query).await)
-            .await
+        self.page(&route, &query).await
     }
 
-    /// Returns a page of the tenants that have a plan or a billing day, by name. It needs nodes of 0.6.0.
+    /// Returns a page of the tenants that have a plan or a billing day, by name.
     ///
     /// # Errors
     /// Codes include `unknown_pool`.
@@ -111,11 +99,10 @@ impl Client {
         query: &PageQuery,
     ) -> Result<Page<TenantUsage>, ClientError> {
         let route = routes::path(routes::QUOTA_TENANTS, name);
-        let response = self.page(&route, query).await;
-        self.explain_old_nodes(NAMED_QUOTAS, response).await
+        self.page(&route, query).await
     }
 
-    /// Returns a tenant's plan, limits, condition and spending. It charges nothing, and needs nodes of 0.5.0.
+    /// Returns a tenant's plan, limits, condition and spending. It charges nothing.
     ///
     /// # Errors
     /// Codes include `unknown_pool`.
@@ -123,7 +110,7 @@ impl Client {
         self.get(tenant_path(name, tenant)).await
     }
 
-    /// Returns the warnings of [`Client::put_quota`] without storing anything. It needs nodes of 0.5.0.
+    /// Returns the warnings of [`Client::put_quota`] without storing anything.
     ///
     /// # Errors
     /// Those of the `PUT`.

@@ -6,11 +6,10 @@ use fermata_api::routes;
 use http::Method;
 
 use crate::error::ClientError;
-use crate::formats::EVENT_CONTROLS;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
-/// Pauses. Below format 6, these requests fail with `membership_conflict`.
+/// Pauses.
 impl Client {
     /// Stops the starts of a quota, tenant, event, pool or bucket, given by its name or id. Returns
     /// the pause in effect, which may end later. Needs the admin role.
@@ -19,8 +18,7 @@ impl Client {
     /// Codes include `invalid_request` for an ambiguous name, and one of status 404 for an unknown
     /// name.
     pub async fn pause(&self, id: &str, request: &PauseRequest) -> Result<PauseView, ClientError> {
-        let response = self.put(routes::path(routes::PAUSE, id), request).await;
-        self.explain_old_nodes(EVENT_CONTROLS, response).await
+        self.put(routes::path(routes::PAUSE, id), request).await
     }
 
     /// Ends the pause, the backoff and an override of 0 at this name or id. Returns what ended, and
@@ -32,8 +30,7 @@ impl Client {
         let mut target = routes::path(routes::PAUSE, id);
         target.extend(tenant.map(|tenant| format!("?tenant={}", routes::encode(tenant))));
         let call = ApiRequest::new(Method::DELETE, target);
-        let response = self.send(&call).await?.value();
-        self.explain_old_nodes(EVENT_CONTROLS, response).await
+        self.send(&call).await?.value()
     }
 
     /// Returns a page of the pauses in effect, by id.
@@ -41,7 +38,6 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn list_pauses(&self, query: &PageQuery) -> Result<Page<PauseView>, ClientError> {
-        let response = self.page(routes::PAUSES, query).await;
-        self.explain_old_nodes(EVENT_CONTROLS, response).await
+        self.page(routes::PAUSES, query).await
     }
 }

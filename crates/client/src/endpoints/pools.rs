@@ -76,7 +76,7 @@ impl Client {
     /// Like [`Client::reset_windows`], but also tells nodes before 0.8.0 to keep those rates.
     ///
     /// # Errors
-    /// As [`Client::reset_window`]. A cluster before format 6 refuses it.
+    /// As [`Client::reset_window`].
     pub async fn reset_windows_keeping_budgets(&self) -> Result<(), ClientError> {
         let mut query = ResetQuery::default();
         query.keep_budgets = Some(true);

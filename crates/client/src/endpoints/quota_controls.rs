@@ -11,19 +11,17 @@ use fermata_api::routes;
 use http::Method;
 
 use crate::error::ClientError;
-use crate::formats::{LEDGER, LIMIT_OVERRIDES, QUOTA_CONTROLS};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
-/// Operating a quota. Below format 4, these requests fail with `membership_conflict`.
+/// Operating a quota.
 impl Client {
     /// Returns the overrides of a quota and of its tenants.
     ///
     /// # Errors
     /// Codes include `unknown_pool`.
     pub async fn quota_overrides(&self, name: &str) -> Result<QuotaOverrides, ClientError> {
-        let response = self.get(routes::path(routes::QUOTA_OVERRIDES, name)).await;
-        self.explain_old_nodes(QUOTA_CONTROLS, response).await
+        self.get(routes::path(routes::QUOTA_OVERRIDES, name)).await
     }
 
     /// Overrides the named limits, and returns all overrides of that tenant, or the quota's own.
@@ -36,8 +34,7 @@ impl Client {
         request: &QuotaOverrideRequest,
     ) -> Result<QuotaOverrides, ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::QUOTA_OVERRIDES, name));
-        let response = self.send(&call.json(request)?).await?.value();
-        self.explain_old_nodes(QUOTA_CONTROLS, response).await
+        self.send(&call.json(request)?).await?.value()
     }
 
     /// Clears the overrides of a tenant, or else the quota's own.
@@ -54,7 +51,7 @@ impl Client {
     }
 
     /// Clears the overrides of the named limits, and returns the remaining ones of that tenant, or
-    /// the quota's own. Needs format 5.
+    /// the quota's own.
     ///
     /// # Errors
     /// Codes include `invalid_request` and `unknown_pool`.
@@ -64,8 +61,7 @@ impl Client {
         request: &ClearLimitsRequest,
     ) -> Result<QuotaOverrides, ClientError> {
         let target = routes::path(routes::QUOTA_OVERRIDES_CLEAR, name);
-        let response = self.post(target, request).await;
-        self.explain_old_nodes(LIMIT_OVERRIDES, response).await
+        self.post(target, request).await
     }
 
     /// Stops the starts of a tenant, or else of the whole quota, for at least `for_s` seconds.
@@ -80,10 +76,8 @@ impl Client {
     ) -> Result<BackoffView, ClientError> {
         let mut request = QuotaBackoffRequest::default();
         (request.for_s, request.tenant) = (for_s, tenant.map(str::to_owned));
-        let response = self
-            .post(routes::path(routes::QUOTA_BACKOFF, name), &request)
-            .await;
-        self.explain_old_nodes(QUOTA_CONTROLS, response).await
+        self.post(routes::path(routes::QUOTA_BACKOFF, name), &request)
+            .await
     }
 
     /// Ends the backoff of a tenant, or else the quota's own.
@@ -111,19 +105,18 @@ impl Client {
         plan: Option<&str>,
     ) -> Result<(), ClientError> {
         let target = tenant_path(name, tenant);
-        let response = match plan {
+        match plan {
             Some(plan) => {
                 let mut request = PlanAssignment::default();
                 request.plan = plan.to_owned();
                 self.put(target, &request).await.map(|_: TenantUsage| ())
             }
             None => self.delete(target).await,
-        };
-        self.explain_old_nodes(QUOTA_CONTROLS, response).await
+        }
     }
 
     /// Sets a tenant's plan, its billing day or both; a field that is unset keeps its value. The
-    /// response lists the overrides that take precedence over the plan. A billing day needs format 5.
+    /// response lists the overrides that take precedence over the plan.
     ///
     /// # Errors
     /// Codes include `invalid_request` and `unknown_pool`.
@@ -133,13 +126,10 @@ impl Client {
         tenant: &str,
         assignment: &PlanAssignment,
     ) -> Result<TenantUsage, ClientError> {
-        let format = assignment.starts_on.map_or(QUOTA_CONTROLS, |_| LEDGER);
-        let response = self.put(tenant_path(name, tenant), assignment).await;
-        self.explain_old_nodes(format, response).await
+        self.put(tenant_path(name, tenant), assignment).await
     }
 
-    /// Removes a tenant's plan and billing day. Returns the tenant with its warnings, or `None` from
-    /// a leader that runs 0.4.0.
+    /// Removes a tenant's plan and billing day. Returns the tenant with its warnings.
     ///
     /// # Errors
     /// Codes include `unknown_pool`.
@@ -147,24 +137,18 @@ impl Client {
         &self,
         name: &str,
         tenant: &str,
-    ) -> Result<Option<TenantUsage>, ClientError> {
+    ) -> Result<TenantUsage, ClientError> {
         let call = ApiRequest::new(Method::DELETE, tenant_path(name, tenant));
-        let response = self.send(&call.prefer(RETURN_REPRESENTATION)).await;
-        let usage = response.and_then(|response| {
-            response.accepted()?;
-            (!response.body.is_empty())
-                .then(|| response.value())
-                .transpose()
-        });
-        self.explain_old_nodes(QUOTA_CONTROLS, usage).await
+        self.send(&call.prefer(RETURN_REPRESENTATION))
+            .await?
+            .value()
     }
 
     async fn clear(&self, mut target: String, tenant: Option<&str>) -> Result<(), ClientError> {
         if let Some(tenant) = tenant {
             target = format!("{target}?tenant={}", routes::encode(tenant));
         }
-        let response = self.delete(target).await;
-        self.explain_old_nodes(QUOTA_CONTROLS, response).await
+        self.delete(target).await
     }
 
     /// Discards what the selected rates have counted, or predicts the result.
@@ -184,8 +168,7 @@ impl Client {
         } else {
             call.once_only()
         };
-        let response = self.send(&call).await?.value();
-        self.explain_old_nodes(QUOTA_CONTROLS, response).await
+        self.send(&call).await?.value()
     }
 }
 

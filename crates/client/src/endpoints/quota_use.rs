@@ -19,7 +19,6 @@ use tracing::debug;
 use uuid::Uuid;
 
 use crate::error::ClientError;
-use crate::formats::NAMED_QUOTAS;
 use crate::transport::Client;
 use crate::transport::request::{ApiRequest, seconds_rounded_up};
 
@@ -59,7 +58,7 @@ pub struct ChargeBuilder {
 /// The result of [`TakeBuilder::send`].
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "a take may be denied"]
-#[expect(clippy::large_enum_variant, reason = "the variants are released")]
+#[expect(clippy::large_enum_variant, reason = "a grant is the usual result")]
 pub enum TakeOutcome {
     /// All rates were charged, and the caller may proceed.
     Granted(QuotaReceipt),
@@ -97,8 +96,7 @@ impl Client {
     }
 
     async fn use_quota(&self, call: &ApiRequest) -> Result<QuotaReceipt, ClientError> {
-        let response = self.send(call).await?.value();
-        self.explain_old_nodes(NAMED_QUOTAS, response).await
+        self.send(call).await?.value()
     }
 }
 

@@ -1,9 +1,9 @@
-//! Backoffs, takes and tenant queues. All need format 2.
+//! Backoffs, takes and tenant queues.
 
 use std::time::Duration;
 
 use fermata_api::flow::{TenantSort, TenantsQuery};
-use fermata_api::problem::{ErrorCode, Problem, ProblemDetails};
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::quotas::{BackoffRequest, BackoffView, TakeRequest, TakeView, TenantView};
 use fermata_api::routes;
@@ -23,7 +23,7 @@ pub enum Take {
         /// The earliest time to try again. `None` if an override without expiry blocks the bucket.
         retry_after: Option<Duration>,
         /// The cluster's explanation.
-        problem: Box<Problem>,
+        problem: Box<ProblemDetails>,
     },
 }
 
@@ -33,20 +33,18 @@ impl Client {
     /// the backoff in effect, which may end later.
     ///
     /// # Errors
-    /// Codes include `invalid_request`, and `membership_conflict` on format 1.
+    /// Codes include `invalid_request`.
     pub async fn back_off(&self, id: &str, for_s: u64) -> Result<BackoffView, ClientError> {
         let target = routes::path(routes::WINDOW_BACKOFF, id);
-        let response = self.post(target, &BackoffRequest::new(for_s)).await;
-        self.explain_old_nodes(2, response).await
+        self.post(target, &BackoffRequest::new(for_s)).await
     }
 
     /// Ends the backoff of a pool or bucket, if it has one.
     ///
     /// # Errors
-    /// Codes include `membership_conflict` on format 1.
+    /// See [`ClientError`].
     pub async fn clear_backoff(&self, id: &str) -> Result<(), ClientError> {
-        let response = self.delete(routes::path(routes::WINDOW_BACKOFF, id)).await;
-        self.explain_old_nodes(2, response).await
+        self.delete(routes::path(routes::WINDOW_BACKOFF, id)).await
     }
 
     /// Returns a page of active backoffs, by id.
@@ -54,8 +52,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn backoffs(&self, query: &PageQuery) -> Result<Page<BackoffView>, ClientError> {
-        let response = self.page(routes::BACKOFFS, query).await;
-        self.explain_old_nodes(2, response).await
+        self.page(routes::BACKOFFS, query).await
     }
 
     /// Takes units from the bucket `rate:KEY` without launching a job (S72). `key` has no prefix.
@@ -76,15 +73,14 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Codes include `invalid_request`, and `membership_conflict` on format 1. A denial is a
+    /// Codes include `invalid_request`. A denial is a
     /// successful result.
     pub async fn take(&self, key: &str, take: &TakeRequest) -> Result<Take, ClientError> {
         let target = routes::path(routes::RATE_TAKE, key);
-        let response = self.post_combinable(target, take).await;
-        match self.explain_old_nodes(2, response).await {
+        match self.post_combinable(target, take).await {
             Err(error) if error.code() == Some(ErrorCode::RateLimited) => Ok(Take::Denied {
                 retry_after: error.retry_after(),
-                problem: Box::new((*error.into_problem()?).into()),
+                problem: error.into_problem()?,
             }),
             response => response.map(Take::Granted),
         }
@@ -101,8 +97,7 @@ impl Client {
     ) -> Result<Page<TenantView>, ClientError> {
         let route = routes::path(routes::POOL_TENANTS, pool);
         let query = TenantsQuery::new(TenantSort::Backlog, query.clone());
-        self.explain_old_nodes(2, self.page(&route, &query).await)
-            .await
+        self.page(&route, &query).await
     }
 
     /// Returns a page of the tenants with queued jobs in a pool, by name (S69).
@@ -115,8 +110,7 @@ impl Client {
         query: &PageQuery,
     ) -> Result<Page<TenantView>, ClientError> {
         let route = routes::path(routes::POOL_TENANTS, pool);
-        let response = self.page(&route, query).await;
-        self.explain_old_nodes(2, response).await
+        self.page(&route, query).await
     }
 }
 
@@ -132,7 +126,7 @@ impl Take {
     pub fn problem(&self) -> Option<ProblemDetails> {
         match self {
             Self::Granted(_) => None,
-            Self::Denied { problem, .. } => Some(Problem::clone(problem).into()),
+            Self::Denied { problem, .. } => Some(ProblemDetails::clone(problem)),
         }
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fermata_api::bounds::{BACKOFF_S_MAX, COSTS_MAX, COUNT_MAX, LONG_BACKOFF_S_MAX};
+use fermata_api::bounds::{COSTS_MAX, COUNT_MAX, LONG_BACKOFF_S_MAX};
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::{CODE_THROTTLED, Throttled};
@@ -43,7 +43,7 @@ pub struct Report {
     /// Makes the job's windows back off, and requeues the job without using a retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub throttled: Option<Throttled>,
-    /// False ends the job with this attempt: it is neither retried nor requeued. Needs format 6.
+    /// False ends the job with this attempt: it is neither retried nor requeued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<bool>,
 }
@@ -107,29 +107,22 @@ impl Report {
             throttled.retry_after_s = throttled.retry_after_s.clamp(1, LONG_BACKOFF_S_MAX);
             throttled.window.take_if(|window| !is_valid(window));
         }
-        // True is the default, and older nodes reject the field.
+        // True is the default.
         self.retry.take_if(|retries| *retries);
         self
     }
 }
 
 pub(crate) fn has_report(completion: &CompletedAttempt) -> bool {
-    !completion.cost.is_empty()
-        || completion.throttled.is_some()
-        || completion.requeue
-        || completion.retry.is_some()
+    !completion.cost.is_empty() || completion.throttled.is_some()
 }
 
-/// Whether a completion may have been rejected for its report: by a node that predates reports, a
-/// cluster on format 1, or for an unknown window.
+/// Whether a completion may have been rejected for its report, as for an unknown window.
 pub(crate) fn may_reject_report(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::InvalidRequest | ErrorCode::UnknownField | ErrorCode::MembershipConflict
-    )
+    code == ErrorCode::InvalidRequest
 }
 
-/// Reduces a rejected report: first to a throttle of at most a day that names no window, then to
+/// Reduces a rejected report: first to a throttle that names no window, then to
 /// nothing. Returns false if it was empty.
 pub(crate) fn reduce(
     cost: &mut BTreeMap<String, u64>,
@@ -137,16 +130,6 @@ pub(crate) fn reduce(
     code: &mut i32,
 ) -> bool {
     let had_costs = !std::mem::take(cost).is_empty();
-    if let Some(long) = throttled
-        .as_mut()
-        .filter(|it| it.retry_after_s > BACKOFF_S_MAX)
-    {
-        // Release 0.2.0 rejects more than a day.
-        if !had_costs {
-            long.retry_after_s = BACKOFF_S_MAX;
-        }
-        return true;
-    }
     let had_window = throttled.as_mut().and_then(|it| it.window.take()).is_some();
     if had_costs || had_window {
         return true;

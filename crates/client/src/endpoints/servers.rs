@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
-use fermata_api::servers::{
-    LeaveRequest, PollResponse, Server, ServerBody, ServerDefinition, ServerView, WorkerPoll,
-};
+use fermata_api::servers::{LeaveRequest, PollResponse, Server, ServerDefinition, WorkerPoll};
 use fermata_api::trace::PollTraces;
 use http::Method;
 
@@ -20,34 +18,6 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `invalid_request` and `revision_conflict`.
-    pub async fn put_server(
-        &self,
-        id: &str,
-        server: &ServerBody,
-    ) -> Result<ServerView, ClientError> {
-        self.put(routes::path(routes::SERVER, id), server).await
-    }
-
-    /// Returns a server.
-    ///
-    /// # Errors
-    /// Codes include `unknown_server`.
-    pub async fn server(&self, id: &str) -> Result<ServerView, ClientError> {
-        self.get(routes::path(routes::SERVER, id)).await
-    }
-
-    /// Returns a page of servers, by id.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
-    pub async fn servers(&self, query: &PageQuery) -> Result<Page<ServerView>, ClientError> {
-        self.page(routes::SERVERS, query).await
-    }
-
-    /// Like [`Client::put_server`], with the event filter (S184).
-    ///
-    /// # Errors
-    /// Codes include `invalid_request` and `revision_conflict`.
     pub async fn save_server(
         &self,
         id: &str,
@@ -56,7 +26,7 @@ impl Client {
         self.put(routes::path(routes::SERVER, id), server).await
     }
 
-    /// Like [`Client::server`], with the event filter.
+    /// Returns a server.
     ///
     /// # Errors
     /// Codes include `unknown_server`.
@@ -64,7 +34,7 @@ impl Client {
         self.get(routes::path(routes::SERVER, id)).await
     }
 
-    /// Like [`Client::servers`], with the event filters.
+    /// Returns a page of servers, by id.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -123,7 +93,7 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `unknown_server`.
-    pub async fn drain_server(&self, id: &str) -> Result<ServerView, ClientError> {
+    pub async fn drain_server(&self, id: &str) -> Result<Server, ClientError> {
         let nothing = serde_json::Map::new();
         self.post(routes::path(routes::SERVER_DRAIN, id), &nothing)
             .await
@@ -134,11 +104,7 @@ impl Client {
     ///
     /// # Errors
     /// Codes include `unknown_server` and `superseded`.
-    pub async fn leave_server(
-        &self,
-        id: &str,
-        incarnation: u64,
-    ) -> Result<ServerView, ClientError> {
+    pub async fn leave_server(&self, id: &str, incarnation: u64) -> Result<Server, ClientError> {
         let leave = LeaveRequest { incarnation };
         self.post(routes::path(routes::SERVER_LEAVE, id), &leave)
             .await

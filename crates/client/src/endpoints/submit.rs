@@ -153,8 +153,7 @@ impl SubmitBuilder {
         self
     }
 
-    /// Names the innermost permit that encloses this one, whose slots it may borrow (S142). Below
-    /// format 5 the cluster does not count borrowers, so lend a permit to only one at a time there.
+    /// Names the innermost permit that encloses this one, whose slots it may borrow (S142).
     pub fn borrows(mut self, permit: impl Into<String>) -> Self {
         self.launch.borrows = Some(permit.into());
         self
@@ -175,14 +174,14 @@ impl SubmitBuilder {
     }
 
     /// Cancels the waiting jobs with the same [key](Self::dedup_key), event, owner and tenant instead
-    /// of joining one. Running ones continue, but are not retried (S186). Needs format 6.
+    /// of joining one. Running ones continue, but are not retried (S186).
     pub fn replace(mut self, replace: bool) -> Self {
         self.launch.replace = replace;
         self
     }
 
     /// Shortens the [delay](Self::delay) of a [replacement](Self::replace), so that the job is due at most
-    /// this long after the first submission that it succeeds (S190). Rounded up to seconds. Needs format 7.
+    /// this long after the first submission that it succeeds (S190). Rounded up to seconds.
     pub fn delay_max(mut self, delay_max: Duration) -> Self {
         self.launch.delay_max_s = Some(seconds_rounded_up(delay_max));
         self

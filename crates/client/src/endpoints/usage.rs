@@ -6,7 +6,6 @@ use http::Method;
 
 use super::query_string;
 use crate::error::ClientError;
-use crate::formats::{LEDGER, NAMED_QUOTAS};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
@@ -14,7 +13,7 @@ impl Client {
     /// Returns what each quota under this one has spent. The query's `format` is ignored; use [`Spending::to_csv`].
     ///
     /// # Errors
-    /// Codes include `unknown_pool`, and `membership_conflict` below format 5.
+    /// Codes include `unknown_pool`.
     pub async fn quota_spending(
         &self,
         name: &str,
@@ -22,32 +21,27 @@ impl Client {
     ) -> Result<Spending, ClientError> {
         let mut query = query.clone();
         query.format = None;
-        let response = self
-            .get(routes::path(routes::QUOTA_SPENDING, name) + &query_string(&query)?)
-            .await;
-        self.explain_old_nodes(LEDGER, response).await
+        self.get(routes::path(routes::QUOTA_SPENDING, name) + &query_string(&query)?)
+            .await
     }
 
     /// Returns the history of `cap:KEY`, `event:ID` or `rate:KEY`. That of a quota is `cap:NAME`.
     /// The query's `format` is ignored; use [`Client::usage_csv`] or [`UsageHistory::to_csv`].
     ///
     /// # Errors
-    /// Codes include `unknown_pool`, and `membership_conflict` below format 3, or with `month` below
-    /// format 5.
+    /// Codes include `unknown_pool`.
     pub async fn usage(&self, pool: &str, query: &UsageQuery) -> Result<UsageHistory, ClientError> {
-        let response = self.get(target(pool, *query, None)?).await;
-        self.explain_old_nodes(format_for(query), response).await
+        self.get(target(pool, *query, None)?).await
     }
 
     /// Like [`Client::usage`], as the node's CSV. By tenant and without a `limit`, it lists every
-    /// tenant; releases before 0.5.0 list 100.
+    /// tenant.
     ///
     /// # Errors
     /// As [`Client::usage`].
     pub async fn usage_csv(&self, pool: &str, query: &UsageQuery) -> Result<String, ClientError> {
         let call = ApiRequest::new(Method::GET, target(pool, *query, Some(UsageFormat::Csv))?);
-        let response = self.send(&call).await?.text();
-        self.explain_old_nodes(format_for(query), response).await
+        self.send(&call).await?.text()
     }
 }
 
@@ -58,9 +52,4 @@ fn target(
 ) -> Result<String, ClientError> {
     query.format = format;
     Ok(routes::path(routes::USAGE, pool) + &query_string(&query)?)
-}
-
-/// The cluster format that the query needs.
-fn format_for(query: &UsageQuery) -> u32 {
-    query.month.map_or(NAMED_QUOTAS, |_| LEDGER)
 }

@@ -103,15 +103,10 @@ pub(super) async fn send(
             code,
             cost,
             throttled,
-            retry,
             ..
         } = &mut completed;
-        // A cluster that knows `retry` has rejected something else.
         let is_reduced = may_reject_report(problem.code)
-            && (retry.take_if(|_| !client.knows_no_retry()).is_some()
-                || drop_unused_windows(job, cost, throttled)
-                || reduce(cost, throttled, code)
-                || retry.take().is_some());
+            && (drop_unused_windows(job, cost, throttled) || reduce(cost, throttled, code));
         if !is_reduced {
             return Err(problem.into());
         }

@@ -1,6 +1,5 @@
 //! Renews an acquired permit, tells its holder when to stop, and releases it.
 
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use fermata_api::jobs::{AbortReason, CompletionReport, Job, JobState};
@@ -36,7 +35,6 @@ impl HeldPermit {
         let permit = Permit {
             client: self.client.clone(),
             job: self.job.clone(),
-            released_job: OnceLock::new(),
             options: self.options,
             lease: self.lease,
             status: self.renewal.status(),

@@ -63,10 +63,9 @@ mod pending;
 mod renewal;
 mod task;
 
-use std::sync::OnceLock;
 use std::time::Duration;
 
-use fermata_api::jobs::{CompletionReport, Job, JobView};
+use fermata_api::jobs::{CompletionReport, Job};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -76,8 +75,6 @@ use crate::permit::completion::completion;
 use crate::permit::renewal::LeaseStatus;
 use crate::transport::Client;
 
-#[expect(deprecated, reason = "the released paths")]
-pub use crate::compat::{PermitError, PermitOutcome};
 pub use acquire::{PermitBuilder, PermitOptions};
 pub use error::AcquireError;
 pub use finish::{FinishBuilder, Finished, RequeuedPermit};
@@ -110,8 +107,6 @@ pub enum PermitStop {
 pub struct Permit {
     client: Client,
     job: Job,
-    /// A copy that the deprecated `Permit::job` creates on first use, in order to lend it.
-    pub(crate) released_job: OnceLock<Box<JobView>>,
     /// Kept for the wait after a throttle.
     options: PermitOptions,
     lease: Duration,

@@ -88,9 +88,7 @@ impl PermitTask {
         }
         launch.executor = Some(Executor::Caller);
         launch.lease_s = Some(lease_s);
-        launch.confirm_immediate = launch.confirm.is_none() && client.may_support_confirm();
-        // Older nodes reject even a false value.
-        launch.confirm.take_if(|confirm| !*confirm);
+        launch.confirm_immediate = launch.confirm.is_none();
         Self {
             client,
             has_own_id: launch.id.is_some(),
@@ -256,21 +254,11 @@ impl PermitTask {
 
     /// Removes `confirm_immediate` if it may have caused the rejection, which did not use up the id.
     fn drops_confirm(&mut self, error: &ClientError) -> bool {
-        let is_unsupported = matches!(
-            error.code(),
-            Some(ErrorCode::UnknownField | ErrorCode::MembershipConflict)
-        );
         // The event has a start action.
         let is_invalid = error
             .problem()
             .is_some_and(|it| it.field.as_deref() == Some("confirm"));
-        if !self.launch.confirm_immediate || !(is_unsupported || is_invalid) {
-            return false;
-        }
-        if is_unsupported {
-            self.client.record_unsupported_confirm();
-        }
-        std::mem::take(&mut self.launch.confirm_immediate)
+        is_invalid && std::mem::take(&mut self.launch.confirm_immediate)
     }
 
     /// Waits for the start, confirms it, and waits until more than the stop margin is left of the

@@ -17,7 +17,6 @@ use super::job_watch::JobWatch;
 use super::leader_watch::LeaderWatch;
 use super::nodes::Nodes;
 use super::options::{ClientOptions, TIME_MAX};
-use super::support::Support;
 use super::{Client, Shared};
 use crate::error::ClientError;
 
@@ -132,7 +131,6 @@ impl ClientBuilder {
                 leader_watch,
                 combiner: Combiner::new(self.combines_requests),
                 job_watch: JobWatch::new(self.combines_requests),
-                confirm_support: Support::new(true),
                 format: 0.into(),
                 nodes,
                 options,

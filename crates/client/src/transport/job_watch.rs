@@ -3,8 +3,8 @@
 //! A task per runtime owns the watch. It adds jobs by sending a second request, which ends the
 //! first. After any failure it starts a new watch with all jobs, since a report may have been lost.
 //!
-//! The watch only delivers jobs. In every other case, such as an unknown job, a rejected key or an
-//! old node, the waiter is dismissed and learns the reason from its own long poll.
+//! The watch only delivers jobs. In every other case, such as an unknown job or a rejected
+//! key, the waiter is dismissed and learns the reason from its own long poll.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

@@ -142,7 +142,7 @@ impl LeaderWatch {
 }
 
 impl Watcher {
-    /// Any status will do, because an old node or a proxy may lack the route.
+    /// Any status will do, because a proxy may lack the route.
     async fn probe(self: Arc<Self>, url: String) {
         let call = ApiRequest::new(Method::GET, routes::LEADER);
         let key = self.api_key.header();

@@ -46,7 +46,6 @@ use crate::transport::leader_watch::LeaderWatch;
 use crate::transport::nodes::Nodes;
 use crate::transport::options::{ClientOptions, TIME_MAX};
 use crate::transport::request::{ApiRequest, RetryPolicy};
-use crate::transport::support::Support;
 
 /// Maximum bytes of a response quoted in an error.
 const QUOTE_BYTES_MAX: usize = 256;
@@ -70,7 +69,6 @@ struct Shared {
     leader_watch: LeaderWatch,
     combiner: Combiner,
     job_watch: JobWatch,
-    confirm_support: Support,
     /// The format that the leader last reported, or 0.
     format: AtomicU32,
     options: ClientOptions,
@@ -128,6 +126,12 @@ impl Bounds {
     }
 }
 
+/// Whether the node lacks a field or route that this client sent. The client has no fallback for that.
+fn is_from_older_node(problem: &ProblemDetails) -> bool {
+    let lacks_route = problem.code == ErrorCode::NotFound && problem.detail.starts_with("path ");
+    lacks_route || problem.code == ErrorCode::UnknownField
+}
+
 impl ApiResponse {
     fn is_unauthenticated(&self) -> bool {
         self.status == StatusCode::UNAUTHORIZED
@@ -163,7 +167,12 @@ impl ApiResponse {
             Ok(ProblemDetails { detail, .. }) if self.status == StatusCode::FORBIDDEN => {
                 ClientError::Forbidden { detail }
             }
-            Ok(problem) => problem.into(),
+            Ok(mut problem) => {
+                if is_from_older_node(&problem) {
+                    problem.detail += "; upgrade the nodes before their clients";
+                }
+                problem.into()
+            }
             Err(error) => self.unexpected(&error),
         }
     }

@@ -1,4 +1,4 @@
-//! Remembers that the cluster, or a proxy before it, lacks a feature, so that not every call has to
+//! Remembers that a proxy before the cluster refuses a route, so that not every call has to
 //! find out.
 
 use std::sync::atomic::Ordering;
@@ -9,9 +9,8 @@ use tokio::time::Instant;
 
 use super::Client;
 use crate::error::Cause;
-use crate::formats::EVENT_CONTROLS;
 
-/// How long an upgrade of the cluster can go unnoticed.
+/// How long a change of the proxy can go unnoticed.
 const REMEMBER_FOR: Duration = Duration::from_secs(60);
 /// Consecutive unexplained failures that a route which has worked may have, as in a failover.
 const FAILURES_MAX: u32 = 8;
@@ -77,7 +76,7 @@ impl Support {
 
 impl Client {
     /// The cluster's format as of the leader's last response. It needs no request, and is `None`
-    /// before the first response, or if the leader's release is older than 0.5.0.
+    /// before the first response.
     #[must_use]
     pub fn last_seen_format(&self) -> Option<u32> {
         Some(self.shared.format.load(Ordering::Relaxed)).filter(|format| *format > 0)
@@ -86,18 +85,5 @@ impl Client {
     pub(super) fn record_format(&self, header: Option<&str>) {
         let format = header.and_then(|it| it.parse().ok()).unwrap_or(0);
         self.shared.format.store(format, Ordering::Relaxed);
-    }
-
-    /// Whether the cluster certainly accepts `retry` in a completion (S188).
-    pub(crate) fn knows_no_retry(&self) -> bool {
-        self.last_seen_format() >= Some(EVENT_CONTROLS)
-    }
-
-    pub(crate) fn may_support_confirm(&self) -> bool {
-        self.shared.confirm_support.is_likely()
-    }
-
-    pub(crate) fn record_unsupported_confirm(&self) {
-        self.shared.confirm_support.record_rejection();
     }
 }

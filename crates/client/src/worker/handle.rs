@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use fermata_api::problem::{Problem, ProblemDetails};
-use fermata_api::servers::{ServerBody, ServerDefinition};
+use fermata_api::problem::ProblemDetails;
+use fermata_api::servers::ServerDefinition;
 use thiserror::Error;
 use tokio::sync::watch;
 use tracing::info;
@@ -71,10 +71,10 @@ pub struct Departure {
 pub enum WorkerError {
     /// A newer incarnation of the worker has taken over.
     #[error("a newer incarnation of this worker has taken over: {0}")]
-    Superseded(Box<Problem>),
+    Superseded(Box<ProblemDetails>),
     /// The cluster rejected a poll, for example because the server is unknown.
     #[error("the cluster rejected the poll: {0}")]
-    Refused(Box<Problem>),
+    Refused(Box<ProblemDetails>),
     /// The API key was revoked, has expired or does not allow polling for this server.
     #[error(transparent)]
     Denied(ClientError),
@@ -94,7 +94,7 @@ impl WorkerError {
     pub fn problem(&self) -> Option<ProblemDetails> {
         match self {
             Self::Superseded(problem) | Self::Refused(problem) => {
-                Some(Problem::clone(problem).into())
+                Some(ProblemDetails::clone(problem))
             }
             Self::Denied(_) | Self::Invalid(_) | Self::ForeignJob(_) => None,
         }
@@ -128,7 +128,7 @@ pub struct WorkerHandle {
 }
 
 impl Client {
-    /// Creates a worker for a server; see [`Client::register_server`]. It sends nothing until it is
+    /// Creates a worker for a server; see [`Client::register_worker`]. It sends nothing until it is
     /// run.
     pub fn worker(&self, options: WorkerOptions) -> Worker {
         Worker {
@@ -155,11 +155,6 @@ impl Worker {
 
     /// Registers the server again with this definition if it expired during an outage (S77).
     /// Otherwise the worker fails with `unknown_server`.
-    pub fn reregister_with(self, server: ServerBody) -> Self {
-        self.reregister_as(server.into())
-    }
-
-    /// Like [`Worker::reregister_with`], for the definition given to [`Client::register_worker`].
     pub fn reregister_as(mut self, server: ServerDefinition) -> Self {
         self.recovery.registration = Some(server);
         self

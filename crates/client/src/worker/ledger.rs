@@ -129,19 +129,7 @@ impl Ledger {
     /// Reduces a report that the cluster rejected. Returns false if there was none.
     pub(super) fn reduce_report(&mut self, attempt: &AttemptRef) -> bool {
         match self.attempts.get_mut(attempt) {
-            // A node that predates `requeue` may accept the rest.
-            Some(AttemptState::Ended(it)) => {
-                std::mem::take(&mut it.requeue)
-                    || reduce(&mut it.cost, &mut it.throttled, &mut it.code)
-            }
-            _ => false,
-        }
-    }
-
-    /// Removes `retry` from a rejected completion. Returns false if it had none.
-    pub(super) fn allow_retry(&mut self, attempt: &AttemptRef) -> bool {
-        match self.attempts.get_mut(attempt) {
-            Some(AttemptState::Ended(it)) => it.retry.take().is_some(),
+            Some(AttemptState::Ended(it)) => reduce(&mut it.cost, &mut it.throttled, &mut it.code),
             _ => false,
         }
     }

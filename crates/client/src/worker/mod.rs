@@ -24,20 +24,18 @@
 //!
 //! ```no_run
 //! use fermata_client::Client;
-//! use fermata_client::api::servers::ServerBody;
+//! use fermata_client::api::servers::ServerDefinition;
 //! use fermata_client::worker::{Ending, Run, WorkerOptions};
 //!
 //! # async fn handle(_: Run) -> Ending { Ending::default() }
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let client = Client::connect(["http://127.0.0.1:7400"])?;
 //! // Register the server, unless an operator has already done so.
-//! let server = ServerBody {
-//!     groups: vec!["main".to_owned()],
-//!     max_jobs: Some(4),
-//!     ..ServerBody::default()
-//! };
-//! client.register_server("w1", &server).await?;
-//! let worker = client.worker(WorkerOptions::new("w1")).reregister_with(server);
+//! let mut server = ServerDefinition::default();
+//! server.groups = vec!["main".to_owned()];
+//! server.max_jobs = Some(4);
+//! client.register_worker("w1", &server).await?;
+//! let worker = client.worker(WorkerOptions::new("w1")).reregister_as(server);
 //! let ends = worker.handle();
 //! tokio::spawn(async move {
 //!     if tokio::signal::ctrl_c().await.is_ok() {

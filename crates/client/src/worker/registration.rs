@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use fermata_api::headers::EPHEMERAL;
 use fermata_api::problem::ErrorCode;
 use fermata_api::routes;
-use fermata_api::servers::{Server, ServerBody, ServerDefinition, ServerView};
+use fermata_api::servers::{Server, ServerDefinition};
 use http::Method;
 use tracing::warn;
 
 use crate::error::ClientError;
-use crate::formats::EVENT_CONTROLS;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
@@ -20,25 +19,12 @@ impl Client {
     /// does not replace groups that an admin set (S108).
     ///
     /// A server that this creates is deleted after 24 hours offline, unless an operator edits it
-    /// (S77). Use [`Client::put_server`] for one that must stay.
+    /// (S77). Use [`Client::save_server`] for one that must stay. An admin's event filter applies
+    /// too, so the result has the one in effect (S184).
     ///
     /// # Errors
     /// The cluster rejected the definition, for example with `invalid_request`, or its certificates
     /// cannot be verified.
-    pub async fn register_server(
-        &self,
-        server: &str,
-        body: &ServerBody,
-    ) -> Result<ServerView, ClientError> {
-        let registered = self.register_worker(server, &body.clone().into()).await;
-        registered.map(Into::into)
-    }
-
-    /// Like [`Client::register_server`], with a filter of the events whose jobs the worker takes
-    /// (S184). An admin's filter applies too, so the result has the one in effect.
-    ///
-    /// # Errors
-    /// As [`Client::register_server`]. A filter needs format 6.
     pub async fn register_worker(
         &self,
         server: &str,
@@ -80,14 +66,9 @@ impl Client {
         body: &ServerDefinition,
     ) -> Result<Server, ClientError> {
         let call = ApiRequest::new(Method::PUT, routes::path(routes::SERVER, server));
-        let response = self
-            .send(&call.prefer(EPHEMERAL).json(body)?)
+        self.send(&call.prefer(EPHEMERAL).json(body)?)
             .await?
-            .value();
-        if body.events.is_none() {
-            return response;
-        }
-        self.explain_old_nodes(EVENT_CONTROLS, response).await
+            .value()
     }
 }
 

@@ -1,13 +1,12 @@
 //! The input and output of an executor.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fermata_api::jobs::LogPlace;
 use fermata_api::params::Params;
-use fermata_api::servers::{CODE_INTERRUPTED, JobOffer, Offer};
+use fermata_api::servers::{CODE_INTERRUPTED, JobOffer};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -29,15 +28,6 @@ const TEST_LEASE: Duration = Duration::from_secs(150);
 pub struct Run {
     /// The attempt, with its committed start and the job's parameters, tenant and costs.
     pub assignment: JobOffer,
-    /// A copy of part of `assignment`.
-    #[deprecated(since = "0.3.0", note = "use `assignment`")]
-    pub offer: Offer,
-    /// A copy of the job's tenant.
-    #[deprecated(since = "0.3.0", note = "use `assignment.tenant`")]
-    pub tenant: Option<String>,
-    /// A copy of the job's costs.
-    #[deprecated(since = "0.3.0", note = "use `assignment.cost`")]
-    pub cost: BTreeMap<String, u64>,
     /// The worker's incarnation.
     pub incarnation: u64,
     /// Signals when to stop. An executor that ignores it is dropped when the lease expires, or
@@ -92,7 +82,6 @@ pub struct RunControl {
 }
 
 impl Run {
-    #[expect(deprecated, reason = "released executors read these fields")]
     pub(super) fn new(
         assignment: JobOffer,
         incarnation: u64,
@@ -100,9 +89,6 @@ impl Run {
         lease: watch::Receiver<Option<LeaseEnd>>,
     ) -> Self {
         Self {
-            offer: assignment.clone().into(),
-            tenant: assignment.tenant.clone(),
-            cost: assignment.cost.clone(),
             assignment,
             incarnation,
             stop,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fermata_client::permit::CODE_WITHDRAWN;
-use fermata_client::{AcquireError, Client, Finished, Permit, PermitBuilder, Report};
+use fermata_client::{AcquireError, Client, Finished, Permit, PermitBuilder};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -69,33 +69,18 @@ async fn permit_takes_two_requests_and_settles_units() {
 }
 
 #[tokio::test]
-async fn rejected_confirm_falls_back_and_only_an_old_cluster_is_remembered() {
-    for (code, status, is_remembered) in [
-        ("unknown_field", 400, true),
-        ("membership_conflict", 409, true),
-        ("invalid_request", 400, false),
-    ] {
-        let (mut node, client) = connect().await;
-        let mut rejection = problem(code, status);
-        rejection["field"] = "confirm".into();
-        let (permit, ()) = tokio::join!(request(&client).acquire(), async {
-            respond(&mut node, "/v1/jobs", status, rejection).await;
-            let second = respond(&mut node, "/v1/jobs", 201, job("starting", 1)).await;
-            assert_eq!(second.get("confirm_immediate"), None);
-            let active = json!({"state": "active", "attempt": 1, "cancel": false});
-            respond(&mut node, "/started", 200, active).await;
-        });
-        let _permit = permit.unwrap();
-        let (_, next) = tokio::join!(
-            request(&client).acquire(),
-            respond(&mut node, "/v1/jobs", 429, problem("rate_limited", 429))
-        );
-        assert_eq!(
-            next.get("confirm_immediate").is_none(),
-            is_remembered,
-            "{code}"
-        );
-    }
+async fn permit_of_an_event_with_a_start_action_is_confirmed_by_its_holder() {
+    let (mut node, client) = connect().await;
+    let mut rejection = problem("invalid_request", 400);
+    rejection["field"] = "confirm".into();
+    let (permit, ()) = tokio::join!(request(&client).acquire(), async {
+        respond(&mut node, "/v1/jobs", 400, rejection).await;
+        let second = respond(&mut node, "/v1/jobs", 201, job("starting", 1)).await;
+        assert_eq!(second.get("confirm_immediate"), None);
+        let active = json!({"state": "active", "attempt": 1, "cancel": false});
+        respond(&mut node, "/started", 200, active).await;
+    });
+    assert!(permit.unwrap().is_held());
 }
 
 #[tokio::test]
@@ -106,7 +91,7 @@ async fn explicit_confirm_is_obeyed() {
             client.submit("e").confirm(confirm).permit().acquire(),
             respond(&mut node, "/v1/jobs", 400, problem("unknown_field", 400))
         );
-        assert_eq!(sent.get("confirm").is_some(), confirm);
+        assert_eq!(sent["confirm"], confirm);
         assert!(
             matches!(result, Err(AcquireError::Refused(_))),
             "{result:?}"
@@ -201,28 +186,4 @@ async fn attempt_that_is_active_after_a_throttle_is_used_or_released() {
         expect_withdrawal(&mut node, 3).await;
     });
     assert!(ended.unwrap().state.is_final());
-}
-
-#[tokio::test]
-async fn long_throttle_is_shortened_for_an_older_cluster() {
-    let (mut node, client) = connect().await;
-    let permit = granted(&mut node, &client).await;
-    let report = json!({"throttled": {"retry_after_s": 200_000.5, "window": "event:e"}});
-    let report: Report = serde_json::from_value(report).unwrap();
-    let (ended, ()) = tokio::join!(permit.finish(0).report(report).send(), async {
-        let long = respond(
-            &mut node,
-            "/completed",
-            400,
-            problem("invalid_request", 400),
-        )
-        .await;
-        assert_eq!(long["throttled"]["retry_after_s"], 200_001);
-        let short = respond(&mut node, "/completed", 200, confirmed("complete", 1)).await;
-        assert_eq!(
-            short["throttled"],
-            json!({"retry_after_s": 86_400, "window": "event:e"})
-        );
-    });
-    ended.unwrap();
 }

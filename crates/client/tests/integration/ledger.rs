@@ -2,13 +2,12 @@
 
 use fermata_api::credits::ClearCreditsRequest;
 use fermata_api::named_quotas::{Period, PlanAssignment, QuotaRate};
-use fermata_api::problem::ErrorCode;
 use fermata_api::usage::{Month, UsageGap, UsageGroup, UsageQuery};
 use serde_json::json;
 
 use crate::fake_node::connect;
 use crate::newer_servers::samples;
-use crate::quotas::{problem, respond};
+use crate::quotas::respond;
 
 fn amount() -> QuotaRate {
     QuotaRate::per_period(50, Period::Month).with_unit("microusd")
@@ -90,22 +89,6 @@ async fn csv_is_returned_unchanged() {
         request.respond_text(200, sent);
     });
     assert_eq!(csv.unwrap(), sent);
-}
-
-#[tokio::test]
-async fn billing_month_names_the_node_that_is_too_old() {
-    let (mut node, client) = connect().await;
-    let mut cluster = samples()["cluster"][0].take();
-    cluster["format"] = 4.into();
-    cluster["nodes"][0]["format_max"] = 4.into();
-    let query = november();
-    let (csv, ()) = tokio::join!(client.usage_csv("cap:q", &query), async {
-        respond(&mut node, "", 400, problem("unknown_field", 400)).await;
-        respond(&mut node, "/v1/cluster", 200, cluster).await;
-    });
-    let error = csv.unwrap_err();
-    assert_eq!(error.code(), Some(ErrorCode::MembershipConflict));
-    assert!(error.to_string().contains("needs format 5"), "{error}");
 }
 
 #[tokio::test]

@@ -4,7 +4,6 @@
 
 mod access;
 mod combining;
-mod compat;
 mod confirmed_permits;
 mod fake_node;
 mod generated_ids;
@@ -14,7 +13,6 @@ mod newer_servers;
 mod partial_failures;
 mod permits;
 mod quotas;
-mod released_examples;
 mod requests;
 mod shared_watch;
 mod workers;

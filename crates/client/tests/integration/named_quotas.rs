@@ -161,15 +161,13 @@ async fn assign_plan_sets_and_ends_an_assignment() {
 }
 
 #[tokio::test]
-async fn unassign_tenant_accepts_a_leader_that_returns_no_tenant() {
+async fn unassign_tenant_returns_the_tenant() {
     let (mut node, client) = connect().await;
     let tenant = json!({"tenant": "acme", "running": 0, "queued": 3, "rates": []}).to_string();
-    for (status, body, queued) in [(200, &*tenant, Some(3)), (204, "", None)] {
-        let (usage, ()) = tokio::join!(client.unassign_tenant("q", "acme"), async {
-            let delete = node.next_request().await;
-            assert_eq!(delete.headers["prefer"], "return=representation");
-            delete.respond_text(status, body);
-        });
-        assert_eq!(usage.unwrap().map(|usage| usage.queued), queued);
-    }
+    let (usage, ()) = tokio::join!(client.unassign_tenant("q", "acme"), async {
+        let delete = node.next_request().await;
+        assert_eq!(delete.headers["prefer"], "return=representation");
+        delete.respond_text(200, &tenant);
+    });
+    assert_eq!(usage.unwrap().queued, 3);
 }

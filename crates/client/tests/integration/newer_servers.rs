@@ -34,7 +34,7 @@ async fn read(kind: &str, body: &Value) -> Result<Value, ClientError> {
             .poll("s", &Default::default(), DEADLINE)
             .await
             .map(json),
-        "server" => client.server("s").await.map(json),
+        "server" => client.get_server("s").await.map(json),
         "pool" => client.get_pool("p").await.map(json),
         "window" => client.get_window("w").await.map(json),
         "why" => client.explain_job("j").await.map(json),

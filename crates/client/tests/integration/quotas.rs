@@ -313,7 +313,7 @@ async fn a_worker_sanitizes_a_report_and_reduces_it_while_it_is_rejected() {
         "throttled": {"retry_after_s": 1}});
     let poll = poll_with(&mut node, "completed").await;
     assert_eq!(poll.body["completed"][0], expected);
-    poll.respond(400, &problem("unknown_field", 400));
+    poll.respond(400, &problem("invalid_request", 400));
 
     expected.as_object_mut().expect("an object").remove("cost");
     let poll = poll_with(&mut node, "completed").await;

@@ -779,21 +779,24 @@ async fn an_election_moves_only_requests_that_are_safe_to_repeat() {
 }
 
 #[tokio::test]
-async fn upgrade_fails_if_the_leader_is_older_than_another_node() {
+async fn unknown_field_or_route_says_to_upgrade_the_nodes_first() {
     let mut node = FakeNode::start().await;
-    for (follower_max, code) in [(2, None), (3, Some(ErrorCode::MembershipConflict))] {
-        let client = Client::connect([&node.url]).expect("a valid URL");
-        let call = tokio::spawn(async move { client.upgrade_cluster().await });
-        let view = json!({"format": 2, "format_max": 2, "held_back_by": []});
-        node.next_request().await.respond(200, &view);
-        let nodes = [(1, "leader", 2), (2, "follower", follower_max)].map(|(id, role, max)| {
-            json!({"id": id, "role": role, "voter": true, "peer_address": "n:1", "format_max": max})
+    let client = Client::connect([&node.url]).unwrap();
+    for (status, code, detail, is_older) in [
+        (400, "unknown_field", "unknown field", true),
+        (
+            404,
+            "not_found",
+            r#"path "/v1/events/e/release" not found"#,
+            true,
+        ),
+        (404, "not_found", r#"key "k" not found"#, false),
+    ] {
+        let (result, ()) = tokio::join!(client.release_event("e"), async {
+            let problem = json!({"code": code, "status": status, "detail": detail});
+            node.next_request().await.respond(status, &problem);
         });
-        let cluster = json!({"cluster_id": "c", "node": 1, "term": 1, "has_quorum": true,
-                             "format": 2, "nodes": nodes});
-        node.next_request().await.respond(200, &cluster);
-        let result = call.await.expect("no panic");
-        assert_eq!(result.is_ok(), code.is_none(), "{result:?}");
-        assert_eq!(result.err().and_then(|error| error.code()), code);
+        let message = result.unwrap_err().to_string();
+        assert_eq!(message.contains("upgrade the nodes"), is_older, "{message}");
     }
 }

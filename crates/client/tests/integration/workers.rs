@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fermata_api::bounds::BODY_BYTES_MAX;
 use fermata_api::jobs::Wait;
-use fermata_api::servers::ServerBody;
+use fermata_api::servers::ServerDefinition;
 use fermata_client::worker::{
     CODE_KILLED, Departure, Ending, LeaseEnd, Run, STOP_TIME_MAX, Stop, Worker, WorkerError,
     WorkerHandle, WorkerOptions,
@@ -583,11 +583,9 @@ async fn oversized_poll_does_not_stop_jobs() {
 async fn registration_keeps_server_disabled() {
     let mut node = FakeNode::start().await;
     let client = Client::connect([&node.url]).expect("a URL");
-    let body = ServerBody {
-        max_jobs: Some(3),
-        ..ServerBody::default()
-    };
-    let registering = tokio::spawn(async move { client.register_server("s1", &body).await });
+    let mut body = ServerDefinition::default();
+    body.max_jobs = Some(3);
+    let registering = tokio::spawn(async move { client.register_worker("s1", &body).await });
     for (is_enabled, revision, status) in [(true, 4, 412), (false, 5, 200)] {
         node.next_request()
             .await
@@ -961,34 +959,19 @@ async fn draining_polls_list_the_attempts_that_declined_a_retry() {
 }
 
 #[tokio::test]
-async fn drain_asks_for_no_requeue_on_an_old_format_or_after_an_opt_out() {
-    let opt_out: fn(Worker) -> Worker = |worker| worker.requeue_interrupted(false);
-    for (format, configure) in [(8, opt_out), (7, |worker| worker)] {
-        let mut harness = Harness::configured(None, configure).await;
-        let execution = harness.run_one("j").await;
-        execution.run.report(Report::default().without_retry());
-        let _long_poll = harness.set_format(format).await;
-        harness.handle.drain();
-        let poll = harness.draining_poll().await;
-        assert_eq!(poll.body.get("requeue"), None);
-        assert_eq!(poll.body.get("no_retry").is_some(), format == 8);
-    }
-}
-
-#[tokio::test]
-async fn requeue_becomes_a_failure_on_an_older_node() {
-    let mut harness = Harness::start().await;
-    let report = stop_with_code_0(&mut harness, true).await;
-    let end = json!([{"job": "j", "attempt": 1, "code": 75, "requeue": true}]);
-    assert_eq!(report.body["completed"], end);
-    report.respond(400, &json!({"code": "unknown_field", "detail": "requeue"}));
-    let end = json!([{"job": "j", "attempt": 1, "code": 75}]);
-    assert_eq!(harness.report().await.body["completed"], end);
+async fn drain_asks_for_no_requeue_after_an_opt_out() {
+    let mut harness = Harness::configured(None, |worker| worker.requeue_interrupted(false)).await;
+    let execution = harness.run_one("j").await;
+    execution.run.report(Report::default().without_retry());
+    harness.handle.drain();
+    let poll = harness.draining_poll().await;
+    assert_eq!(poll.body.get("requeue"), None);
+    assert!(poll.body.get("no_retry").is_some());
 }
 
 #[tokio::test]
 async fn expired_server_is_registered_again_and_a_deleted_one_is_not() {
-    let reregisters = |worker: Worker| worker.reregister_with(ServerBody::default());
+    let reregisters = |worker: Worker| worker.reregister_as(ServerDefinition::default());
     let mut harness = Harness::configured(None, reregisters).await;
     let unknown = json!({"code": "unknown_server", "detail": "there is no server s1"});
     // With a timeout of 0, the server has been offline by the time of any rejection.

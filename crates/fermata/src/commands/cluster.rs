@@ -318,7 +318,6 @@ fn row(node: &NodeView, peers: &[PeerRoundTrip]) -> [Cell; 15] {
         maybe(node.clock_skew_ms.map(|skew_ms| format!("{skew_ms} ms"))),
         maybe(node.version.as_ref()),
         maybe(peer.map(|peer| format!("{:.1} ms", peer.round_trip_us as f64 / 1e3))),
-        // Release 0.2.0 reports version 0.1.0, so only this column tells the two apart.
         maybe(node.format_max),
     ]
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use fermata_api::bounds::PAGE_ITEMS_MAX;
 use fermata_api::events::{Category, EventDefinition};
 use fermata_api::named_quotas::Quota;
-use fermata_api::problem::ErrorCode;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::settings::{MemoryBudget, Retention, Settings};
 use fermata_client::{Client, ClientError};
@@ -22,8 +21,6 @@ use crate::process::runtime::block_on;
 
 /// What the server shows instead of a query or header value, except to admins.
 pub(super) const REDACTED: &str = "<redacted>";
-/// The first format with declared units, and with billing days of tenants.
-pub(super) const LEDGER_FORMAT: u32 = 5;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -58,7 +55,6 @@ struct Export {
     /// Omitted if it is the default, like the budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     retention: Option<Retention>,
-    /// Omitted if empty, because released versions of `apply` refuse the section.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     quotas: Vec<Quota>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -105,17 +101,14 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
             categories: all_pages(async |page| client.categories(&page).await).await?,
             settings: client.settings().await?,
             memory: custom_budget(&client).await?,
-            retention: retention(&client)
-                .await?
+            retention: Some(client.retention().await?)
                 .filter(|it| it.failed_retention_s != FAILED_RETENTION_S_DEFAULT),
             quotas: Vec::new(),
             assignments: BTreeMap::new(),
         };
         for_each_quota(&client, |quota| export.quotas.push(quota.normalized())).await?;
-        let has_billing_days = has_billing_days(&client).await?;
         let quotas = export.quotas.iter().filter(|_| args.assignments);
-        let assignable = quotas.filter(|it| !it.plans.is_empty() || has_billing_days);
-        for name in assignable.filter_map(|quota| quota.name.clone()) {
+        for name in quotas.filter_map(|quota| quota.name.clone()) {
             let assignments = assignments_of(&client, &name).await?;
             if !assignments.is_empty() {
                 export.assignments.insert(name, assignments);
@@ -142,51 +135,25 @@ pub(crate) fn run(args: &ExportArgs, printer: Printer) -> Result<(), CommandErro
     })
 }
 
-/// Omits the default, so that the export also applies to a cluster on format 1, which has no budget.
+/// Omits the default.
 async fn custom_budget(client: &Client) -> Result<Option<MemoryBudget>, ClientError> {
-    let bytes = match client.memory().await {
-        Err(error) if is_unsupported(&error) => None,
-        memory => memory?.budget_bytes,
-    };
+    let bytes = client.memory().await?.budget_bytes;
     Ok(bytes
         .filter(|bytes| *bytes != BUDGET_BYTES_DEFAULT)
         .map(MemoryBudget::new))
 }
 
-/// How long failed jobs are kept. A cluster before format 3 has no such setting.
-pub(super) async fn retention(client: &Client) -> Result<Option<Retention>, ClientError> {
-    match client.retention().await {
-        Err(error) if is_unsupported(&error) => Ok(None),
-        retention => retention.map(Some),
-    }
-}
-
-/// Visits each quota's definition and revision. A cluster before format 3 has none.
+/// Visits each quota's definition and revision.
 pub(super) async fn for_each_quota(
     client: &Client,
     mut visit: impl FnMut(Quota),
 ) -> Result<(), ClientError> {
     let quotas = async |page: PageQuery| client.list_quotas(&page).await;
-    let visited = for_each_item(quotas, |mut quota| {
+    for_each_item(quotas, |mut quota| {
         (quota.pool, quota.usage) = (None, None);
         visit(quota);
-    });
-    match visited.await {
-        Err(error) if is_unsupported(&error) => Ok(()),
-        visited => visited,
-    }
-}
-
-/// Whether even a quota without plans may have assignments.
-pub(crate) async fn has_billing_days(client: &Client) -> Result<bool, ClientError> {
-    if let Some(format) = client.last_seen_format() {
-        return Ok(format >= LEDGER_FORMAT);
-    }
-    // The node is older, or a proxy has dropped the header.
-    match client.cluster_format().await {
-        Err(error) if is_unsupported(&error) => Ok(false),
-        view => Ok(view?.format >= LEDGER_FORMAT),
-    }
+    })
+    .await
 }
 
 pub(super) async fn assignments_of(
@@ -194,13 +161,7 @@ pub(super) async fn assignments_of(
     quota: &str,
 ) -> Result<AssignedByTenant, ClientError> {
     let mut assignments = AssignedByTenant::new();
-    let tenants = async |page: PageQuery| match client.assigned_tenants(quota, &page).await {
-        // An older node can only list all tenants, which has the same cursor.
-        Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
-            client.quota_tenants(quota, &page).await
-        }
-        tenants => tenants,
-    };
+    let tenants = async |page: PageQuery| client.assigned_tenants(quota, &page).await;
     for_each_item(tenants, |usage| {
         let assigned = Assigned {
             plan: usage.plan,
@@ -212,14 +173,6 @@ pub(super) async fn assignments_of(
     })
     .await?;
     Ok(assignments)
-}
-
-/// Whether the node or the cluster's format is too old for the request.
-fn is_unsupported(error: &ClientError) -> bool {
-    matches!(
-        error.code(),
-        Some(ErrorCode::NotFound | ErrorCode::MembershipConflict)
-    )
 }
 
 pub(super) async fn all_pages<T>(

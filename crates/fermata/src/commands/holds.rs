@@ -60,7 +60,7 @@ pub(super) async fn all_backoffs(client: &Client) -> Result<Vec<BackoffView>, Cl
     all_pages(async |page| client.backoffs(&page).await).await
 }
 
-/// Finds none on an older cluster.
+/// Finds none with a key that may not list them.
 pub(super) async fn all_pauses(client: &Client) -> Result<Vec<PauseView>, ClientError> {
     let pauses = all_pages(async |page| client.list_pauses(&page).await).await;
     Ok(unless_refused(pauses)?.unwrap_or_default())

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use fermata_replica::ReplicaError;
 use fermata_replica::format::log::{LogId, MemberRecord, Vote};
-use fermata_replica::store::{Inspection, SnapshotFound, inspect_with};
+use fermata_replica::store::{Inspection, SnapshotFound, inspect};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -48,7 +48,7 @@ pub(crate) fn run(args: &InspectArgs, printer: Printer) -> Result<(), CommandErr
     let scratch = scratch(args)?;
     panics::report_as_damage(&args.data, Some(scratch.path().into()), printer.format);
     let inspection = async {
-        let found = inspect_with(&args.data, scratch.path(), |pool| pool.quotas("").count()).await;
+        let found = inspect(&args.data, scratch.path(), |pool| pool.quotas("").count()).await;
         found.map_err(|error| refused(error, args))
     };
     let (found, quotas) = block_on(inspection)?;

@@ -10,7 +10,6 @@ use fermata_server::normalize::FAILED_RETENTION_S_DEFAULT;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::export::retention;
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -21,7 +20,7 @@ use crate::process::runtime::block_on;
 
 /// How often an update is repeated after a concurrent one.
 const CONFLICTS_MAX: u32 = 5;
-/// The setting that has its own route, because released clients replace the others as a whole.
+/// The setting that has its own route.
 const FAILED_RETENTION: &str = "failed_retention_s";
 
 #[derive(Debug, clap::Args)]
@@ -133,21 +132,17 @@ async fn change(client: &Client, changes: &[Assignment]) -> Result<AllSettings, 
         .cloned()
         .partition(|it| it.name == FAILED_RETENTION);
     let wanted = own.last().and_then(|it| it.value.as_u64());
-    // Reading first makes an older cluster fail before anything has changed.
-    let mut retention = match wanted {
-        Some(_) => Some(client.retention().await?),
-        None => retention(client).await?,
-    };
     let settings = match others.is_empty() {
         true => client.settings().await?,
         false => update(client, &others).await?,
     };
-    if let Some(seconds) = wanted {
-        retention = Some(client.put_retention(&Retention::new(seconds)).await?);
-    }
+    let retention = match wanted {
+        Some(seconds) => client.put_retention(&Retention::new(seconds)).await?,
+        None => client.retention().await?,
+    };
     Ok(AllSettings {
         settings,
-        retention,
+        retention: Some(retention),
     })
 }
 

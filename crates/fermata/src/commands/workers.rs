@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Subcommand;
 use fermata_api::bounds::DURATION_S_MAX;
 use fermata_api::problem::ErrorCode;
-use fermata_api::servers::{Server, ServerDefinition, ServerView};
+use fermata_api::servers::{Server, ServerDefinition};
 use fermata_client::Client;
 use tokio::time::{Instant, sleep};
 
@@ -174,7 +174,7 @@ struct WaitTimeout {
 
 async fn show_drained(
     client: &Client,
-    mut server: ServerView,
+    mut server: Server,
     wait_timeout: Option<WaitTimeout>,
     printer: Printer,
 ) -> Result<(), CommandError> {
@@ -198,7 +198,7 @@ async fn show_drained(
 /// Waits for the drain, and leaves the last known state in `server`.
 async fn wait(
     client: &Client,
-    server: &mut ServerView,
+    server: &mut Server,
     WaitTimeout { since, timeout_s }: WaitTimeout,
 ) -> Result<(), CommandError> {
     while !is_drained(server) {
@@ -211,12 +211,12 @@ async fn wait(
             });
         }
         sleep(POLL_INTERVAL).await;
-        *server = client.server(&server.id).await?;
+        *server = client.get_server(&server.id).await?;
     }
     Ok(())
 }
 
-fn is_drained(server: &ServerView) -> bool {
+fn is_drained(server: &Server) -> bool {
     server.starting + server.active == 0 && !server.online
 }
 

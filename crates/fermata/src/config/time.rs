@@ -4,7 +4,7 @@
 //! nodes'. Responses show the result in UTC.
 
 use fermata_api::bounds::DURATION_S_MAX;
-use fermata_api::named_quotas::{Period, Quota};
+use fermata_api::named_quotas::Quota;
 use fermata_api::time::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
@@ -101,7 +101,7 @@ impl Past {
 
     /// The same midnight in the calendar of the budget that governs the quota, if there is one.
     pub(crate) fn of_quota(&self, quota: &Quota) -> Timestamp {
-        let start = self.calendar(quota).and_then(|(zone, billing_day)| {
+        let start = Self::calendar(quota).and_then(|(zone, billing_day)| {
             if self.text == "month" {
                 month_start(billing_day, now(), &zone)
             } else {
@@ -111,18 +111,10 @@ impl Past {
         start.unwrap_or(self.local)
     }
 
-    /// The zone and billing day. Older nodes report none, so the quota's own rates decide.
-    fn calendar(&self, quota: &Quota) -> Option<(TimeZone, u8)> {
-        if let Some(calendar) = quota.usage.as_ref().and_then(|it| it.calendar.as_ref()) {
-            return Some((TimeZone::get(&calendar.time_zone).ok()?, calendar.starts_on));
-        }
-        let rates = || quota.rates.iter().chain(quota.tenant_rates());
-        let month = rates().find(|rate| self.text == "month" && rate.period == Some(Period::Month));
-        let zone = month
-            .into_iter()
-            .chain(rates())
-            .find_map(|rate| TimeZone::get(rate.time_zone.as_ref()?).ok())?;
-        Some((zone, month.and_then(|rate| rate.starts_on).unwrap_or(1)))
+    /// The zone and billing day.
+    fn calendar(quota: &Quota) -> Option<(TimeZone, u8)> {
+        let calendar = quota.usage.as_ref()?.calendar.as_ref()?;
+        Some((TimeZone::get(&calendar.time_zone).ok()?, calendar.starts_on))
     }
 }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use fermata_api::jobs::{AbortReason, Job, JobState};
 use fermata_api::problem::ProblemDetails;
-use fermata_api::servers::ServerView;
+use fermata_api::servers::Server;
 use fermata_client::worker::WorkerError;
 use fermata_client::{AcquireError, ClientError};
 use fermata_server::ServeError;
@@ -113,10 +113,7 @@ pub(crate) enum CommandError {
         server.starting + server.active,
         if server.online { "online" } else { "offline" }
     )]
-    NotDrained {
-        server: Box<ServerView>,
-        timeout_s: u64,
-    },
+    NotDrained { server: Box<Server>, timeout_s: u64 },
     #[error(
         "the worker exited before draining (jobs stopped and not requeued: {stopped}, results not \
          reported: {unreported})"

@@ -1,15 +1,14 @@
 //! Formats the status of a pool, its rates and its time to drain (S105).
 
 use fermata_api::condition::{Condition, Reason, Severity};
-use fermata_api::flow::{Drain, Flow, PoolStatus};
+use fermata_api::flow::{Drain, Flow};
 use fermata_api::time::Timestamp;
 
 use super::printer::Tone;
-use super::table::{Cell, Line, cell, maybe};
+use super::table::{Cell, Line, cell};
 use crate::text::json_name;
 
-/// Nodes before 0.5.0 have only the `released` status.
-pub(crate) fn status(condition: Option<&Condition>, released: Option<PoolStatus>) -> Cell {
+pub(crate) fn status(condition: Option<&Condition>) -> Cell {
     match condition {
         Some(it) => {
             let labels = Vec::from_iter(it.reasons.iter().filter_map(|it| it.label.as_deref()));
@@ -18,7 +17,7 @@ pub(crate) fn status(condition: Option<&Condition>, released: Option<PoolStatus>
                 _ => Cell::new(tone_of_reason(it.severity), labels.join(", ")),
             }
         }
-        None => maybe(released.as_ref().map(json_name)),
+        None => Cell::default(),
     }
 }
 
@@ -39,11 +38,7 @@ fn tone_of_reason(severity: Severity) -> Tone {
 }
 
 /// One line for each reason, the most severe first.
-pub(crate) fn status_lines(
-    condition: Option<&Condition>,
-    released: Option<PoolStatus>,
-    now: Timestamp,
-) -> Vec<Line> {
+pub(crate) fn status_lines(condition: Option<&Condition>, now: Timestamp) -> Vec<Line> {
     let reasons = condition.iter().flat_map(|it| &it.reasons).enumerate();
     let mut lines = Vec::from_iter(reasons.map(|(position, it)| {
         if position > 0 {
@@ -54,7 +49,7 @@ pub(crate) fn status_lines(
         ("status", Some(Cell::new(tone_of_reason(it.severity), text)))
     }));
     if lines.is_empty() {
-        lines.push(("status", Some(status(condition, released))));
+        lines.push(("status", Some(status(condition))));
     }
     lines
 }

@@ -4,7 +4,6 @@
 //! innermost permit may be of another cluster or owner, and says nothing of tenants further out.
 
 use fermata_api::jobs::{Job, Launch};
-use fermata_api::problem::ErrorCode;
 use fermata_api::servers::JobOffer;
 use fermata_client::AcquireError;
 use fermata_ids as ids;
@@ -12,17 +11,13 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) const ENCLOSING_VARIABLE: &str = "FERMATA_ENCLOSING";
 
-/// Older formats do not count borrowers, so parallel commands would exceed the limit.
-const QUOTAS_LEND_FORMAT: u32 = 5;
-const ALL_LEND_FORMAT: u32 = 7;
-
 /// The enclosing permits and job, innermost first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Enclosing(Vec<Level>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Level {
-    /// Empty if it has none, because earlier releases require the field.
+    /// Empty if it has none.
     quota: String,
     tenant: Option<String>,
     /// Its id, if it may lend.
@@ -73,12 +68,11 @@ impl Enclosing {
     }
 
     /// The value of the variable for a command that runs under `permit`.
-    pub(crate) fn with(&self, permit: Option<&Job>, format: Option<u32>) -> Option<String> {
-        let permit = permit.filter(|job| job.quota.is_some() || format >= Some(ALL_LEND_FORMAT));
+    pub(crate) fn with(&self, permit: Option<&Job>) -> Option<String> {
         let own = permit.map(|job| Level {
             quota: job.quota.clone().unwrap_or_default(),
             tenant: job.tenant.clone(),
-            lender: (format >= Some(QUOTAS_LEND_FORMAT)).then(|| job.id.clone()),
+            lender: Some(job.id.clone()),
             attempt: None,
         });
         let levels = Vec::from_iter(own.iter().chain(&self.0));
@@ -101,11 +95,10 @@ impl Enclosing {
     }
 }
 
-/// Whether the cluster rejects the lender, or is too old to lend.
+/// Whether the cluster rejects the lender.
 pub(crate) fn rejects_lender(error: &AcquireError) -> bool {
     let AcquireError::Refused(problem) = error else {
         return false;
     };
     problem.field.as_deref() == Some("borrows")
-        || [ErrorCode::UnknownField, ErrorCode::MembershipConflict].contains(&problem.code)
 }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_server::member::{Config, FORMAT_LATEST, Replica, Start, Timing, automatic_id};
+use fermata_server::member::{Config, Environment, FORMAT_LATEST, Replica, Start, automatic_id};
 use fermata_server::{PublicUrl, ServeError};
 use fermata_supervisor::ShutdownSignals;
 use serde::Serialize;
@@ -130,8 +130,8 @@ struct Node {
 
 impl Node {
     async fn start(settings: &Settings, http: &Runtime) -> Result<Self, CommandError> {
-        let mut config = fermata_server::Config::default();
-        config.connections_max = open_files::connection_capacity(config.connections_max)?;
+        let mut options = settings.server_options();
+        options.connections_max = open_files::connection_capacity(options.connections_max)?;
         if let Some(path) = &settings.ready_file {
             // A killed process may have left one behind.
             remove_ready_file(path)?;
@@ -148,7 +148,6 @@ impl Node {
         let client_url = with_port(&settings.advertise, client_address.port());
         let id = settings.id.map_or_else(|| automatic_id(&settings.data), Ok);
         let id = id.map_err(CommandError::replica)?;
-        let mut options = settings.server_options();
         // The node responds under its advertised name even before the membership has it.
         options.public_urls.extend(client_url.parse::<PublicUrl>());
         if let Some(identity) = options.tls.clone() {
@@ -161,13 +160,17 @@ impl Node {
             peer_advertise: settings.peer_advertise.clone(),
             client_url: client_url.clone(),
             time_zone: settings.time_zone.zone.clone(),
-            // The options override it.
-            timing: Timing::default(),
+            timers: settings.timers()?,
             start: settings.start(),
+            bootstrap_expect: settings.bootstrap_expect,
+            upgrade: settings.upgrade_policy(),
             format_max: FORMAT_LATEST,
         };
-        let transport = Arc::new(settings.security.peer_transport());
-        let opening = Replica::open_with_transport(member, settings.options()?, transport);
+        let environment = Environment {
+            transport: Arc::new(settings.security.peer_transport()),
+            ..Environment::machine()
+        };
+        let opening = Replica::open(member, environment);
         // An empty or restored node may wait for its peers.
         let opened = match settings.start() {
             Start::Join { .. } => {
@@ -178,11 +181,10 @@ impl Node {
         let replica = opened.map_err(CommandError::replica)?;
         settings.warn_about_second_cluster(replica.members().len());
         let (close_http, closing) = oneshot::channel();
-        let serving =
-            fermata_server::serve_with(listener, replica.clone(), config, options, async {
-                // A dropped sender also stops the server.
-                let _ = closing.await;
-            });
+        let serving = fermata_server::serve(listener, replica.clone(), options, async {
+            // A dropped sender also stops the server.
+            let _ = closing.await;
+        });
         let addresses = Addresses {
             node: id,
             pid: std::process::id(),

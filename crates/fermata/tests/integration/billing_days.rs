@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Node, Outcome, capture, isolated, run, words};
+use crate::harness::{Cluster, Outcome, capture, isolated, run, words};
 use crate::quota_controls::ok;
 use crate::usage::output;
 
@@ -190,17 +190,6 @@ fn invalid_billing_days_change_nothing() {
     }
     run(&words("quota assign org a --starts-on 32")).assert_exit(2, "from 1 to 31");
     run(&words("quota assign org a --replace")).assert_exit(2, "--starts-on");
-}
-
-#[test]
-fn older_format_refuses_units_and_billing_days() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(directory.path(), 1, &["--bootstrap", "--hold-format"]);
-    let cluster = Cluster { directory, node };
-    let file = "quotas: [{name: q, units: [gb]}]\nassignments: {q: {a: {starts_on: 3}}}";
-    apply(&cluster, file)
-        .assert_exit(4, "units needs format 5")
-        .assert_exit(4, "starts_on needs format 5");
 }
 
 #[test]

@@ -76,14 +76,6 @@ fn child_follows_the_calendar_of_its_parent() {
 }
 
 #[test]
-fn own_rates_give_the_calendar_on_an_older_node() {
-    let cluster =
-        cluster_after(&["quota set org --rate 9/month,time_zone=Asia/Tokyo,starts_on=15"]);
-    let url = proxy(&cluster, |body| body.replace("\"calendar\"", "\"unknown\""));
-    assert!(resolve(&url, "org", "month").ends_with("-14T15:00:00.000Z"));
-}
-
-#[test]
 fn tenant_with_a_billing_day_shows_its_own_month() {
     let cluster = cluster_after(&[
         "quota set org --rate tokens=1000/month --tenant-rate tokens=900/month",
@@ -145,23 +137,6 @@ fn csv_lists_every_tenant() {
     assert_eq!(outcome.stdout.matches("\",tenant,").count(), 201);
     assert!(!outcome.stdout.contains('\r'));
     assert_eq!(outcome.stderr, "");
-
-    // The CSV of an older node has no column `incomplete`, and may lack tenants.
-    let url = proxy(&cluster, |body| {
-        if body.starts_with("tenant,") {
-            "tenant,kind\r\n"
-        } else {
-            body
-        }
-        .to_owned()
-    });
-    assert_eq!(
-        run_at(&url, &words(&line))
-            .stdout
-            .matches("\",tenant,")
-            .count(),
-        201
-    );
 }
 
 #[test]

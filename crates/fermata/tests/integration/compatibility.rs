@@ -1,13 +1,10 @@
-//! The CLI against a newer server, played by a proxy, and this server against released clients.
+//! The CLI against a newer server, played by a proxy.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
-use fermata_api::{
-    audit, cluster, events, headers, jobs, pools, query::Page, settings, stats, why,
-};
-use serde::de::DeserializeOwned;
+use fermata_api::headers;
 
 use crate::harness::{Cluster, Outcome, capture, fermata};
 
@@ -142,36 +139,4 @@ fn event_with_unknown_data_is_shown_but_not_written_back() {
     run_at(&url, &apply).assert_exit(2, "would erase data");
     assert_eq!(cluster.json(&["event", "show", "e"]), stored);
     cluster.run(&apply).assert_exit(0, "applied");
-}
-
-/// Parses with the types of release 0.1.0, since the tolerant client would hide an added field.
-#[test]
-fn responses_parse_strictly_while_no_new_feature_is_used() {
-    fn strict<T: DeserializeOwned>(cluster: &Cluster, request: &str, body: &str) {
-        let address = &cluster.node.address;
-        let head =
-            format!("{request} HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\n");
-        let (head, body) = exchange(address, &head, body).expect("a response");
-        assert!(head.starts_with("HTTP/1.1 2"), "{request}: {body}");
-        if let Err(error) = serde_json::from_str::<T>(&body) {
-            panic!("released clients cannot parse {request}: {error} in {body}");
-        }
-    }
-
-    let it = &cluster_with_event();
-    let workflow = r#"{"type": "workflow", "nodes": [{"id": "n"}]}"#;
-    let action = format!(r#"{{"on_start": {{"url": "{}/livez"}}}}"#, it.node.url);
-    strict::<events::Event>(it, "PUT /v1/events/w", workflow);
-    strict::<events::Event>(it, "PUT /v1/events/a", &action);
-    strict::<events::Category>(it, "PUT /v1/categories/c", "{}");
-    strict::<settings::Settings>(it, "GET /v1/settings", "");
-    strict::<jobs::JobView>(it, "POST /v1/jobs", r#"{"id": "j", "event": "e"}"#);
-    strict::<pools::OverrideView>(it, "PUT /v1/overrides/event:e", r#"{"amount": 0}"#);
-    strict::<why::WhyView>(it, "GET /v1/jobs/j/why", "");
-    strict::<Page<events::Event>>(it, "GET /v1/events", "");
-    strict::<Page<jobs::JobView>>(it, "GET /v1/jobs", "");
-    strict::<Page<pools::PoolView>>(it, "GET /v1/pools", "");
-    strict::<Page<audit::AuditRecord>>(it, "GET /v1/audit", "");
-    strict::<stats::StatsView>(it, "GET /v1/stats", "");
-    strict::<cluster::ClusterView>(it, "GET /v1/cluster", "");
 }

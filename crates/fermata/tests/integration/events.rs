@@ -1,9 +1,8 @@
 //! An event as a named job: `event set`, its `max`, its own workers and its results.
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-use crate::harness::{Cluster, Node, Process, ok, run, wait_for, words};
+use crate::harness::{Cluster, Process, ok, run, wait_for, words};
 
 /// Starts a worker without `--server`.
 fn worker_of(cluster: &Cluster, event: &str, script: &str) -> Process {
@@ -136,9 +135,7 @@ fn set_adds_a_queue_only_where_jobs_would_be_aborted() {
         "queue: none -> 10000",
     );
 
-    let directory = TempDir::new().expect("a directory");
-    let node = Node::start(directory.path(), 1, &["--bootstrap", "--hold-format"]);
-    ok(&Cluster { directory, node }, "event set e", "queue: 10000");
+    ok(&Cluster::held(), "event set e", "queue: 10000");
 }
 
 #[test]

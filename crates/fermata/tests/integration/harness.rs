@@ -305,6 +305,19 @@ impl Cluster {
         Self { directory, node }
     }
 
+    /// A node that holds the format of the previous release, with the contents of that release's backup.
+    pub(crate) fn held() -> Self {
+        const BACKUP: &str = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../replica/tests/fixtures/backups/0.7.0.backup"
+        );
+        let directory = TempDir::new().expect("a directory");
+        let data = directory.path().join("node-1");
+        run(&["restore", BACKUP, "--data", &data.to_string_lossy()]).assert_exit(0, "node 1");
+        let node = Node::start(directory.path(), 1, &["--hold-format"]);
+        Self { directory, node }
+    }
+
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }

@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Node, Outcome, Process, run, wait_for, words};
+use crate::harness::{Cluster, Outcome, Process, run, wait_for, words};
 
 const FILE: &str = r#"{
   "events": [
@@ -291,20 +291,4 @@ fn quotas_in_files_are_checked_before_any_change() {
         "id: e\nlimits: [{type: job, amount: 1, cap_key: CRM}]",
     )
     .assert_exit(0, "looks like \"crm\" of quota crm");
-}
-
-#[test]
-fn older_format_exports_and_refuses_quotas() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(directory.path(), 1, &["--bootstrap", "--hold-format"]);
-    let cluster = Cluster { directory, node };
-    for text in [FILE, "- id: a\n- {id: b, queue_timeout_s: 5}"] {
-        apply(&cluster, text).assert_exit(4, "needs format 3");
-    }
-    cluster.run_line("quota set q").assert_exit(4, "format");
-    let export = cluster.json(&["export"]);
-    assert_eq!(
-        (export.get("quotas"), &export["events"]),
-        (None, &json!([]))
-    );
 }

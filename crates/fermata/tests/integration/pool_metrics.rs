@@ -1,4 +1,4 @@
-//! `serve --metrics-pools` and `--hide-deprecated-metrics`.
+//! `serve --metrics-pools`.
 
 use std::io::{Write, read_to_string};
 use std::net::TcpStream;
@@ -22,20 +22,6 @@ fn pool_series(node: &Node) -> Vec<String> {
     // Counters depend on when the worker confirms its jobs.
     let gauges = series.filter(|line| !line.contains("_total{"));
     gauges.map(str::to_owned).collect()
-}
-
-#[test]
-fn deprecated_names_are_reported_unless_hidden() {
-    let directory = TempDir::new().expect("a directory");
-    let default = Node::start(directory.path(), 1, &["--bootstrap"]);
-    let flags = ["--bootstrap", "--hide-deprecated-metrics"];
-    let hidden = Node::start(directory.path(), 2, &flags);
-    for (node, has_aliases) in [(default, true), (hidden, false)] {
-        let text = scrape(&node);
-        assert!(text.contains("\nfermata_jobs_launched_total 0"), "{text}");
-        assert_eq!(text.contains("\nfermata_jobs_launched 0"), has_aliases);
-        assert_eq!(text.contains("Deprecated"), has_aliases, "{text}");
-    }
 }
 
 #[test]

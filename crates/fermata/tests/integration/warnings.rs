@@ -1,7 +1,6 @@
 //! Commands that succeed, but say what their user may not expect.
 
 use rustix::process::Signal;
-use tempfile::TempDir;
 
 use crate::harness::{Cluster, Node, Process, fermata, wait_for, words};
 use crate::quota_controls::ok;
@@ -79,14 +78,6 @@ fn short_start_timeout_is_reported() {
         "settings set start_timeout_s=20",
         "a frozen leader",
     );
-}
-
-#[test]
-fn new_cluster_warns_about_a_held_format() {
-    let directory = TempDir::new().unwrap();
-    let node = Node::start(directory.path(), 1, &["--bootstrap", "--hold-format"]);
-    node.process
-        .wait_for_log("keeps this new cluster on format 1");
 }
 
 #[test]

@@ -360,7 +360,7 @@ impl Scenario {
             None => json!(format!("{kind}#{attempt}")),
         };
         match self.pool.standing(id) {
-            None if self.pool.takes_granted(id).is_some() => json!("complete:0"),
+            None if self.pool.takes_granted(id, &[]).is_some() => json!("complete:0"),
             None => Value::Null,
             Some(JobStatus::Delayed) => json!("delayed"),
             Some(JobStatus::Queued) => json!("queued"),

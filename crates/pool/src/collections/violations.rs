@@ -39,7 +39,6 @@ pub fn first_location() -> Option<String> {
 /// # Panics
 /// In a debug build, after counting.
 #[cold]
-#[doc(hidden)]
 #[track_caller]
 pub fn report() {
     let location = Location::caller();

@@ -24,38 +24,8 @@ use crate::model::job::JobNumber;
 use crate::model::legacy::commands::{legacy_command, upgrade};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
-use crate::model::trace::TraceContext;
+use crate::model::quota_controls::QuotaOverride;
 use crate::schema::tables::Tables;
-
-/// The commands that concern jobs, or that write their own audit records.
-macro_rules! dispatched_earlier {
-    () => {
-        Command::Launch(_)
-            | Command::UseQuota(_)
-            | Command::TakeBatch(_)
-            | Command::PermitBatch(_)
-            | Command::Promote { .. }
-            | Command::Fire(_)
-            | Command::Notify(_)
-            | Command::Step(_)
-            | Command::Pause { .. }
-            | Command::Resume { .. }
-            | Command::Dismiss(_)
-            | Command::AssignPlan(_)
-            | Command::AuditBulk(_)
-            | Command::OverrideQuota(_)
-            | Command::ClearQuotaOverride(_)
-            | Command::PutOverride { .. }
-            | Command::Started { .. }
-            | Command::Completed { .. }
-            | Command::Cancel { .. }
-            | Command::AttemptMissing { .. }
-            | Command::DeclineRetry { .. }
-            | Command::CallerSeen { .. }
-            | Command::LeaseExpired { .. }
-            | Command::StartActionFailed { .. }
-    };
-}
 
 impl Pool {
     /// Enables or disables [`Applied::checks`]. The setting is not replicated, and costs nothing
@@ -66,16 +36,6 @@ impl Pool {
 
     /// Applies the log entry at `index`.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
-        self.apply_traced(index, entry).0
-    }
-
-    /// Like [`Pool::apply`]. Also returns the trace context of the job of each of [`Applied::checks`].
-    #[doc(hidden)]
-    pub fn apply_traced(
-        &mut self,
-        index: u64,
-        entry: &Entry,
-    ) -> (Applied, Vec<Option<TraceContext>>) {
         let mut context = ApplyContext::new(index, entry.commands.len());
         context.last_earlier_job = JobNumber(self.header.last.job);
         let takeover = self.takeover_in(entry);
@@ -94,14 +54,14 @@ impl Pool {
         };
         self.parts_mut().into_iter().for_each(Tables::seal);
         let (checks, traces) = context.checks.into_iter().unzip();
-        let applied = Applied {
+        Applied {
             index,
             at: self.now(),
             outcomes,
             moves: context.moves,
             checks,
-        };
-        (applied, traces)
+            traces,
+        }
     }
 
     /// Frees what the entry has left unused, and samples the usage history.
@@ -215,29 +175,6 @@ impl Pool {
         let of_event = self.definitions.attributes_to_store(command, attributes);
         let attributes = of_event.as_deref().unwrap_or(attributes);
         self.quota_editor().end_preparation(command);
-        if let Command::AuditBulk(step) = command {
-            self.access
-                .audit_bulk_step(actor, step, context.index, &mut self.header)?;
-            return Ok(PendingOutcome::Plain(Outcome::Done));
-        }
-        if let Command::ClearQuotaOverride(limits) = command {
-            let changes = self.quota_view().limits_to_clear(limits)?;
-            self.change_limits(changes, actor, context.index);
-            return Ok(PendingOutcome::Plain(Outcome::Done));
-        }
-        if let Command::OverrideQuota(request) = command {
-            if self.features().overrides_each_limit() {
-                let changes = self.quota_view().limits_to_override(request, actor)?;
-                self.change_limits(changes, actor, context.index);
-                return Ok(PendingOutcome::Plain(Outcome::Done));
-            }
-            // Each window gets its own audit record. They pass the same checks, so only the first can fail.
-            for step in override_steps(self.gates(), request)? {
-                let (actor, command) = (actor.into(), Box::new(step));
-                self.execute(&Command::By { actor, command }, context)?;
-            }
-            return Ok(PendingOutcome::Plain(Outcome::Done));
-        }
         let draft = self.auditor().draft_audit_record(command, attributes);
         let outcome = self.dispatch(command, attributes, actor, context)?;
         if let Some(draft) = draft {
@@ -251,6 +188,7 @@ impl Pool {
         Ok(outcome)
     }
 
+    /// The arms that return early have an outcome that is known only after the scheduler has run.
     fn dispatch(
         &mut self,
         command: &Command,
@@ -258,10 +196,12 @@ impl Pool {
         actor: &str,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        match command {
-            Command::Launch(launch) => self.launch_scoped(launch, attributes, actor, context),
+        let outcome = match command {
+            Command::Launch(launch) => {
+                return self.launch_scoped(launch, attributes, actor, context);
+            }
             Command::Started { job, attempt, from } => {
-                self.started(job, *attempt, from.as_ref(), context)
+                return self.started(job, *attempt, from.as_ref(), context);
             }
             Command::Completed {
                 job,
@@ -277,74 +217,69 @@ impl Pool {
                     code: *code,
                     description,
                 };
-                self.complete_attempt(completion, attributes, context)
+                return self.complete_attempt(completion, attributes, context);
             }
             Command::Cancel { job } => {
-                self.cancel(job, attributes.contains(&Attribute::Force), context)
+                return self.cancel(job, attributes.contains(&Attribute::Force), context);
             }
             Command::AttemptMissing { job, attempt, from } => {
-                self.attempt_missing(job, *attempt, from, context)
+                return self.attempt_missing(job, *attempt, from, context);
             }
-            Command::DeclineRetry { job, attempt, from } => self.decline_retry(job, *attempt, from),
+            Command::DeclineRetry { job, attempt, from } => {
+                return self.decline_retry(job, *attempt, from);
+            }
             Command::UseQuota(request) => match find_attribute!(attributes, UsageId) {
-                Some(id) => self
-                    .charge_usage(request, id, attributes)
-                    .map(PendingOutcome::Plain),
-                None => self.use_quota_scoped(request, attributes, context),
+                Some(id) => self.charge_usage(request, id, attributes),
+                None => return self.use_quota_scoped(request, attributes, context),
             },
-            Command::TakeBatch(batch) => self
-                .take_batch(batch, attributes, context)
-                .map(PendingOutcome::Items),
+            Command::TakeBatch(batch) => {
+                return self
+                    .take_batch(batch, attributes, context)
+                    .map(PendingOutcome::Items);
+            }
             Command::PermitBatch(batch) => {
-                self.permit_batch(batch, context).map(PendingOutcome::Items)
+                return self.permit_batch(batch, context).map(PendingOutcome::Items);
             }
             Command::Promote { job, priority } => {
-                self.promote(job, *priority, attributes, actor, context)
+                return self.promote(job, *priority, attributes, actor, context);
             }
-            Command::Pause { scope, for_s, note } => self
-                .start_pause(scope, *for_s, note, actor, context.index)
-                .map(PendingOutcome::Plain),
-            Command::Resume { scope } => self
-                .resume(scope, actor, context.index)
-                .map(PendingOutcome::Plain),
-            Command::Fire(firing) => self.fire(firing, context),
-            Command::Notify(notification) => self.submit_notification(notification, context),
-            Command::Step(request) => self.launch_step(request, context),
-            Command::Dismiss(job) => self.dismiss(*job),
-            Command::AssignPlan(assignment) => self
-                .quota_editor()
-                .assign_plan(assignment, attributes)
-                .map(PendingOutcome::Plain),
-            Command::CallerSeen { job } => self.caller_seen(job),
-            Command::LeaseExpired { job } => self.lease_expired(job, context),
+            Command::Pause { scope, for_s, note } => {
+                self.start_pause(scope, *for_s, note, actor, context.index)
+            }
+            Command::Resume { scope } => self.resume(scope, actor, context.index),
+            Command::Fire(firing) => return self.fire(firing, context),
+            Command::Notify(notification) => {
+                return self.submit_notification(notification, context);
+            }
+            Command::Step(request) => return self.launch_step(request, context),
+            Command::Dismiss(job) => return self.dismiss(*job),
+            Command::AssignPlan(assignment) => {
+                self.quota_editor().assign_plan(assignment, attributes)
+            }
+            Command::CallerSeen { job } => return self.caller_seen(job),
+            Command::LeaseExpired { job } => return self.lease_expired(job, context),
             Command::StartActionFailed {
                 job,
                 attempt,
                 description,
-            } => self.start_action_failed(job, *attempt, description, context),
+            } => return self.start_action_failed(job, *attempt, description, context),
             Command::PutOverride {
                 scope,
                 sizes: r#override,
             } => {
                 let count = find_attribute!(attributes, Count).copied();
-                self.scopes()
-                    .put_override(scope, r#override, count, actor)
-                    .map(PendingOutcome::Plain)
+                self.scopes().put_override(scope, r#override, count, actor)
             }
-            other => self
-                .dispatch_non_job(other, attributes, context)
-                .map(PendingOutcome::Plain),
-        }
-    }
-
-    fn dispatch_non_job(
-        &mut self,
-        command: &Command,
-        attributes: &[Attribute],
-        context: &mut ApplyContext,
-    ) -> Result<Outcome, Refusal> {
-        let (definitions, header) = (&mut self.definitions, &mut self.header);
-        match command {
+            Command::AuditBulk(step) => self
+                .access
+                .audit_bulk_step(actor, step, context.index, &mut self.header)
+                .map(|()| Outcome::Done),
+            Command::OverrideQuota(request) => self.override_quota(request, actor, context),
+            Command::ClearQuotaOverride(limits) => {
+                let changes = self.quota_view().limits_to_clear(limits)?;
+                self.change_limits(changes, actor, context.index);
+                Ok(Outcome::Done)
+            }
             Command::PutEvent { event, if_revision } => self.edit_event(&event.id, |pool| {
                 pool.put_event(event, *if_revision, attributes)
             }),
@@ -355,11 +290,15 @@ impl Pool {
             Command::PutCategory {
                 category,
                 if_revision,
-            } => definitions.put_category(category, *if_revision, header),
+            } => self
+                .definitions
+                .put_category(category, *if_revision, &mut self.header),
             Command::DeleteCategory {
                 category,
                 if_revision,
-            } => definitions.delete_category(category, *if_revision, header),
+            } => self
+                .definitions
+                .delete_category(category, *if_revision, &mut self.header),
             Command::PutQuota {
                 quota,
                 if_revision,
@@ -370,7 +309,7 @@ impl Pool {
             Command::DeleteQuota { quota, if_revision } => {
                 self.quota_editor().delete_quota(quota, *if_revision)
             }
-            Command::Declare(declaration) => definitions.declare(declaration),
+            Command::Declare(declaration) => self.definitions.declare(declaration),
             Command::PrepareEdit { quota } => self.quota_editor().prepare_edit(quota),
             Command::SetCalendar(calendar) => self.quota_editor().set_calendar(calendar),
             Command::SetTime(change) => self.set_time(change, context),
@@ -424,8 +363,27 @@ impl Pool {
             Command::With { .. } | legacy_command!() => {
                 Err(nested("two lists of attributes", "one list"))
             }
-            dispatched_earlier!() => unreachable!("the caller handles these commands"),
+        };
+        outcome.map(PendingOutcome::Plain)
+    }
+
+    fn override_quota(
+        &mut self,
+        request: &QuotaOverride,
+        actor: &str,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        if self.features().overrides_each_limit() {
+            let changes = self.quota_view().limits_to_override(request, actor)?;
+            self.change_limits(changes, actor, context.index);
+            return Ok(Outcome::Done);
         }
+        // Each window gets its own audit record. They pass the same checks, so only the first can fail.
+        for step in override_steps(self.gates(), request)? {
+            let (actor, command) = (actor.into(), Box::new(step));
+            self.execute(&Command::By { actor, command }, context)?;
+        }
+        Ok(Outcome::Done)
     }
 }
 

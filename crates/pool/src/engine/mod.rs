@@ -105,7 +105,6 @@ impl Pool {
     }
 
     /// Stops recording, so that a benchmark can measure its cost. A replica would diverge.
-    #[doc(hidden)]
     pub fn skip_usage_history(&mut self) {
         self.usage.is_disabled = true;
     }

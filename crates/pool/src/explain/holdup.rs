@@ -16,7 +16,6 @@ use crate::query::QueryView;
 
 /// An earlier job that holds what another needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Holdup {
     /// The ID of the earlier job.
     pub holder: Arc<str>,

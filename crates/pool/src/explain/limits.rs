@@ -9,7 +9,6 @@ use crate::query::{QueryView, RateUsage};
 
 /// What a limit counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Measure<'a> {
     /// Running jobs.
     Max,
@@ -21,7 +20,6 @@ pub enum Measure<'a> {
 
 /// One limit in effect.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct LimitView<'a> {
     /// What it counts.
     pub measure: Measure<'a>,

@@ -20,7 +20,6 @@ use crate::parts::gates::Applicant;
 
 /// What holds up a pool or bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Stall {
     /// A pause or an override allows no starts (S33, S183).
     Paused {
@@ -84,7 +83,6 @@ pub enum Stall {
 
 /// When a backlog will be gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Drain {
     /// At about this time.
     At(Instant),
@@ -97,7 +95,6 @@ pub enum Drain {
 
 /// The jobs that enter and leave a pool's queues, or those of the pools that wait for a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Flow {
     /// The arrivals that can be expected to continue. A single burst does not count.
     pub arrivals_per_s: f64,
@@ -109,7 +106,6 @@ pub struct Flow {
 
 /// What [`Pool::why`](crate::engine::Pool::why) does not say about a queued job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobOutlook<'a> {
     /// The likely start.
     pub starts_at: Option<Instant>,

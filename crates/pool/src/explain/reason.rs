@@ -9,7 +9,6 @@ use crate::query::{JobRate, RateUsage};
 
 /// One fact about a pool, quota, tenant or request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StatusReason {
     /// What is the case.
     pub cause: Cause,
@@ -25,7 +24,6 @@ pub struct StatusReason {
 
 /// The kinds of [`StatusReason`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cause {
     /// The next job waits, or any job would.
     Stalled(Stall),

@@ -16,7 +16,6 @@ use crate::query::JobRate;
 
 /// What is left of one rate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RateLeft {
     /// What the rate counts.
     pub unit: Box<str>,

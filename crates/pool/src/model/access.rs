@@ -102,19 +102,11 @@ impl ApiKey {
         self.role == Role::Viewer && self.limits && !self.capacity_keys.is_empty()
     }
 
-    /// Validates the key.
-    ///
-    /// # Errors
-    /// The first invalid field.
-    pub fn check(&self) -> Result<(), InvalidField> {
-        self.check_with(&Restrictions::NONE)
-    }
-
     /// Validates the key together with its restrictions.
     ///
     /// # Errors
     /// The first invalid field.
-    pub fn check_with(&self, restrictions: &Restrictions) -> Result<(), InvalidField> {
+    pub fn check(&self, restrictions: &Restrictions) -> Result<(), InvalidField> {
         check_id("id", &self.id)?;
         if matches!(&*self.id, BOOTSTRAP | ANONYMOUS) {
             let allowed = format!("any id except {BOOTSTRAP} and {ANONYMOUS}");

@@ -36,7 +36,6 @@ use crate::model::workflow::{Graph, StepId};
 
 /// An optional field. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Attribute {
     /// The id of the API key that sent a command (S59).
     Key(Arc<str>),
@@ -173,7 +172,6 @@ pub enum Attribute {
 
 /// A definition that can have attributes. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum DefinitionId {
     /// An event.
     Event(Box<str>),

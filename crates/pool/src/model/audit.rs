@@ -84,7 +84,6 @@ pub enum Action {
 
 /// The before and after values of the [`AuditRecord`] with the same number. Since format 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AuditValues {
     /// Whether the target existed before the change.
     pub has_before: bool,
@@ -96,7 +95,6 @@ pub struct AuditValues {
 
 /// One field before and after a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FieldChange {
     /// The field.
     pub field: Field,

@@ -15,7 +15,6 @@ pub const BOUNDARIES_MAX: usize = 128;
 
 /// A calendar period. Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Period {
     /// From midnight.
     Day,
@@ -49,7 +48,6 @@ impl Period {
 
 /// Consecutive boundaries of one period in one time zone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ZoneCalendar {
     /// The IANA zone.
     pub time_zone: Box<str>,

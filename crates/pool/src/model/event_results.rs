@@ -15,7 +15,6 @@ const RESULTS_MAX: usize = 20;
 
 /// How one job of an event ended. Stored since format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct EventResult {
     /// The job's ID. The job may have been evicted since.
     pub job: Arc<str>,
@@ -31,7 +30,6 @@ pub struct EventResult {
 
 /// The results that an event keeps. Stored since format 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct EventResults {
     /// The last 20, oldest first.
     pub recent: Vec<EventResult>,
@@ -42,7 +40,6 @@ pub struct EventResults {
 /// The jobs of an event's results, whose IDs later jobs may take. It lacks those that ended before format 7,
 /// from which it is stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ResultJobs {
     /// Those at the end of [`EventResults::recent`].
     pub recent: Vec<JobNumber>,

@@ -27,7 +27,6 @@ const CODE_LABELS: [&str; 6] = ["code", "errno", "error", "http", "signal", "sta
 
 /// Why a job failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobError {
     /// The last line of its error, or else its exit code or abort reason.
     pub line: String,

@@ -53,13 +53,6 @@ pub fn check_unit(field: &str, unit: &str) -> Result<(), InvalidField> {
     Err(InvalidField::new(field, quoted(unit), allowed))
 }
 
-/// The quota, unit and tenant in `quota:NAME/UNIT/LENGTH[/TENANT]`, if `id` is valid (S78).
-#[must_use]
-pub fn parse_quota_bucket(id: &str) -> Option<(String, &str, Option<&str>)> {
-    let window = QuotaWindow::parse(id)?;
-    Some((window.quota.into_owned(), window.unit, window.tenant))
-}
-
 pub(crate) fn is_quota_bucket(scope: &str) -> bool {
     matches!(ScopeId::parse(scope), Some(ScopeId::QuotaRate(_)))
 }

@@ -17,15 +17,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use crate::model::event_results::ResultJobs;
 pub use crate::model::event_results::{EventResult, EventResults};
 pub use crate::model::queue_order::Promotion;
 
 // Released names.
-pub use self::ClassNumber as KindNumber;
-pub use self::RequeueCause as PutBackCause;
-pub use self::SpecNumber as TermsNumber;
 
 /// A job's sequence number in launch order (S19). Never reused.
 #[derive(
@@ -495,7 +491,6 @@ pub const FAILED_SERVERS_MAX: usize = 8;
 
 /// What a job's earlier attempts mean for its next ones. Stored since format 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PastAttempts {
     /// How many were interrupted and requeued (S75).
     pub interruptions: u32,

@@ -17,7 +17,6 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 // Released names.
-pub use self::JobSpec as Terms;
 
 /// Where a limit was declared, in order of precedence (S7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

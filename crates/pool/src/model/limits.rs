@@ -244,7 +244,6 @@ pub struct RetryLimit {
 
 /// The `quota` of a launch, event or workflow node (S79).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QuotaLimit {
     /// The quota.
     pub name: Box<str>,

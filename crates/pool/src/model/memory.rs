@@ -78,7 +78,6 @@ const RUN_BYTES: u64 = 64;
 
 /// The memory budget and its use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemoryUsage {
     /// The budget. Format 1 has none.
     pub budget_bytes: Option<u64>,
@@ -96,7 +95,6 @@ pub struct MemoryUsage {
 
 /// The memory of one quota's tenants (S121).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TenantMemory {
     /// The tenants that have an open window, other than those that wait or have an override or backoff.
     pub tenants: u64,

@@ -53,10 +53,8 @@ pub(crate) mod tenant;
 pub mod time;
 pub(crate) mod time_change;
 pub mod trace;
-#[doc(hidden)]
 pub mod triggers;
 pub(crate) mod validation;
 pub(crate) mod vendor;
 pub mod window;
-#[doc(hidden)]
 pub mod workflow;

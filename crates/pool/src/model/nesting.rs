@@ -9,7 +9,6 @@ use crate::model::job::{JobNumber, ScopeNumber};
 
 /// The row of an unfinished nested permit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Nesting {
     /// The innermost enclosing permit that still runs.
     pub(crate) enclosing: Option<JobNumber>,

@@ -7,6 +7,7 @@
 use crate::model::command::Claim;
 use crate::model::limits::{InvalidField, Style};
 use crate::model::time::Instant;
+use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,7 +15,6 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 // Released names.
-pub use self::JobStatus as Standing;
 
 /// The result of applying one entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,8 @@ pub struct Applied {
     /// Rate decisions in order, up to [`RATE_CHECKS_PER_ENTRY_MAX`]. Empty unless enabled with
     /// [`Pool::record_rate_checks`](crate::Pool::record_rate_checks).
     pub checks: Vec<RateCheck>,
+    /// The trace context of the job of each check.
+    pub traces: Vec<Option<TraceContext>>,
 }
 
 /// Maximum number of rate checks reported per entry. The rest are dropped.
@@ -322,14 +324,12 @@ impl Refusal {
     }
 
     /// Whether the command was refused because its sender's key had been revoked.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_revoked_sender(&self) -> bool {
         matches!(self, Refusal::Invalid(fault) if fault.field == SENDER_FIELD)
     }
 
     /// For a caller that confirms, renews or completes the job of a workflow with `run: cluster` (S207).
-    #[doc(hidden)]
     #[must_use]
     pub fn run_has_no_executor() -> Self {
         let allowed = "a job that a worker or its caller executes; this one ends with its steps, or when it is cancelled";

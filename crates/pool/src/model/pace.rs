@@ -18,7 +18,6 @@ const FIRST_CREDIT_DIVISOR: i64 = 100;
 
 /// The pace of one shared rate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Pace {
     /// The units earned up to this time have been spent.
     pub(crate) spent_until: Instant,

@@ -15,7 +15,6 @@ pub(crate) const PAUSES_MAX: usize = 100_000;
 
 /// A pause that is in effect. Stored since format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Pause {
     /// When it began.
     pub since: Instant,

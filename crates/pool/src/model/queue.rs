@@ -42,7 +42,6 @@ pub enum QueueOwner {
 
 /// A set of gates, as two hashes. A collision only makes one tenant's jobs wait for each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Lane {
     /// Which of its quota's gates the work passes freely. 0 if none, as for most jobs.
     pub(crate) class: u64,
@@ -93,7 +92,6 @@ impl QueueOwner {
 /// Identifies a *flow*: the lanes of one tenant and class, at one priority of a pool.
 /// Fair queueing serves flows, so more lanes gain a tenant nothing (S171).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FlowKey {
     pub(crate) pool: ScopeNumber,
     pub(crate) tenant: Option<Arc<str>>,
@@ -103,7 +101,6 @@ pub struct FlowKey {
 
 /// What the starts of a flow mean for the heads of its other lanes (S171).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FlowState {
     /// Only younger heads move back, so that a head cannot starve behind its tenant's other lanes.
     pub(crate) last_start: JobNumber,
@@ -125,7 +122,6 @@ pub(crate) struct FlowPosition {
 
 /// The progress of splitting the queues of format 5 into lanes: the first job that has not moved (S173).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LaneMigration {
     pub(crate) queue: QueueKey,
     pub(crate) order: u64,
@@ -155,7 +151,6 @@ pub struct Turn {
 /// The gates that a managed head has already waited for, and those that it holds against starvation
 /// (S93, S94).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HeadGates {
     /// The most recent is last.
     pub(crate) cleared: Vec<GateId>,
@@ -187,7 +182,6 @@ pub(crate) struct Reservation {
 
 /// The virtual finish time of a quota's head, and its position among the heads of all pools (S95).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Tagged {
     pub(crate) place: Place,
     pub(crate) tag: u64,

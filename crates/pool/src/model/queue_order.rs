@@ -56,7 +56,6 @@ impl Age {
 
 /// The place of a promoted job. Stored since format 6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Promotion {
     /// From 1. In its lane, a higher level goes first.
     level: u8,

@@ -98,7 +98,6 @@ pub struct Take {
 
 impl Cost {
     /// Whether it is for a window ID, and not for a unit.
-    #[doc(hidden)]
     #[must_use]
     pub fn names_window(&self) -> bool {
         self.window.contains(':')

@@ -14,7 +14,6 @@ use crate::model::time::Instant;
 
 /// New values for some limits of a quota, or of one of its tenants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QuotaOverride {
     /// The quota.
     pub quota: Box<str>,
@@ -32,7 +31,6 @@ pub struct QuotaOverride {
 
 /// Selects some limits of a quota, or of one of its tenants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QuotaLimits {
     /// The quota.
     pub quota: Box<str>,
@@ -46,7 +44,6 @@ pub struct QuotaLimits {
 
 /// Selects the rates whose usage a reset discards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QuotaReset {
     /// The quota.
     pub quota: Box<str>,

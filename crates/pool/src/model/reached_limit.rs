@@ -8,7 +8,6 @@ use crate::model::calendar::Period;
 
 /// A limit that aborted a job. Stored since format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ReachedLimit {
     /// The ID of the pool or window.
     pub id: Box<str>,
@@ -20,7 +19,6 @@ pub struct ReachedLimit {
 
 /// What a limit allowed. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Allowance {
     /// This many running jobs.
     Slots(u64),

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 /// Lets a repeat of a take or charge be recognized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Receipt {
     pub(crate) key: ReceiptKey,
     /// Tells a repeat from another request with the same id.
@@ -72,7 +71,6 @@ impl ReceiptKey {
 
 /// One bit for each take of a batch, which is set if it passed. Stored since format 5.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Grants(#[serde(with = "serde_bytes")] Box<[u8]>);
 
 impl Grants {

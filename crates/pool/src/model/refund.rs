@@ -12,7 +12,6 @@ pub const LEADER_CHANGES_MAX: usize = 20;
 
 /// What one window got back from a start that was never confirmed. Stored since format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Refund {
     /// The window's ID.
     pub window: Box<str>,
@@ -26,7 +25,6 @@ pub struct Refund {
 
 /// Why an attempt ended before its start was confirmed. Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum RefundCause {
     /// A new leader took over.
     Takeover,
@@ -77,7 +75,6 @@ impl From<RequeueCause> for RefundCause {
 
 /// One takeover. Stored since format 6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LeaderChange {
     /// The timestamp of the new leader's first entry.
     pub at: Instant,

@@ -9,7 +9,6 @@ use crate::model::job::JobNumber;
 
 /// Refers to a job that may have been evicted. Stored since format 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct JobLink {
     /// Identifies the job, since an id can be reused.
     pub number: JobNumber,
@@ -26,9 +25,7 @@ impl JobLink {
 }
 
 /// What the jobs that replace each other have in common (S186). Stored since format 7.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ReplacedKey {
     pub(crate) owner: Option<Box<str>>,
     pub(crate) event: Box<str>,
@@ -38,7 +35,6 @@ pub struct ReplacedKey {
 
 /// What a bulk action does to each job. Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum BulkKind {
     /// Reruns it.
     Retry,
@@ -50,7 +46,6 @@ pub enum BulkKind {
 
 /// One step of a bulk action, for the audit log. Stored since format 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BulkStep {
     /// The action.
     pub kind: BulkKind,

@@ -18,7 +18,6 @@ const UNFINISHED_MAX: u64 = 10_000_000;
 
 /// What a key may not do although its role allows it. `None` restricts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Restrictions {
     /// Whether the key sees only its owner's jobs and what it is bound to.
     pub reads_own: bool,
@@ -38,7 +37,6 @@ pub struct Restrictions {
 
 /// Who chose a server's groups (S108). Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum GroupSource {
     /// An admin key, so worker keys cannot change them.
     Admin,

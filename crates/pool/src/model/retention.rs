@@ -18,7 +18,6 @@ pub const RECENT_FAILURES_S: u64 = 86_400;
 
 /// How a job ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum JobResult {
     /// It completed with code 0.
     Succeeded,

@@ -34,7 +34,6 @@ pub struct Scope {
 /// The two overrides of a quota's pool, if its `max` and its first rate were overridden separately (S141).
 /// [`Scope::sizes`] then has the values of both.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SplitOverride {
     pub(crate) max: Override,
     pub(crate) max_author: Option<Arc<str>>,

@@ -10,7 +10,6 @@ use fermata_ids::{ANY, CAPACITY, EVENT, JOB, NODE, QUOTA_RATE, RATE, join};
 ///
 /// [`check_scope_name`]: crate::id::check_scope_name
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ScopeId<'a> {
     /// `cap:KEY`: the pool of a capacity key, or of the quota with that name.
     Capacity(&'a str),
@@ -33,7 +32,6 @@ pub enum ScopeId<'a> {
 
 /// The parts of a `quota:` ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QuotaWindow<'a> {
     /// The quota's name.
     pub quota: Cow<'a, str>,

@@ -63,7 +63,6 @@ pub struct SeriesNumber(pub(crate) u64);
 
 /// The length of a stored point. Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Step {
     /// A minute, kept for a day.
     Minute,
@@ -116,7 +115,6 @@ pub(crate) struct Activity<'a> {
 
 /// The sums of a period (S102).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Counts {
     /// Confirmed attempts, takes and charges.
     pub starts: u64,
@@ -261,7 +259,6 @@ impl Counts {
 
 /// The length of a rate. Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Span {
     /// A duration.
     Seconds(u32),
@@ -281,7 +278,6 @@ impl Span {
 /// The usage of a rate at one time. Its unit and span identify it, since an edit can give its
 /// window ID to another rate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RateSample {
     /// What the rate counts.
     pub unit: Box<str>,
@@ -295,7 +291,6 @@ pub struct RateSample {
 
 /// The highest levels of a period (S103).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Peaks {
     /// Starting and active jobs.
     pub running: u64,
@@ -432,7 +427,6 @@ pub struct TrackedTenant {
 
 /// Counters that only grow, for as long as a series exists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Totals {
     /// See [`Counts::starts`].
     pub starts: u64,

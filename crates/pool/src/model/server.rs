@@ -155,10 +155,11 @@ const NO_EVENT: &str = "(none)";
 
 /// The events that an admin allows a server, and those that its worker takes (S205). An empty list
 /// allows all. Stored since format 7.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventFilters {
+    /// The events that an admin allows.
     pub admin: Vec<Box<str>>,
+    /// The events that the worker takes.
     pub worker: Vec<Box<str>>,
 }
 

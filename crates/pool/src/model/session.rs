@@ -9,7 +9,6 @@ pub const ENDED_SESSIONS_MAX: usize = 256;
 
 /// A session of a key. Sessions are not stored until they are ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Session {
     /// When it expires, which also tells it from the key's other sessions.
     pub ends_at: Instant,
@@ -30,7 +29,6 @@ impl Session {
 
 /// The ended sessions of one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct EndedSessions {
     /// All sessions of earlier generations have ended.
     pub generation: u64,

@@ -21,7 +21,6 @@ pub(crate) type AccountKey = (ScopeNumber, i8, Tenant);
 
 /// The virtual time of one priority of a quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ShareClock {
     /// The highest virtual finish time of any job that has started.
     pub(crate) now: u64,

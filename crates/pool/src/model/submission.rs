@@ -10,7 +10,6 @@ use crate::model::quota::{LaunchOptions, check_units};
 
 /// A launch with its attributes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Submission<'a> {
     /// The request.
     pub launch: &'a Launch,

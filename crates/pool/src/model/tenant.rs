@@ -13,7 +13,6 @@ use crate::model::window::packed::PackedWindow;
 
 /// All open windows of one tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TenantRow {
     pub(crate) set: u64,
     pub(crate) name: Arc<str>,
@@ -26,7 +25,6 @@ pub struct TenantRow {
 
 /// What the tenant rows of one quota share. It exists while it has rows, even without its quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TenantSet {
     pub(crate) quota: Box<str>,
     /// The quota was reset, so the rows only await their removal.

@@ -9,7 +9,6 @@ use crate::model::time::{Instant, Stamp};
 
 /// The time that the cluster is set to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TimeChange {
     /// The new time.
     pub to: Stamp,

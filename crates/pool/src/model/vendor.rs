@@ -15,7 +15,6 @@ pub(crate) const WINDOW_UNKNOWN: u64 = 0;
 
 /// What one response said about one of the vendor's limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct VendorReading {
     /// What the limit counts.
     pub unit: Box<str>,
@@ -31,7 +30,6 @@ pub struct VendorReading {
 
 /// How far a rate is slowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct VendorLimit {
     /// The vendor's limit for the rate's length, unless only refusals are known.
     pub limit: Option<u64>,

@@ -45,7 +45,6 @@ impl Pool {
     }
 
     /// Each different quota and default tenant of an isolated submitter, among a quota and its descendants.
-    #[doc(hidden)]
     pub fn isolated_uses<'a>(
         &'a self,
         quota: &'a str,

@@ -28,14 +28,12 @@ impl Pool {
     }
 
     /// The pause of a pool, bucket, whole tenant or event, if it lasts beyond `at` (S183).
-    #[doc(hidden)]
     #[must_use]
     pub fn pause(&self, id: &str, at: Instant) -> Option<&Pause> {
         self.gates().named_pause(id, at)
     }
 
     /// Lists the pauses that last beyond `at` after the cursor, in the order of their IDs.
-    #[doc(hidden)]
     pub fn pauses_after(
         &self,
         id: &str,

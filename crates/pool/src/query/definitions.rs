@@ -126,7 +126,6 @@ impl Pool {
     }
 
     /// Whether only workers have stored this server.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_self_registered(&self, server: &str) -> bool {
         self.fleet.is_self_registered(server)

@@ -16,7 +16,6 @@ const LANES_COUNTED_MAX: usize = 16;
 
 impl Pool {
     /// The number of an event's queued jobs. Only its first 1,000 queues count.
-    #[doc(hidden)]
     #[must_use]
     pub fn event_queued(&self, event: &str) -> u64 {
         self.waiters.queued_of_event(&event.into(), |_| true)
@@ -24,7 +23,6 @@ impl Pool {
 
     /// How many jobs of other events go before a queued job in its pool, and the first of them. They are
     /// its tenant's, and wait for nothing that is not the pool's.
-    #[doc(hidden)]
     #[must_use]
     pub fn ahead_in_other_events(&self, number: JobNumber) -> Option<(u64, &str)> {
         if !self.waiters.managed().has_lane_heads() {
@@ -45,42 +43,36 @@ impl Pool {
     }
 
     /// How many jobs of an event may run at once.
-    #[doc(hidden)]
     #[must_use]
     pub fn event_max(&self, event: &str) -> Option<u32> {
         self.definitions.event_max(event)
     }
 
     /// The number of an event's starting and active jobs in all pools, without those that borrow its slot.
-    #[doc(hidden)]
     #[must_use]
     pub fn event_running(&self, event: &str) -> u32 {
         self.gates().event_slots_used(&event.into())
     }
 
     /// `None` until a job of the event has ended.
-    #[doc(hidden)]
     #[must_use]
     pub fn event_results(&self, event: &str) -> Option<&EventResults> {
         self.usage.event_results(event)
     }
 
     /// `None` until a job of the event has ended on format 7.
-    #[doc(hidden)]
     #[must_use]
     pub fn result_jobs(&self, event: &str) -> Option<&ResultJobs> {
         self.jobs.result_jobs(event)
     }
 
     /// Whether a job has failed, and was neither rerun nor dismissed.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_open_failure(&self, view: &JobView<'_>) -> bool {
         self.jobs.is_open_failure(view.number, view.job)
     }
 
     /// Whether a server that may run a job of this event with these targets is online and enabled.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_server_for(&self, event: &str, targets: &[Box<str>]) -> bool {
         let owner = self.definitions.event_triggers(event).owner;
@@ -116,7 +108,6 @@ impl Pool {
     }
 
     /// An enabled server without an event filter that could get the event's jobs.
-    #[doc(hidden)]
     #[must_use]
     pub fn unfiltered_server_for(&self, event: &Event) -> Option<&str> {
         if event.targets.is_empty() && self.is_dedicated(&event.id) {
@@ -132,7 +123,6 @@ impl Pool {
     }
 
     /// The only events whose jobs a server runs. Empty if it runs any.
-    #[doc(hidden)]
     #[must_use]
     pub fn server_events(&self, id: &str) -> &[Box<str>] {
         let number = self.fleet.capacity().number(id);
@@ -140,14 +130,12 @@ impl Pool {
     }
 
     /// The lists from which [`Self::server_events`] follows, unless it is empty or from an earlier format.
-    #[doc(hidden)]
     #[must_use]
     pub fn server_event_filters(&self, id: &str) -> Option<&EventFilters> {
         self.fleet.filters_of(self.fleet.capacity().number(id)?)
     }
 
     /// Until when a job waits for a server on which it has not failed, if it does so now (S204).
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_other_server_until(&self, job: &str) -> Option<Instant> {
         let number = self.jobs.number_of_job(job)?;

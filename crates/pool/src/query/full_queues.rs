@@ -13,7 +13,6 @@ const ROWS_MAX: usize = 256;
 
 /// The jobs that count toward the queue limit of a pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QueueShares<'a> {
     /// All of them, including those of a quota's descendants.
     pub queued: u64,
@@ -27,7 +26,6 @@ pub struct QueueShares<'a> {
 
 impl Pool {
     /// The ID of this pool or of an ancestor, if its queue has no room for another job like the first that waits.
-    #[doc(hidden)]
     #[must_use]
     pub fn full_queue(&self, pool: &str) -> Option<&str> {
         let (number, view) = (self.windows.number(pool)?, self.waiters_view());
@@ -40,7 +38,6 @@ impl Pool {
     }
 
     /// Who has the most jobs in the queue of a pool.
-    #[doc(hidden)]
     #[must_use]
     pub fn queue_shares(&self, pool: &str) -> QueueShares<'_> {
         let Some(number) = self.windows.number(pool) else {

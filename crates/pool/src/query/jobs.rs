@@ -1,6 +1,5 @@
 //! Views of jobs and their leases.
 
-use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -30,19 +29,6 @@ pub struct JobView<'a> {
     pub params: Option<&'a [u8]>,
     /// The server of the current attempt.
     pub server: Option<&'a str>,
-}
-
-/// The filter of [`Pool::jobs`]. [`JobSelector`](super::JobSelector) has more fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct JobFilter {
-    /// `delayed`, `queued`, `starting`, `active`, `complete` or `aborted`.
-    pub state: Option<StateKind>,
-    /// The name of the pool.
-    pub pool: Option<Box<str>>,
-    /// The event.
-    pub event: Option<Box<str>>,
-    /// The server of the current or last attempt.
-    pub server: Option<Box<str>>,
 }
 
 /// A job state without its data.
@@ -115,7 +101,6 @@ impl Pool {
     }
 
     /// The job with this number, if it is retained.
-    #[doc(hidden)]
     #[must_use]
     pub fn job_by_number(&self, number: JobNumber) -> Option<JobView<'_>> {
         self.query_view().job_view(number)

@@ -15,14 +15,12 @@ impl Pool {
     }
 
     /// Whether a launch would end a waiting job, and so needs no room under `unfinished_max` (S191).
-    #[doc(hidden)]
     #[must_use]
     pub fn replaces_waiting_job(&self, submission: &Submission<'_>) -> bool {
         self.resolver().replaces_waiting_job(submission)
     }
 
     /// A replaced job that still runs, unless a limit of 1 makes the unfinished job `id` wait for its end (S186).
-    #[doc(hidden)]
     #[must_use]
     pub fn overlapping_job(&self, id: &str) -> Option<&str> {
         let (gates, new) = (self.gates(), self.jobs.number_of_job(id)?);

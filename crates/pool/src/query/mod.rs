@@ -29,13 +29,12 @@ mod view;
 mod windows;
 mod workflows;
 
-#[doc(hidden)]
 pub use self::full_queues::QueueShares;
 pub use crate::model::failure::JobError;
 pub use crate::model::retention::{FAILED_RETENTION_S_DEFAULT, JobResult, RECENT_FAILURES_S};
 pub use crate::model::stats::Stats;
 pub use definitions::Stored;
-pub use jobs::{JobCounts, JobFilter, JobView, JobsPage, LeaseView, StateKind};
+pub use jobs::{JobCounts, JobView, JobsPage, LeaseView, StateKind};
 pub use pools::{PoolView, WindowView};
 pub use quotas::{QuotaUsage, QuotaUsers, RateUsage};
 pub use rates::{JobRate, WindowUsage};

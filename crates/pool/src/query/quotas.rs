@@ -20,7 +20,6 @@ use crate::schema::header::StoredQuota;
 
 /// What a quota, or one of its tenants, uses now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QuotaUsage {
     /// Starting and active jobs.
     pub running: u64,
@@ -32,7 +31,6 @@ pub struct QuotaUsage {
 
 /// The usage of one rate of a quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RateUsage {
     /// The window ID.
     pub window: String,
@@ -52,7 +50,6 @@ pub struct RateUsage {
 
 /// What prevents the deletion of a quota (S78).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct QuotaUsers<'a> {
     /// The events that name it.
     pub events: Vec<&'a str>,
@@ -110,7 +107,6 @@ impl Pool {
     }
 
     /// The tenants after this name that have a plan or a billing day in a quota.
-    #[doc(hidden)]
     pub fn assigned_tenants(
         &self,
         name: &str,
@@ -122,7 +118,6 @@ impl Pool {
     }
 
     /// The units of an unfinished job's `cost_max` that none of its quotas records, and that thus reserve nothing.
-    #[doc(hidden)]
     #[must_use]
     pub fn ignored_costs_max(&self, job: &str) -> Vec<&str> {
         let Some(number) = self.jobs.number_of_job(job) else {
@@ -139,7 +134,6 @@ impl Pool {
     }
 
     /// Whether a quota or one of its ancestors records a unit (S149).
-    #[doc(hidden)]
     #[must_use]
     pub fn records_unit(&self, quota: &str, unit: &str) -> bool {
         unit == UNIT_DEFAULT || self.quota_lineage(quota).any(|quota| quota.has_unit(unit))

@@ -18,7 +18,6 @@ use crate::query::jobs::JobView;
 
 /// The counts of an open window (S30).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct WindowUsage {
     /// The units counted, or the whole tokens left in a token bucket.
     pub count: u64,
@@ -32,7 +31,6 @@ pub struct WindowUsage {
 
 /// One window of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobRate {
     /// The pool or bucket.
     pub window: String,

@@ -19,7 +19,6 @@ const SPECS_MAX: usize = 256;
 
 /// A pool or bucket.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ScopeView<'a> {
     /// Counts and limits. A bucket has only a window and an override.
     pub pool: PoolView<'a>,

@@ -22,7 +22,6 @@ use crate::query::jobs::{JobView, JobsPage, StateKind};
 /// Selects the jobs that match all given fields. All are indexed, except the server, error, dismissal and which
 /// unfinished state a job is in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobSelector {
     /// The state.
     pub state: Option<StateKind>,

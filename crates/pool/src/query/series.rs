@@ -28,7 +28,6 @@ pub type TenantFilter<'a> = &'a dyn Fn(&str) -> bool;
 
 /// The length of the points of a [`UsageHistory`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Resolution {
     /// A minute.
     Minute,
@@ -59,7 +58,6 @@ impl Resolution {
 
 /// The sums and peaks of a period.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Figures {
     /// The sums.
     pub counts: Counts,
@@ -69,7 +67,6 @@ pub struct Figures {
 
 /// A range of the history of a pool or bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct UsageHistory {
     /// The time from which the history is complete at this resolution.
     pub recorded_since: Instant,
@@ -97,9 +94,8 @@ pub struct UsageHistory {
     pub tenant_months: BTreeMap<Arc<str>, Range<Instant>>,
 }
 
-/// The options of [`Pool::usage_history_with`].
+/// The options of [`Pool::usage_history`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HistoryOptions {
     /// When the days of the range begin. With them, the range is not widened to whole days.
     pub midnights: Vec<Instant>,
@@ -159,18 +155,6 @@ impl Pool {
     /// `None` if it has no history.
     #[must_use]
     pub fn usage_history(
-        &self,
-        scope: &str,
-        range: (Range<Instant>, Resolution),
-        tenants: Option<TenantFilter<'_>>,
-        now: Instant,
-    ) -> Option<UsageHistory> {
-        self.usage_history_with(scope, range, tenants, &HistoryOptions::default(), now)
-    }
-
-    /// [`Pool::usage_history`] with local days, or another number of tenants.
-    #[must_use]
-    pub fn usage_history_with(
         &self,
         scope: &str,
         (range, resolution): (Range<Instant>, Resolution),

@@ -16,7 +16,6 @@ use crate::query::QueryView;
 
 /// The spending of a quota or of one of its tenants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Spending {
     /// The time that it covers.
     pub range: Range<Instant>,
@@ -93,7 +92,6 @@ impl Pool {
     }
 
     /// Those of `units` for which the ledger has no room, in a quota or one of its descendants (S148).
-    #[doc(hidden)]
     #[must_use]
     pub fn units_without_room<'a>(
         &self,

@@ -9,7 +9,6 @@ use crate::query::QueryView;
 
 /// A tenant's queued work in a pool.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct TenantView<'a> {
     /// The tenant.
     pub tenant: &'a str,

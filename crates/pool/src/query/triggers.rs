@@ -11,35 +11,30 @@ const REPORT_DELAY_S: u64 = 3;
 
 impl Pool {
     /// The schedule and notification target of an event.
-    #[doc(hidden)]
     #[must_use]
     pub fn event_triggers(&self, event: &str) -> EventTriggers<'_> {
         self.definitions.event_triggers(event)
     }
 
     /// `None` unless the event has a schedule.
-    #[doc(hidden)]
     #[must_use]
     pub fn schedule_state(&self, event: &str) -> Option<&ScheduleState> {
         self.triggers.schedule(event)
     }
 
     /// `None` unless an event notifies this one.
-    #[doc(hidden)]
     #[must_use]
     pub fn notification_state(&self, event: &str) -> Option<&NotificationState> {
         self.triggers.notifications(event)
     }
 
     /// The events with an enabled schedule, by the time at which each needs a firing.
-    #[doc(hidden)]
     pub fn schedules_by_time(&self) -> impl Iterator<Item = (Instant, &str)> {
         self.triggers.schedules_by_time()
     }
 
     /// Whether an event's scheduled job, or its last step, may have ended while its worker could not report it. That lasts
     /// until shortly after the worker has reached the current leader, or else until its lease ends.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_result_of_run(&self, event: &str, now: Instant) -> bool {
         let state = self.triggers.schedule(event).filter(|it| !it.is_restored);
@@ -64,20 +59,17 @@ impl Pool {
     }
 
     /// The events that need a notification, by its earliest time.
-    #[doc(hidden)]
     pub fn notifications_by_time(&self) -> impl Iterator<Item = (Instant, &str)> {
         self.triggers.notifications_by_time()
     }
 
     /// What became of all due times since the statistics were reset.
-    #[doc(hidden)]
     #[must_use]
     pub fn scheduled_runs(&self) -> RunTotals {
         self.triggers.totals()
     }
 
     /// The earliest due time of a scheduled job that waits for its first attempt.
-    #[doc(hidden)]
     #[must_use]
     pub fn oldest_waiting_run(&self) -> Option<Instant> {
         let has_begun = |number| {

@@ -28,7 +28,6 @@ pub type TenantMonth<'a> = &'a mut dyn FnMut(&Arc<str>) -> Option<Range<Instant>
 
 /// A read in progress. Entries may be applied between its steps.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct UsageScan {
     scope: Box<str>,
     resolution: Resolution,
@@ -97,7 +96,7 @@ impl UsageScan {
 }
 
 impl Pool {
-    /// Begins [`Pool::usage_history_with`]. Go on with [`Pool::continue_usage`] until it returns false, then
+    /// Begins [`Pool::usage_history`]. Go on with [`Pool::continue_usage`] until it returns false, then
     /// call [`UsageScan::rank`] and [`Pool::finish_usage`].
     #[must_use]
     pub fn begin_usage(

@@ -11,7 +11,6 @@ use crate::model::workflow::{Graph, Run, StepId};
 
 impl Pool {
     /// `None` unless the event is a workflow with `run: cluster`.
-    #[doc(hidden)]
     #[must_use]
     pub fn event_graph(&self, event: &str) -> Option<&Graph> {
         find_attribute!(self.definitions.event_attributes(event), Graph).map(|graph| &**graph)
@@ -26,28 +25,24 @@ impl Pool {
     }
 
     /// `None` unless the job is a run.
-    #[doc(hidden)]
     #[must_use]
     pub fn workflow_run(&self, job: JobNumber) -> Option<(&Graph, &Run)> {
         self.jobs.graph(job).zip(self.jobs.run(job))
     }
 
     /// `None` unless the job is a step of a run.
-    #[doc(hidden)]
     #[must_use]
     pub fn step_id(&self, job: JobNumber) -> Option<StepId> {
         self.jobs.step_id(job)
     }
 
     /// The pause of a run's workflow.
-    #[doc(hidden)]
     #[must_use]
     pub fn pause_of_run(&self, run: JobNumber) -> Option<&Pause> {
         self.gates().pause_of_run(run)
     }
 
     /// The steps for which a [`crate::workflow::StepLaunch`] would take effect.
-    #[doc(hidden)]
     pub fn due_steps(&self) -> impl Iterator<Item = StepId> {
         let has_room = self.jobs.check_cluster_room(&self.header).is_ok();
         let runs = (self.unpaused_workflows()).flat_map(|it| self.jobs.runs_with_due_steps(it));
@@ -56,7 +51,6 @@ impl Pool {
     }
 
     /// Whether a step is due and the cluster has room for it. It is cheap enough to call after every entry.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_due_steps(&self) -> bool {
         self.unpaused_workflows().next().is_some()
@@ -69,7 +63,6 @@ impl Pool {
     }
 
     /// The parameters of a step's event, its run and its node.
-    #[doc(hidden)]
     #[must_use]
     pub fn step_params(&self, id: StepId) -> [Option<&[u8]>; 3] {
         let of_event = || {

@@ -77,7 +77,6 @@ pub struct StoredCategory {
 
 /// A row of the quota table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StoredQuota {
     /// The definition.
     pub quota: Quota,

@@ -3,6 +3,7 @@
 
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Submission;
 use fermata_pool::command::{
     Algo, Claim, Command, Entry, Event, EventKind, Executor, Holder, Launch, Node, Override,
     Parent, ResolveLimits, ServerDefinition,
@@ -146,7 +147,9 @@ impl Cluster {
     }
 
     fn dry_run(&self, launch: &Launch) -> Why<'_> {
-        let would = self.pool.would(launch, self.now, &Boundaries::utc);
+        let would = self
+            .pool
+            .dry_run(&Submission::new(launch, &[]), self.now, &Boundaries::utc);
         would.expect("a valid launch")
     }
 
@@ -702,10 +705,16 @@ fn batch_dry_run_places_workflow_nodes() {
         ..on_server("c", &[], Vec::new())
     };
     let batch = [&parent, &node];
-    let rehearsal = cluster.pool.rehearse(&batch, cluster.now, &Boundaries::utc);
+    let rehearsal = cluster.pool.dry_run_batch(
+        &batch.map(|it| Submission::new(it, &[])),
+        cluster.now,
+        &Boundaries::utc,
+    );
     let mut rehearsal = rehearsal.expect("a small batch");
-    rehearsal.launch(&parent);
-    let standing = rehearsal.would(&node).map(|why| why.standing);
+    rehearsal.submit(&Submission::new(&parent, &[]));
+    let standing = rehearsal
+        .predict(&Submission::new(&node, &[]))
+        .map(|why| why.standing);
     let (attempt, server) = (1, Some("s".into()));
     assert_eq!(standing, Ok(JobStatus::Starting { attempt, server }));
 }
@@ -762,10 +771,16 @@ fn batch_dry_run_does_not_advance_time() {
     let first = of_event("first", Vec::new());
     let second = of_event("second", vec![bucket("k", 1, Mode::Wait), queue(1)]);
     let batch = [&first, &second];
-    let rehearsal = cluster.pool.rehearse(&batch, cluster.now, &Boundaries::utc);
+    let rehearsal = cluster.pool.dry_run_batch(
+        &batch.map(|it| Submission::new(it, &[])),
+        cluster.now,
+        &Boundaries::utc,
+    );
     let mut rehearsal = rehearsal.expect("a small batch");
-    rehearsal.launch(&first);
-    let predicted = rehearsal.would(&second).map(|why| why.standing);
+    rehearsal.submit(&Submission::new(&first, &[]));
+    let predicted = rehearsal
+        .predict(&Submission::new(&second, &[]))
+        .map(|why| why.standing);
     let launches = batch.map(|launch| Command::Launch(Box::new(launch.clone())));
     cluster.apply(launches.to_vec());
     assert_eq!(predicted, Ok(JobStatus::Queued));

@@ -10,7 +10,6 @@ use super::membership::MEMBERS_MAX;
 use super::probe::{Found, LoggedReason, probe, probe_all, respond};
 use crate::core::Core;
 use crate::format::wire::Answer;
-use crate::model::config::UpgradePolicy;
 use crate::model::error::ReplicaError;
 use crate::peer::connection::Dialer;
 use crate::platform::environment::Accept;
@@ -171,9 +170,5 @@ pub(crate) async fn initialize(core: &Core) {
     let members = BTreeMap::from([(core.node, core.own.to_node())]);
     if let Err(error) = core.raft.initialize(members).await {
         tracing::warn!(%error, "cluster is already bootstrapped");
-    } else if core.upgrade == UpgradePolicy::Hold {
-        tracing::warn!(
-            "--hold-format keeps this new cluster on format 1, without quotas or keys, until `fermata cluster upgrade`"
-        );
     }
 }

@@ -6,19 +6,15 @@
 //! Concurrent callers share a round.
 
 use super::membership::{is_committed_voter, responsive_within};
-use super::progress::quorum_last_index;
 use crate::core::Core;
 use crate::format::raft::NodeId;
 use crate::format::wire::Answer;
 use crate::model::config::Member;
 use crate::model::status::{Health, Leadership};
 use crate::peer::elections::is_quorum;
-use fermata_pool::Pool;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{sleep, timeout};
 
-/// The first format whose binaries understand `Request::Quorum`.
-const QUORUM_REQUEST_SINCE: u32 = 3;
 /// How often per heartbeat interval the leader looks at replication while it waits.
 const POLLS_PER_HEARTBEAT: u32 = 10;
 
@@ -69,13 +65,6 @@ async fn confirmed_index(core: &Core) -> Option<u64> {
 
 async fn ask(core: &Core, leader: &Member) -> Option<u64> {
     let (node, at) = (leader.node, leader.to_node());
-    if core.state.read(Pool::format) < QUORUM_REQUEST_SINCE {
-        let (standing, _) = core.network.standing(node, &at).await.ok()?;
-        if standing.format_max < QUORUM_REQUEST_SINCE {
-            // An older leader cannot be asked, so rely on the nodes that this one reaches.
-            return quorum_last_index(core).await;
-        }
-    }
     core.network.quorum(node, &at).await.ok()?
 }
 

@@ -5,16 +5,13 @@ use crate::format::raft::NodeId;
 use crate::format::wire::Answer;
 use futures_util::future::join_all;
 
-/// The first format whose binaries understand `Request::Auth`.
-const AUTH_REQUEST_SINCE: u32 = 3;
-
 pub(crate) fn handle_request(core: &Core) -> Answer {
     Answer::Auth {
         optional_s: *core.optional_auth_s.borrow(),
     }
 }
 
-/// Leaves out members that are unreachable or too old to ask. Expects recent status reports.
+/// Leaves out members that are unreachable. Expects recent status reports.
 pub(crate) async fn nodes(core: &Core) -> Vec<(NodeId, u64)> {
     let members: Vec<NodeId> = core.members().nodes().map(|(node, _)| *node).collect();
     let responses = join_all(members.iter().map(|node| optional_s(core, *node))).await;
@@ -28,9 +25,7 @@ async fn optional_s(core: &Core, node: NodeId) -> Option<u64> {
     if node == core.node {
         return *core.optional_auth_s.borrow();
     }
-    if core.report(node)?.format_max < AUTH_REQUEST_SINCE {
-        return None;
-    }
+    core.report(node)?;
     let address = core.member(node)?.to_node();
     core.network.optional_auth(node, &address).await.ok()?
 }

@@ -218,6 +218,7 @@ impl Status {
                 _ => core.other_leader().map(|leader| leader.node),
             },
             kept_out: core.kept_out.get().cloned(),
+            unserved_format: core.unserved_format.borrow().clone(),
             members: members.collect(),
             changing: [membership, committed]
                 .iter()

@@ -13,10 +13,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The first format whose binaries understand [`Answer::Waiting`].
-const WAITING_SINCE: u32 = 2;
-/// The first format whose binaries understand [`Answer::Restored`].
-const RESTORED_SINCE: u32 = 3;
 const CONNECTIONS_MAX: usize = 64;
 /// How often an unchanged reason for waiting is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -111,15 +107,9 @@ async fn respond_once(node: NodeId, stream: Stream, answer: &Answer) -> Result<(
         mut reader,
         mut writer,
     } = Connection::over(stream, Purpose::Membership);
-    let (since, why) = match answer {
-        Answer::Restored { .. } => (
-            RESTORED_SINCE,
-            "this node was restored and waits for its peers",
-        ),
-        _ => (
-            WAITING_SINCE,
-            "this node is empty and waits to form or join a cluster",
-        ),
+    let why = match answer {
+        Answer::Restored { .. } => "this node was restored and waits for its peers",
+        _ => "this node is empty and waits to form or join a cluster",
     };
     let why = why.to_owned();
     let (hello, _) = reader.next::<Hello>().await?;
@@ -128,7 +118,7 @@ async fn respond_once(node: NodeId, stream: Stream, answer: &Answer) -> Result<(
     }
     writer.send(&Greeting::Welcome { node }, &[]).await?;
     let answer = match reader.next::<Request>().await?.0 {
-        Request::Seek { format_max } if format_max >= since => answer.clone(),
+        Request::Seek { .. } => answer.clone(),
         _ => Answer::Refused { why },
     };
     writer.send(&answer, &[]).await

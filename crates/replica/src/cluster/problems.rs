@@ -8,7 +8,6 @@ use fermata_pool::time::Instant;
 
 /// A fault that an operator should repair before stopping a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Problem {
     /// The type of fault.
     pub kind: ProblemKind,
@@ -20,7 +19,6 @@ pub struct Problem {
 
 /// The type of a [`Problem`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ProblemKind {
     /// The node's syncs do not complete.
     DiskStalled,

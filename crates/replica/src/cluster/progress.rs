@@ -13,9 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::{sleep, timeout};
 
-/// The first format whose binaries understand `Request::Lag`.
-const LAG_REQUEST_SINCE: u32 = 2;
-
 /// Responds to a lag request. The list is empty unless this node is the leader.
 pub(crate) fn handle_lag(core: &Core) -> Answer {
     let members = Status::of(core).members.into_iter();
@@ -54,14 +51,12 @@ async fn status_with_lag(core: &Core) -> Status {
         return Status::of(core);
     };
     let mut lags = BTreeMap::new();
-    if report.format_max >= LAG_REQUEST_SINCE
-        && let Ok(known) = core.network.lag(leader.node, &leader.to_node()).await
-    {
+    if let Ok(known) = core.network.lag(leader.node, &leader.to_node()).await {
         lags.extend(known);
     }
     let mut status = Status::of(core);
     for member in &mut status.members {
-        // An older leader cannot be asked, but the reports cover the reachable members.
+        // If the leader did not respond, the reports cover the reachable members.
         let last_log = member.report.as_ref().and_then(|it| it.last_log);
         let estimate = || Some(report.last_log?.saturating_sub(last_log?));
         member.lag = lags.get(&member.member.node).copied().or_else(estimate);

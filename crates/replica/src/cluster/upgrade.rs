@@ -1,19 +1,28 @@
 //! Raises the cluster's format once every member supports a newer one (S52).
 //!
 //! A raise cannot be undone, so it never rests on cached status reports alone: a node may have been
-//! rolled back since it last reported. The reports only tell which peers understand
-//! [`Request::Format`](crate::format::wire::Request::Format), and those are asked directly.
+//! rolled back since it last reported. Peers are asked directly.
+//!
+//! A state below [`FORMAT_SERVED_MIN`] is not served. A new leader raises it in its takeover entry, and delays
+//! that entry while it would stop a running node or end a rollback window.
 
+use super::peer_status::poll_all;
+use super::probe::LoggedReason;
 use crate::core::Core;
 use crate::format::raft::NodeId;
 use crate::format::wire::FormatSupport;
 use crate::model::config::UpgradePolicy;
+use crate::peer::elections::is_quorum;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
+use fermata_pool::format::FORMAT_SERVED_MIN;
 use futures_util::future::join_all;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-/// The first format whose binaries understand `Request::Format`.
-const FORMAT_REQUEST_SINCE: u32 = 2;
+/// How often a node looks again at the members while its state is not served.
+pub(crate) const UNSERVED_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a member keeps the cluster from rising to a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,11 +69,92 @@ pub(crate) async fn raise_if_allowed(core: &Core) {
     }
 }
 
-/// A sole member raises the format in its takeover entry, so that a new cluster has the newest
-/// format from its first request on.
-pub(crate) fn raise_at_takeover(core: &Core) -> Option<Command> {
-    let to = upgrade_target(core, [Some(own_support(core))])?;
-    (core.members().nodes().count() == 1).then_some(Command::RaiseFormat { to })
+/// What a new leader does about the format of its state.
+pub(crate) enum TakeoverPlan {
+    Keep,
+    RaiseTo(u32),
+    /// The state is not served, and must not be raised yet.
+    Delay {
+        /// A voter that still runs a release which serves it.
+        successor: Option<NodeId>,
+    },
+}
+
+pub(crate) async fn plan_takeover(core: &Arc<Core>) -> TakeoverPlan {
+    let (format, is_new) = core
+        .state
+        .read(|pool| (pool.format(), pool.takeovers() == 0));
+    let is_alone = core.members().nodes().count() == 1;
+    // A new cluster has no release to roll back to, so nothing holds its format.
+    let may_skip_ahead = is_new || (is_alone && core.upgrade != UpgradePolicy::Hold);
+    if may_skip_ahead && format < core.format_max {
+        return TakeoverPlan::RaiseTo(core.format_max);
+    }
+    if is_served(core) {
+        return TakeoverPlan::Keep;
+    }
+    poll_all(core).await;
+    let members = survey(core).await;
+    let responded = members.iter().filter(|(_, support)| support.is_some());
+    let responded = BTreeSet::from_iter(responded.map(|(node, _)| *node));
+    // An unreachable member does not delay the raise, so that a cluster with a dead node opens.
+    let mut blocking = members.iter().filter_map(|(node, support)| {
+        blocker(*support, served_min(core))?;
+        Some((*node, support.as_ref()?.format_max))
+    });
+    if blocking.clone().next().is_none() && is_quorum(core.members().membership(), &responded) {
+        return TakeoverPlan::RaiseTo(served_min(core));
+    }
+    let is_voter = |node| core.members().voter_ids().any(|voter| voter == node);
+    let older =
+        blocking.find(|(node, format_max)| *format_max < core.format_max && is_voter(*node));
+    TakeoverPlan::Delay {
+        successor: older.map(|(node, _)| node),
+    }
+}
+
+/// Whether this node could lead on the format of its state.
+pub(crate) fn is_served(core: &Core) -> bool {
+    core.state.summary().format >= served_min(core)
+}
+
+/// Tests imitate an old release with a low `format_max`.
+fn served_min(core: &Core) -> u32 {
+    FORMAT_SERVED_MIN.min(core.format_max)
+}
+
+/// Says what to do, in the log and the status, for as long as a member keeps the state on an unserved format.
+pub(crate) async fn explain_unserved_format(core: Arc<Core>) {
+    let mut logged = LoggedReason::default();
+    while !is_served(&core) {
+        // A joining node has the first format until it has caught up.
+        if core.state.read(Pool::takeovers) > 0 {
+            poll_all(&core).await;
+            let advice = advice(&core, &blockers(&core, served_min(&core)).await);
+            if let Some(advice) = advice.as_ref().filter(|it| logged.is_due(it)) {
+                tracing::warn!("{advice}");
+            }
+            core.unserved_format.send_replace(advice);
+        }
+        tokio::time::sleep(UNSERVED_INTERVAL).await;
+    }
+    core.unserved_format.send_replace(None);
+}
+
+fn advice(core: &Core, blockers: &[(NodeId, FormatBlocker)]) -> Option<String> {
+    let causes = Vec::from_iter(blockers.iter().filter_map(|(node, why)| match why {
+        FormatBlocker::Unsupported { .. } => Some(format!("node {node} runs an older release")),
+        FormatBlocker::Held => Some(format!("node {node} runs with --hold-format")),
+        FormatBlocker::Unreachable => None,
+    }));
+    (!causes.is_empty() && !is_served(core)).then(|| {
+        format!(
+            "this release does not serve the cluster's format {}, and cannot raise it while {}: stop all \
+             nodes and start this release on each without --hold-format, or upgrade to 0.7.0 first",
+            core.state.summary().format,
+            causes.join(" and ")
+        )
+    })
 }
 
 /// The newest format that these members allow automatically, if it is newer than the current one.
@@ -106,7 +196,8 @@ async fn support_of(core: &Core, node: NodeId) -> Option<FormatSupport> {
         return Some(own_support(core));
     }
     let format_max = core.report(node)?.format_max;
-    if format_max < FORMAT_REQUEST_SINCE {
+    // It blocks every raise, and may not know the request.
+    if format_max < served_min(core) {
         return Some(FormatSupport {
             format_max,
             held: false,

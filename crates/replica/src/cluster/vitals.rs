@@ -5,10 +5,10 @@
 //!
 //! Health, and a leader's decision to transfer leadership, both come from these probes.
 
-use super::hazards;
+use super::{hazards, upgrade};
 use crate::core::Core;
 use crate::format::raft::{Node, NodeId};
-use crate::format::wire::{Answer, Hazards, Purpose, Request, Vitals};
+use crate::format::wire::{Answer, Purpose, Request, Vitals};
 use crate::peer::connection::PeerError;
 use crate::peer::elections::is_quorum;
 use crate::platform::time::{from_us, to_us};
@@ -18,9 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The first format whose binaries understand `Request::Vitals`.
-const VITALS_REQUEST_SINCE: u32 = 5;
-const HAZARDS_REQUEST_SINCE: u32 = 6;
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Halves the age of a report without doubling the handshakes.
 const REQUESTS_PER_PROBE: u32 = 2;
@@ -68,21 +65,13 @@ async fn probe(core: &Core, node: NodeId, addresses: &[String]) -> Result<(), Pe
         .open_any(addresses, node, Purpose::Votes)
         .await?;
     core.probes().entry(node).or_default().unanswered = 0;
-    let mut format_max = core.state.summary().format;
-    if format_max < HAZARDS_REQUEST_SINCE
-        && let Answer::Stands(status) = connection.ask(&Request::Standing, &[]).await?
-    {
-        format_max = status.format_max;
-    }
-    let (mut reported, demand) = (Hazards::default(), core.state.disk_demand());
-    if format_max >= HAZARDS_REQUEST_SINCE
-        && let Answer::Hazards(found) = connection.ask(&Request::Hazards, &[]).await?
-    {
-        reported = found;
-    }
-    hazards::record(core, node, reported, demand);
-    if format_max < VITALS_REQUEST_SINCE {
+    // The peer may run an old release, which closes the connection on a request that it does not know.
+    if !upgrade::is_served(core) {
         return Ok(());
+    }
+    let demand = core.state.disk_demand();
+    if let Answer::Hazards(reported) = connection.ask(&Request::Hazards, &[]).await? {
+        hazards::record(core, node, reported, demand);
     }
     for _ in 0..REQUESTS_PER_PROBE {
         let sent = Instant::now();
@@ -103,7 +92,7 @@ async fn ask_on_old_connection(core: &Core, node: NodeId, at: &Node) {
     let is_failing = core.probes().get(&node).is_some_and(|it| it.unanswered > 1);
     if is_failing
         && core.network.presence.is_connected(node)
-        && core.state.summary().format >= VITALS_REQUEST_SINCE
+        && upgrade::is_served(core)
         && let Ok(answer) = core.network.vitals(node, at).await
     {
         record(core, node, sent, answer);

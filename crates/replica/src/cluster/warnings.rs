@@ -27,7 +27,7 @@ pub enum WarningKind {
     TzdbDiffers,
     /// Clock skew exceeds [`CLOCK_SKEW_MS_MAX`].
     ClockSkew,
-    /// The node's binary supports an older format than others do, which blocks the upgrade.
+    /// The node's binary supports an older format than others do, or does not serve the cluster's.
     FormatBehind,
     /// The cluster rejected or removed the responding node.
     KeptOut,
@@ -59,13 +59,17 @@ impl Status {
         let reference = reports()
             .find(|(node, _)| Some(*node) == self.leader)
             .or_else(|| reports().find(|(node, _)| *node == self.node));
+        // The advice on an unserved format already names the older nodes.
         let newest = reports().map(|(_, it)| it.format_max).max();
-        let kept_out = self.kept_out.iter().map(|why| Warning {
-            kind: WarningKind::KeptOut,
-            node: self.node,
-            detail: why.clone(),
-        });
-        let mut warnings: Vec<_> = kept_out.collect();
+        let newest = newest.filter(|_| self.unserved_format.is_none());
+        let own = [
+            (WarningKind::KeptOut, &self.kept_out),
+            (WarningKind::FormatBehind, &self.unserved_format),
+        ];
+        let mut warnings = Vec::from_iter(own.into_iter().filter_map(|(kind, detail)| {
+            let (node, detail) = (self.node, detail.clone()?);
+            Some(Warning { kind, node, detail })
+        }));
         for (node, report) in reports() {
             if let Some(newest) = newest.filter(|newest| *newest > report.format_max) {
                 let kind = WarningKind::FormatBehind;
@@ -196,6 +200,7 @@ mod tests {
             stamp_ahead_us: 0,
             clock_step_us_max: 5_000_000,
             kept_out: None,
+            unserved_format: None,
         }
     }
 

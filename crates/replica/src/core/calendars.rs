@@ -27,7 +27,6 @@ impl Zones {
                 Period::Day => zone.boundaries_after(at.us()).day_us,
                 Period::Week => zone.week_after(at.us()),
                 Period::Month => zone.day_of_month_after(at.us(), starts_on),
-                _ => return None,
             });
             // Stop at the largest instant, where boundaries no longer advance.
             (next > *at).then_some(next)

@@ -86,6 +86,8 @@ pub(crate) struct Core {
     pub(crate) leadership: watch::Sender<Leadership>,
     /// Why the cluster rejected or removed this node, if it did.
     pub(crate) kept_out: OnceLock<String>,
+    /// What an operator must do about a format that this node does not serve.
+    pub(crate) unserved_format: watch::Sender<Option<String>>,
     /// The current term's leases; `None` unless this node is leader.
     leases: Mutex<Option<Leases>>,
     /// Notified when the next lease deadline may have changed.
@@ -196,6 +198,7 @@ impl Core {
             barriers: parts.barriers,
             leadership: watch::Sender::new(Leadership::Unknown),
             kept_out: OnceLock::new(),
+            unserved_format: watch::Sender::new(None),
             leases: Mutex::new(None),
             leases_changed: Notify::new(),
             stopping: AtomicBool::new(false),

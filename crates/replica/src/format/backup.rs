@@ -17,7 +17,6 @@ const WHAT: &str = "the backup";
 
 /// Describes a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Header {
     /// The cluster that it was taken from.
     pub cluster: u128,

@@ -123,7 +123,6 @@ impl Arriving {
 }
 
 // The released name.
-pub use self::RollbackMarker as PutBack;
 
 /// Marks a data directory that was found to be rolled back to an earlier state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -29,8 +29,7 @@ pub const APPEND_BYTES_MAX: u32 = 4 << 20;
 pub const SNAPSHOT_PART_BYTES_MAX: u32 = 256 << 10;
 /// Maximum size of a forwarded request, or of a response that is not sent in parts.
 pub const FORWARDED_BYTES_MAX: u32 = 16 << 20;
-/// Set in the number of a forwarded request whose sender understands [`Answer::ForwardedPart`] and
-/// [`Answer::ForwardedDropped`]. An older leader just echoes it.
+/// Set in the number of every forwarded request. Without it, a leader of 0.7.0 sends no response in parts.
 pub(crate) const ACCEPTS_PARTS: u64 = 1 << 63;
 
 /// The connection type. Separate connections avoid head-of-line blocking.
@@ -191,7 +190,6 @@ pub enum Request {
 
 /// Conditions that stop no node yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Hazards {
     pub(crate) disk: Option<DiskReport>,
     /// The ends of a long gap in time that it recently took for downtime, in Unix microseconds.
@@ -209,7 +207,6 @@ pub(crate) struct DiskReport {
 
 /// What a node knows about its ability to work. Times are in microseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Vitals {
     pub(crate) uptime_us: i64,
     pub(crate) wall_us: i64,
@@ -259,7 +256,6 @@ pub struct SnapshotOutline {
 }
 
 // The released name.
-pub use self::PeerStatus as Standing;
 
 /// A node's self-reported status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

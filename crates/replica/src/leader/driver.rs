@@ -17,7 +17,8 @@
 use super::lease_expiry::{self, Renewals};
 use super::pipeline::{InFlight, NextEntry, Pipeline, Written};
 use super::{calendars, handover, quorum_loss, sweep};
-use crate::cluster::{membership, peer_status, upgrade};
+use crate::cluster::upgrade::{self, TakeoverPlan};
+use crate::cluster::{membership, peer_status};
 use crate::core::proposal_queue::{Batcher, Pending, Proposed};
 use crate::core::{Core, TransferRequest};
 use crate::format::raft::{NodeId, Proposal, Response, ServerMetrics, TypeConfig};
@@ -199,13 +200,19 @@ impl Driver {
             let confirmed = self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex);
             if confirmed.await.is_ok() {
                 peer_status::sample_clocks(&self.core).await;
-                let records_leader = self
-                    .core
-                    .state
-                    .read(|pool| pool.features().records_leader_changes());
-                let leader = records_leader.then_some(Attribute::Leader(self.core.node));
-                let mut takeover = vec![Command::Takeover.with(Vec::from_iter(leader))];
-                takeover.extend(upgrade::raise_at_takeover(&self.core));
+                let raise = match upgrade::plan_takeover(&self.core).await {
+                    TakeoverPlan::Keep => None,
+                    TakeoverPlan::RaiseTo(to) => Some(Command::RaiseFormat { to }),
+                    TakeoverPlan::Delay { successor } => {
+                        self.delay_takeover(claim, successor).await;
+                        continue;
+                    }
+                };
+                // The takeover precedes the raise, so an old format must be able to decode it.
+                let named = Command::Takeover.with(vec![Attribute::Leader(self.core.node)]);
+                let is_known = named.format() <= self.core.state.summary().format;
+                let mut takeover = vec![if is_known { named } else { Command::Takeover }];
+                takeover.extend(raise);
                 if let Some(written) = self.write(claim, takeover).await
                     && let Ok(Ok(response)) = written.await
                     && let Response(Some(applied)) = response.data
@@ -220,6 +227,17 @@ impl Driver {
             }
         }
         false
+    }
+
+    /// Leaves the cluster to a node that can serve it, if there is one.
+    async fn delay_takeover(&mut self, claim: Claim, successor: Option<NodeId>) {
+        if let Some(successor) = successor
+            && self.transfer_leadership(claim, successor).await
+        {
+            return;
+        }
+        self.publish(Leadership::Unknown);
+        tokio::time::sleep(upgrade::UNSERVED_INTERVAL).await;
     }
 
     /// Submits an entry for this term only. `None` if encoding fails or Raft has stopped.

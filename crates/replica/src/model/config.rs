@@ -22,76 +22,19 @@ pub struct Config {
     pub client_url: String,
     /// The zone of window boundaries while this node is leader (S24).
     pub time_zone: Zone,
-    /// Heartbeat and election timing, unless [`Options::with_timers`] overrides it.
-    pub timing: Timing,
+    /// Heartbeat and election timing. Must be the same on every node.
+    pub timers: Timers,
     /// Whether to bootstrap, join or restart.
     pub start: Start,
+    /// Lets this many nodes, listed in [`Start::Join`], found a cluster if all of them are empty. Opening
+    /// an empty node then waits without a timeout. As leader, this node also removes a dead member
+    /// when a new one joins at its peer address.
+    pub bootstrap_expect: Option<usize>,
+    /// When the cluster's format may rise.
+    pub upgrade: UpgradePolicy,
     /// The newest state format that the node advertises:
     /// [`FORMAT_LATEST`](fermata_pool::state::FORMAT_LATEST), except in upgrade tests.
     pub format_max: u32,
-}
-
-/// Heartbeat and election timing. Must be the same on every node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Timing {
-    /// 100 ms heartbeats, 300 to 400 ms election timeout.
-    #[default]
-    Normal,
-    /// 50 ms heartbeats, 200 to 250 ms election timeout. For nodes on one machine or rack.
-    Fast,
-}
-
-impl Timing {
-    /// The configuration for running openraft alone with these timers, as its benchmark does.
-    #[must_use]
-    pub fn raft_config(self, cluster: u128) -> openraft::Config {
-        openraft::Config {
-            quorum_loss_probe_interval: Some(1_000),
-            ..Timers::from(self).raft_config(cluster)
-        }
-    }
-}
-
-impl From<Timing> for Timers {
-    fn from(timing: Timing) -> Self {
-        match timing {
-            Timing::Normal => Timers::STANDARD,
-            Timing::Fast => Timers::FAST,
-        }
-    }
-}
-
-/// Optional settings for opening a node.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Options {
-    pub(crate) timers: Option<Timers>,
-    pub(crate) upgrade: UpgradePolicy,
-    pub(crate) bootstrap_expect: Option<usize>,
-}
-
-impl Options {
-    /// Overrides [`Config::timing`].
-    #[must_use]
-    pub const fn with_timers(mut self, timers: Timers) -> Self {
-        self.timers = Some(timers);
-        self
-    }
-
-    /// Lets the `nodes` listed in [`Start::Join`] found a cluster if all of them are empty. Opening
-    /// an empty node then waits without a timeout. As leader, this node also removes a dead member
-    /// when a new one joins at its peer address.
-    #[must_use]
-    pub const fn with_bootstrap_expect(mut self, nodes: usize) -> Self {
-        self.bootstrap_expect = Some(nodes);
-        self
-    }
-
-    /// Sets when the cluster's format may rise.
-    #[must_use]
-    pub const fn with_upgrade_policy(mut self, policy: UpgradePolicy) -> Self {
-        self.upgrade = policy;
-        self
-    }
 }
 
 /// Whether to bootstrap, join or restart.
@@ -158,7 +101,6 @@ impl From<MemberRecord> for Member {
 
 /// When a node lets the cluster's format rise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum UpgradePolicy {
     /// As soon as every member supports the newer format.
     #[default]

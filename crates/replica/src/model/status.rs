@@ -26,7 +26,6 @@ pub enum Leadership {
 
 /// Whether a write could commit, and whether this node helps to keep it so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Health {
     /// This node reaches no leader that has a quorum.
     NoQuorum,
@@ -97,6 +96,8 @@ pub struct Status {
     pub leader: Option<NodeId>,
     /// Why the cluster rejected or removed this node, if it did.
     pub kept_out: Option<String>,
+    /// What to do, if a member keeps the cluster on a format that this node does not serve.
+    pub unserved_format: Option<String>,
     /// The known nodes, ordered by id.
     pub members: Vec<MemberStatus>,
     /// Whether the cluster is in joint consensus, or has not yet committed the entry that ends it.
@@ -142,7 +143,6 @@ pub struct MemberStatus {
 
 /// The measured round trip to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RoundTrip {
     /// The peer.
     pub node: NodeId,

@@ -25,7 +25,6 @@ pub struct Timers {
 
 /// One of the [`Timers`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Timer {
     /// The heartbeat interval.
     Heartbeat,
@@ -51,7 +50,6 @@ impl Timer {
     "invalid {}: got {given_ms} ms, expected {} to {} ms",
     .timer.name(), .allowed_ms.start(), .allowed_ms.end()
 )]
-#[non_exhaustive]
 pub struct TimersError {
     /// The rejected timer.
     pub timer: Timer,
@@ -148,7 +146,9 @@ impl Timers {
         self.election_timeout()
     }
 
-    pub(crate) fn raft_config(self, cluster: u128) -> openraft::Config {
+    /// openraft's configuration for these timers.
+    #[must_use]
+    pub fn raft_config(self, cluster: u128) -> openraft::Config {
         let spread_ms = self.heartbeat_ms.max(self.election_ms / 5);
         openraft::Config {
             cluster_name: format!("{cluster:032x}"),

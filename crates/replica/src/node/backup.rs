@@ -16,7 +16,6 @@ const PIECE_BYTES: usize = 256 << 10;
 
 /// Why a backup could not start.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BackupError {
     /// Too many backups are running.
     #[error("this node is already sending {BACKUPS_MAX} backups")]

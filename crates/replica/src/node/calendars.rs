@@ -1,6 +1,6 @@
 //! Supplies the calendars that a command carries (S83).
 
-use fermata_calendar::CalendarError;
+use fermata_calendar::{CalendarError, Zone};
 use fermata_pool::Pool;
 use fermata_pool::command::TimeChange;
 use fermata_pool::limits::InvalidField;
@@ -12,6 +12,14 @@ use crate::cluster::peer_status;
 use crate::core::clock;
 
 impl Replica {
+    /// Opens a time zone with this node's rules. The first use of a zone reads its file.
+    ///
+    /// # Errors
+    /// The zone is unknown, or its file cannot be read.
+    pub fn zone(&self, name: &str) -> Result<Zone, CalendarError> {
+        self.inner.core.zones.open(name)
+    }
+
     /// The calendars for a command that stores `quota`, one for each of its zones and periods. The
     /// first use of a zone reads its file.
     ///

@@ -7,8 +7,6 @@ mod monitoring;
 mod open;
 pub(crate) mod renewals;
 pub(crate) mod replica;
-pub(crate) mod schedules;
 mod shutdown;
 mod snapshots;
 mod threads;
-pub(crate) mod triggers;

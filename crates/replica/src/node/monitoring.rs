@@ -50,14 +50,12 @@ impl Replica {
     }
 
     /// Whether no majority of the voters has disk space for new work (S177).
-    #[doc(hidden)]
     #[must_use]
     pub fn are_disks_full(&self) -> bool {
         hazards::are_disks_full(&self.inner.core)
     }
 
     /// Warns for a day after the cluster has started with a date far ahead of its last write.
-    #[doc(hidden)]
     #[must_use]
     pub fn downtime_warning(&self) -> Option<Warning> {
         hazards::downtime_warning(&self.inner.core)

@@ -3,7 +3,7 @@
 use super::{disk_watch, snapshots};
 use crate::cluster::formation::{self, Formation};
 use crate::cluster::{
-    announce, catch_up, divergence, failover, join, membership, restored, vitals,
+    announce, catch_up, divergence, failover, join, membership, restored, upgrade, vitals,
 };
 use crate::core::proposal_queue::{Batcher, Queue};
 use crate::core::read_index::{ReadIndexQueue, ReadIndexRounds};
@@ -11,7 +11,7 @@ use crate::core::{Core, Parts, Raft, TransferRequest};
 use crate::format::raft::TypeConfig;
 use crate::leader::driver::Driver;
 use crate::leader::read_index;
-use crate::model::config::{Config, Member, Options, Start};
+use crate::model::config::{Config, Member, Start};
 use crate::model::error::ReplicaError;
 use crate::peer::connection::{Dialer, Identity};
 use crate::peer::elections::ElectionLog;
@@ -61,17 +61,15 @@ pub(crate) type Flush =
 pub(crate) fn spawn_open(
     runtime: &runtime::Handle,
     config: Config,
-    options: Options,
     environment: Environment,
 ) -> JoinHandle<Result<Opened, ReplicaError>> {
     let folder = Folder(config.data.clone());
-    runtime.spawn(open(config, options, environment, folder))
+    runtime.spawn(open(config, environment, folder))
 }
 
 /// Opens a node and spawns its tasks on the current runtime.
 pub(crate) async fn open<D: Disk>(
     config: Config,
-    options: Options,
     environment: Environment,
     disk: D,
 ) -> Result<Opened, ReplicaError> {
@@ -93,13 +91,13 @@ pub(crate) async fn open<D: Disk>(
             node: config.node,
         },
         transport: environment.transport,
-        timers: options.timers.unwrap_or(config.timing.into()),
+        timers: config.timers,
     };
     let mut peers = match &config.start {
         Start::Join { peers } => peers.clone(),
         Start::Bootstrap | Start::Restart => Vec::new(),
     };
-    let formation = options
+    let formation = config
         .bootstrap_expect
         .map(|expect| Formation::new(expect, &peers, &dialer))
         .transpose()
@@ -145,7 +143,7 @@ pub(crate) async fn open<D: Disk>(
         cluster,
         time: Clocks::new(environment.wall),
     };
-    let (core, tasks) = assemble::<D>(&config, options, own, context, log, machine).await?;
+    let (core, tasks) = assemble::<D>(&config, own, context, log, machine).await?;
     if D::is_catching_up(&kept) {
         catch_up::begin::<D>(&core, kept.clone());
     }
@@ -243,7 +241,6 @@ struct Tasks {
 
 async fn assemble<D: Disk>(
     config: &Config,
-    options: Options,
     own: Member,
     context: Context,
     log: D::Log,
@@ -296,8 +293,8 @@ async fn assemble<D: Disk>(
         zone: config.time_zone.clone(),
         timers: dialer.timers,
         format_max: config.format_max,
-        upgrade: options.upgrade,
-        replaces_members: options.bootstrap_expect.is_some(),
+        upgrade: config.upgrade,
+        replaces_members: config.bootstrap_expect.is_some(),
         raft,
         state,
         recovery,
@@ -337,6 +334,8 @@ impl Tasks {
         core.tasks.spawn(vitals::probe_peers(Arc::clone(core)));
         core.tasks
             .spawn(disk_watch::withdraw_while_hung(Arc::clone(core)));
+        core.tasks
+            .spawn(upgrade::explain_unserved_format(Arc::clone(core)));
         core.tasks.spawn(divergence::watch(Arc::clone(core)));
         if !peers.is_empty() {
             let (own, peers) = (Arc::clone(core), peers.clone());

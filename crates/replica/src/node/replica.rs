@@ -18,18 +18,17 @@ use crate::cluster::{membership, peer_status, progress};
 use crate::core::proposal_queue::{Proposed, items};
 use crate::core::{Core, clock};
 use crate::format::raft::NodeId;
-use crate::model::config::{Config, Member, Options};
+use crate::model::config::{Config, Member};
 use crate::model::error::ReplicaError;
 use crate::model::request_error::{ForwardError, MembershipError, ProposeError};
 use crate::model::status::{Leadership, RoundTrip, Status};
 use crate::model::timers::Timers;
 use crate::peer::forward::ForwardedHandler;
-use crate::platform::environment::{Environment, Transport};
+use crate::platform::environment::Environment;
 use crate::store::state_machine::CopyEvent;
 use crate::store::{Disk, DiskMonitor};
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
-use fermata_pool::format::FORMAT_FIRST;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::time::{Boundaries, Instant};
 use openraft::async_runtime::WatchReceiver;
@@ -74,31 +73,9 @@ impl Replica {
     ///
     /// # Errors
     /// The directory is corrupt, locked or another node's; the address is in use; or joining fails.
-    pub async fn open(config: Config) -> Result<Replica, ReplicaError> {
-        Replica::open_with(config, Options::default()).await
-    }
-
-    /// Like [`Replica::open`], with optional settings.
-    ///
-    /// # Errors
-    /// As [`Replica::open`].
-    pub async fn open_with(config: Config, options: Options) -> Result<Replica, ReplicaError> {
-        Replica::open_with_transport(config, options, Environment::machine().transport).await
-    }
-
-    /// Like [`Replica::open_with`], with a custom peer transport such as TLS.
-    ///
-    /// # Errors
-    /// As [`Replica::open`].
-    pub async fn open_with_transport(
-        config: Config,
-        options: Options,
-        transport: Arc<dyn Transport>,
-    ) -> Result<Replica, ReplicaError> {
-        let mut environment = Environment::machine();
-        environment.transport = transport;
+    pub async fn open(config: Config, environment: Environment) -> Result<Replica, ReplicaError> {
         let (threads, runtime) = Threads::start()?;
-        let opening = spawn_open(&runtime, config, options, environment);
+        let opening = spawn_open(&runtime, config, environment);
         let opened = opening.await.map_err(|_| ReplicaError::Stopped)??;
         Ok(Replica::of(opened, runtime, Some(threads)))
     }
@@ -113,20 +90,7 @@ impl Replica {
         environment: Environment,
         disk: impl Disk,
     ) -> Result<Replica, ReplicaError> {
-        Replica::open_in_with(config, Options::default(), environment, disk).await
-    }
-
-    /// Like [`Replica::open_in`], with optional settings.
-    ///
-    /// # Errors
-    /// As [`Replica::open`].
-    pub async fn open_in_with(
-        config: Config,
-        options: Options,
-        environment: Environment,
-        disk: impl Disk,
-    ) -> Result<Replica, ReplicaError> {
-        let opened = Box::pin(open(config, options, environment, disk)).await?;
+        let opened = Box::pin(open(config, environment, disk)).await?;
         Ok(Replica::of(opened, runtime::Handle::current(), None))
     }
 
@@ -166,25 +130,18 @@ impl Replica {
     ///
     /// # Errors
     /// As [`Replica::propose`].
-    pub async fn propose_all(&self, mut commands: Vec<Command>) -> Result<Proposed, ProposeError> {
+    pub async fn propose_all(&self, commands: Vec<Command>) -> Result<Proposed, ProposeError> {
         let core = &self.inner.core;
         self.ensure_leader()?;
         let mut proposed = Proposed {
             index: core.state.applied_index(),
             outcomes: Vec::new(),
         };
-        // An older follower could not decode a newer command, so convert or reject it.
-        let newest = commands.iter().map(Command::format).max();
-        if let Some(newest) = newest.filter(|newest| *newest > FORMAT_FIRST)
-            && let format = core.state.summary().format
-            && format < newest
-        {
-            commands = Vec::from_iter(commands.into_iter().map(|it| it.for_format(format)));
-            let newest = commands.iter().max_by_key(|command| command.format());
-            if let Some(Err(refusal)) = newest.map(|command| command.check_format(format)) {
-                proposed.outcomes = vec![Outcome::Refused(refusal); items(&commands)];
-                return Ok(proposed);
-            }
+        // An older follower could not decode a newer command.
+        let format = core.state.summary().format;
+        if let Err(refusal) = commands.iter().try_for_each(|it| it.check_format(format)) {
+            proposed.outcomes = vec![Outcome::Refused(refusal); items(&commands)];
+            return Ok(proposed);
         }
         let mut refused = None;
         for answer in core.queue.enqueue(commands)? {
@@ -240,6 +197,11 @@ impl Replica {
     #[must_use]
     pub fn applied_format(&self) -> u32 {
         self.inner.core.state.summary().format
+    }
+
+    /// Resolves after an entry that leaves a workflow's step due. One such entry is remembered for the next call.
+    pub async fn step_due(&self) {
+        self.inner.core.state.steps_due.notified().await;
     }
 
     /// The current time on this node's clock.

@@ -3,7 +3,7 @@
 //! Every node decides for itself, from its own state and disk.
 //!
 //! To return disk space, it also takes one when its jobs have shrunk by half, and purges a log that
-//! outweighs the snapshot.
+//! outweighs the snapshot. It takes one after the rise from an old format, so that old entries are replayed once.
 
 use crate::cluster::hazards;
 use crate::core::Core;
@@ -53,6 +53,7 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
             return;
         }
         let is_due = needs_snapshot(growth, core.state.shrinkage())
+            || core.state.has_unserved_entries_after(snapshot)
             || space.is_some_and(|space| frees_scarce_space(growth, space));
         let lacking = space.filter(|space| is_due && !space.fits_snapshot());
         // A measurement of the state may yet show that there is room.

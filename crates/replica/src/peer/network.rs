@@ -311,22 +311,12 @@ impl PeerClient {
     async fn resume_snapshot(&self, vote: &Vote, snapshot: &Snapshot) -> Rpc<u64> {
         let action = RPCTypes::InstallSnapshot;
         let (vote, outline) = (vote.into(), outline(snapshot));
-        let resume = Request::SnapshotResume {
-            vote,
-            outline: outline.clone(),
-        };
+        let size = outline.bytes;
+        let resume = Request::SnapshotResume { vote, outline };
         let timeout = SNAPSHOT_RESUME_TIMEOUT;
-        match self.bulk.rpc(action, resume, Vec::new(), timeout).await {
-            Ok(Answer::SnapshotHeld { bytes }) if bytes <= outline.bytes => Ok(bytes),
-            Ok(other) => Err(unexpected(&other)),
-            // A peer without resume support closes the connection.
-            Err(RPCError::Network(_)) => {
-                let begin = Request::SnapshotBegin { vote, outline };
-                let timeout = SNAPSHOT_PART_TIMEOUT;
-                expect_continue(&self.bulk.rpc(action, begin, Vec::new(), timeout).await?)?;
-                Ok(0)
-            }
-            Err(error) => Err(error),
+        match self.bulk.rpc(action, resume, Vec::new(), timeout).await? {
+            Answer::SnapshotHeld { bytes } if bytes <= size => Ok(bytes),
+            other => Err(unexpected(&other)),
         }
     }
 

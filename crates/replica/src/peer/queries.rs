@@ -1,4 +1,4 @@
-//! Status requests. Most need a peer with format 2 or later.
+//! Status requests.
 
 use super::connection::PeerError;
 use super::network::Network;

@@ -23,7 +23,8 @@ pub fn seed(seed: u64) {
 }
 
 /// A random value, from this thread's seeded generator if it has one.
-pub(crate) fn random<T>() -> T
+#[must_use]
+pub fn random<T>() -> T
 where
     rand::distr::StandardUniform: rand::distr::Distribution<T>,
 {

@@ -3,7 +3,7 @@
 //! Responses take turns on the connection in small parts, so a large one does not hold up the rest.
 
 use crate::core::Core;
-use crate::format::wire::{ACCEPTS_PARTS, Answer, FORWARDED_BYTES_MAX, Request};
+use crate::format::wire::{Answer, Request};
 use crate::peer::connection::{Connection, PeerError, Writer};
 use crate::peer::forward::IN_FLIGHT_MAX;
 use std::sync::Arc;
@@ -84,30 +84,20 @@ impl Outbox {
 
     async fn respond(&self, number: u64, response: Vec<u8>) {
         let bytes = response.len();
-        let accepts_parts = number & ACCEPTS_PARTS != 0;
         let budget = if bytes > LARGE_BYTES {
             &self.large
         } else {
             &self.small
         };
         let reserved = budget.try_acquire_many(bytes.min(LARGE_BUDGET_BYTES) as u32);
-        if reserved.is_err() || (!accepts_parts && bytes > FORWARDED_BYTES_MAX as usize) {
-            let why = if reserved.is_err() {
-                "too many unsent responses"
-            } else {
-                "the follower's release is too old for this size"
-            };
-            tracing::warn!(bytes, why, "dropped a forwarded response");
+        if reserved.is_err() {
+            tracing::warn!(bytes, "dropped a forwarded response: too many are unsent");
             drop(response);
-            // An older follower reports an empty response as an unknown outcome.
-            let answer = if accepts_parts {
-                Answer::ForwardedDropped { number }
-            } else {
-                Answer::Forwarded { number }
-            };
-            return self.send(answer, Vec::new()).await;
+            return self
+                .send(Answer::ForwardedDropped { number }, Vec::new())
+                .await;
         }
-        if bytes <= PART_BYTES || !accepts_parts {
+        if bytes <= PART_BYTES {
             return self.send(Answer::Forwarded { number }, response).await;
         }
         for part in response.chunks(PART_BYTES) {
@@ -142,7 +132,7 @@ mod tests {
     async fn a_full_budget_drops_only_further_large_responses() {
         let (frames, mut sent) = mpsc::channel(1);
         let outbox = Outbox::new(frames);
-        let [huge, large, small] = [1, 2, 3].map(|number| number | ACCEPTS_PARTS);
+        let [huge, large, small] = [1, 2, 3];
         let mut stalled = Box::pin(outbox.respond(huge, vec![0; LARGE_BUDGET_BYTES + 1]));
         assert!(stalled.as_mut().now_or_never().is_none());
         let mut answers = Vec::new();
@@ -168,20 +158,5 @@ mod tests {
             [dropped, (Answer::Forwarded { number: small }, vec![7])]
         );
         assert_eq!(outbox.large.available_permits(), LARGE_BUDGET_BYTES);
-    }
-
-    #[tokio::test]
-    async fn an_older_follower_gets_single_frames_within_its_limit() {
-        let (frames, mut sent) = mpsc::channel(1);
-        let outbox = Outbox::new(frames);
-        let limit = FORWARDED_BYTES_MAX as usize;
-        for (bytes, expected) in [(limit, limit), (limit + 1, 0)] {
-            outbox.respond(1, vec![0; bytes]).await;
-            let (answer, tail) = sent.try_recv().unwrap();
-            assert_eq!(
-                (answer, tail.len()),
-                (Answer::Forwarded { number: 1 }, expected)
-            );
-        }
     }
 }

@@ -98,19 +98,12 @@ pub struct StateFound {
 /// Inspects a data directory through a copy in `scratch`, an empty directory that the caller
 /// removes.
 ///
+/// Also returns what `query` reads from the recovered state.
+///
 /// # Errors
 /// The directory is uninitialized, locked, incomplete, corrupt or unreadable, or `scratch` is not
 /// writable.
-pub async fn inspect(folder: &Path, scratch: &Path) -> Result<Inspection, ReplicaError> {
-    let (found, ()) = inspect_with(folder, scratch, |_| ()).await?;
-    Ok(found)
-}
-
-/// Like [`inspect`], and also returns what `query` reads from the recovered state.
-///
-/// # Errors
-/// As for [`inspect`].
-pub async fn inspect_with<T>(
+pub async fn inspect<T>(
     folder: &Path,
     scratch: &Path,
     query: impl FnOnce(&Pool) -> T,

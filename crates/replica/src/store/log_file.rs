@@ -53,7 +53,6 @@ pub type Record = WALRecord<RaftWalTypes<LogTypes>>;
 
 /// The first unreadable record of a log file.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Damage {
     /// Where the record begins.
     pub offset: usize,

@@ -23,7 +23,6 @@
 //! If interrupted it starts over, since nothing can have been acknowledged.
 
 pub mod log;
-#[doc(hidden)]
 pub mod log_file;
 pub mod snapshot;
 pub mod state_machine;
@@ -44,7 +43,7 @@ mod write_behind;
 
 pub use data_dir::{Owner, Store};
 pub(crate) use database::SYNC_EVERY_BYTES;
-pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect, inspect_with};
+pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect};
 pub use log::LogStore;
 pub use monitor::{DiskMonitor, DiskUsage};
 pub use snapshot::{Generations, Recovery, SnapshotReader, SnapshotWriter};
@@ -92,13 +91,11 @@ pub trait Disk: Send + 'static {
     }
 
     /// Whether the log was truncated, and may still lack writes that this node has acknowledged.
-    #[doc(hidden)]
     fn is_catching_up(_log: &Self::Log) -> bool {
         false
     }
 
     /// Durably ends [`Disk::is_catching_up`].
-    #[doc(hidden)]
     fn mark_caught_up(_log: &Self::Log) -> impl Future<Output = io::Result<()>> + Send {
         std::future::ready(Ok(()))
     }

@@ -27,7 +27,6 @@ pub struct DiskMonitor {
 
 /// The space that a node uses and has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DiskUsage {
     /// Space allocated to the write-ahead log.
     pub log_bytes: u64,
@@ -41,7 +40,6 @@ pub struct DiskUsage {
 
 impl DiskUsage {
     /// Some network and FUSE file systems report 0 for both sizes, which does not mean that they are full.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_size(&self) -> bool {
         self.capacity_bytes > 0
@@ -71,14 +69,12 @@ impl DiskMonitor {
     }
 
     /// How often a torn write has been truncated from this log (S176).
-    #[doc(hidden)]
     #[must_use]
     pub fn repairs(&self) -> u64 {
         self.repairs
     }
 
     /// The time of the last backup that this node sent completely, in Unix seconds.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_backup_s(&self) -> Option<u64> {
         Some(self.last_backup_s.load(Ordering::Relaxed)).filter(|at| *at > 0)

@@ -9,7 +9,6 @@ pub(crate) const STALL_TIME: Duration = Duration::from_secs(3);
 
 /// Times the syncs of one disk. Clones share their state.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SyncTracker(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
@@ -22,7 +21,6 @@ struct State {
 
 /// A sync that counts as in progress until this is dropped.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PendingSync {
     tracker: SyncTracker,
     started: Instant,

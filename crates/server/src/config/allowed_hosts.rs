@@ -17,7 +17,6 @@ pub struct AllowedHosts(Option<Vec<Pattern>>);
 /// An invalid entry of [`AllowedHosts`].
 #[derive(Debug, thiserror::Error)]
 #[error("expected a host name, *.DOMAIN or an IP address, each with an optional :PORT")]
-#[non_exhaustive]
 pub struct InvalidHost {
     /// The entry.
     pub given: String,

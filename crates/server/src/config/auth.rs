@@ -16,7 +16,6 @@ pub(crate) const KEY_STALENESS_MAX: Duration = Duration::from_secs(30);
 
 /// What happens to a request without an API key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum AuthMode {
     /// It is rejected.
     #[default]
@@ -27,7 +26,6 @@ pub enum AuthMode {
 
 /// Why an authentication setting is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum AuthConfigError {
     /// The bootstrap key has the wrong length or cannot be sent in a header.
     #[error(

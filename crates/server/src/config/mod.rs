@@ -8,9 +8,9 @@ use fermata_tls::{Identity, Trust};
 pub use allowed_hosts::{AllowedHosts, InvalidHost};
 pub use auth::{Auth, AuthConfigError, AuthMode, PublicUrl};
 
-/// Resource limits of the HTTP server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Config {
+/// Resource limits and optional features of the HTTP server. The features are off by default.
+#[derive(Clone, Debug)]
+pub struct Options {
     /// Maximum open connections. A few further ones wait, and the others get 503. Probes are exempt.
     pub connections_max: usize,
     /// Maximum requests in progress. Further ones get 503 `overloaded`.
@@ -19,23 +19,6 @@ pub struct Config {
     pub held_max: usize,
     /// Maximum buffered body bytes across all requests.
     pub body_bytes_max: usize,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            connections_max: 20_000,
-            calls_max: 2_048,
-            held_max: 20_000,
-            body_bytes_max: 128 * 1024 * 1024,
-        }
-    }
-}
-
-/// Optional features of the HTTP server. All are off by default.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Options {
     /// Turns API keys on.
     pub auth: Option<Auth>,
     /// Browser origins that are accepted in addition to the cluster's own.
@@ -52,13 +35,29 @@ pub struct Options {
     pub start_action_trust: Trust,
     /// Maximum number of pools with their own metrics.
     pub metrics_pools: usize,
-    /// Omits the deprecated aliases from `/metrics`.
-    pub hide_deprecated_metrics: bool,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            connections_max: 20_000,
+            calls_max: 2_048,
+            held_max: 20_000,
+            body_bytes_max: 128 * 1024 * 1024,
+            auth: None,
+            public_urls: Vec::new(),
+            tls: None,
+            client_tls: TlsMode::Off,
+            peer_tls: TlsMode::Off,
+            start_action_hosts: AllowedHosts::default(),
+            start_action_trust: Trust::default(),
+            metrics_pools: 0,
+        }
+    }
 }
 
 /// How a port uses TLS. Adjacent modes interoperate, which allows a roll-out without downtime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TlsMode {
     /// Only plain text.
     #[default]

@@ -392,9 +392,7 @@ fn json(value: &Value) -> Option<Box<RawValue>> {
             to_raw_value(&Vec::from_iter(limits.iter().filter_map(to_api::limit)))
         }
         Value::Nodes(nodes) => to_raw_value(&Vec::from_iter(nodes.iter().map(to_api::node))),
-        Value::Rates(rates) => {
-            to_raw_value(&Vec::from_iter(rates.iter().filter_map(named_quotas::rate)))
-        }
+        Value::Rates(rates) => to_raw_value(&Vec::from_iter(rates.iter().map(named_quotas::rate))),
         Value::Plans(plans) => {
             let plans = plans
                 .iter()

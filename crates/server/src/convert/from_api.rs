@@ -3,6 +3,7 @@
 //! Invalid input is rejected here so that it never reaches the log (S6). Checks that depend on the
 //! state, such as a missing event or a configured limit, are left to the pool.
 
+use super::schedules::parse_expressions;
 use fermata_api::events::{self, Algorithm, EventType};
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::{self, JobState};
@@ -14,7 +15,6 @@ use fermata_pool::command::{
     Algo, Category, Command, Event, EventKind, Executor, Header, Holder, Launch, Node, OnFailure,
     Override, PARAMS_BYTES_MAX, Parent, ResolveLimits, ServerDefinition, Settings, StartAction,
 };
-use fermata_pool::format::{Features, TRIGGERS};
 use fermata_pool::id::{check_id, check_key, check_scope_name};
 use fermata_pool::limits::{
     Align, InvalidField, JobLimit, Limit, LimitKind, Mode, QueueLimit, RATE_MAX, RateLimit,
@@ -23,7 +23,6 @@ use fermata_pool::limits::{
 use fermata_pool::query::StateKind;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::EventTriggers;
-use fermata_replica::parse_expressions;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING};
 use http::uri::Scheme;
 use http::{HeaderName, HeaderValue, Uri};
@@ -93,7 +92,6 @@ pub(crate) fn launch(
 /// A cluster before format [`TRIGGERS`] has no schedule to remove, so a null field needs no attribute there.
 pub(crate) fn event_attributes(
     body: &events::EventDefinition,
-    format: u32,
 ) -> Result<Vec<Attribute>, ProblemDetails> {
     let rates = (body.inherit_rates == Some(false)).then_some(Attribute::NoInheritedRates);
     let timeout = body.queue_timeout_s.map(Attribute::QueueTimeout);
@@ -103,7 +101,7 @@ pub(crate) fn event_attributes(
     Ok([rates, timeout, max.map(Attribute::Max), graph, node_pools]
         .into_iter()
         .flatten()
-        .chain(super::triggers::attributes(body, format >= TRIGGERS))
+        .chain(super::triggers::attributes(body))
         .collect())
 }
 
@@ -284,16 +282,14 @@ fn stored_override(body: pools::Override, scope: &str) -> Result<Override, Probl
     Ok(stored)
 }
 
-/// Format 1 applies at most 100,000 of a count to a sliding window, so a larger one needs an
-/// attribute to take full effect (S68).
+/// The stored count of a sliding window stops at 100,000, so a larger one needs an attribute (S68).
 pub(crate) fn put_override(
     body: pools::Override,
     scope: Box<str>,
-    features: Features,
 ) -> Result<Command, ProblemDetails> {
     let count = body.count.unwrap_or(0);
     let sizes = stored_override(body, &scope)?;
-    let is_large = count > RATE_MAX || (count > SLIDING_RATE_MAX && features.has_quotas());
+    let is_large = count > SLIDING_RATE_MAX;
     let count = is_large.then_some(Attribute::Count(count));
     Ok(Command::PutOverride { scope, sizes }.with(Vec::from_iter(count)))
 }

@@ -6,7 +6,7 @@ use fermata_api::problem::ProblemDetails;
 use fermata_pool::Pool;
 use fermata_pool::access::{ApiKey, KeyHash, Restrictions, Role, StoredKey};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::format::{BOUND_READS, SHARED_CLUSTERS};
+use fermata_pool::format::BOUND_READS;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::time::Instant;
 
@@ -49,7 +49,7 @@ fn read_scope(body: &KeyRequest, format: u32) -> Result<ReadScope, ProblemDetail
         (Some(scope), _) => scope,
         (None, _) if is_bound_submitter && format >= BOUND_READS => ReadScope::Bound,
         (None, auth::Role::Billing | auth::Role::Admin) => ReadScope::All,
-        (None, _) if is_bound && format >= SHARED_CLUSTERS => ReadScope::Own,
+        (None, _) if is_bound => ReadScope::Own,
         (None, _) => ReadScope::All,
     })
 }
@@ -101,7 +101,7 @@ pub(crate) fn from_request(
         server: body.server.map(Box::from),
         expires_at: body.expires_at.map(|at| Instant::from_ms(at.unix_ms())),
     };
-    key.check_with(&restrictions).map_err(invalid)?;
+    key.check(&restrictions).map_err(invalid)?;
     let restrictions =
         (restrictions != Restrictions::NONE).then(|| Attribute::Restrictions(restrictions.into()));
     let bound = (read == ReadScope::Bound).then_some(Attribute::ReadsBound);

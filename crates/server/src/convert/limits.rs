@@ -72,7 +72,7 @@ fn limit(pool: &Pool, view: &LimitView<'_>, at: Instant) -> LimitUsage {
         return shown;
     };
     (shown.kind, shown.name) = ("rate".to_owned(), defined.name());
-    (shown.rate, shown.r#override) = (rate(defined), rate_override(pool, id));
+    (shown.rate, shown.r#override) = (Some(rate(defined)), rate_override(pool, id));
     shown.usage = rate_usage(&defined.unit, view.usage.clone());
     shown.usage.runs_out_at = pool.runs_out_at(quota, &view.usage, at).map(time);
     shown.usage.vendor = pool.vendor_limit(id, at).map(|vendor| {

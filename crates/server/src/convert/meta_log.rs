@@ -176,7 +176,6 @@ fn reached(pool: &Pool, limit: &ReachedLimit) -> String {
         }
         Allowance::Backoff => "is backing off".to_owned(),
         Allowance::Slowdown => "is slowed by the vendor's responses".to_owned(),
-        _ => "allows no more".to_owned(),
     };
     let source = if limit.is_overridden {
         " (overridden)"

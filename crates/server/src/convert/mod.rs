@@ -26,6 +26,7 @@ pub(crate) mod reasons;
 mod redact;
 pub(crate) mod rejections;
 pub(crate) mod reports;
+pub(crate) mod schedules;
 pub(crate) mod selector;
 pub(crate) mod status;
 pub(crate) mod steps;

@@ -188,11 +188,11 @@ pub(crate) fn definition(quota: &Quota) -> api::Quota {
     let mut per_tenant = api::TenantLimits::default();
     per_tenant.max = quota.per_tenant.max;
     per_tenant.queue = quota.per_tenant.queue;
-    per_tenant.rates = quota.per_tenant.rates.iter().filter_map(rate).collect();
+    per_tenant.rates = quota.per_tenant.rates.iter().map(rate).collect();
     let mut shown = api::Quota::new(&*quota.name);
     shown.max = quota.max;
     shown.queue = quota.queue;
-    shown.rates = quota.rates.iter().filter_map(rate).collect();
+    shown.rates = quota.rates.iter().map(rate).collect();
     shown.per_tenant = Some(per_tenant);
     shown.reserve_percent = quota.reserve_percent;
     shown.parents = quota
@@ -207,7 +207,7 @@ pub(crate) fn definition(quota: &Quota) -> api::Quota {
     shown.normalized()
 }
 
-pub(super) fn rate(rate: &QuotaRate) -> Option<api::QuotaRate> {
+pub(super) fn rate(rate: &QuotaRate) -> api::QuotaRate {
     let shown = match &rate.length {
         Length::Seconds {
             per_seconds,
@@ -218,24 +218,26 @@ pub(super) fn rate(rate: &QuotaRate) -> Option<api::QuotaRate> {
             (shown.style, shown.burst) = (Some(to_api::style(*style)), *burst);
             shown
         }
-        Length::Period { time_zone, .. } => {
+        Length::Period { period, time_zone } => {
             let (zone, starts_on) = split_calendar_name(time_zone);
-            let mut shown =
-                api::QuotaRate::per_period(rate.count, period(rate)?).with_time_zone(zone);
+            let shown = api::QuotaRate::per_period(rate.count, api_period(*period));
+            let mut shown = shown.with_time_zone(zone);
             shown.starts_on = (starts_on > 1).then_some(starts_on);
             shown
         }
-        _ => return None,
     };
-    Some(shown.with_unit(&*rate.unit))
+    shown.with_unit(&*rate.unit)
 }
 
 pub(super) fn period(rate: &QuotaRate) -> Option<api::Period> {
-    match rate.period()?.1 {
-        Period::Day => Some(api::Period::Day),
-        Period::Week => Some(api::Period::Week),
-        Period::Month => Some(api::Period::Month),
-        _ => None,
+    Some(api_period(rate.period()?.1))
+}
+
+fn api_period(period: Period) -> api::Period {
+    match period {
+        Period::Day => api::Period::Day,
+        Period::Week => api::Period::Week,
+        Period::Month => api::Period::Month,
     }
 }
 

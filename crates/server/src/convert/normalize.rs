@@ -1,11 +1,9 @@
 //! The functions of [`crate::normalize`].
 
 use fermata_api::events::{Category, EventDefinition};
-use fermata_api::limits::Limit;
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::settings::Settings;
-pub use fermata_pool::format::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS};
 pub use fermata_pool::memory::BUDGET_BYTES_DEFAULT;
 pub use fermata_pool::named_quota::PLANS_MAX;
 pub use fermata_pool::query::FAILED_RETENTION_S_DEFAULT;
@@ -28,7 +26,7 @@ pub fn event_definition(event: EventDefinition) -> Result<EventDefinition, Probl
     let (id, revision) = (event.id.clone().unwrap_or_default(), event.revision);
     let inherit_rates = event.inherit_rates.filter(|inherits| !inherits);
     let (queue_timeout_s, max) = (event.queue_timeout_s, event.max);
-    let attributes = from_api::event_attributes(&event, TRIGGERS)?;
+    let attributes = from_api::event_attributes(&event)?;
     let event = from_api::event(event, &id)?;
     from_api::check_event_attributes(&event, &attributes)?;
     let mut event = to_api::event_fields(&stored(&event));
@@ -76,13 +74,6 @@ pub fn cluster_settings(settings: Settings) -> Result<Settings, ProblemDetails> 
         revision,
         ..settings
     })
-}
-
-/// The field of this limit that needs format [`QUOTAS`], and its maximum in earlier formats.
-#[must_use]
-pub fn large_count(limit: &Limit) -> Option<(&'static str, u64)> {
-    let (field, _, most) = from_api::limit(limit.clone()).kind.large_count()?;
-    Some((field, most))
 }
 
 fn stored<T>(definition: &T) -> Stored<'_, T> {

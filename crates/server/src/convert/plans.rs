@@ -78,7 +78,7 @@ pub(super) fn written(quota: &Quota) -> BTreeMap<String, api::Plan> {
 pub(super) fn in_effect(plan: &Plan) -> api::Plan {
     let mut shown = api::Plan::default();
     (shown.max, shown.queue, shown.weight) = (plan.limits.max, plan.limits.queue, plan.weight);
-    shown.rates = plan.limits.rates.iter().filter_map(rate).collect();
+    shown.rates = plan.limits.rates.iter().map(rate).collect();
     shown
 }
 

@@ -230,11 +230,11 @@ pub(crate) fn stats(pool: &Pool) -> Statistics {
     Statistics::new(totals(pool), refunded.collect())
 }
 
-/// The refunded starts by cause. An older format does not count them, so it has none instead of zeros.
+/// The refunded starts by cause.
 pub(crate) fn refunds(pool: &Pool) -> impl Iterator<Item = (&'static str, u64)> {
-    let causes = RefundCause::ALL.iter();
-    let counted = causes.filter(|_| pool.features().records_refunds());
-    counted.map(|cause| (cause.code(), pool.refunds(*cause)))
+    RefundCause::ALL
+        .iter()
+        .map(|cause| (cause.code(), pool.refunds(*cause)))
 }
 
 fn totals(pool: &Pool) -> StatsView {

@@ -102,7 +102,7 @@ pub(super) fn rate_override(pool: &Pool, id: &str) -> Option<LimitOverride> {
     let (r#override, rate) = (pool.override_of_rate(id)?, pool.quota_rate_of(id)?);
     let mut item = limit_override(r#override, pool.override_author(id));
     item.tenant = WindowLabel::of(pool, id).tenant;
-    (item.rate, item.defined) = (named_quotas::rate(rate), Some(rate.count));
+    (item.rate, item.defined) = (Some(named_quotas::rate(rate)), Some(rate.count));
     item.value = pool.override_count(id).unwrap_or(rate.count);
     item.window_s = r#override.window_s.map(u64::from);
     Some(item)
@@ -143,7 +143,7 @@ pub(crate) fn reset_view(pool: &Pool, request: &QuotaReset, at: Instant) -> Opti
     let mut view = QuotaResetView::default();
     view.queued = usage.queued;
     for (rate, used) in own.chain(of_all_tenants.map(|rate| (rate, None))) {
-        let mut item = RateReset::new(named_quotas::rate(rate)?);
+        let mut item = RateReset::new(named_quotas::rate(rate));
         item.per_tenant = tenant.is_some() || used.is_none();
         item.used = used;
         item.discarded = request.covers(rate);

@@ -5,10 +5,10 @@ use fermata_api::limits::Limit;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::id::ScopeId;
 use fermata_pool::job::{self, Note, State};
+use fermata_pool::job_spec::Rules;
 use fermata_pool::limits::Mode;
 use fermata_pool::outcome::{Reason, Refusal};
 use fermata_pool::query;
-use fermata_pool::terms::Rules;
 
 use super::from_api::invalid;
 

@@ -7,25 +7,21 @@ use fermata_api::problem::ProblemDetails;
 use fermata_api::quotas::Throttled;
 use fermata_api::vendor;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::format::Features;
 use fermata_pool::id::check_key;
 use fermata_pool::named_quota::{VendorReading, VendorRefusal};
+use fermata_pool::quota::LONG_BACKOFF_S_MAX;
 use fermata_pool::quota::{Report, Throttle};
 
 use super::costs::costs;
 use super::from_api::invalid;
 
 /// Builds a report without validating its window ids. A vendor can ask for any backoff, so a long
-/// one is shortened to what the format allows.
-pub(crate) fn report(
-    cost: BTreeMap<String, u64>,
-    throttled: Option<Throttled>,
-    features: Features,
-) -> Report {
+/// one is shortened to the maximum.
+pub(crate) fn report(cost: BTreeMap<String, u64>, throttled: Option<Throttled>) -> Report {
     Report {
         costs: costs(cost),
         throttle: throttled.map(|it| Throttle {
-            retry_after_s: it.retry_after_s.min(features.backoff_s_max()),
+            retry_after_s: it.retry_after_s.min(LONG_BACKOFF_S_MAX),
             window: it.window.map(Into::into),
         }),
     }

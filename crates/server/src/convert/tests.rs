@@ -172,9 +172,7 @@ fn api_bounds_match_the_pool() {
     use fermata_pool::limits as rules;
     assert_eq!(bounds::AMOUNT_MAX, rules::AMOUNT_MAX);
     assert_eq!(bounds::COUNT_MAX, rules::COUNT_MAX);
-    assert_eq!(bounds::RATE_MAX, rules::RATE_MAX);
     assert_eq!(bounds::COSTS_MAX, fermata_pool::quota::COSTS_MAX);
-    assert_eq!(bounds::BACKOFF_S_MAX, fermata_pool::quota::BACKOFF_S_MAX);
     assert_eq!(
         i32::from(fermata_api::quotas::CODE_THROTTLED),
         fermata_pool::quota::CODE_THROTTLED

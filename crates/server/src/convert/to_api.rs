@@ -13,11 +13,11 @@ use fermata_pool::command::{
     StartAction,
 };
 use fermata_pool::job::{Attempt, State};
+use fermata_pool::job_spec::{Source, SourcedLimit};
 use fermata_pool::limits::{Align, Limit, LimitKind, Mode, Style};
 use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::query::{JobError, JobView, Stored};
 use fermata_pool::server::Server;
-use fermata_pool::terms::{Source, SourcedLimit};
 use fermata_pool::time::Instant;
 
 use super::costs::costs_by_window;

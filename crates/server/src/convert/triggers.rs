@@ -21,16 +21,14 @@ const NEXT_RUNS: usize = 3;
 const EVENTS_IN_MESSAGE_MAX: usize = 10;
 
 /// An attribute for each of these fields that the request has. With `removes`, that includes the null ones.
-pub(super) fn attributes(body: &EventDefinition, removes: bool) -> Vec<Attribute> {
-    let text = |field: &Option<Option<String>>| {
-        let value = field.as_ref().filter(|value| removes || value.is_some())?;
-        Some(value.as_deref().map(Box::from))
-    };
+pub(super) fn attributes(body: &EventDefinition) -> Vec<Attribute> {
+    let text = |field: &Option<Option<String>>| Some(field.as_ref()?.as_deref().map(Box::from));
     let expressions = body.expressions().iter();
     let schedule = Vec::from_iter(expressions.map(|text| cron_expression(text).into()));
-    let has_schedule = body.schedule.is_some() && (removes || !schedule.is_empty());
     let attributes = [
-        has_schedule.then_some(Attribute::Schedule(schedule)),
+        body.schedule
+            .is_some()
+            .then_some(Attribute::Schedule(schedule)),
         text(&body.time_zone).map(Attribute::TimeZone),
         text(&body.notify).map(Attribute::Notify),
         text(&body.owner).map(Attribute::Owner),
@@ -89,7 +87,7 @@ pub(crate) fn add_next_runs(replica: &Replica, shown: &mut EventDefinition) {
     let after = replica.now().max(watermark.unwrap_or_default());
     let expressions = Vec::from_iter(shown.expressions().iter().map(|it| Box::from(&**it)));
     let time_zone = shown.time_zone.as_ref().and_then(Option::as_deref);
-    if let Ok(schedule) = replica.schedule(&expressions, time_zone)
+    if let Ok(schedule) = super::schedules::open(replica, &expressions, time_zone)
         && let Some(status) = &mut shown.schedule_status
     {
         let times = schedule.after(after.us()).take(NEXT_RUNS);

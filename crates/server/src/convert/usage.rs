@@ -118,7 +118,7 @@ fn figures(figures: &Figures) -> UsageFigures {
     shown.counts = counts(&figures.counts);
     shown.peak_running = figures.peaks.running;
     shown.peak_queued = figures.peaks.queued;
-    shown.peaks = figures.peaks.rates.iter().filter_map(peak).collect();
+    shown.peaks = figures.peaks.rates.iter().map(peak).collect();
     shown
 }
 
@@ -136,16 +136,15 @@ fn counts(counts: &Counts) -> UsageCounts {
     shown
 }
 
-fn peak(sample: &RateSample) -> Option<RatePeak> {
+fn peak(sample: &RateSample) -> RatePeak {
     let mut shown = RatePeak::default();
     shown.rate = match sample.span {
         Span::Seconds(seconds) => format!("{}/{seconds}s", sample.unit),
         Span::Period(period) => format!("{}/{}", sample.unit, period.word()),
-        _ => return None,
     };
     shown.unit = sample.unit.to_string();
     (shown.used, shown.limit) = (sample.used, sample.limit);
-    Some(shown)
+    shown
 }
 
 /// The sums and range of a report by quota.

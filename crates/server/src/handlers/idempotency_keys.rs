@@ -9,7 +9,7 @@ impl AppState {
     /// Removes the quotes of the idempotency key of a request with this many jobs.
     ///
     /// The first release hashed the quotes too. So that a retry still finds its jobs, they stay
-    /// while such a node may lead, and while a job launched that way is retained.
+    /// while a job that was submitted that way is retained.
     pub(crate) fn canonical_key(&self, key: String, jobs: usize) -> String {
         let Some(bare) = job_id::unquote(&key) else {
             return key;
@@ -17,21 +17,18 @@ impl AppState {
         let ids: Vec<_> = (0..jobs)
             .map(|it| job_id::choose(None, Some(&key), it))
             .collect();
-        let keeps_quotes = self.replica.read(|pool| {
-            pool.features().may_include_first_release()
-                || ids.iter().any(|id| pool.is_anonymous_job(id))
-        });
+        let keeps_quotes = self
+            .replica
+            .read(|pool| ids.iter().any(|id| pool.is_anonymous_job(id)));
         if keeps_quotes { key } else { bare }
     }
 
     /// The id that the sender's owner uses for a derived one (S111). `None` if the sender has no
-    /// key, or the format does not tell owners apart.
+    /// key.
     pub(crate) fn scoped_id(&self, principal: &Principal, id: &str) -> Option<Box<str>> {
         let key = principal.key.as_ref()?;
-        self.replica.read(|pool| {
-            let is_scoped = pool.features().scopes_idempotency_keys();
-            is_scoped.then(|| pool.scoped_id(&key.id, id).unwrap_or_else(|| id.into()))
-        })
+        let scoped = self.replica.read(|pool| pool.scoped_id(&key.id, id));
+        Some(scoped.unwrap_or_else(|| id.into()))
     }
 
     /// Scopes a job whose id comes from an idempotency key.

@@ -13,7 +13,7 @@ use fermata_api::jobs::{AttemptAnswer, CancelOptions, CompletionReport};
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, PermitBatch};
-use fermata_pool::format::{BATCHES, CHOSEN_IDS, FORMAT_FIRST};
+use fermata_pool::format::{CHOSEN_IDS, FORMAT_SERVED_MIN};
 use fermata_pool::outcome::{JobOutcome, Outcome, Refusal};
 use fermata_pool::quota::Take;
 use futures_util::future::join;
@@ -178,13 +178,13 @@ impl<'a> Runner<'a> {
             visibility: principal.visibility(),
             deadline,
             confirmation: Confirmation::new(deadline),
-            owner: app.owning_key(principal).map(Attribute::Key),
+            owner: principal.key_attribute(),
             uses: Vec::new(),
             may_free_quota: false,
             has_effect: false,
             suggestions: Suggestions::ForEachName(Vec::new()),
             body_bytes,
-            format: FORMAT_FIRST,
+            format: FORMAT_SERVED_MIN,
             missing_formats: Vec::new(),
         }
     }
@@ -299,7 +299,7 @@ impl<'a> Runner<'a> {
             Operation::Cancel(job, options) => self.prepare_cancel(job, options).await?,
         };
         if let Step::Propose(command, pending) = &step {
-            self.require_format(command.format_min()).await?;
+            self.require_format(command.format()).await?;
             self.may_free_quota |= matches!(pending, Pending::End(..));
         }
         Ok(step)
@@ -374,7 +374,7 @@ impl<'a> Runner<'a> {
         let share = self.reserve_commands(commands.iter().map(Command::items).sum())?;
         let replica = &self.app.replica;
         // With full disks, the launches of a batch are refused and its completions are not.
-        if commands.len() > 1 && replica.applied_format() >= BATCHES && !replica.are_disks_full() {
+        if commands.len() > 1 && !replica.are_disks_full() {
             commands = PermitBatch::combine(commands);
         }
         self.app

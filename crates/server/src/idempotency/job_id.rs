@@ -4,9 +4,10 @@
 //! always finds its job (S40). It is a hash, because keys may contain characters that ids may not,
 //! and so that it does not reveal the key.
 
+use fermata_pool::time::Instant;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ring::digest::{Context, SHA256};
-use uuid::Uuid;
+use uuid::{Builder, Uuid};
 
 /// 128 bits rule out accidental collisions.
 const HASH_BYTES: usize = 16;
@@ -23,7 +24,7 @@ impl IdSeed {
         Self(Uuid::now_v7())
     }
 
-    /// Generates a seed if an older node forwarded the request without one.
+    /// Generates a seed if the request has none.
     pub(crate) fn read(headers: &HeaderMap) -> Self {
         let given = headers
             .get(ID_SEED)
@@ -74,6 +75,13 @@ pub(crate) fn choose(own: Option<String>, key: Option<&str>, ordinal: usize) -> 
         (None, Some(key)) => from_key(key, ordinal),
         (None, None) => Uuid::now_v7().into(),
     }
+}
+
+/// The id of a job that the cluster submits. It uses the replica's clock and randomness, so that a simulation repeats.
+pub(crate) fn generate_at(now: Instant) -> Box<str> {
+    let unix_ms = u64::try_from(now.us() / 1_000).unwrap_or(0);
+    let id = Builder::from_unix_timestamp_millis(unix_ms, &fermata_replica::runtime::random());
+    id.into_uuid().to_string().into()
 }
 
 fn from_key(key: &str, ordinal: usize) -> String {

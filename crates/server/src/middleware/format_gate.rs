@@ -2,29 +2,10 @@
 
 use axum::response::{IntoResponse, Response};
 use fermata_replica::FormatBlocker;
-use http::Uri;
 
 use crate::middleware::Continuation;
 use crate::protocol::request::BoxedRequest;
 use crate::state::AppState;
-
-/// The format that a request to some route needs.
-#[derive(Clone, Copy)]
-pub(crate) enum FormatNeeded {
-    Fixed(u32),
-    ByUri(fn(&Uri) -> u32),
-}
-
-impl FormatNeeded {
-    /// The request's format, unless this node's copy has it already.
-    pub(crate) fn missing(self, app: &AppState, uri: &Uri) -> Option<u32> {
-        let format = match self {
-            Self::Fixed(format) => format,
-            Self::ByUri(format) => format(uri),
-        };
-        (app.replica.applied_format() < format).then_some(format)
-    }
-}
 
 /// Runs before leader forwarding, because an older leader would only report an unknown route or
 /// field. Every other case is left to the leader, since this node's copy may lag behind a raise.

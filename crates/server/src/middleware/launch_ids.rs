@@ -5,7 +5,6 @@
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use fermata_api::jobs::LaunchBody;
-use fermata_pool::Pool;
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;
 use http_body_util::{BodyExt, Collected};
@@ -17,13 +16,8 @@ use crate::middleware::leader_forwarding::Forwarded;
 use crate::protocol::header_names::IDEMPOTENCY_KEY;
 use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::ApiError;
-use crate::state::AppState;
 
-pub(crate) async fn assign(
-    app: &AppState,
-    mut request: BoxedRequest,
-    next: impl Continuation,
-) -> Response {
+pub(crate) async fn assign(mut request: BoxedRequest, next: impl Continuation) -> Response {
     let parts = &mut *request.parts;
     let is_forwarded = parts.extensions.get::<Forwarded>().is_some();
     if is_forwarded || parts.headers.contains_key(IDEMPOTENCY_KEY) {
@@ -31,8 +25,6 @@ pub(crate) async fn assign(
     }
     let seed = IdSeed::generate();
     seed.write(&mut parts.headers);
-    // A leader from the first release ignores the seed.
-    let seed = (!app.replica.read(Pool::features).may_include_first_release()).then_some(seed);
     let launches = request.body.clone();
     let response = next.run(request).await;
     if response.status() != StatusCode::SERVICE_UNAVAILABLE {
@@ -48,7 +40,7 @@ pub(crate) async fn assign(
 }
 
 /// Returns `None` for other problems, and if the client chose every id.
-fn with_ids(problem: &[u8], launches: &[u8], seed: Option<IdSeed>) -> Option<String> {
+fn with_ids(problem: &[u8], launches: &[u8], seed: IdSeed) -> Option<String> {
     let mut problem: Value = serde_json::from_slice(problem).ok()?;
     if problem["code"] != "unknown_outcome" {
         return None;
@@ -64,20 +56,14 @@ fn with_ids(problem: &[u8], launches: &[u8], seed: Option<IdSeed>) -> Option<Str
         return None;
     }
     let ids = given.into_iter().enumerate();
-    let ids: Option<Vec<_>> = ids
-        .map(|(position, id)| id.or_else(|| Some(seed?.id(position))))
-        .collect();
-    let advice = match ids {
-        None => "it had no id or Idempotency-Key, so a retry may launch it twice".to_owned(),
-        Some(ids) if is_batch => {
-            problem["job_ids"] = json!(ids);
-            "to retry safely, give each job its id from job_ids".to_owned()
-        }
-        Some(ids) => {
-            let id = ids.first()?;
-            problem["job_id"] = json!(id);
-            format!("to retry safely, add \"id\": \"{id}\"")
-        }
+    let ids = Vec::from_iter(ids.map(|(position, id)| id.unwrap_or_else(|| seed.id(position))));
+    let advice = if is_batch {
+        problem["job_ids"] = json!(ids);
+        "to retry safely, give each job its id from job_ids".to_owned()
+    } else {
+        let id = ids.first()?;
+        problem["job_id"] = json!(id);
+        format!("to retry safely, add \"id\": \"{id}\"")
     };
     problem["detail"] = json!(format!(
         "the launch may have been applied or may still be; {advice}"

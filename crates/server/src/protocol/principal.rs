@@ -7,6 +7,7 @@ use fermata_api::auth::Denial;
 use fermata_api::events::EventDefinition;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::access::{ApiKey, BOOTSTRAP, Restrictions, Role};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::session::Session;
 use fermata_pool::time::Instant;
@@ -45,6 +46,11 @@ pub(crate) struct Principal {
 }
 
 impl Principal {
+    /// Names the sender's key in a command.
+    pub(crate) fn key_attribute(&self) -> Option<Attribute> {
+        Some(Attribute::Key(Arc::clone(&self.key.as_ref()?.id)))
+    }
+
     pub(crate) const ANONYMOUS: Self = Self {
         key: None,
         restrictions: None,

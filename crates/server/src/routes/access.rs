@@ -3,7 +3,6 @@
 use fermata_api::auth::{AuthSettings, CreatedKey, KeyRequest, KeyView, LoginRequest, SessionView};
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
-use fermata_pool::format::API_KEYS;
 
 use super::route::{Route, delete, get, post, put};
 use crate::handlers::access::keys;
@@ -13,35 +12,38 @@ use crate::openapi::schemas::{inline, of, page};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(routes::KEYS, Admin, keys::list)
-            .needs_format(API_KEYS)
-            .describe("list_keys", "List API keys", |it| {
-                it.query(inline::<PageQuery>).ok(&[page::<KeyView>])
-            }),
-        post(routes::KEYS, AdminKey, keys::create)
-            .needs_format(API_KEYS)
-            .describe("create_key", "Create an API key", |it| {
+        get(routes::KEYS, Admin, keys::list).describe("list_keys", "List API keys", |it| {
+            it.query(inline::<PageQuery>).ok(&[page::<KeyView>])
+        }),
+        post(routes::KEYS, AdminKey, keys::create).describe(
+            "create_key",
+            "Create an API key",
+            |it| {
                 it.body(
                     &[of::<KeyRequest>],
                     r#"{"id": "ci", "role": "submitter", "events": ["sync"]}"#,
                 )
                 .response(201, "The key and its secret.", &[of::<CreatedKey>])
-            }),
-        delete(routes::KEY, AdminKey, keys::revoke)
-            .needs_format(API_KEYS)
-            .describe("revoke_key", "Revoke an API key", |it| it.no_content()),
+            },
+        ),
+        delete(routes::KEY, AdminKey, keys::revoke).describe(
+            "revoke_key",
+            "Revoke an API key",
+            |it| it.no_content(),
+        ),
         get(routes::AUTH, Viewer, keys::get_settings)
             .unfiltered()
-            .needs_format(API_KEYS)
             .describe("get_auth", "Get whether keys are required", |it| {
                 it.ok(&[of::<AuthSettings>])
             }),
-        put(routes::AUTH, AdminKey, keys::put_settings)
-            .needs_format(API_KEYS)
-            .describe("put_auth", "Set whether keys are required", |it| {
+        put(routes::AUTH, AdminKey, keys::put_settings).describe(
+            "put_auth",
+            "Set whether keys are required",
+            |it| {
                 it.body(&[of::<AuthSettings>], r#"{"required": true}"#)
                     .ok(&[of::<AuthSettings>])
-            }),
+            },
+        ),
         get(routes::SESSION, Identified, session::get)
             .unfiltered()
             .never_shed()

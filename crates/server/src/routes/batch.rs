@@ -6,7 +6,6 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use fermata_api::batch::{JobSummary, Requests, Responses};
 use fermata_api::routes;
-use fermata_pool::format::NAMED_QUOTAS;
 use serde_json::Value;
 
 use super::ROUTES;
@@ -33,7 +32,6 @@ pub(super) fn routes() -> Vec<Route> {
         post(routes::BATCH, Executor, handle)
             .filtered()
             // No item needs this format, but a leader without it lacks the route.
-            .needs_format(NAMED_QUOTAS)
             .describe("send_batch", "Send several requests in one", |it| {
                 it.body(&[of::<Requests<'static>>], EXAMPLE)
                     .ok(&[responses])

@@ -4,7 +4,7 @@ use fermata_api::audit::{AuditEntry, AuditQuery};
 use fermata_api::cluster::{ClusterStatus, FormatView, MemberBody, TimeChange, TransferRequest};
 use fermata_api::leader::{LeaderQuery, LeaderView};
 use fermata_api::routes;
-use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
+use fermata_pool::format::FORMAT_LATEST;
 
 use super::route::{Route, delete, get, post};
 use crate::handlers::access::audit;
@@ -65,20 +65,18 @@ pub(super) fn routes() -> Vec<Route> {
             .describe("upgrade", "Raise the state format", |it| {
                 it.ok(&[of::<FormatView>])
             }),
-        post(routes::TIME, Admin, time::set)
-            .needs_format(TIME_CHANGES)
-            .describe("set_time", "Set cluster time to the nodes' clocks", |it| {
-                it.ok(&[of::<TimeChange>])
-            }),
+        post(routes::TIME, Admin, time::set).describe(
+            "set_time",
+            "Set cluster time to the nodes' clocks",
+            |it| it.ok(&[of::<TimeChange>]),
+        ),
         get(routes::BACKUP, Admin, backup::get).local().describe(
             "get_backup",
             "Download a backup",
             |it| it.ok_as("application/octet-stream"),
         ),
-        get(routes::AUDIT, Admin, audit::list)
-            .needs_format_by_uri(audit::format_needed)
-            .describe("list_audit", "List audit records", |it| {
-                it.query(inline::<AuditQuery>).ok(&[page::<AuditEntry>])
-            }),
+        get(routes::AUDIT, Admin, audit::list).describe("list_audit", "List audit records", |it| {
+            it.query(inline::<AuditQuery>).ok(&[page::<AuditEntry>])
+        }),
     ]
 }

@@ -4,7 +4,7 @@ use fermata_api::events::{Category, EventDefinition, EventQuery, EventResults, E
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
-use fermata_pool::format::{DEDICATED_EVENTS, EVENT_CONTROLS, FAILED_JOBS, MEMORY_BUDGET};
+use fermata_pool::format::DEDICATED_EVENTS;
 
 use super::route::{Route, delete, get, post, put};
 use crate::handlers::definitions::{categories, events, memory, retention, settings};
@@ -42,7 +42,6 @@ pub(super) fn event_routes() -> Vec<Route> {
             }),
         get(routes::EVENT_RESULTS, Viewer, events::results)
             .filtered()
-            .needs_format(EVENT_CONTROLS)
             .describe(
                 "get_event_results",
                 "Get the last results of an event",
@@ -107,27 +106,29 @@ pub(super) fn routes() -> Vec<Route> {
             }),
         get(routes::MEMORY, Viewer, memory::get)
             .unfiltered()
-            .needs_format(MEMORY_BUDGET)
             .describe("get_memory", "Get the memory budget", |it| {
                 it.ok(&[of::<MemoryView>])
             }),
-        put(routes::MEMORY, Admin, memory::put)
-            .needs_format(MEMORY_BUDGET)
-            .describe("put_memory", "Set the memory budget", |it| {
+        put(routes::MEMORY, Admin, memory::put).describe(
+            "put_memory",
+            "Set the memory budget",
+            |it| {
                 it.body(&[of::<MemoryBudget>], r#"{"budget_bytes": 4294967296}"#)
                     .ok(&[of::<MemoryView>])
-            }),
+            },
+        ),
         get(routes::RETENTION, Viewer, retention::get)
             .unfiltered()
-            .needs_format(FAILED_JOBS)
             .describe("get_retention", "Get how long failed jobs are kept", |it| {
                 it.ok(&[of::<Retention>])
             }),
-        put(routes::RETENTION, Admin, retention::put)
-            .needs_format(FAILED_JOBS)
-            .describe("put_retention", "Set how long failed jobs are kept", |it| {
+        put(routes::RETENTION, Admin, retention::put).describe(
+            "put_retention",
+            "Set how long failed jobs are kept",
+            |it| {
                 it.body(&[of::<Retention>], r#"{"failed_retention_s": 259200}"#)
                     .ok(&[of::<Retention>])
-            }),
+            },
+        ),
     ]
 }

@@ -57,8 +57,10 @@ impl Endpoint {
             return Box::pin(async move { error.into_response() });
         }
         let next = move |request| self.route(app, request);
-        let uri = &request.parts.uri;
-        match self.format.and_then(|needed| needed.missing(app, uri)) {
+        match self
+            .format
+            .filter(|needed| app.replica.applied_format() < *needed)
+        {
             Some(format) => Box::pin(reject_if_unsupported(app, format, request, next)),
             None => next(request),
         }

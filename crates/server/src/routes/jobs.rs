@@ -11,7 +11,6 @@ use fermata_api::jobs::{
 };
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
-use fermata_pool::format::{EVENT_CONTROLS, FAILED_JOBS, QUOTA_CONTROLS};
 
 use super::route::{Route, get, post};
 use crate::handlers::jobs::{attempts, bulk_cancel, failures, launch, promote, read, rerun, why};
@@ -114,7 +113,6 @@ pub(super) fn incident_routes() -> Vec<Route> {
     vec![
         post(routes::JOB_RETRY, Submitter, rerun::one)
             .filtered()
-            .needs_format(FAILED_JOBS)
             .describe(
                 "retry_job",
                 "Rerun a job that failed or was aborted",
@@ -130,14 +128,12 @@ pub(super) fn incident_routes() -> Vec<Route> {
             ),
         post(routes::JOB_PROMOTE, Submitter, promote::promote)
             .filtered()
-            .needs_format(EVENT_CONTROLS)
             .describe("promote_job", "Move a waiting job to the front", |it| {
                 it.optional_body(&[of::<PromoteOptions>], r#"{"priority": 10}"#)
                     .ok(&[of::<Job>])
             }),
         post(routes::RETRY, Submitter, rerun::step)
             .filtered()
-            .needs_format(FAILED_JOBS)
             .describe("retry_jobs", "Rerun matching jobs", |it| {
                 it.body(
                     &[of::<RetryRequest>],
@@ -152,7 +148,6 @@ pub(super) fn incident_routes() -> Vec<Route> {
             }),
         post(routes::DISMISS, Submitter, failures::dismiss)
             .filtered()
-            .needs_format(QUOTA_CONTROLS)
             .describe("dismiss_failures", "Dismiss matching failures", |it| {
                 it.body(&[of::<DismissRequest>], r#"{"event": "sync"}"#)
                     .ok(&[of::<DismissProgress>])
@@ -176,10 +171,7 @@ async fn launch_on_leader(State(app): State<AppState>, request: BoxedRequest) ->
     let app = &app;
     let (mode, conditions) = (ResponseMode::Immediate, Preconditions::Unsupported);
     let routed = |request| route_to_leader(app, mode, conditions, request, Launcher);
-    long_poll(app, request, |request| {
-        launch_ids::assign(app, request, routed)
-    })
-    .await
+    long_poll(app, request, |request| launch_ids::assign(request, routed)).await
 }
 
 /// Borrows the request, which saves the copy that other handlers get.

@@ -15,7 +15,6 @@ use fermata_api::quotas::BackoffView;
 use fermata_api::routes;
 use fermata_api::usage::{Spending, SpendingQuery};
 use fermata_api::warnings::{QuotaCheck, QuotaCheckResult};
-use fermata_pool::format::{LEDGER, LIMIT_OVERRIDES, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTA_OPTIONS};
 use serde_json::Value;
 
 use super::route::{Route, delete, get, post, put};
@@ -46,7 +45,6 @@ pub(super) fn routes() -> Vec<Route> {
     let mut routes = vec![
         post(routes::QUOTA_TAKE, Submitter, takes::quota::take)
             .filtered()
-            .needs_format(NAMED_QUOTAS)
             .waits_for_take()
             .describe("take_quota", "Take from all rates of a quota", |it| {
                 let it = named(it).query(inline::<TakeQuery>);
@@ -55,7 +53,6 @@ pub(super) fn routes() -> Vec<Route> {
             }),
         post(routes::QUOTA_CHARGE, Submitter, takes::quota::charge)
             .filtered()
-            .needs_format(NAMED_QUOTAS)
             .describe("charge_quota", "Record usage of a quota", |it| {
                 with_receipt(
                     named(it).optional_body(&[of::<QuotaCharge>], COST),
@@ -64,12 +61,10 @@ pub(super) fn routes() -> Vec<Route> {
             }),
         get(routes::QUOTAS, Viewer, definitions::list)
             .filtered()
-            .needs_format(NAMED_QUOTAS)
             .describe("list_quotas", "List quotas", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<Quota>])
             }),
         put(routes::QUOTA, Admin, definitions::put)
-            .needs_format(NAMED_QUOTAS)
             .preconditions()
             .describe("put_quota", "Create or replace a quota", |it| {
                 named(it)
@@ -80,12 +75,10 @@ pub(super) fn routes() -> Vec<Route> {
         get(routes::QUOTA, Viewer, definitions::get)
             .for_billing()
             .filtered()
-            .needs_format(NAMED_QUOTAS)
             .describe("get_quota", "Get a quota and its usage", |it| {
                 named(it).ok(&[of::<Quota>]).with_revision()
             }),
         delete(routes::QUOTA, Admin, definitions::delete)
-            .needs_format(NAMED_QUOTAS)
             .preconditions()
             .describe("delete_quota", "Delete a quota", |it| {
                 named(it).no_content().with_revision()
@@ -93,7 +86,6 @@ pub(super) fn routes() -> Vec<Route> {
         get(routes::QUOTA_TENANTS, Viewer, tenants::list)
             .for_billing()
             .filtered()
-            .needs_format(NAMED_QUOTAS)
             .describe(
                 "list_quota_tenants",
                 "List a quota's usage by tenant",
@@ -117,7 +109,6 @@ fn views() -> [Route; 3] {
         get(routes::QUOTA_TENANT, Viewer, tenants::get)
             .for_billing()
             .filtered()
-            .needs_format(NAMED_QUOTAS)
             .describe(
                 "get_quota_tenant",
                 "Get a tenant's limits and spending",
@@ -126,20 +117,21 @@ fn views() -> [Route; 3] {
         get(routes::QUOTA_SPENDING, Viewer, spending::get)
             .for_billing()
             .filtered()
-            .needs_format(LEDGER)
             .describe("get_quota_spending", "Get spending by quota", |it| {
                 named(it)
                     .query(inline::<SpendingQuery>)
                     .ok_as("text/csv")
                     .ok(&[of::<Spending>])
             }),
-        post(routes::QUOTA_CHECK, Viewer, definitions::check)
-            .needs_format(NAMED_QUOTAS)
-            .describe("check_quota", "Check a quota without storing it", |it| {
+        post(routes::QUOTA_CHECK, Viewer, definitions::check).describe(
+            "check_quota",
+            "Check a quota without storing it",
+            |it| {
                 named(it)
                     .body(&[of::<QuotaCheck>], CHECK)
                     .ok(&[of::<QuotaCheckResult>])
-            }),
+            },
+        ),
     ]
 }
 
@@ -147,47 +139,45 @@ fn from_code() -> Vec<Route> {
     vec![
         post(routes::QUOTA_DECLARE, Submitter, declarations::declare)
             .filtered()
-            .needs_format(NAMED_QUOTAS)
             .describe(
                 "declare_quota",
                 "Apply the new, lower limits that code declares",
                 |it| named(it).body(&[of::<Quota>], QUOTA).ok(&[of::<Quota>]),
             ),
-        post(routes::QUOTA_DEFINE, Admin, declarations::define)
-            .needs_format(NAMED_QUOTAS)
-            .describe(
-                "define_quota",
-                "Replace the limits that code has declared",
-                |it| named(it).body(&[of::<Quota>], QUOTA).ok(&[of::<Quota>]),
-            ),
+        post(routes::QUOTA_DEFINE, Admin, declarations::define).describe(
+            "define_quota",
+            "Replace the limits that code has declared",
+            |it| named(it).body(&[of::<Quota>], QUOTA).ok(&[of::<Quota>]),
+        ),
     ]
 }
 
 fn controls() -> Vec<Route> {
     vec![
-        get(routes::QUOTA_OVERRIDES, Viewer, overrides::list)
-            .needs_format(QUOTA_CONTROLS)
-            .describe("list_quota_overrides", "List a quota's overrides", |it| {
-                named(it).ok(&[of::<QuotaOverrides>])
-            }),
-        post(routes::QUOTA_OVERRIDES, Admin, overrides::set)
-            .needs_format(QUOTA_CONTROLS)
-            .describe("override_quota", "Override limits of a quota", |it| {
+        get(routes::QUOTA_OVERRIDES, Viewer, overrides::list).describe(
+            "list_quota_overrides",
+            "List a quota's overrides",
+            |it| named(it).ok(&[of::<QuotaOverrides>]),
+        ),
+        post(routes::QUOTA_OVERRIDES, Admin, overrides::set).describe(
+            "override_quota",
+            "Override limits of a quota",
+            |it| {
                 named(it)
                     .body(&[of::<QuotaOverrideRequest>], OVERRIDE)
                     .ok(&[of::<QuotaOverrides>])
-            }),
-        delete(routes::QUOTA_OVERRIDES, Admin, overrides::clear)
-            .needs_format(QUOTA_CONTROLS)
-            .describe("clear_quota_overrides", "Clear a quota's overrides", |it| {
-                named(it).query(inline::<ClearQuery>).no_content()
-            }),
+            },
+        ),
+        delete(routes::QUOTA_OVERRIDES, Admin, overrides::clear).describe(
+            "clear_quota_overrides",
+            "Clear a quota's overrides",
+            |it| named(it).query(inline::<ClearQuery>).no_content(),
+        ),
         post(
             routes::QUOTA_OVERRIDES_CLEAR,
             Admin,
             overrides::clear_limits,
         )
-        .needs_format(LIMIT_OVERRIDES)
         .describe(
             "clear_quota_limits",
             "Clear the overrides of some limits",
@@ -199,7 +189,6 @@ fn controls() -> Vec<Route> {
         ),
         post(routes::QUOTA_BACKOFF, Submitter, backoffs::extend)
             .filtered()
-            .needs_format(QUOTA_CONTROLS)
             .describe(
                 "back_off_quota",
                 "Start a backoff of a quota or a tenant",
@@ -212,20 +201,20 @@ fn controls() -> Vec<Route> {
                         .ok(&[of::<BackoffView>])
                 },
             ),
-        delete(routes::QUOTA_BACKOFF, Admin, backoffs::clear)
-            .needs_format(QUOTA_CONTROLS)
-            .describe(
-                "clear_quota_backoff",
-                "End the backoff of a quota or a tenant",
-                |it| named(it).query(inline::<ClearQuery>).no_content(),
-            ),
-        post(routes::QUOTA_RESET, Admin, overrides::reset)
-            .needs_format(QUOTA_CONTROLS)
-            .describe("reset_quota", "Reset rates of a quota", |it| {
+        delete(routes::QUOTA_BACKOFF, Admin, backoffs::clear).describe(
+            "clear_quota_backoff",
+            "End the backoff of a quota or a tenant",
+            |it| named(it).query(inline::<ClearQuery>).no_content(),
+        ),
+        post(routes::QUOTA_RESET, Admin, overrides::reset).describe(
+            "reset_quota",
+            "Reset rates of a quota",
+            |it| {
                 named(it)
                     .optional_body(&[of::<QuotaResetRequest>], RESET)
                     .ok(&[of::<QuotaResetView>])
-            }),
+            },
+        ),
     ]
 }
 
@@ -233,7 +222,6 @@ fn assignments() -> [Route; 2] {
     [
         put(routes::QUOTA_TENANT, Admin, plans::assign)
             .for_billing()
-            .needs_format(QUOTA_OPTIONS)
             .describe("assign_plan", "Give a tenant a plan or billing day", |it| {
                 named(it)
                     .body(&[of::<PlanAssignment>], r#"{"plan": "gold"}"#)
@@ -241,7 +229,6 @@ fn assignments() -> [Route; 2] {
             }),
         delete(routes::QUOTA_TENANT, Admin, plans::unassign)
             .for_billing()
-            .needs_format(QUOTA_OPTIONS)
             .describe("unassign_plan", "End a tenant's assignment", |it| {
                 let preferred = "The tenant, with `Prefer: return=representation`.";
                 named(it)
@@ -256,7 +243,6 @@ fn credits() -> [Route; 2] {
     [
         post(routes::QUOTA_CREDITS, Admin, credits::grant)
             .for_billing()
-            .needs_format(LEDGER)
             .describe("credit_quota", "Add to budgets for this period", |it| {
                 named(it)
                     .body(&[of::<CreditRequest>], CREDIT)
@@ -265,7 +251,6 @@ fn credits() -> [Route; 2] {
             }),
         post(routes::QUOTA_CREDITS_CLEAR, Admin, credits::clear)
             .for_billing()
-            .needs_format(LEDGER)
             .describe(
                 "clear_quota_credits",
                 "Withdraw this period's credits",

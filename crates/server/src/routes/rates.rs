@@ -4,7 +4,6 @@ use fermata_api::flow::TenantsQuery;
 use fermata_api::query::PageQuery;
 use fermata_api::quotas::{BackoffRequest, BackoffView, TakeRequest, TakeView, TenantView};
 use fermata_api::routes;
-use fermata_pool::format::QUOTAS;
 
 use super::route::{Route, delete, get, post};
 use crate::handlers::pools::{backoffs, tenants};
@@ -16,7 +15,6 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         post(routes::RATE_TAKE, Submitter, takes::rate::take)
             .unfiltered()
-            .needs_format(QUOTAS)
             .describe("take_rate", "Take units from a rate bucket", |it| {
                 it.id_pattern("^.+$", "llm-tokens")
                     .body(
@@ -29,26 +27,23 @@ pub(super) fn routes() -> Vec<Route> {
             }),
         post(routes::WINDOW_BACKOFF, Submitter, backoffs::extend)
             .filtered()
-            .needs_format(QUOTAS)
             .describe("back_off", "Start or extend a backoff", |it| {
                 it.scope_id()
                     .body(&[of::<BackoffRequest>], r#"{"for_s": 30}"#)
                     .ok(&[of::<BackoffView>])
             }),
-        delete(routes::WINDOW_BACKOFF, Admin, backoffs::clear)
-            .needs_format(QUOTAS)
-            .describe("clear_backoff", "Clear a backoff", |it| {
-                it.scope_id().no_content()
-            }),
+        delete(routes::WINDOW_BACKOFF, Admin, backoffs::clear).describe(
+            "clear_backoff",
+            "Clear a backoff",
+            |it| it.scope_id().no_content(),
+        ),
         get(routes::BACKOFFS, Viewer, backoffs::list)
             .filtered()
-            .needs_format(QUOTAS)
             .describe("list_backoffs", "List active backoffs", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<BackoffView>])
             }),
         get(routes::POOL_TENANTS, Viewer, tenants::list)
             .filtered()
-            .needs_format(QUOTAS)
             .describe("list_tenants", "List a pool's waiting tenants", |it| {
                 it.scope_id()
                     .query(inline::<TenantsQuery>)

@@ -9,10 +9,9 @@ use std::pin::Pin;
 use axum::extract::Request;
 use axum::handler::Handler;
 use axum::response::Response;
-use http::{Extensions, Uri};
+use http::Extensions;
 
 use crate::middleware::auth::policy::{Access, Rule};
-use crate::middleware::format_gate::FormatNeeded;
 use crate::middleware::leader_forwarding::{Preconditions, ResponseMode};
 use crate::openapi::Operation;
 use crate::state::AppState;
@@ -35,7 +34,7 @@ pub(super) struct Route {
 pub(super) struct Endpoint {
     pub(super) rule: Rule,
     pub(super) handler: BoxedHandler,
-    pub(super) format: Option<FormatNeeded>,
+    pub(super) format: Option<u32>,
     pub(super) routing: Routing,
     pub(super) preconditions: Preconditions,
     pub(super) is_sheddable: bool,
@@ -123,13 +122,7 @@ impl Endpoint {
 
     /// Rejects requests while a node does not support `format`.
     pub(super) fn needs_format(mut self, format: u32) -> Self {
-        self.format = Some(FormatNeeded::Fixed(format));
-        self
-    }
-
-    /// Like [`Self::needs_format`], for a format that depends on the query.
-    pub(super) fn needs_format_by_uri(mut self, format: fn(&Uri) -> u32) -> Self {
-        self.format = Some(FormatNeeded::ByUri(format));
+        self.format = Some(format);
         self
     }
 

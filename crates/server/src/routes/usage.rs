@@ -2,7 +2,6 @@
 
 use fermata_api::routes;
 use fermata_api::usage::{UsageHistory, UsageQuery};
-use fermata_pool::format::USAGE_HISTORY;
 
 use super::route::{Route, get};
 use crate::handlers::usage::history;
@@ -13,7 +12,6 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         get(routes::USAGE, Viewer, history::get)
             .filtered()
-            .needs_format(USAGE_HISTORY)
             .describe("get_usage", "Get the usage history of a pool", |it| {
                 it.id_pattern("^(cap|event|rate):.+$", "cap:salesforce")
                     .query(inline::<UsageQuery>)

@@ -13,7 +13,7 @@ use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-use crate::config::Config;
+use crate::config::Options;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::budget::{Budget, Share};
@@ -62,12 +62,12 @@ struct Permits {
 }
 
 impl Capacity {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(options: &Options) -> Self {
         Self {
-            calls: Budget::new(config.calls_max),
-            held: Budget::new(config.held_max),
-            held_connections: Budget::new(config.connections_max),
-            body_bytes: Budget::new(config.body_bytes_max),
+            calls: Budget::new(options.calls_max),
+            held: Budget::new(options.held_max),
+            held_connections: Budget::new(options.connections_max),
+            body_bytes: Budget::new(options.body_bytes_max),
             commands: Budget::new(QUEUED_COMMANDS_MAX as usize),
             response_bytes: Arc::new(Semaphore::new(RESPONSE_BYTES_MAX as usize)),
             unread: UnreadResponses::new(UNREAD_BYTES_MAX),
@@ -265,15 +265,15 @@ mod tests {
 
     #[test]
     fn one_owners_batches_leave_room_in_the_proposal_queue() {
-        let config = Config::default();
-        let capacity = Capacity::new(&config);
+        let options = Options::default();
+        let capacity = Capacity::new(&options);
         for (commands, bytes) in [(1_000, 50_000), (1, 64 << 10)] {
             let reserve = |owner| capacity.reserve_commands(&sender(owner), commands, bytes);
             let held = Vec::from_iter(std::iter::from_fn(|| reserve("a").ok()));
             // The owner's other requests add one small command each.
-            let queued = (held.len() + 1) * commands + config.calls_max;
+            let queued = (held.len() + 1) * commands + options.calls_max;
             assert!(queued as u64 <= QUEUED_COMMANDS_MAX);
-            let queued = (held.len() + 1) * bytes + config.calls_max * BYTES_PER_COMMAND;
+            let queued = (held.len() + 1) * bytes + options.calls_max * BYTES_PER_COMMAND;
             assert!(queued as u64 <= QUEUED_BYTES_MAX);
             assert!(reserve("b").is_ok());
         }
@@ -281,9 +281,9 @@ mod tests {
 
     #[test]
     fn one_owners_long_polls_leave_connections_free() {
-        let capacity = Capacity::new(&Config {
+        let capacity = Capacity::new(&Options {
             connections_max: 32,
-            ..Config::default()
+            ..Options::default()
         });
         let hold = |owner: &str, is_forwarded| {
             let slot = capacity.admit(Some(&owner.into()), is_forwarded).unwrap();
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn a_poll_that_keeps_its_body_keeps_the_capacity() {
-        let capacity = Capacity::new(&Config::default());
+        let capacity = Capacity::new(&Options::default());
         let slot = capacity.admit(None, false).unwrap();
         assert!(slot.add_body(&capacity.body_bytes, 100));
         slot.hold_with_body().unwrap();
@@ -308,7 +308,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_response_holds_its_capacity_until_its_bytes_are_freed() {
-        let capacity = Capacity::new(&Config::default());
+        let capacity = Capacity::new(&Options::default());
         let reserve = |bytes| capacity.reserve_response(bytes, Instant::now());
         let all = reserve(usize::MAX).await.unwrap();
         let response = all.attach(Response::new("{}".into())).await.unwrap();

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fermata_pool::command::Command;
-use fermata_pool::format::LEDGER;
 use fermata_pool::ledger::{DENIALS_PER_COMMAND_MAX, Denials};
 use fermata_pool::named_quota::QuotaUse;
 use tokio::sync::Notify;
@@ -60,9 +59,6 @@ pub(crate) async fn commit_periodically(app: AppState) {
         tokio::time::sleep(INTERVAL).await;
         let counts = std::mem::take(&mut *app.denials.lock());
         let all = Vec::from_iter(counts.into_values());
-        if app.replica.applied_format() < LEDGER {
-            continue;
-        }
         // One at a time, so that no entry is large. A failed one may have been applied, and is not repeated.
         for part in all.chunks(DENIALS_PER_COMMAND_MAX) {
             let command = Command::CountDenials(part.to_vec());

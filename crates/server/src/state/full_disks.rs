@@ -55,7 +55,7 @@ impl AppState {
 fn is_new_work(pool: &Pool, command: &Command, attributes: &[Attribute]) -> bool {
     let is_new_take = |take: &QuotaUse| {
         let is_known =
-            |id| pool.holder_of_id(id).is_some() || pool.takes_granted_to(id, attributes).is_some();
+            |id| pool.holder_of_id(id).is_some() || pool.takes_granted(id, attributes).is_some();
         !take.is_charge && !take.id.as_deref().is_some_and(is_known)
     };
     match command {

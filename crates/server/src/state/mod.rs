@@ -33,7 +33,7 @@ use http::{HeaderMap, HeaderValue};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 
-use crate::config::{Config, Options};
+use crate::config::Options;
 use crate::convert::rejections::{refusal, unknown_job};
 use crate::convert::to_api::{self, Detail};
 use crate::convert::visibility::Visibility;
@@ -85,19 +85,14 @@ impl Deref for AppState {
 }
 
 impl AppState {
-    pub(crate) fn new(
-        replica: Replica,
-        config: &Config,
-        options: Options,
-        closing: watch::Receiver<bool>,
-    ) -> Self {
+    pub(crate) fn new(replica: Replica, options: Options, closing: watch::Receiver<bool>) -> Self {
         // The id is hexadecimal, so it is a valid header value.
         let cluster = HeaderValue::try_from(replica.status().cluster);
         Self(Arc::new(Shared {
             cluster: cluster.unwrap_or_else(|_| HeaderValue::from_static("")),
             replica,
             notifications: Notifications::default(),
-            capacity: Capacity::new(config),
+            capacity: Capacity::new(&options),
             denials: PendingDenials::default(),
             metrics: Metrics::new(),
             access: Access::default(),
@@ -231,7 +226,7 @@ impl AppState {
         deadline: Deadline,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, ApiError> {
-        let Some(format) = commands.iter().map(Command::format_min).max() else {
+        let Some(format) = commands.iter().map(Command::format).max() else {
             return Ok(Vec::new());
         };
         self.require_format(format).await?;

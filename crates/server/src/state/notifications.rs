@@ -161,6 +161,7 @@ mod tests {
             at: Instant::EPOCH,
             outcomes: Ok(Vec::new()),
             checks: Vec::new(),
+            traces: Vec::new(),
             moves: moves
                 .iter()
                 .map(|(job, standing)| Move {

@@ -5,13 +5,12 @@
 use std::time::Duration;
 
 use fermata_api::jobs::Job;
-use fermata_pool::Pool;
-use fermata_pool::attribute::Attribute;
 use tokio::time::timeout;
 
 use super::AppState;
 
-const LEASE_S: u32 = 10;
+/// The lease of a take that may wait.
+pub(crate) const LEASE_S: u32 = 10;
 /// Leaves time for two renewals to fail.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
 /// A renewal delays the request that makes it by at most this.
@@ -23,12 +22,6 @@ pub(crate) fn is_leased(job: &Job) -> bool {
 }
 
 impl AppState {
-    /// The lease for a take that may wait, if the cluster's format has one.
-    pub(crate) fn lease_of_take(&self) -> Option<Attribute> {
-        let features = self.replica.read(Pool::features);
-        features.leases_takes().then_some(Attribute::Lease(LEASE_S))
-    }
-
     /// A failure is harmless: the next renewal follows, and an expired take is not charged.
     pub(crate) async fn renew_takes(&self, ids: &[&str]) {
         let renewed = timeout(RENEWAL_TIMEOUT, self.replica.callers_heard(ids)).await;

@@ -2,7 +2,6 @@
 
 use fermata_api::servers::PollResponse;
 use fermata_api::trace::PollTraces;
-use fermata_pool::Pool;
 use fermata_pool::trace::TraceContext;
 use http::HeaderMap;
 use serde::Serialize;
@@ -15,12 +14,6 @@ pub(crate) fn of_headers(headers: &HeaderMap) -> Option<TraceContext> {
     let mut values = headers.get_all(TRACEPARENT).iter();
     let only = values.next().filter(|_| values.next().is_none())?;
     TraceContext::parse(only.to_str().ok()?)
-}
-
-/// The context to store with the request's jobs. Proxies add the header unasked, so on an older
-/// format it is dropped and the launch proceeds.
-pub(crate) fn of_launch(app: &AppState, headers: &HeaderMap) -> Option<TraceContext> {
-    of_headers(headers).filter(|_| app.replica.read(Pool::features).keeps_trace_context())
 }
 
 /// A poll response with the trace contexts of the jobs that it confirms.

@@ -2,7 +2,6 @@
 
 use fermata_api::warnings::EditWarning;
 use fermata_pool::Pool;
-use fermata_pool::format::LIMIT_OVERRIDES;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::named_quota::Quota;
 
@@ -23,8 +22,7 @@ pub(super) fn warnings(pool: &Pool, new: &Quota) -> Vec<EditWarning> {
 
 /// A rate with a new length is another rate, so such an edit can lift a pause.
 fn ended_override(pool: &Pool, new: &Quota, id: &str) -> Option<EditWarning> {
-    pool.override_of_rate(id)
-        .filter(|_| pool.format() >= LIMIT_OVERRIDES)?;
+    pool.override_of_rate(id)?;
     let (name, tenant) = (
         pool.quota_rate_of(id)?.name(),
         QuotaWindow::parse(id).and_then(|window| window.tenant),

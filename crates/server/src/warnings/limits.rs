@@ -4,7 +4,6 @@ use fermata_api::warnings::EditWarning;
 use fermata_ids::amount::{MONEY, number, with_unit};
 use fermata_pool::Pool;
 use fermata_pool::condition::{Cause, Measure};
-use fermata_pool::format::LEDGER;
 use fermata_pool::ledger::QuotaCredit;
 use fermata_pool::named_quota::{QuotaRate, pool_of};
 use fermata_pool::outlook::Stall;
@@ -113,8 +112,7 @@ pub(crate) fn unknown_tenant(
     quota: &str,
     tenant: Option<&str>,
 ) -> Option<EditWarning> {
-    let tenant =
-        tenant.filter(|tenant| pool.format() >= LEDGER && !pool.knows_tenant(quota, tenant))?;
+    let tenant = tenant.filter(|tenant| !pool.knows_tenant(quota, tenant))?;
     let message = format!(
         "tenant \"{tenant}\" has not used quota \"{quota}\" and has no plan; check its spelling"
     );

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes};
-use fermata_server::Config;
+use fermata_server::Options;
 use http::Method;
 use hyper::body::Frame;
 use serde_json::{Value, json};
@@ -132,9 +132,9 @@ impl hyper::body::Body for Chunks {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overloaded_node_rejects_before_parsing() {
-    let node = harness::single_node_with(Config {
+    let node = harness::single_node_with(Options {
         calls_max: 0,
-        ..Config::default()
+        ..Options::default()
     })
     .await;
     let response = node
@@ -153,9 +153,9 @@ async fn overloaded_node_rejects_before_parsing() {
         "an overloaded node is alive"
     );
 
-    let node = harness::single_node_with(Config {
+    let node = harness::single_node_with(Options {
         body_bytes_max: 10,
-        ..Config::default()
+        ..Options::default()
     })
     .await;
     let response = node.post("/v1/jobs", json!({"delay_s": 60})).await;

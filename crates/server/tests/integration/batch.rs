@@ -2,7 +2,6 @@
 
 use fermata_api::batch::JobSummary;
 use fermata_api::jobs::Job;
-use fermata_server::member::{FORMAT_LATEST, Start};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -223,20 +222,6 @@ async fn each_launch_keeps_its_own_trace_context() {
         [stored("a"), stored("b")],
         ["1", "2"].map(|it| Some(context(it)))
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn only_the_items_that_need_a_newer_format_fail() {
-    let node = Node::start_held(1, Start::Bootstrap, FORMAT_LATEST).await;
-    let items = [
-        permit("a"),
-        item("jobs", json!({"id": "b", "executor": "caller"})),
-        item("quotas/q/take", Value::Null),
-        item("rates/r/take", json!({"count": 1, "per_seconds": 60})),
-    ];
-    let responses = send(&node, items).await;
-    assert_eq!(statuses(&responses), json!([409, 201, 409, 409]));
-    assert_eq!(responses[0]["body"]["code"], "membership_conflict");
 }
 
 #[tokio::test]

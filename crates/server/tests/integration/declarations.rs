@@ -1,7 +1,5 @@
 //! Code changes only the limits that it declares, and lowers them only once (S227).
 
-use fermata_pool::command::Command;
-use fermata_replica::Start;
 use serde_json::{Value, json};
 
 use crate::harness::{self, Node};
@@ -83,11 +81,7 @@ async fn definition_changes_only_what_code_has_declared() {
 
 #[tokio::test]
 async fn plans_and_quotas_of_format_7_keep_their_meaning() {
-    let node = Node::start_held(1, Start::Bootstrap, 8).await;
-    node.replica
-        .propose(Command::RaiseFormat { to: 7 })
-        .await
-        .unwrap();
+    let node = Node::held().await;
     let mut quota = per_minute(1_000);
     (quota["per_tenant"], quota["plans"]) = (json!({"max": 2}), json!({"gold": {"none": ["max"]}}));
     node.call(200, "PUT /v1/quotas/q", quota).await;

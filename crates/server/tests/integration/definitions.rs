@@ -343,19 +343,6 @@ async fn category_in_use_cannot_be_deleted() {
     assert_eq!(node.delete("/v1/categories/c").await.status, 204);
 }
 
-/// The launch did not set the limit that is invalid before format 6 (S4), so the error names its source.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lone_queue_limit_error_names_its_source() {
-    let node = harness::Node::start_held(1, fermata_replica::Start::Bootstrap, 5).await;
-    node.until_ready().await;
-    let queue = json!({"universal_limits": {"default": [{"type": "queue", "amount": 3}]}});
-    assert_eq!(node.put("/v1/settings", queue).await.status, 200);
-    let rejected = node.post("/v1/jobs", json!({"executor": "caller"})).await;
-    assert_eq!(rejected.outcome(), (400, "invalid_request".to_owned()));
-    let detail = rejected.json()["detail"].to_string();
-    assert!(detail.contains("from the universal settings"), "{detail}");
-}
-
 /// An override closed the pool and nothing runs, so "all slots are taken" alone would mislead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejection_names_the_override() {
@@ -442,7 +429,7 @@ async fn cluster_status_probes_and_metrics_respond() {
     let text = String::from_utf8_lossy(&metrics.bytes).into_owned();
     assert!(text.contains("\nfermata_raft_is_leader 1\n"), "{text}");
     assert!(
-        text.contains("fermata_jobs_ended{end=\"rate_limited\"} 0"),
+        text.contains("fermata_jobs_ended_total{outcome=\"rate_limited\"} 0"),
         "{text}"
     );
     let alone = node.post("/v1/cluster/transfer", json!({})).await;

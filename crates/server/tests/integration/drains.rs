@@ -1,7 +1,6 @@
 //! Draining, leaving, deleting and expiring servers.
 
 use crate::harness::{self, Node};
-use fermata_server::member::Start;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -172,24 +171,6 @@ async fn only_servers_that_workers_registered_expire() {
     assert_eq!(node.put("/v1/servers/s1", json!({})).await.status, 200);
     register().await;
     assert!(!expires());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn older_format_registers_workers_and_fails_interrupted_jobs() {
-    let node = Node::start_held(1, Start::Bootstrap, 2).await;
-    let prefer = [("prefer", "ephemeral")];
-    let put = node.json(Method::PUT, "/v1/servers/s1", &prefer, json!({}));
-    assert_eq!(put.await.status, 200);
-    node.poll(json!({})).await;
-    assert_eq!(
-        node.post("/v1/jobs", json!({"id": "active"})).await.status,
-        201
-    );
-    node.poll(json!({"holds": held(), "started": held()})).await;
-    let end = json!([{"job": "active", "attempt": 1, "code": 0, "requeue": true}]);
-    node.poll(json!({"holds": held(), "completed": end})).await;
-    let job = node.get("/v1/jobs/active").await.json();
-    assert_eq!(json!([job["state"], job["code"]]), json!(["complete", 75]));
 }
 
 #[tokio::test]

@@ -54,7 +54,6 @@ async fn max_applies_on_top_of_the_quota_and_is_explained() {
         );
     }
     let why = node.get("/v1/jobs/b/why").await;
-    serde_json::from_slice::<fermata_api::why::WhyView>(&why.bytes).unwrap();
     let (why, expected) = (why.json(), json!(["slot", "stock", 1, 1, false, true]));
     let fields = ["gate", "event", "running", "amount", "open", "waited_for"];
     assert_eq!(json!(fields.map(|it| &why["gates"][0][it])), expected);
@@ -143,7 +142,7 @@ async fn results_keep_the_last_twenty_and_the_last_success() {
     assert_eq!(listed["last_success"], results["last_success"]);
     node.call(200, "PUT /v1/events/e", listed).await;
     let plain = node.get("/v1/events/e").await;
-    serde_json::from_slice::<fermata_api::events::Event>(&plain.bytes).unwrap();
+    assert_eq!(plain.json().get("running"), None);
 
     let series = "event_last_success_timestamp_seconds{event=\"e\"}";
     assert!(metrics::value(&metrics::scrape(&node).await, series).unwrap() > 1e9);
@@ -209,28 +208,6 @@ async fn worker_without_a_filter_clears_its_own_and_keeps_an_admins() {
         .call(400, "PUT /v1/servers/s1", json!({"events": ["a", "a b"]}))
         .await;
     assert_eq!(problem["field"], "events[1]");
-}
-
-#[tokio::test]
-async fn older_format_rejects_the_new_controls() {
-    let node = Node::start_held(1, Start::Bootstrap, 5).await;
-    for (request, body) in [
-        ("PUT /v1/events/e", json!({"max": 1})),
-        ("PUT /v1/servers/s1", json!({"events": ["e"]})),
-        ("PUT /v1/pauses/cap:x", json!({})),
-        ("DELETE /v1/pauses/cap:x", json!({})),
-        ("POST /v1/jobs/j/promote", json!({})),
-        (
-            "POST /v1/jobs",
-            json!({"event": "e", "dedup_key": "k", "replace": true}),
-        ),
-    ] {
-        let problem = node.call(409, request, body).await;
-        assert!(
-            problem["detail"].to_string().contains("needs format 6"),
-            "{problem}"
-        );
-    }
 }
 
 #[tokio::test]

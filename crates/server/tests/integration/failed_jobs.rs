@@ -2,7 +2,6 @@
 
 use crate::harness::{self, Node};
 use fermata_api::routes::{CANCEL, JOBS, RETENTION, RETRY, SETTINGS};
-use fermata_server::member::{FORMAT_LATEST, Start};
 use serde_json::{Value, json};
 
 /// A node with the server `s`, and the event `e` with one slot and a queue of two.
@@ -241,26 +240,4 @@ async fn failed_retention_survives_a_put_of_the_settings() {
     node.put(RETENTION, json!({"failed_retention_s": 60})).await;
     assert_eq!(node.put(SETTINGS, json!({})).await.status, 200);
     assert_eq!(node.get(RETENTION).await.json()["failed_retention_s"], 60);
-}
-
-#[tokio::test]
-async fn older_format_has_filters_but_no_reruns_or_dedup_keys() {
-    let node = Node::start_held(1, Start::Bootstrap, FORMAT_LATEST).await;
-    node.put("/v1/events/e", json!({})).await;
-    node.post(JOBS, json!({"id": "j", "event": "e", "delay_s": 600}))
-        .await;
-    assert_eq!(
-        node.post(CANCEL, json!({"event": "e"})).await.json()["cancelled"],
-        1
-    );
-    assert_eq!(ids(&node, "result=cancelled").await, ["j"]);
-    for response in [
-        node.post("/v1/jobs/j/retry", json!({})).await,
-        node.post(RETRY, json!({})).await,
-        node.post(JOBS, json!({"event": "e", "dedup_key": "k"}))
-            .await,
-        node.get(RETENTION).await,
-    ] {
-        assert_eq!(response.outcome(), (409, "membership_conflict".into()));
-    }
 }

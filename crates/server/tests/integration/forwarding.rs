@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::harness::{self, JSON, Node, Response, client, request};
 use axum::body::Body;
 use fermata_api::headers;
-use fermata_server::Config;
+use fermata_server::Options;
 use fermata_server::member::Start;
 use http::Method;
 use serde_json::{Value, json};
@@ -422,7 +422,7 @@ async fn stopping_leader_leaves_only_writes_with_an_unknown_outcome() {
     let leader = leader.await.expect("a node");
     leader.until_ready().await;
     let peers = vec![leader.replica.peer_address().to_string()];
-    let follower = Node::start(2, Start::Join { peers }, Config::default()).await;
+    let follower = Node::start(2, Start::Join { peers }, Options::default()).await;
     follower.until_ready().await;
     assert_eq!(follower.get("/v1/jobs").await.status, 200);
     let stopped = tokio::task::spawn_blocking(|| drop(http_runtime));

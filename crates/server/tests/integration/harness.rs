@@ -13,8 +13,10 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use fermata_server::member::{self, NodeId, Replica, Start, Timers, Timing, Zone};
-use fermata_server::{Config, Options};
+use fermata_pool::format::FORMAT_SERVED_MIN;
+use fermata_replica::Leadership;
+use fermata_server::Options;
+use fermata_server::member::{self, Environment, NodeId, Replica, Start, Timers, Zone};
 use http::{HeaderMap, Method, Request};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
@@ -124,10 +126,10 @@ impl Response {
 
 /// A single-node cluster that has elected itself.
 pub(crate) async fn single_node() -> Node {
-    single_node_with(Config::default()).await
+    single_node_with(Options::default()).await
 }
 
-pub(crate) async fn single_node_with(config: Config) -> Node {
+pub(crate) async fn single_node_with(config: Options) -> Node {
     let node = Node::start(1, Start::Bootstrap, config).await;
     node.until_ready().await;
     node
@@ -175,8 +177,8 @@ pub(crate) async fn three_nodes() -> Cluster {
     let join = || Start::Join {
         peers: peers.clone(),
     };
-    let second = Node::start(2, join(), Config::default()).await;
-    let third = Node::start(3, join(), Config::default()).await;
+    let second = Node::start(2, join(), Options::default()).await;
+    let third = Node::start(3, join(), Options::default()).await;
     let nodes = [first, second, third];
     until("three voters", || async {
         let status = nodes[0].replica.status();
@@ -205,124 +207,89 @@ pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     }
 }
 
-const DEFAULT_BINARY: (u32, member::UpgradePolicy) =
-    (member::FORMAT_LATEST, member::UpgradePolicy::Automatic);
+fn member_config(node: NodeId, start: Start, directory: &TempDir) -> member::Config {
+    let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    member::Config {
+        node,
+        data: directory.path().to_owned(),
+        peer_listen: any,
+        peer_advertise: any.to_string(),
+        client_url: "http://localhost".to_owned(),
+        time_zone: Zone::named("UTC").unwrap(),
+        timers: timers(),
+        start,
+        bootstrap_expect: None,
+        upgrade: member::UpgradePolicy::Automatic,
+        format_max: member::FORMAT_LATEST,
+    }
+}
 
 impl Node {
-    pub(crate) async fn start(node: NodeId, start: Start, config: Config) -> Self {
-        Self::start_with(
-            Handle::current(),
-            node,
-            start,
-            config,
-            Options::default(),
-            DEFAULT_BINARY,
-        )
-        .await
+    pub(crate) async fn start(node: NodeId, start: Start, options: Options) -> Self {
+        let directory = TempDir::new().unwrap();
+        let member = member_config(node, start, &directory);
+        Self::open(Handle::current(), member, directory, options).await
     }
 
-    /// A node that supports formats up to `format_max` and runs with `--hold-format`.
-    pub(crate) async fn start_held(node: NodeId, start: Start, format_max: u32) -> Self {
-        let binary = (format_max, member::UpgradePolicy::Hold);
-        let node = Self::start_with(
-            Handle::current(),
-            node,
-            start,
-            Config::default(),
-            Options::default(),
-            binary,
-        )
-        .await;
+    /// A single node that supports only the previous release's format.
+    pub(crate) async fn of_previous_release() -> Self {
+        let directory = TempDir::new().unwrap();
+        let mut member = member_config(1, Start::Bootstrap, &directory);
+        member.format_max = FORMAT_SERVED_MIN;
+        let node = Self::open(Handle::current(), member, directory, Options::default()).await;
+        node.until_ready().await;
+        node
+    }
+
+    /// A single node that was upgraded from the previous release, and runs with `--hold-format`.
+    pub(crate) async fn held() -> Self {
+        let directory = TempDir::new().unwrap();
+        let mut member = member_config(1, Start::Bootstrap, &directory);
+        let mut previous = member.clone();
+        previous.format_max = FORMAT_SERVED_MIN;
+        let founder = Replica::open(previous, Environment::machine())
+            .await
+            .unwrap();
+        let is_leader = |it: &Leadership| matches!(it, Leadership::Leader { .. });
+        drop(founder.leadership().wait_for(is_leader).await.unwrap());
+        founder.shutdown().await.unwrap();
+        drop(founder);
+        member.upgrade = member::UpgradePolicy::Hold;
+        let node = Self::open(Handle::current(), member, directory, Options::default()).await;
         node.until_ready().await;
         node
     }
 
     /// A single-node cluster whose replica runs on the given runtime.
     pub(crate) async fn start_on(replica_runtime: Handle) -> Self {
-        Self::start_with(
-            replica_runtime,
-            1,
-            Start::Bootstrap,
-            Config::default(),
-            Options::default(),
-            DEFAULT_BINARY,
-        )
-        .await
+        let directory = TempDir::new().unwrap();
+        let member = member_config(1, Start::Bootstrap, &directory);
+        Self::open(replica_runtime, member, directory, Options::default()).await
     }
 
-    /// A node with optional features, once it knows a leader.
+    /// Like [`Self::start`], once the node knows a leader.
     pub(crate) async fn configured(node: NodeId, start: Start, options: Options) -> Self {
-        Self::configured_binary(node, start, options, DEFAULT_BINARY).await
-    }
-
-    /// Like [`Self::configured`], with other resource limits.
-    pub(crate) async fn limited(
-        node: NodeId,
-        start: Start,
-        config: Config,
-        options: Options,
-    ) -> Self {
-        let runtime = Handle::current();
-        let node = Self::start_with(runtime, node, start, config, options, DEFAULT_BINARY).await;
+        let node = Self::start(node, start, options).await;
         node.until_ready().await;
         node
     }
 
-    pub(crate) async fn configured_binary(
-        node: NodeId,
-        start: Start,
-        options: Options,
-        binary: (u32, member::UpgradePolicy),
-    ) -> Self {
-        let node = Self::start_with(
-            Handle::current(),
-            node,
-            start,
-            Config::default(),
-            options,
-            binary,
-        )
-        .await;
-        node.until_ready().await;
-        node
-    }
-
-    async fn start_with(
+    async fn open(
         replica_runtime: Handle,
-        node: NodeId,
-        start: Start,
-        config: Config,
+        mut member: member::Config,
+        directory: TempDir,
         options: Options,
-        (format_max, policy): (u32, member::UpgradePolicy),
     ) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let listener = TcpListener::bind(any).await.unwrap();
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let member = member::Config {
-            node,
-            data: directory.path().to_owned(),
-            peer_listen: any,
-            peer_advertise: any.to_string(),
-            client_url: url.clone(),
-            time_zone: Zone::named("UTC").unwrap(),
-            timing: Timing::Normal,
-            start,
-            format_max,
-        };
-        let opening = Replica::open_with(
-            member,
-            member::Options::default()
-                .with_upgrade_policy(policy)
-                .with_timers(timers()),
-        );
+        member.client_url.clone_from(&url);
+        let opening = Replica::open(member, Environment::machine());
         let replica = replica_runtime.spawn(opening).await.unwrap().unwrap();
         let (stop, stopped) = oneshot::channel::<()>();
         let shutdown = async move {
             let _ = stopped.await;
         };
-        let serving =
-            fermata_server::serve_with(listener, replica.clone(), config, options, shutdown);
+        let serving = fermata_server::serve(listener, replica.clone(), options, shutdown);
         Self {
             replica,
             url,
@@ -431,7 +398,7 @@ impl Node {
 
     /// Waits until the node has `count` pending long polls.
     pub(crate) async fn until_long_polls(&self, count: usize) {
-        let line = format!("\nfermata_edge_held {count}\n");
+        let line = format!("\nfermata_http_long_polls {count}\n");
         until(&line, || async {
             let metrics = self.get("/metrics").await;
             let text = String::from_utf8_lossy(&metrics.bytes);

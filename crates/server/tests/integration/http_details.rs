@@ -1,6 +1,6 @@
 //! Preconditions, round trips, safe retries and the details of rejections.
 
-use fermata_server::member::{FORMAT_LATEST, Start};
+use fermata_server::member::FORMAT_LATEST;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -75,8 +75,8 @@ async fn get_response_is_a_valid_put_body() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_quoted_key_equals_the_bare_one_and_survives_an_upgrade() {
-    let node = Node::start_held(1, Start::Bootstrap, FORMAT_LATEST).await;
+async fn a_quoted_key_equals_the_bare_one_unless_a_job_has_the_quotes() {
+    let node = harness::single_node().await;
     let id = async |key: &str| {
         let headers = [("idempotency-key", key)];
         let job = node
@@ -84,9 +84,8 @@ async fn a_quoted_key_equals_the_bare_one_and_survives_an_upgrade() {
             .await;
         job.json()["id"].as_str().unwrap().to_owned()
     };
-    let old = id("\"old\"").await;
-    assert_ne!(old, id("old").await, "as in the first release");
-    node.post("/v1/cluster/upgrade", json!({})).await;
+    // The ID that the first release gave to the key in quotes.
+    let old = id(r#""\"old\"""#).await;
     assert_eq!(old, id("\"old\"").await);
     for bare in ["new", r#"a"b\c"#, &"k".repeat(128)] {
         assert_eq!(id(&format!("{bare:?}")).await, id(bare).await);

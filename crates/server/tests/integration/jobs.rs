@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::harness::{self, JSON, Node};
 use axum::body::Body;
 use fermata_api::time::Timestamp;
-use fermata_server::Config;
+use fermata_server::Options;
 use http::Method;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -550,9 +550,9 @@ async fn long_poll_returns_when_the_job_reaches_the_state() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn launch_returns_immediately_at_the_long_poll_limit() {
-    let config = Config {
+    let config = Options {
         held_max: 1,
-        ..Config::default()
+        ..Options::default()
     };
     let node = harness::single_node_with(config).await;
     let target = "/v1/jobs?wait=start&timeout_s=600";

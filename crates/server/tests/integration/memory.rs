@@ -1,10 +1,7 @@
 //! The memory budget over HTTP (S56, S57).
 
-use crate::harness::{self, Node};
+use crate::harness::{self};
 use fermata_api::routes::{JOBS, MEMORY, SETTINGS};
-use fermata_pool::command::Command;
-use fermata_pool::outcome::{Outcome, Refusal};
-use fermata_server::member::{FORMAT_LATEST, Start};
 use serde_json::json;
 
 const MIB: u64 = 1 << 20;
@@ -67,34 +64,6 @@ async fn a_full_cluster_rejects_launches_until_a_job_ends() {
     let cancelled = node.post(&format!("{JOBS}/{id}/cancel"), json!({})).await;
     assert_eq!(cancelled.json()["state"], "aborted");
     assert_eq!(node.post(JOBS, job).await.status, 201);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn format_1_keeps_the_budget_out_of_the_log() {
-    let node = Node::start_held(1, Start::Bootstrap, FORMAT_LATEST).await;
-    assert_eq!(node.get(MEMORY).await.json().get("budget_bytes"), None);
-    let last_log = node.replica.status().last_log;
-    let budget = json!({"budget_bytes": MIB});
-    assert_eq!(
-        node.put(MEMORY, budget.clone()).await.outcome(),
-        (409, "membership_conflict".into())
-    );
-    let command = Command::SetMemoryBudget { bytes: MIB };
-    let wrapped = Command::By {
-        actor: "admin".into(),
-        command: Box::new(command.clone()),
-    };
-    for command in [command, wrapped] {
-        let outcome = node.replica.propose(command).await;
-        assert!(
-            matches!(outcome, Ok(Outcome::Refused(Refusal::Invalid(_)))),
-            "{outcome:?}"
-        );
-    }
-    assert_eq!(node.replica.status().last_log, last_log);
-
-    node.post("/v1/cluster/upgrade", json!({})).await;
-    assert_eq!(node.put(MEMORY, budget).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,6 @@
 use fermata_api::time::Timestamp;
 use fermata_pool::command::{Command, TimeChange};
 use fermata_pool::time::{Instant, Stamp};
-use fermata_server::member::Start;
 use serde_json::{Value, json};
 
 use crate::event_controls::{finish, submit};
@@ -102,22 +101,6 @@ async fn invalid_schedule_names_its_field() {
         );
     }
     node.call(404, "GET /v1/events/stock", json!({})).await;
-}
-
-#[tokio::test]
-async fn older_format_accepts_nulls_and_refuses_a_schedule() {
-    let node = Node::start_held(1, Start::Bootstrap, 6).await;
-    node.until_ready().await;
-    node.call(
-        200,
-        "PUT /v1/events/e",
-        json!({"schedule": null, "notify": null}),
-    )
-    .await;
-    let refused = node
-        .call(409, "PUT /v1/events/e", json!({"schedule": "@daily"}))
-        .await;
-    assert!(refused["detail"].as_str().unwrap().contains("format 7"));
 }
 
 #[tokio::test]

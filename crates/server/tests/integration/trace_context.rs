@@ -1,6 +1,5 @@
 //! A launch's `traceparent` reaches the worker (S61).
 
-use fermata_server::member::{FORMAT_LATEST, Start};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -78,12 +77,4 @@ async fn invalid_and_repeated_headers_are_ignored() {
         assert_eq!(launch(&node, headers, json!({})).await, 201);
     }
     assert_eq!(confirm(&node, 3).await, Value::Null);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn format_1_launches_without_the_context() {
-    let node = Node::start_held(1, Start::Bootstrap, FORMAT_LATEST).await;
-    add_worker(&node).await;
-    assert_eq!(launch(&node, &[FIRST], json!({})).await, 201);
-    assert_eq!(confirm(&node, 1).await, Value::Null);
 }

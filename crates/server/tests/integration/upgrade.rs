@@ -1,29 +1,42 @@
-//! The rollback window, and audit records on both sides of it.
+//! The rollback window, and the values of audit records.
 
 use crate::harness::{self, Node};
+use fermata_pool::command::Command;
+use fermata_pool::outcome::Outcome;
+use fermata_server::Options;
 use fermata_server::member::{FORMAT_LATEST, Start};
 use http::Method;
 use serde_json::{Value, json};
 
+const RELEASE: &str = "/v1/events/e/release";
 const VALUES: &str = "/v1/audit?values=true";
 const UPGRADE: &str = "/v1/cluster/upgrade";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_cluster_upgrades_on_request() {
-    let node = Node::start_held(1, Start::Bootstrap, FORMAT_LATEST).await;
-    let rejected = node.get(VALUES).await;
+    let node = Node::held().await;
+    node.call(200, "PUT /v1/events/e", json!({})).await;
+    let rejected = node.post(RELEASE, json!({})).await;
     assert_eq!(rejected.status, 409);
+    assert_eq!(rejected.header("fermata-format"), Some("7"));
     assert_eq!(
         rejected.json()["detail"],
-        "this request needs format 2, but the cluster is on format 1: node 1 runs with \
+        "this request needs format 8, but the cluster is on format 7: node 1 runs with \
          --hold-format; run `fermata cluster upgrade`"
     );
+    let last_log = node.replica.status().last_log;
+    let outcome = node
+        .replica
+        .propose(Command::ReleaseEvent { event: "e".into() })
+        .await;
+    assert!(matches!(outcome, Ok(Outcome::Refused(_))), "{outcome:?}");
+    assert_eq!(node.replica.status().last_log, last_log);
     let warnings = async || node.get("/v1/cluster").await.json()["warnings"].clone();
     assert_eq!(warnings().await[0]["code"], "format_behind");
     let typo = node.post(UPGRADE, json!({"dry_run": true})).await;
     assert_eq!(typo.json()["code"], "unknown_field");
     let view = node.get("/v1/cluster/format").await.json();
-    assert_eq!(view["format"], 1);
+    assert_eq!(view["format"], 7);
     assert_eq!(view["held_back_by"][0]["reason"], "held");
 
     for _ in 0..2 {
@@ -33,34 +46,31 @@ async fn held_cluster_upgrades_on_request() {
             json!({"format": FORMAT_LATEST, "format_max": FORMAT_LATEST, "held_back_by": []})
         );
     }
-    assert_eq!(node.get(VALUES).await.status, 200);
+    assert_eq!(node.post(RELEASE, json!({})).await.status, 204);
     assert_eq!(warnings().await, json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_names_an_old_leader() {
-    let old = Node::start_held(1, Start::Bootstrap, 1).await;
+    let old = Node::of_previous_release().await;
     let peers = vec![old.replica.peer_address().to_string()];
-    let new = Node::start_held(2, Start::Join { peers }, FORMAT_LATEST).await;
+    let new = Node::configured(2, Start::Join { peers }, Options::default()).await;
     new.until("/v1/cluster/format", |view| {
         view["held_back_by"][0]["reason"] == "unsupported"
     })
     .await;
     for response in [
         new.post(UPGRADE, json!({})).await,
-        new.get(VALUES).await,
-        new.post("/v1/batch", json!({"requests": []})).await,
-        new.put("/v1/settings/memory", json!({"budget_bytes": 1 << 20}))
-            .await,
+        new.post(RELEASE, json!({})).await,
     ] {
         assert_eq!(response.status, 409);
         let detail = response.json()["detail"].to_string();
         assert!(
-            detail.contains("node 1 runs a binary that supports only format 1"),
+            detail.contains("node 1 runs a binary that supports only format 7"),
             "{detail}"
         );
     }
-    assert_eq!(old.replica.status().format, 1);
+    assert_eq!(old.replica.status().format, 7);
 }
 
 fn full_event() -> Value {
@@ -107,25 +117,6 @@ async fn edit_everything(node: &Node) {
         let response = node.json(method, &format!("/v1/{path}"), &[], body).await;
         assert!(response.status < 300, "{path}: {}", response.json());
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_plain_audit_log_reads_the_same_in_both_formats() {
-    let mut logs = Vec::new();
-    for node in [
-        Node::start_held(1, Start::Bootstrap, FORMAT_LATEST).await,
-        harness::single_node().await,
-    ] {
-        edit_everything(&node).await;
-        let mut page = node.get("/v1/audit").await.json();
-        for item in page["items"].as_array_mut().expect("items") {
-            item["at"].take();
-            item["index"].take();
-        }
-        logs.push(page);
-    }
-    assert_eq!(logs[0]["items"][0]["number"], 15);
-    assert_eq!(logs[0], logs[1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,6 @@
 //! `POST /v1/watches/{id}`: one long poll for many jobs.
 
 use fermata_api::headers::TIMEOUT_MS;
-use fermata_server::member::Start;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -63,37 +62,35 @@ async fn during_wait(node: &Node, action: impl Future<Output = ()>) -> Response 
 }
 
 #[tokio::test]
-async fn each_job_is_reported_once_in_every_format() {
-    for format in 1..=3 {
-        let node = Node::start_held(1, Start::Bootstrap, format).await;
-        launch(&node, &["a", "b", "c"]).await;
-        let index = *node.replica.applied().borrow();
-        let first = json!({"new": true, "start": ["a", "b"], "end": ["b", "c", "absent", "a b"]});
-        let first = watch(&node, first).await;
-        assert_eq!(reported(&first), ["a starting 1"]);
-        assert_eq!(first["unknown"], json!(["absent", "a b"]));
-        assert_eq!(watch(&node, json!({})).await, nothing());
-        assert_eq!(*node.replica.applied().borrow(), index);
+async fn each_job_is_reported_once() {
+    let node = harness::single_node().await;
+    launch(&node, &["a", "b", "c"]).await;
+    let index = *node.replica.applied().borrow();
+    let first = json!({"new": true, "start": ["a", "b"], "end": ["b", "c", "absent", "a b"]});
+    let first = watch(&node, first).await;
+    assert_eq!(reported(&first), ["a starting 1"]);
+    assert_eq!(first["unknown"], json!(["absent", "a b"]));
+    assert_eq!(watch(&node, json!({})).await, nothing());
+    assert_eq!(*node.replica.applied().borrow(), index);
 
-        let started = during_wait(&node, cancel(&node, "a")).await.json();
-        assert_eq!(reported(&started), ["b starting 1"]);
-        cancel(&node, "b").await;
-        assert_eq!(watch(&node, json!({"wait_ms": 20})).await, nothing());
-        ok(&node, "/v1/jobs/c/started", json!({"attempt": 1})).await;
-        let report = json!({"attempt": 1, "code": 3, "description": "why"});
-        let job = ok(&node, "/v1/jobs/c/completed", report).await;
-        let ended = wait(&node).await.json();
-        for field in ["id", "state", "code", "description", "ended_at"] {
-            assert_eq!(ended["jobs"][0][field], job[field], "{field}");
-        }
-        let full = watch(&node, json!({"end": ["c"], "full": true})).await;
-        assert_eq!(full, json!({"jobs": [], "full_jobs": [job], "unknown": []}));
-
-        let metrics = node.get("/metrics").await;
-        let metrics = String::from_utf8_lossy(&metrics.bytes);
-        let mut lines = metrics.lines().filter(|it| it.contains("/v1/watches"));
-        assert!(lines.clone().next().is_some() && lines.all(|it| !it.contains("duration")));
+    let started = during_wait(&node, cancel(&node, "a")).await.json();
+    assert_eq!(reported(&started), ["b starting 1"]);
+    cancel(&node, "b").await;
+    assert_eq!(watch(&node, json!({"wait_ms": 20})).await, nothing());
+    ok(&node, "/v1/jobs/c/started", json!({"attempt": 1})).await;
+    let report = json!({"attempt": 1, "code": 3, "description": "why"});
+    let job = ok(&node, "/v1/jobs/c/completed", report).await;
+    let ended = wait(&node).await.json();
+    for field in ["id", "state", "code", "description", "ended_at"] {
+        assert_eq!(ended["jobs"][0][field], job[field], "{field}");
     }
+    let full = watch(&node, json!({"end": ["c"], "full": true})).await;
+    assert_eq!(full, json!({"jobs": [], "full_jobs": [job], "unknown": []}));
+
+    let metrics = node.get("/metrics").await;
+    let metrics = String::from_utf8_lossy(&metrics.bytes);
+    let mut lines = metrics.lines().filter(|it| it.contains("/v1/watches"));
+    assert!(lines.clone().next().is_some() && lines.all(|it| !it.contains("duration")));
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Settings};
 use fermata_pool::format::BOUND_READS;
-use fermata_pool::format::{FORMAT_LATEST, TIME_CHANGES};
+use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::named_quota::{Quota, QuotaUse};
 use fermata_pool::time::Instant;
 use sha2::{Digest, Sha256};
@@ -65,7 +65,7 @@ pub(super) async fn run(client: Client) {
                 client.commit_audited(Command::ResetStats).await;
             }
             // The leader's clock is skewed, so this moves the time by up to a few seconds.
-            3 if client.has_format(TIME_CHANGES) => {
+            3 => {
                 client.user.send(Request::SetTime).await;
             }
             // Only a new leader proposes some commands, and the faults may have brought too few.
@@ -120,8 +120,7 @@ async fn lend_quota(client: &Client) {
             if_revision: None,
         },
     ] {
-        // A command may be rejected because the format was still too old for an earlier one that it
-        // needs.
+        // A command may be rejected because an earlier one that it needs was lost.
         client.try_commit(client.audited(command)).await;
     }
 }

@@ -3,7 +3,6 @@
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Launch, PermitBatch, TakeBatch};
-use fermata_pool::format::BATCHES;
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Quota, QuotaUse, pool_of};
 use fermata_pool::outcome::{JobStatus, Outcome};
@@ -19,9 +18,6 @@ const REPEAT_AGE_US_MAX: i64 = 600_000_000;
 const TRANSFERS_MAX: usize = 20;
 
 pub(super) async fn run(client: Client) {
-    if client.wait_for_format(BATCHES).await.is_err() {
-        return;
-    }
     let mut quota = Quota::new(QUOTA);
     quota.per_tenant.rates = vec![family::rate(TOKENS, 10, Style::Sliding)];
     operator::store(&client, quota).await;
@@ -47,7 +43,6 @@ async fn send_and_repeat(client: &Client, changes_leader: bool) -> Result<(), St
     let batches = [takes(client), combined(ids.iter().map(|id| permit(id)))];
     let first = grants(client, &batches).await;
 
-    // The format may have risen after the last fault.
     let claim = client.read(Pool::claim);
     for _ in (0..TRANSFERS_MAX).take_while(|_| changes_leader && client.read(Pool::claim) == claim)
     {

@@ -4,7 +4,6 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Launch};
 use fermata_pool::declaration::{Declaration, Ownership};
-use fermata_pool::format::LEDGER;
 use fermata_pool::format::{DECLARED_LIMITS, IMMEDIATE_CONFIRMATIONS};
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{PlanInheritance, Quota, QuotaUse};
@@ -16,9 +15,6 @@ use super::operator;
 const QUOTA: &str = "billed";
 
 pub(super) async fn run(client: Client) {
-    if client.wait_for_format(LEDGER).await.is_err() {
-        return;
-    }
     let (mut quota, mut budget) = (Quota::new(QUOTA), family::budget());
     budget.unit = TOKENS.into();
     quota.rates = vec![budget];

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use fermata_pool::Pool;
 use fermata_pool::command::{Command, Holder};
+use fermata_pool::format::FORMAT_SERVED_MIN;
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::Cost;
 use rand::rngs::StdRng;
@@ -83,10 +84,10 @@ impl Client {
         self.user.observer.cluster_format() >= format
     }
 
-    pub(super) async fn wait_for_format(&self, format: u32) -> turmoil::Result {
-        while !self.has_format(format) {
+    pub(super) async fn wait_for_cluster(&self) -> turmoil::Result {
+        while !self.has_format(FORMAT_SERVED_MIN) {
             if self.is_past(OVERTIME) {
-                return Err(format!("the cluster never reached format {format}").into());
+                return Err("the cluster was never founded".into());
             }
             sleep(WAIT_INTERVAL).await;
         }
@@ -106,7 +107,7 @@ impl Client {
 
     /// The same for a command whose validity depends on the state.
     pub(super) async fn try_commit(&self, command: Command) -> Option<Result<Outcome, Refusal>> {
-        if !self.has_format(command.format_min()) {
+        if !self.has_format(command.format()) {
             return None;
         }
         match self.user.commit(command).await {

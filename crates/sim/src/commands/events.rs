@@ -3,7 +3,6 @@
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, Launch, ServerDefinition};
-use fermata_pool::format::EVENT_CONTROLS;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
 
@@ -16,9 +15,6 @@ const EVENTS: [&str; 2] = ["stock", "invoices"];
 pub(crate) const PAUSED: &str = "event:stock";
 
 pub(super) async fn run(client: Client) {
-    if client.wait_for_format(EVENT_CONTROLS).await.is_err() {
-        return;
-    }
     let worker = holder(SERVER);
     while client.continues() {
         define(&client).await;

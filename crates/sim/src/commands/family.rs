@@ -19,7 +19,7 @@ pub(super) const ZONE: &str = "UTC";
 pub(super) const WINDOW_S: u64 = 2;
 
 /// An id suffix that exempts a nested permit from the slot check. The check cannot tell whose slot
-/// it shares if it was sent on format 4, or does not name the permit that encloses it.
+/// it shares if it does not name the permit that encloses it.
 pub(crate) const UNCHECKED_BORROWER: &str = "-unchecked";
 
 pub(crate) fn is_under(quota: &str, ancestor: &str) -> bool {

@@ -1,4 +1,4 @@
-//! Clients of inline limits. Their commands exist from format 2, some in a form of their own (S74).
+//! Clients of inline limits.
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Category, Command, Event, Executor, Launch, Override};

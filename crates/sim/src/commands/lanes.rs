@@ -1,5 +1,4 @@
-//! Permits with several keys and tenants that share a pool with jobs that can never start. The first
-//! of them queue before format 6, so the upgrade moves them into lanes (S169, S173).
+//! Permits with several keys and tenants that share a pool with jobs that can never start (S169).
 
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
@@ -15,8 +14,7 @@ const BLOCKED_KEY: &str = "blocked";
 const KEYS: [&str; 3] = ["one", "two", "three"];
 const LEASE_S: u64 = 3_600;
 
-/// Whether a job is one of this client's permits without a tenant. Before format 6, those share a queue
-/// with the stuck jobs.
+/// Whether a job is one of this client's permits without a tenant, like the stuck jobs.
 pub(crate) fn is_passer(pool: &Pool, job: &str) -> bool {
     job.starts_with(NAME)
         && pool

@@ -1,8 +1,7 @@
 //! The workload of the `commands` scenario, which generates every command and attribute.
 //!
 //! It has a scenario of its own because it resets all windows and sets the time, which the history
-//! checkers cannot follow. Its invariants read the state after each entry instead. The cluster starts
-//! on format 2, where the replica turns attributes into that format's commands.
+//! checkers cannot follow. Its invariants read the state after each entry instead.
 
 mod admin;
 mod batches;
@@ -21,7 +20,6 @@ pub(crate) mod workflows;
 
 use std::time::Duration;
 
-use fermata_pool::format::{API_KEYS, QUOTA_OPTIONS};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
@@ -32,6 +30,9 @@ use crate::users::User;
 
 /// The workload of the `schedules` scenario.
 pub(crate) async fn run_schedules(user: User) -> turmoil::Result {
+    Client::new(&user, "setup", user.seed)
+        .wait_for_cluster()
+        .await?;
     tokio::join!(
         biased;
         schedules::run(Client::new(&user, "schedules", user.seed)),
@@ -47,7 +48,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     let mut clients = JoinSet::new();
 
     let admin = client("admin");
-    admin.wait_for_format(API_KEYS).await?;
+    admin.wait_for_cluster().await?;
     admin::set_up(&admin).await;
     clients.spawn(admin::run(admin));
     clients.spawn(inline::run(client("inline")));
@@ -59,7 +60,6 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(workflows::run(client("workflows")));
 
     let operator = client("operator");
-    operator.wait_for_format(QUOTA_OPTIONS).await?;
     for quota in family::QUOTAS {
         operator::put(&operator, quota, 0).await;
     }

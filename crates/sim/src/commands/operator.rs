@@ -4,7 +4,6 @@
 use fermata_calendar::Zone;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::{LEDGER, PARENT_LIMITS};
 use fermata_pool::ledger::{Denials, QuotaCredit};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{
@@ -66,7 +65,7 @@ fn months() -> (Instant, Vec<Instant>) {
 /// Stores a quota. Its calendar is short, so the next leader extends it (S83).
 pub(super) async fn put(client: &Client, name: &str, version: u64) {
     let mut quota = family::definition(name, version);
-    if name == PARENT && client.has_format(LEDGER) {
+    if name == PARENT {
         quota.units.push("images".into());
     }
     store(client, quota).await;
@@ -80,7 +79,6 @@ pub(super) async fn store(client: &Client, quota: Quota) {
         attributes.push(Attribute::PeriodStarts(vec![start]));
     }
     let command = Command::put_quota(quota, None, calendars, attributes);
-    // On format 4, an override can prevent a change of the first rate (S90).
     client.try_commit(client.audited(command)).await;
 }
 
@@ -88,15 +86,11 @@ async fn pause(client: &Client) {
     let quota = client.pick(&[PARENT, CHAT, EMBED]);
     override_max(client, quota, 0).await;
     client.pause(300..1_000).await;
-    if client.has_format(PARENT_LIMITS) {
-        let mut limits = Box::<QuotaLimits>::default();
-        (limits.quota, limits.max) = (quota.into(), true);
-        client
-            .commit_audited(Command::ClearQuotaOverride(limits))
-            .await;
-    } else {
-        clear(client, quota).await;
-    }
+    let mut limits = Box::<QuotaLimits>::default();
+    (limits.quota, limits.max) = (quota.into(), true);
+    client
+        .commit_audited(Command::ClearQuotaOverride(limits))
+        .await;
 }
 
 /// Clears the override of one rate, which need not have one.
@@ -171,7 +165,7 @@ async fn assign(client: &Client, tenant: &str) {
     let mut assignment = Box::<Assignment>::default();
     (assignment.quota, assignment.tenant) = (PARENT.into(), tenant.into());
     assignment.plan = (!client.one_in(3)).then(|| PLAN.into());
-    let day = client.has_format(LEDGER).then(|| client.draw(1..32) as u8);
+    let day = Some(client.draw(1..32) as u8);
     let replaces = day.filter(|day| day % 2 == 0).map(|_| Attribute::Replaces);
     let attributes = Vec::from_iter(day.map(Attribute::BillingDay).into_iter().chain(replaces));
     client

@@ -3,7 +3,6 @@
 
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, Executor, Launch};
-use fermata_pool::format::PARENT_LIMITS;
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{VendorReading, VendorRefusal};
 use fermata_pool::quota::Throttle;
@@ -32,9 +31,6 @@ pub(super) async fn run(client: Client, tenant: Option<&'static str>) {
 
 /// Two tenants each hold their slot of a quota, and then ask for the other's.
 pub(super) async fn deadlock(client: Client) {
-    if client.wait_for_format(PARENT_LIMITS).await.is_err() {
-        return;
-    }
     let caller = Caller {
         client,
         tenant: None,
@@ -85,7 +81,7 @@ impl Caller {
             }
             5 | 6 => {
                 if let Some(middle) = self.acquire(client.pick(&CHILDREN), Some(&outer)).await {
-                    if client.has_format(PARENT_LIMITS) && client.one_in(2) {
+                    if client.one_in(2) {
                         self.nest_in_holder(&outer).await;
                     } else {
                         self.nest(&middle).await;
@@ -136,7 +132,7 @@ impl Caller {
             None => client.one_in(2).then_some(Attribute::QueueTimeout(2)),
         };
         let attempt = lender
-            .filter(|_| client.has_format(7) && client.one_in(2))
+            .filter(|_| client.one_in(2))
             .and_then(|lender| client.read(|pool| Some(pool.job(lender)?.job.attempt)));
         let attributes = attribute
             .into_iter()
@@ -154,7 +150,7 @@ impl Caller {
         let mut id = family::id(quota, tenant, false, &client.new_id());
         let is_nested = find_attribute!(attributes, Borrows).is_some();
         let names_holder = attributes.contains(&Attribute::NamesHolder);
-        if is_nested && (names_holder || !client.has_format(PARENT_LIMITS)) {
+        if names_holder {
             id.push_str(family::UNCHECKED_BORROWER);
         }
         let launch = Launch {
@@ -224,7 +220,7 @@ impl Caller {
                 reading.per_seconds = Some(WINDOW_S);
                 report.push(Attribute::Vendor(vec![reading]));
             }
-            9 if client.has_format(PARENT_LIMITS) => {
+            9 => {
                 report.push(Attribute::Refused(VendorRefusal::default()));
             }
             _ => {}

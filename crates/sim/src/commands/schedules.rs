@@ -5,7 +5,6 @@
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event};
-use fermata_pool::format::TRIGGERS;
 use fermata_pool::server::EventFilters;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::Firing;
@@ -24,9 +23,6 @@ const SERVER: &str = "scheduled";
 const SECOND_US: i64 = 1_000_000;
 
 pub(super) async fn run(client: Client) {
-    if client.wait_for_format(TRIGGERS).await.is_err() {
-        return;
-    }
     define(&client).await;
     let worker = holder(SERVER);
     while client.continues() {

@@ -3,7 +3,7 @@
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, Launch, ServerDefinition};
-use fermata_pool::format::{CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS, WORKER_CHURN};
+use fermata_pool::format::{CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::rerun::{BulkKind, BulkStep};
@@ -15,10 +15,6 @@ use crate::protocol::Request;
 const ENDINGS: u64 = 7;
 
 pub(super) async fn run(client: Client) {
-    // Most of their attributes need this format.
-    if client.wait_for_format(WORKER_CHURN).await.is_err() {
-        return;
-    }
     for ending in (0..).take_while(|_| client.continues()) {
         client.pause(200..1_000).await;
         let worker = Holder {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, EventKind, Launch, Node};
-use fermata_pool::format::{STEPS_IN_EVENT_POOLS, TRIGGERS};
+use fermata_pool::format::STEPS_IN_EVENT_POOLS;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::workflow::{Graph, GraphNode};
 
@@ -18,9 +18,6 @@ const STEP: &str = "step";
 const SERVER: &str = "steps";
 
 pub(super) async fn run(client: Client) {
-    if client.wait_for_format(TRIGGERS).await.is_err() {
-        return;
-    }
     define(&client, false).await;
     let worker = holder(SERVER);
     let mut runs: Vec<Box<str>> = Vec::new();

@@ -60,10 +60,6 @@ pub(crate) struct Observations {
     progress: fresh_reads::ProgressLog,
     /// The newest format that any node has applied.
     format: u32,
-    /// A timestamp from before the upgrade to format 3, once that has happened.
-    backfills_since_us: Option<i64>,
-    /// Bounds on the timestamp of the upgrade to format 6, once that has happened.
-    lane_migration: Option<quota::Span>,
     statuses: BTreeMap<u64, Status>,
     elected_term: u64,
     isolated: honest_health::Isolated,
@@ -77,8 +73,6 @@ pub(crate) struct Observations {
     /// The last entry that the timelines have seen.
     timelines_index: u64,
     usage_samples: Vec<usage_history::Sample>,
-    /// The last entry that was seen without the ledger, and the first with it.
-    ledger_rise: (u64, Option<u64>),
     /// Only the `commands` and `schedules` scenarios have one.
     replay: Option<Replay>,
     coverage: Coverage,
@@ -98,9 +92,9 @@ impl Observer {
         timestamps::observe(&mut observed, index, stamp_us, clock::true_us());
     }
 
-    /// Records a node's format, the newest one that its binary supports, and its state's timestamp.
-    pub(crate) fn format(&self, node: u64, format: u32, format_max: u32, stamp_us: i64) {
-        formats::observe(&mut self.lock(), node, format, format_max, stamp_us);
+    /// Records a node's format, and the newest one that its binary supports.
+    pub(crate) fn format(&self, node: u64, format: u32, format_max: u32) {
+        formats::observe(&mut self.lock(), node, format, format_max);
     }
 
     /// The newest format that any node has applied.

@@ -14,9 +14,7 @@ pub(super) fn check(observed: &mut Observations) {
     observed.quotas.starts = starts(observed);
     let own_starts = observed.quotas.starts.len();
     add_other_turns(observed);
-    let since_us = observed.backfills_since_us.unwrap_or(i64::MAX);
-    let mut report =
-        quota::check_with_upgrades(&observed.quotas, since_us, observed.lane_migration);
+    let mut report = quota::check(&observed.quotas);
     // The added starts must not help to reach the minimum of starts.
     report.counts.starts -= (observed.quotas.starts.len() - own_starts) as u64;
     observed.coverage.add(&report.counts);

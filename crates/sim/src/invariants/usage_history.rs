@@ -7,6 +7,7 @@ use crate::quotas::reruns;
 use fermata_pool::Pool;
 use fermata_pool::named_quota::pool_of;
 use fermata_pool::outcome::{JobStatus, Reason};
+use fermata_pool::query::HistoryOptions;
 use fermata_pool::query::Resolution;
 use fermata_pool::series::Counts;
 use fermata_pool::time::Instant;
@@ -34,8 +35,6 @@ pub(super) struct Sample {
     resolution: Resolution,
     recorded_since: Instant,
     tallies: Tallies,
-    /// The ledger has a start before it is confirmed, and the history only from then on (S148).
-    has_unconfirmed: bool,
 }
 
 /// What a client asked for.
@@ -47,11 +46,6 @@ struct Demand<'a> {
 }
 
 pub(super) fn observe(observed: &mut Observations, index: u64, pool: &Pool) {
-    if pool.features().has_ledger() {
-        observed.ledger_rise.1.get_or_insert(index);
-    } else {
-        observed.ledger_rise.0 = index;
-    }
     let last = observed.usage_samples.last();
     if last.is_some_and(|last| index < last.index + SAMPLE_ENTRIES) {
         return;
@@ -61,7 +55,13 @@ pub(super) fn observe(observed: &mut Observations, index: u64, pool: &Pool) {
     for quota in quotas.chain([reruns::QUOTA]) {
         for resolution in [Resolution::Minute, Resolution::Hour] {
             let range = (Instant::EPOCH..now.plus_us(1), resolution);
-            let history = pool.usage_history(&pool_of(quota), range, Some(&|_| true), now);
+            let history = pool.usage_history(
+                &pool_of(quota),
+                range,
+                Some(&|_| true),
+                &HistoryOptions::default(),
+                now,
+            );
             let Some(history) = history else {
                 continue;
             };
@@ -78,7 +78,6 @@ pub(super) fn observe(observed: &mut Observations, index: u64, pool: &Pool) {
                 quota: quota.to_owned(),
                 resolution,
                 recorded_since: history.recorded_since,
-                has_unconfirmed: pool.features().has_ledger(),
                 tallies: all.filter(|(_, it)| *it != Tally::default()).collect(),
             });
         }
@@ -88,9 +87,7 @@ pub(super) fn observe(observed: &mut Observations, index: u64, pool: &Pool) {
 pub(super) fn check(observed: &mut Observations) {
     let samples = std::mem::take(&mut observed.usage_samples);
     for sample in &samples {
-        let Some((expected, first_at)) = tally(observed, sample) else {
-            continue;
-        };
+        let (expected, first_at) = tally(observed, sample);
         // A clock step can make the oldest periods expire.
         if first_at.is_some_and(|at| at < sample.recorded_since) {
             continue;
@@ -104,14 +101,6 @@ pub(super) fn check(observed: &mut Observations) {
             return;
         }
     }
-}
-
-fn has_ledger_at(observed: &Observations, index: u64) -> Option<bool> {
-    let (last_without, first_with) = observed.ledger_rise;
-    if index <= last_without {
-        return Some(false);
-    }
-    (index > first_with?).then_some(true)
 }
 
 fn demand<'a>(observed: &'a Observations, quota: &str, job: &'a str) -> Option<Demand<'a>> {
@@ -133,9 +122,8 @@ fn demand<'a>(observed: &'a Observations, quota: &str, job: &'a str) -> Option<D
     })
 }
 
-/// What the sample should hold, and the time of the first entry that adds to it. `None` if that depends on
-/// the exact moment of the rise to format 5.
-fn tally(observed: &Observations, sample: &Sample) -> Option<(Tallies, Option<Instant>)> {
+/// What the sample should hold, and the time of the first entry that adds to it.
+fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>) {
     let (mut tallies, mut first) = (Tallies::new(), None);
     let (mut admitted, mut confirmed) = (BTreeSet::new(), BTreeSet::new());
     let (mut starting, mut offered) = (BTreeMap::new(), BTreeSet::new());
@@ -160,9 +148,7 @@ fn tally(observed: &Observations, sample: &Sample) -> Option<(Tallies, Option<In
             (JobStatus::Aborted { reason }, false) => {
                 let is_denied_permit =
                     sample.quota != reruns::QUOTA && !offered.contains(&moved.job);
-                let has_failed = is_admitted
-                    && *reason != Reason::Cancelled
-                    && !(is_denied_permit && has_ledger_at(observed, index)?);
+                let has_failed = is_admitted && *reason != Reason::Cancelled && !is_denied_permit;
                 tally.failures += u64::from(has_failed);
                 false
             }
@@ -183,11 +169,12 @@ fn tally(observed: &Observations, sample: &Sample) -> Option<(Tallies, Option<In
             _ => starting.remove(&moved.job),
         };
     }
-    for demand in starting.values().filter(|_| sample.has_unconfirmed) {
+    // The ledger has a start before it is confirmed (S148).
+    for demand in starting.values() {
         let tally = tallies.entry(demand.tenant.to_owned()).or_default();
         tally.starts += 1;
         tally.tokens += demand.estimate;
     }
     tallies.retain(|_, tally| *tally != Tally::default());
-    Some((tallies, first.map(|index| observed.entries[&index].1.at)))
+    (tallies, first.map(|index| observed.entries[&index].1.at))
 }

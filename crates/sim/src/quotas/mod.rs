@@ -16,7 +16,7 @@ pub(crate) use plan::{expected_quotas, is_metered};
 
 use std::time::Duration;
 
-use fermata_pool::format::QUOTAS;
+use fermata_pool::format::FORMAT_SERVED_MIN;
 use fermata_pool::named_quota::Quota;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -29,7 +29,7 @@ use crate::users::User;
 /// Runs all clients of the workload. They share a host, because every host slows the simulation.
 pub(crate) async fn run(user: User, has_reruns: bool) -> turmoil::Result {
     sleep(Duration::from_secs(3)).await;
-    if !wait_for_format(&user, QUOTAS).await {
+    if !wait_for_cluster(&user).await {
         return Ok(());
     }
     for event in &plan::EVENTS {
@@ -72,9 +72,9 @@ async fn put(user: &User, quota: Quota) {
     }
 }
 
-/// Returns false if the faults end before the cluster reaches the format.
-async fn wait_for_format(user: &User, format: u32) -> bool {
-    while user.observer.cluster_format() < format {
+/// Returns false if the faults end before the cluster is founded.
+async fn wait_for_cluster(user: &User) -> bool {
+    while user.observer.cluster_format() < FORMAT_SERVED_MIN {
         if user.faults_have_ended() {
             return false;
         }

@@ -8,7 +8,6 @@ use crate::users::User;
 use crate::worker::{PROPOSAL_TIMEOUT, Worker};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Launch};
-use fermata_pool::format::FAILED_JOBS;
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Length, Quota, QuotaRate};
 use fermata_pool::outcome::{JobStatus, Outcome};
@@ -40,9 +39,6 @@ pub(crate) fn original_of(job: &str) -> Option<&str> {
 }
 
 pub(super) async fn run(user: User) {
-    if !super::wait_for_format(&user, FAILED_JOBS).await {
-        return;
-    }
     let length = Length::Seconds {
         per_seconds: 60,
         style: Style::Sliding,

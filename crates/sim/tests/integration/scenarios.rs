@@ -40,7 +40,7 @@ fn nodes_join_right_after_an_election() {
     assert_passes("formation", 38);
 }
 
-/// The seeds start on the newest format, format 1 and format 3, so two cross an upgrade.
+/// The last two seeds cross an upgrade.
 #[test]
 fn costs_settlements_backoffs_and_turns_survive_failovers() {
     let output = assert_all_pass("quotas", "1..4");

@@ -86,7 +86,6 @@ impl Watchdog {
     }
 
     /// Like [`Self::is_expired`], but also if a new deadline has replaced the expired one since then.
-    #[doc(hidden)]
     pub fn has_expired_since(&self, since: Instant) -> bool {
         self.deadline().was_expired_between(since, Instant::now())
     }

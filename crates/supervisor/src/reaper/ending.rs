@@ -21,7 +21,6 @@ pub const LEFTOVER_WARNING: &str = "fermata: warning: killed processes that outl
 const LEFTOVER_NAMES_MAX: usize = 5;
 
 /// Ends the output of a job whose reaper got a termination signal, whether or not the worker sent it.
-#[doc(hidden)]
 pub const TERMINATED_NOTICE: &str = "fermata: the command was interrupted by a termination signal";
 
 /// `EX_TEMPFAIL`, which the worker would have made of an interrupted command's 0.
@@ -43,7 +42,6 @@ const NAMES: [(Signal, &str); 12] = [
 ];
 
 /// The error of a command that this signal has killed.
-#[doc(hidden)]
 #[must_use]
 pub fn killed_notice(signal: i32) -> String {
     match NAMES.iter().find(|(known, _)| known.as_raw() == signal) {

@@ -109,6 +109,7 @@ const TABLE: &[Row] = &[
             "fermata-pool",
             "fermata-calendar",
             "fermata-replica",
+            "fermata-server",
             "fermata-audit",
         ],
         allowed_in_tests: &[],

@@ -31,7 +31,6 @@ const CRATES: &[Crate] = &[
             "engine",
             "query",
             "explain",
-            "compat",
         ],
         shared_types: &["Pool", "Launch"],
     },
@@ -49,10 +48,10 @@ const CRATES: &[Crate] = &[
             "config",
             "convert",
             "warnings",
-            "compat",
             "idempotency",
             "protocol",
             "state",
+            "triggers",
             "start_actions",
             "telemetry",
             "dashboard",
@@ -70,7 +69,6 @@ const CRATES: &[Crate] = &[
         layers: &[
             "notify",
             "description",
-            "formats",
             "size",
             "error",
             "ids",
@@ -80,7 +78,6 @@ const CRATES: &[Crate] = &[
             "endpoints",
             "worker",
             "permit",
-            "compat",
         ],
         shared_types: &[],
     },
@@ -173,8 +170,6 @@ fn check_paths(rules: &Crate, file: &File<'_>, findings: &mut Findings) {
                 module.push(name);
                 inline_module_ends.push(file.block_end(at + 2));
             }
-            // A re-export keeps a released path, and gives the layer no new dependency.
-            ["pub", "use", "crate", "::", "compat", ..] => at += 4,
             // An exported macro must use public paths.
             ["$", "crate", ..] => at += 1,
             ["crate" | "super" | "self", "::" | "as", ..] => {

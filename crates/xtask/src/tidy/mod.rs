@@ -6,9 +6,9 @@ mod citations;
 mod imports;
 mod layers;
 mod layout;
+mod legacy_imports;
 mod links;
 mod pool_methods;
-mod released_code;
 mod size;
 mod source;
 mod test_rules;
@@ -77,7 +77,7 @@ fn check(root: &Path) -> Findings {
             layout::check(&tree, &mut findings);
             links::check(root, &tree, &mut findings);
             pool_methods::check(&tree, &mut findings);
-            released_code::check(&tree, &mut findings);
+            legacy_imports::check(&tree, &mut findings);
             test_rules::check(&tree, &mut findings);
             size::check(&tree, &mut findings);
             for (path, error) in faults::errors(root) {

@@ -18,6 +18,9 @@ const FUNCTION: Limit = Limit {
     lines_max: 100,
 };
 
+/// One exhaustive match over all commands, which a split would hide from the compiler.
+const DISPATCH: (&str, &str) = ("crates/pool/src/engine/apply.rs", "dispatch");
+
 pub(super) fn check(tree: &Tree, findings: &mut Findings) {
     for source in &tree.sources {
         // Tests are read one at a time, so a file of them may be long.
@@ -26,6 +29,9 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
             FILE.check(lines, findings, &source.path, None, "the file");
         }
         for function in source.functions() {
+            if (&*source.path, &*function.name) == DISPATCH {
+                continue;
+            }
             let lines = source.code_lines(function.begin, function.end);
             let line = source.line_of(function.begin);
             let message = format!("the function {}", function.name);

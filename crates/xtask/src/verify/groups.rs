@@ -37,7 +37,6 @@ pub(crate) enum Group {
     Seeds,
     Chaos,
     Upgrade,
-    Semver,
     Faults,
 }
 
@@ -66,7 +65,6 @@ impl Group {
         Self::Seeds,
         Self::Chaos,
         Self::Upgrade,
-        Self::Semver,
         Self::Faults,
     ];
 
@@ -108,10 +106,6 @@ impl Group {
                 "upgrade",
                 "replay and upgrade of each release (git history)",
             ),
-            Self::Semver => (
-                "semver",
-                "Rust API breaks (cargo-semver-checks, git history)",
-            ),
             Self::Faults => ("faults", "planted faults (git, strace, Python, Node.js)"),
         }
     }
@@ -148,7 +142,6 @@ impl Group {
             | Self::Seeds
             | Self::Chaos
             | Self::Upgrade
-            | Self::Semver
             | Self::Faults => Tier::Full,
         }
     }
@@ -173,7 +166,6 @@ impl Group {
                 | Self::TypeScript
                 | Self::MacOs
                 | Self::Seeds
-                | Self::Semver
         )
     }
 

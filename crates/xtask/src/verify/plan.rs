@@ -82,7 +82,7 @@ pub(super) fn stages(
         // These check timing or run builds of their own, so they get the whole machine.
         if matches!(
             group,
-            Group::MacOs | Group::Chaos | Group::Upgrade | Group::Semver | Group::Faults
+            Group::MacOs | Group::Chaos | Group::Upgrade | Group::Faults
         ) {
             stages.push(jobs);
         } else {
@@ -137,10 +137,6 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             let script = root.join("scripts/check-macos");
             (environment::for_build_and_test(script), Kind::Check)
         }
-        Group::Semver => {
-            let script = root.join("scripts/check-semver");
-            (environment::for_build_and_test(script), Kind::Streamed)
-        }
         Group::Faults => {
             let mut command = environment::for_build_and_test(build.binary("fermata-xtask")?);
             command.arg("faults");
@@ -150,7 +146,6 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
     command.current_dir(root);
     let (load, timeout) = match group {
         Group::Faults => (Load::Exclusive, LONG_GROUP_TIMEOUT),
-        Group::Semver => (Load::Exclusive, GROUP_TIMEOUT),
         Group::Lints | Group::Docs | Group::DocTests => (Load::Cargo, GROUP_TIMEOUT),
         _ => (Load::Background, GROUP_TIMEOUT),
     };

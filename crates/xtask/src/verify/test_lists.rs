@@ -19,6 +19,7 @@ const REQUIREMENTS: &[(Group, &[&str])] = &[
             "tests/end_to_end clocks::",
             "tests/end_to_end chaos::clock_steps",
             "tests/end_to_end chaos::wrong_date",
+            "tests/end_to_end recorded_clusters::",
             // openssl, curl
             "crates/fermata/integration certificates::running_node_",
             "crates/fermata/integration certificates::certificates_are",

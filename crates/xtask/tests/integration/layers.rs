@@ -83,15 +83,6 @@ fn layers_must_not_call_methods_of_higher_layers() {
 }
 
 #[test]
-fn layers_may_reexport_but_not_use_compat() {
-    let path = "crates/client/src/permit/mod.rs";
-    assert_passes(path, "pub use crate::compat::{A, B};");
-    let text = "use crate::compat::A;".to_owned();
-    let found = tidy(&[File { path, text }]).expect_err("an upward import");
-    assert!(found.contains("the higher layer compat"), "{found}");
-}
-
-#[test]
 fn parts_import_only_what_they_are_allowed() {
     let path = "crates/pool/src/parts/windows/charges.rs";
     assert_passes(path, "use crate::parts::{definitions::A, windows::B};");

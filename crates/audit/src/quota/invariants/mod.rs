@@ -8,32 +8,13 @@ mod throttle;
 mod turns;
 
 use super::attempts::Attempts;
-use super::history::{History, Span};
+use super::history::History;
 use super::report::Report;
 use super::usage;
 
-/// Checks a history of format 2 against every invariant.
+/// Checks a history against every invariant.
 #[must_use]
 pub fn check(history: &History) -> Report {
-    check_with_backfilling(history, i64::MAX)
-}
-
-/// Like [`check`], for a cluster that may have been on format 3 from the timestamp `since_us`. A
-/// cheaper job may then pass one that waits (S92).
-#[must_use]
-pub fn check_with_backfilling(history: &History, since_us: i64) -> Report {
-    check_with_upgrades(history, since_us, None)
-}
-
-/// Like [`check_with_backfilling`], for a cluster that may also have reached format 6 within
-/// `lane_migration`. That upgrade discards all turns (S173).
-#[doc(hidden)]
-#[must_use]
-pub fn check_with_upgrades(
-    history: &History,
-    since_us: i64,
-    lane_migration: Option<Span>,
-) -> Report {
     let attempts = Attempts::of(history);
     let mut report = Report::default();
     for attempt in &attempts.observed {
@@ -54,6 +35,6 @@ pub fn check_with_upgrades(
     backoff::check(history, &attempts, &mut report);
     throttle::check(history, &mut report);
     tenant_order::check(&attempts, &mut report);
-    turns::check(history, &attempts, since_us, lane_migration, &mut report);
+    turns::check(history, &attempts, &mut report);
     report
 }

@@ -2,11 +2,11 @@
 //!
 //! > S69: When a head starts, its queue takes a new turn after all turns taken so far. The turn lasts
 //! > while the queue has jobs of that priority. S64: While a gate is held, no job of a later rank
-//! > passes it. S92: From format 3, it passes if it cannot delay the holder.
+//! > passes it. S92: It passes if it cannot delay the holder.
 //!
 //! Between two starts from one tenant's backlog, every other tenant that waited all that time must
 //! have started a job. A refunded start uses a turn too, and so may a start in another pool (S70).
-//! A tenant that needs a window of its own may be passed, and from format 3 so may one whose head costs
+//! A tenant that needs a window of its own may be passed, and so may one whose head costs
 //! more than the passing job. A head that costs no more could have started in that job's place.
 
 use std::cmp::Reverse;
@@ -16,13 +16,7 @@ use crate::quota::attempts::{Attempt, Attempts};
 use crate::quota::history::{History, Job, Span};
 use crate::quota::report::{Invariant, Report};
 
-pub(super) fn check(
-    history: &History,
-    attempts: &Attempts<'_>,
-    backfills_since_us: i64,
-    lane_migration: Option<Span>,
-    report: &mut Report,
-) {
+pub(super) fn check(history: &History, attempts: &Attempts<'_>, report: &mut Report) {
     for (position, first) in attempts.observed.iter().enumerate() {
         let later = &attempts.observed[position + 1..];
         let Some(distance) = later.iter().position(|it| it.shares_queue(first)) else {
@@ -35,14 +29,9 @@ pub(super) fn check(
             continue;
         }
         let span = Span::new(first.start.at_us, second.start.at_us);
-        // The migration discards all turns, and the heads then start in launch order.
-        if lane_migration.is_some_and(|migration| migration.overlaps(span)) {
-            continue;
-        }
-        let may_backfill = second.start.at_us >= backfills_since_us;
         for (tenant, waiting) in waiting_tenants(first, &later[distance + 1..]) {
             if needs_other_windows(history, tenant, second.job)
-                || may_backfill && head_may_cost_more(history, waiting, second)
+                || head_may_cost_more(history, waiting, second)
             {
                 continue;
             }

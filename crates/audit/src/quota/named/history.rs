@@ -7,7 +7,6 @@ use crate::record::LogPlace;
 
 /// Everything that was recorded about the quota.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct History {
     /// Its definitions, oldest first.
     pub definitions: Vec<Definition>,
@@ -19,7 +18,6 @@ pub struct History {
 
 /// The quota after it was created or edited.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Definition {
     /// When it took effect.
     pub when: Span,
@@ -35,7 +33,6 @@ pub struct Definition {
 
 /// Concurrency and rate limits.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Limits {
     /// The most jobs at once.
     pub max: Option<u64>,
@@ -45,7 +42,6 @@ pub struct Limits {
 
 /// A rate.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Rate {
     /// What it counts.
     pub unit: String,
@@ -57,7 +53,6 @@ pub struct Rate {
 
 /// How a rate divides time.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Window {
     /// Windows of this many seconds, aligned to UTC.
     Fixed(u32),
@@ -69,7 +64,6 @@ pub enum Window {
 
 /// A launch or take.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Request {
     /// Whether it needs no slot.
     pub is_take: bool,
@@ -87,7 +81,6 @@ pub struct Request {
 
 /// The start of a job, or the charge of a take.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Grant {
     /// The request's ID.
     pub id: String,

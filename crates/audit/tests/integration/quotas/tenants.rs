@@ -3,7 +3,7 @@
 use super::builder::{Builder, at, unknown};
 use fermata_audit::quota::Disposition::Requeued;
 use fermata_audit::quota::Invariant::{TenantOrder, Turns};
-use fermata_audit::quota::{Span, Style, check, check_with_backfilling, check_with_upgrades};
+use fermata_audit::quota::{Style, check};
 
 fn launch(jobs: &[&str]) -> Builder {
     let empty = Builder::new(Style::Fixed);
@@ -69,33 +69,13 @@ fn skipping_a_tenant_needs_a_reason() {
 }
 
 #[test]
-fn only_a_cheaper_job_backfills_and_only_on_format_3() {
+fn only_a_cheaper_job_backfills() {
     let passed = |head_cost, next_cost| {
         let jobs = launch(&["a1", "a2"]).launch("b1", head_cost);
         start(jobs.launch("b2", next_cost), &["a1", "a2", "b1", "b2"])
     };
-    let violations = |history: Builder, since_us| {
-        let report = check_with_backfilling(&history.0, since_us);
-        Vec::from_iter(report.violations.iter().map(|it| it.invariant))
-    };
-    assert_eq!(violations(passed(2, 1), 0), []);
-    assert_eq!(violations(passed(2, 1), 3_002_000), [Turns]);
-    assert_eq!(violations(passed(1, 2), 0), [Turns]);
-    passed(2, 1).violates(Turns);
-}
-
-#[test]
-fn upgrade_to_lanes_excuses_only_the_turns_that_span_it() {
-    let jobs = ["a1", "a2", "b1", "b2"];
-    let history = start(launch(&jobs), &jobs);
-    let violations = |at_us| {
-        let report = check_with_upgrades(&history.0, 0, Some(Span::new(at_us, at_us)));
-        Vec::from_iter(report.violations.iter().map(|it| it.invariant))
-    };
-    let between_us = history.0.starts[0].at_us + 1;
-    assert_eq!(violations(between_us), []);
-    assert_eq!(violations(0), [Turns]);
-    assert_eq!(violations(i64::MAX), [Turns]);
+    passed(2, 1).passes();
+    passed(1, 2).violates(Turns);
 }
 
 #[test]

@@ -368,7 +368,7 @@ impl Client {
             .await
             .inspect_err(|failure| support.record_failure(&failure.cause))?;
         if !response.status.is_success() {
-            // An old node, a proxy or a bad key. Each request then gets the error that it has alone.
+            // A proxy or a bad key. Each request then gets the error that it has alone.
             let status = response.status.as_u16();
             debug!(status, "a batch was rejected; sending requests separately");
             support.record_rejection();

@@ -17,7 +17,6 @@ use tokio::time::timeout;
 
 use super::LONE_MAX;
 use crate::error::ClientError;
-use crate::formats::BATCHES;
 use crate::transport::request::ApiRequest;
 use crate::transport::{ApiResponse, Client, final_error};
 
@@ -90,10 +89,8 @@ impl Client {
         take: QuotaTake,
         alone: impl Future<Output = TakeResult>,
     ) -> TakeResult {
-        let has_lists =
-            self.last_seen_format() >= Some(BATCHES) && self.shared.combiner.support.is_likely();
         // The mark would apply to every take of a list.
-        let has_lists = has_lists && !take.tenant_inherited;
+        let has_lists = self.shared.combiner.support.is_likely() && !take.tenant_inherited;
         let _guard = match has_lists.then(|| self.admit_take(call, take)) {
             Some(Admission::Listed(result)) => match result.await {
                 Ok(Some(result)) => return result,

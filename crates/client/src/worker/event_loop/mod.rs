@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{error, info, warn};
 
 use crate::error::ClientError;
-use crate::formats::SAFE_DEFAULTS;
 use crate::transport::Client;
 use crate::transport::denial::Denials;
 use crate::worker::handle::{Departure, Recovery, WorkerError, WorkerOptions};
@@ -201,14 +200,9 @@ where
         self.find_declined_retries();
     }
 
-    /// Whether the cluster accepts `requeue` and `no_retry` in a poll. An older leader rejects them.
-    fn describes_drain(&self) -> bool {
-        self.shutdown.is_draining() && self.client.last_seen_format() >= Some(SAFE_DEFAULTS)
-    }
-
     /// A draining worker may be killed at any time, and the cluster must not requeue these attempts then.
     fn find_declined_retries(&mut self) {
-        let is_needed = self.describes_drain();
+        let is_needed = self.shutdown.is_draining();
         let running = self.executors.iter().filter_map(|(attempt, executor)| {
             (is_needed && executor.report.declines_retry()).then_some(attempt)
         });

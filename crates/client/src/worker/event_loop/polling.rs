@@ -77,7 +77,7 @@ where
         poll.number = Some(self.polls);
         poll.holds = self.ledger.holds();
         poll.draining = self.shutdown.is_draining();
-        if self.describes_drain() {
+        if self.shutdown.is_draining() {
             poll.requeue = self.recovery.requeues_interrupted;
             poll.no_retry = self.shutdown.no_retry();
         }
@@ -193,7 +193,7 @@ where
         problem: ProblemDetails,
     ) -> Result<bool, WorkerError> {
         if problem.code == ErrorCode::Superseded {
-            return Err(WorkerError::Superseded(Box::new(problem.into())));
+            return Err(WorkerError::Superseded(Box::new(problem)));
         }
         if kind == PollKind::Report
             && may_reject_report(problem.code)
@@ -205,7 +205,7 @@ where
             return Ok(true);
         }
         if !self.is_recoverable(problem.code) {
-            return Err(WorkerError::Refused(Box::new(problem.into())));
+            return Err(WorkerError::Refused(Box::new(problem)));
         }
         self.denials.clear();
         self.failed(&problem.into());
@@ -242,10 +242,7 @@ where
 
     /// Prepares a completion to be sent again with less of its report. Returns false if it had none.
     fn reduce_report(&mut self, attempt: &AttemptRef, error: &dyn Display) -> bool {
-        // A cluster that knows `retry` has rejected something else.
-        let is_reduced = (!self.client.knows_no_retry() && self.ledger.allow_retry(attempt))
-            || self.ledger.reduce_report(attempt)
-            || self.ledger.allow_retry(attempt);
+        let is_reduced = self.ledger.reduce_report(attempt);
         if is_reduced {
             let what = "the cluster rejected a report; resending the completion";
             warn!(job = attempt.job, attempt = attempt.attempt, %error, "{what}");

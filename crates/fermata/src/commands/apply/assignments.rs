@@ -8,7 +8,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 use fermata_server::normalize::PLANS_MAX;
 
-use crate::commands::export::{AssignedByTenant, assignments_of, has_billing_days};
+use crate::commands::export::{AssignedByTenant, assignments_of};
 use crate::config::definitions::{Assignment, Definition, Entry};
 
 #[derive(Default)]
@@ -38,7 +38,6 @@ impl Assignments {
         client: &Client,
         entries: &[Entry],
     ) -> Result<(), ClientError> {
-        let has_billing_days = has_billing_days(client).await?;
         for entry in entries {
             let name = entry.definition.name().id.unwrap_or_default();
             if let Definition::Assignment(assignment) = &entry.definition {
@@ -54,7 +53,7 @@ impl Assignments {
                 Definition::Quota(quota) => {
                     plans.iter().any(|plan| !quota.plans.contains_key(plan))
                 }
-                Definition::Assignment(_) => !plans.is_empty() || has_billing_days,
+                Definition::Assignment(_) => true,
                 _ => false,
             };
             if is_needed && !self.stored.contains_key(&name) {

@@ -7,7 +7,6 @@ use fermata_api::events::{EventDefinition, EventType};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::workflows::Runner;
 use fermata_client::{Client, ClientError};
-use fermata_server::normalize::TRIGGERS;
 
 use super::plan::found;
 use crate::config::definitions::{Definition, Entry};
@@ -22,18 +21,10 @@ pub(super) fn fit_to_format(event: &mut EventDefinition, state_format: u32) {
     event.node_pools &= state_format >= SAFE_DEFAULTS_FORMAT;
 }
 
-/// The first field of an event that needs [`TRIGGERS`].
-pub(super) fn field_needing_newer_format(event: &EventDefinition) -> Option<&'static str> {
-    let fields = [
-        ("run", event.run.is_some()),
-        ("schedule", event.schedule.is_some()),
-        ("time_zone", event.time_zone.is_some()),
-        ("notify", event.notify.is_some()),
-        ("owner", event.owner.is_some()),
-        ("tenant", event.tenant.is_some()),
-    ];
-    let mut fields = fields.into_iter();
-    fields.find_map(|(name, is_set)| is_set.then_some(name))
+/// Whether the event's warnings can depend on other events.
+fn may_refer_to_others(event: &EventDefinition) -> bool {
+    let texts = [&event.time_zone, &event.notify, &event.owner, &event.tenant];
+    event.run.is_some() || event.schedule.is_some() || texts.into_iter().any(Option::is_some)
 }
 
 /// The position and event of each step that the cluster would submit.
@@ -90,11 +81,10 @@ pub(crate) struct EventWriter<'a> {
 
 impl<'a> EventWriter<'a> {
     pub(crate) async fn new(client: &'a Client, format: Format) -> Result<Self, ClientError> {
-        let cluster = found(client.cluster_format().await)?;
         Ok(Self {
             client,
             format,
-            state_format: cluster.map_or(1, |view| view.format),
+            state_format: client.cluster_format().await?.format,
             deferred: RefCell::default(),
         })
     }
@@ -106,16 +96,14 @@ impl<'a> EventWriter<'a> {
         keeps_enabled: bool,
     ) -> Result<EventDefinition, ClientError> {
         fit_to_format(&mut event, self.state_format);
-        // The cluster keeps some omitted fields unless they are null. Older nodes reject the nulls.
-        if self.state_format >= TRIGGERS {
-            event.remove_absent_fields();
-        }
+        // The cluster keeps some omitted fields unless they are null.
+        event.remove_absent_fields();
         let stored = if keeps_enabled {
             self.client.save_event_keeping_enabled(id, &event).await?
         } else {
             self.client.save_event(id, &event).await?
         };
-        if !stored.warnings.is_empty() && field_needing_newer_format(&stored).is_some() {
+        if !stored.warnings.is_empty() && may_refer_to_others(&stored) {
             self.deferred.borrow_mut().push(id.to_owned());
         } else {
             self.print(id, &stored.warnings);

@@ -7,7 +7,6 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use crate::config::definitions::Definition;
 
 const ANCESTORS_MAX: usize = 4;
-const FORMAT: u32 = 4;
 
 /// The parents of every quota, once the files are applied.
 #[derive(Default)]
@@ -36,27 +35,11 @@ impl Parents {
         found
     }
 
-    pub(super) fn check(&self, definition: &Definition, format: u32) -> Result<(), ProblemDetails> {
+    pub(super) fn check(&self, definition: &Definition) -> Result<(), ProblemDetails> {
         let Definition::Quota(quota) = definition else {
             return Ok(());
         };
-        let has_billing_day = quota
-            .rates
-            .iter()
-            .chain(quota.tenant_rates())
-            .any(|rate| rate.starts_on.is_some());
         let ancestors = self.ancestors(definition);
-        if format < FORMAT
-            && (has_billing_day
-                || quota.follow_vendor
-                || !quota.plans.is_empty()
-                || !ancestors.is_empty())
-        {
-            return Err(ProblemDetails::new(
-                ErrorCode::InvalidRequest,
-                "parents, plans, starts_on and follow_vendor need format 4; see `fermata cluster status`",
-            ));
-        }
         let detail = if let Some(name) = quota
             .parents
             .iter()

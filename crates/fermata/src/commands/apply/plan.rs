@@ -6,20 +6,13 @@ use fermata_api::events::{EventDefinition, EventType};
 use fermata_api::named_quotas::Plan;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
-use fermata_server::normalize::{HTTPS_START_ACTIONS, NAMED_QUOTAS, QUOTAS, TRIGGERS, large_count};
 use serde::Serialize;
 
-use super::events::{
-    check_steps, field_needing_newer_format, fit_to_format, workflows_among_steps,
-};
+use super::events::{check_steps, fit_to_format, workflows_among_steps};
 use super::stored::Stored;
-use crate::commands::export::LEDGER_FORMAT;
 use crate::config::definitions::{Definition, Entry, Kind, all_valid};
 use crate::error::CommandError;
 use crate::output::printer::Format;
-
-/// The first format with an event's `max`.
-const EVENT_MAX_FORMAT: u32 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -78,8 +71,7 @@ pub(super) async fn plan(
     let workflows = workflows_among_steps(client, &entries).await?;
     let (mut categories, mut params_bytes_max) = (stored.categories, stored.params_bytes_max);
     let mut quotas = stored.quotas;
-    // A released node has no such route.
-    let state_format = found(client.cluster_format().await)?.map_or(1, |view| view.format);
+    let state_format = client.cluster_format().await?.format;
     let changes = entries.into_iter().map(|entry| {
         let Entry {
             mut definition,
@@ -108,30 +100,21 @@ pub(super) async fn plan(
                 event.enabled = old.enabled;
             }
         }
-        let change = check_counts(&definition, state_format)
-            .and_then(|()| check_ledger_fields(&definition, state_format))
-            .and_then(|()| stored.parents.check(&definition, state_format))
+        let change = stored
+            .parents
+            .check(&definition)
             .and_then(|()| stored.assignments.check(&definition))
             .and_then(|()| check_steps(&definition, &workflows))
             .and_then(|()| compare(old, definition, keeps_enabled));
         let change = change.and_then(|change| match &change.new {
             Definition::Event(event) if change.outcome != Outcome::Unchanged => {
-                check_event(event, &categories, params_bytes_max, state_format)
-                    .and_then(|()| check_quota_fields(event, &quotas, state_format))
+                check_event(event, &categories, params_bytes_max)
+                    .and_then(|()| check_quota_fields(event, &quotas))
                     .map(|()| change)
             }
             Definition::Assignment(_) if change.outcome != Outcome::Unchanged => {
                 origin.warn_about_nulls(format);
                 Ok(change)
-            }
-            Definition::Quota(_) if state_format < NAMED_QUOTAS => Err(needs_quotas("a quota")),
-            Definition::Memory(_) if change.old.is_none() => {
-                let detail = "a memory budget needs format 2; see `fermata cluster status`";
-                Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail))
-            }
-            Definition::Retention(_) if change.old.is_none() => {
-                let detail = "failed_retention_s needs format 3; see `fermata cluster status`";
-                Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail))
             }
             _ => Ok(change),
         });
@@ -218,58 +201,20 @@ fn compare(
     })
 }
 
-fn check_counts(definition: &Definition, state_format: u32) -> Result<(), ProblemDetails> {
-    if state_format < QUOTAS
-        && let Some((field, most)) = definition.limits().into_iter().find_map(large_count)
-    {
-        let detail = format!(
-            "a {field} above {most} in this style of window needs format {QUOTAS}; \
-             see `fermata cluster status`"
-        );
-        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail));
-    }
-    Ok(())
-}
-
-fn check_ledger_fields(definition: &Definition, state_format: u32) -> Result<(), ProblemDetails> {
-    let field = match definition {
-        _ if state_format >= LEDGER_FORMAT => return Ok(()),
-        Definition::Quota(quota) if !quota.units.is_empty() => "units",
-        Definition::Assignment(assignment) if assignment.starts_on.is_some() => "starts_on",
-        _ => return Ok(()),
-    };
-    let detail = format!("{field} needs format {LEDGER_FORMAT}; see `fermata cluster status`");
-    Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field))
-}
-
-fn needs_quotas(what: &str) -> ProblemDetails {
-    let detail = format!("{what} needs format {NAMED_QUOTAS}; see `fermata cluster status`");
-    ProblemDetails::new(ErrorCode::InvalidRequest, detail)
-}
-
 fn check_quota_fields(
     event: &EventDefinition,
     quotas: &BTreeSet<String>,
-    state_format: u32,
 ) -> Result<(), ProblemDetails> {
-    if event.queue_timeout_s.is_some() && state_format < NAMED_QUOTAS {
-        return Err(needs_quotas("queue_timeout_s").with_field("queue_timeout_s"));
-    }
     let nodes = event.nodes.iter().enumerate();
     let of_nodes = nodes.map(|(index, node)| (format!("nodes[{index}].quota"), &node.quota));
     for (field, name) in [("quota".to_owned(), &event.quota)]
         .into_iter()
         .chain(of_nodes)
     {
-        let problem = match name {
-            Some(_) if state_format < NAMED_QUOTAS => needs_quotas("a quota"),
-            Some(name) if !quotas.contains(name) => {
-                let detail = format!("quota {name:?} is neither in the cluster nor in the files");
-                ProblemDetails::new(ErrorCode::InvalidRequest, detail)
-            }
-            _ => continue,
-        };
-        return Err(problem.with_field(field));
+        if let Some(name) = name.as_ref().filter(|name| !quotas.contains(*name)) {
+            let detail = format!("quota {name:?} is neither in the cluster nor in the files");
+            return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
+        }
     }
     Ok(())
 }
@@ -278,7 +223,6 @@ fn check_event(
     event: &EventDefinition,
     categories: &BTreeSet<String>,
     params_bytes_max: u64,
-    state_format: u32,
 ) -> Result<(), ProblemDetails> {
     let invalid = |field: &str, detail: String| {
         ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field)
@@ -288,24 +232,6 @@ fn check_event(
     {
         let detail = format!("category {id:?} is neither in the cluster nor in the files");
         return Err(invalid("category", detail));
-    }
-    let url = event.on_start.as_ref().map_or("", |action| &action.url);
-    if url.starts_with("https://") && state_format < HTTPS_START_ACTIONS {
-        let detail =
-            format!("https needs format {HTTPS_START_ACTIONS}; see `fermata cluster status`");
-        return Err(invalid("on_start.url", detail));
-    }
-    if event.inherit_rates == Some(false) && state_format < QUOTAS {
-        let detail = format!("inherit_rates needs format {QUOTAS}; see `fermata cluster status`");
-        return Err(invalid("inherit_rates", detail));
-    }
-    if event.max.is_some() && state_format < EVENT_MAX_FORMAT {
-        let detail = format!("max needs format {EVENT_MAX_FORMAT}; see `fermata cluster status`");
-        return Err(invalid("max", detail));
-    }
-    if let Some(field) = field_needing_newer_format(event).filter(|_| state_format < TRIGGERS) {
-        let detail = format!("{field} needs format {TRIGGERS}; see `fermata cluster status`");
-        return Err(invalid(field, detail));
     }
     let nodes = event.nodes.iter().enumerate();
     let of_nodes = nodes.map(|(index, node)| (format!("nodes[{index}].params"), &node.params));

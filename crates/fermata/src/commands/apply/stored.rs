@@ -8,7 +8,7 @@ use fermata_client::{Client, ClientError};
 
 use super::assignments::Assignments;
 use super::parents::Parents;
-use crate::commands::export::{for_each_item, for_each_quota, retention};
+use crate::commands::export::{for_each_item, for_each_quota};
 use crate::config::definitions::{Definition, Entry, Keys, Kind, Name};
 use crate::output::logging::warn;
 use crate::output::printer::Format;
@@ -60,10 +60,8 @@ impl Stored {
         {
             add(Definition::Memory(MemoryBudget::new(bytes)));
         }
-        if names.iter().any(|name| name.kind == Kind::Retention)
-            && let Some(retention) = retention(client).await?
-        {
-            add(Definition::Retention(retention));
+        if names.iter().any(|name| name.kind == Kind::Retention) {
+            add(Definition::Retention(client.retention().await?));
         }
         for_each_quota(client, |it| add(Definition::Quota(Box::new(it)))).await?;
         let categories = async |page: PageQuery| client.categories(&page).await;
@@ -111,7 +109,7 @@ pub(crate) struct KnownTargets(BTreeSet<String>);
 impl KnownTargets {
     pub(crate) async fn read(client: &Client) -> Result<Self, ClientError> {
         let mut targets = BTreeSet::new();
-        let servers = async |page: PageQuery| client.servers(&page).await;
+        let servers = async |page: PageQuery| client.list_servers(&page).await;
         for_each_item(servers, |it| {
             targets.extend(it.groups.into_iter().chain([it.id]));
         })

@@ -102,7 +102,7 @@ impl LocalCluster {
         }
         for name in WORKERS {
             until("the workers to come online", async || {
-                client.server(name).await.ok()?.online.then_some(())
+                client.get_server(name).await.ok()?.online.then_some(())
             })
             .await?;
         }

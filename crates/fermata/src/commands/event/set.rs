@@ -229,7 +229,7 @@ fn merge(
 fn merge_triggers(event: &mut EventDefinition, args: &SetArgs) {
     match &args.schedule[..] {
         [] => {}
-        [only] if only == "none" => set_or_remove(&mut event.schedule, None),
+        [only] if only == "none" => event.schedule = Some(None),
         given => {
             // In the stored form, so that repeating the flag changes nothing.
             let expressions = given.iter().map(|text| cron_expression(text));
@@ -243,15 +243,8 @@ fn merge_triggers(event: &mut EventDefinition, args: &SetArgs) {
         (&mut event.tenant, &args.tenant),
     ] {
         if let Some(Clearable(value)) = flag {
-            set_or_remove(field, value.clone());
+            *field = Some(value.clone());
         }
-    }
-}
-
-/// Only a stored value needs a null, which an older node would reject.
-fn set_or_remove<T>(field: &mut Option<Option<T>>, value: Option<T>) {
-    if value.is_some() || field.is_some() {
-        *field = Some(value);
     }
 }
 

@@ -77,11 +77,7 @@ fn row(event: &EventDefinition, quotas: &Quotas) -> [Cell; 13] {
         let (tone, text) = outcome(it);
         Cell::new(tone, format!("{text} at {}", it.ended_at))
     });
-    let status = match (&event.condition, &event.pause) {
-        // Nodes before 0.7.0 report only the event's own pause.
-        (None, Some(_)) => pauses::paused(),
-        (condition, _) => flow::status(condition.as_ref(), None),
-    };
+    let status = flow::status(event.condition.as_ref());
     [
         maybe(event.id.as_ref()),
         enabled(event.enabled),
@@ -223,7 +219,7 @@ fn details(event: &EventDefinition, quotas: &Quotas, printer: Printer) -> String
 
 fn status_lines(event: &EventDefinition) -> Vec<Line> {
     let mut lines = match &event.condition {
-        Some(condition) => flow::status_lines(Some(condition), None, now()),
+        Some(condition) => flow::status_lines(Some(condition), now()),
         None => vec![(
             "status",
             event.pause.as_ref().map(|it| cell(pauses::sentence(it))),

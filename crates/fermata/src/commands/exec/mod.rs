@@ -264,7 +264,7 @@ impl ExecArgs {
                 (Err(error), None) => return Err(error.into()),
             };
             let job = permit.as_ref().map(Permit::started_job);
-            let nested = enclosing.with(job, client.last_seen_format());
+            let nested = enclosing.with(job);
             let workflow = job.map(|job| job.id.clone());
             let tenant = job.map_or(&launch.tenant, |job| &job.tenant).clone();
             let mut variables = vec![

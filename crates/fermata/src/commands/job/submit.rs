@@ -142,7 +142,6 @@ async fn launch_one(
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let tenant = launch.tenant.clone();
     let is_awaited_step = args.node.is_some() && args.wait.is_some();
     let signals = is_awaited_step.then(ShutdownSignals::new).transpose()?;
     let mut job = client
@@ -153,13 +152,6 @@ async fn launch_one(
     let warnings = job.warnings.clone();
     for warning in &warnings {
         warn(printer.format, warning);
-    }
-    // Older nodes send no warnings.
-    if warnings.is_empty() && job.deduplicated && tenant.is_some() && job.tenant != tenant {
-        warn(
-            printer.format,
-            "the waiting job with this --dedup-key has another tenant; put the tenant in the key to keep their jobs apart",
-        );
     }
     if job.executor == Executor::Caller && args.executor.is_none() {
         warn(

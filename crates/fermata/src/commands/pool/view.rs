@@ -44,13 +44,10 @@ pub(super) async fn show_list(
     });
     let fetch = async |query: PageQuery| {
         if is_ranked {
-            match client.list_pools_by_status(&query).await {
-                // An older leader has only one order.
-                Err(error) if error.is_refused() && sort.is_none() && query.after.is_none() => {}
-                page => return page,
-            }
+            client.list_pools_by_status(&query).await
+        } else {
+            client.list_pools(&query).await
         }
-        client.list_pools(&query).await
     };
     let mut page = list.fetch_unfiltered(fetch).await?;
     if printer.format == Format::Text {
@@ -215,7 +212,7 @@ pub(super) fn next_at(window: &Window) -> Option<Timestamp> {
 fn window_row(window: &Window) -> [Cell; 9] {
     [
         cell(&window.id),
-        flow::status(window.condition.as_ref(), window.status),
+        flow::status(window.condition.as_ref()),
         cell(counted(window, "/", "starts")),
         cell(length(window.window_s, window.period)),
         cell(json_name(&window.style)),
@@ -231,7 +228,7 @@ fn row(pool: &Pool) -> [Cell; 12] {
     let [arrivals, starts, drain] = flow::columns(pool.flow, after_s(0));
     [
         cell(&pool.id),
-        flow::status(pool.condition.as_ref(), pool.status),
+        flow::status(pool.condition.as_ref()),
         of(pool.running, amount),
         of(pool.waiting, queue),
         cell(pool.delayed),
@@ -313,11 +310,7 @@ fn details(pool: &Pool, impact: Option<&ImpactView>, printer: Printer) -> String
     let set = pool.r#override.as_ref();
     let [arrivals, starts, drain] = flow::lines(pool.flow, after_s(0));
     let mut lines = vec![("pool", Some(cell(&pool.id)))];
-    lines.extend(flow::status_lines(
-        pool.condition.as_ref(),
-        pool.status,
-        after_s(0),
-    ));
+    lines.extend(flow::status_lines(pool.condition.as_ref(), after_s(0)));
     // The window's own time is for a cost of 1, whatever the head waits for.
     let next_at = match (&pool.head, pool.status) {
         (Some(_), Some(_)) => pool.next_start_at,

@@ -105,7 +105,7 @@ fn details(
         ("rate", Some(cell(&window.id))),
         (
             "status",
-            pause.or_else(|| Some(flow::status(window.condition.as_ref(), window.status))),
+            pause.or_else(|| Some(flow::status(window.condition.as_ref()))),
         ),
         ("quota", window.quota.as_ref().map(cell)),
         ("tenant", window.tenant.as_ref().map(cell)),

@@ -9,7 +9,6 @@ use serde::Serialize;
 use super::overrides::subject;
 use super::warnings;
 use crate::commands::batch::for_each;
-use crate::commands::export::has_billing_days;
 use crate::commands::pagination::quoted;
 use crate::config::arguments::{id, key, number};
 use crate::config::definitions::Assigned;
@@ -109,12 +108,10 @@ pub(crate) async fn replace(
     wanted: &Assigned,
 ) -> Result<TenantUsage, ClientError> {
     if wanted.is_empty() {
-        let usage = client.unassign_tenant(quota, tenant).await?;
-        return Ok(usage.unwrap_or_default());
+        return client.unassign_tenant(quota, tenant).await;
     }
     let mut request = request(wanted);
-    // Older formats reject the field, and have no billing day to remove.
-    request.replace = has_billing_days(client).await?;
+    request.replace = true;
     client.assign_tenant(quota, tenant, &request).await
 }
 

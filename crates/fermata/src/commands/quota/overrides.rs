@@ -52,7 +52,7 @@ impl Overrides {
         }
         Ok(match unless_refused(client.quota_overrides(quota).await)? {
             Some(limits) => limits.items.iter().map(describe).collect(),
-            // Older nodes and isolated keys get only the overrides by window id.
+            // Isolated keys get only the overrides by window id.
             None => views
                 .iter()
                 .map(|view| format!("{}: {}", view.id, view.r#override))

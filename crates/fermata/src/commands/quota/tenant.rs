@@ -34,11 +34,7 @@ fn details(view: &TenantUsage, printer: Printer) -> String {
         ("tenant", Some(cell(&view.tenant))),
         ("quota", view.quota.as_ref().map(cell)),
     ];
-    lines.extend(flow::status_lines(
-        view.condition.as_ref(),
-        None,
-        after_s(0),
-    ));
+    lines.extend(flow::status_lines(view.condition.as_ref(), after_s(0)));
     lines.extend([
         ("plan", Some(cell(plan))),
         ("billing day", view.starts_on.map(cell)),

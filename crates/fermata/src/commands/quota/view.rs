@@ -141,7 +141,7 @@ fn row((depth, quota): (usize, &Quota), described: Vec<String>) -> [Cell; 8] {
     let [_, _, drain] = flow::columns(usage.flow, after_s(0));
     [
         cell("  ".repeat(depth) + quota.name.as_deref().unwrap_or_default()),
-        flow::status(usage.condition.as_ref(), usage.status),
+        flow::status(usage.condition.as_ref()),
         of(usage.running, max_in_effect(quota, &usage)),
         of(usage.queued, Some(quota.queue)),
         drain,
@@ -190,11 +190,7 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     let reserve = (quota.reserve_percent > 0).then(|| cell(format!("{}%", quota.reserve_percent)));
     let [arrivals, starts, drain] = flow::lines(usage.flow, after_s(0));
     let mut lines = vec![("quota", quota.name.as_ref().map(cell))];
-    lines.extend(flow::status_lines(
-        usage.condition.as_ref(),
-        usage.status,
-        after_s(0),
-    ));
+    lines.extend(flow::status_lines(usage.condition.as_ref(), after_s(0)));
     let one = [
         ("revision", quota.revision.map(cell)),
         ("running", Some(of(usage.running, max))),
@@ -229,14 +225,6 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     let overrides = described.iter().map(|line| ("override", Some(cell(line))));
     lines.extend(one.into_iter().chain(of_tenants));
     lines.extend(further_lines(quota, &usage).chain(overrides));
-    // Nodes before 0.5.0 list no limits.
-    lines.push((
-        "rates",
-        usage
-            .limits
-            .is_empty()
-            .then(|| rates_in_use(&quota.rates, &usage.rates)),
-    ));
     let mut parts = vec![fields(printer, lines)];
     let limits = usage.limits.iter();
     // The quota's own `max` and `queue` are among the lines above.

@@ -1,7 +1,6 @@
 //! Prints the server's warnings about an edit, and asks for those of a dry run.
 
 use fermata_api::named_quotas::Quota;
-use fermata_api::problem::ErrorCode;
 use fermata_api::warnings::{EditWarning, PlanChange, QuotaCheck};
 use fermata_client::{Client, ClientError};
 
@@ -27,10 +26,8 @@ pub(crate) async fn predict(
     );
     (check.quota, check.ancestors, check.assignments) = (quota, ancestors, assignments);
     match client.check_quota(&name, &check).await {
-        // Nodes before 0.5.0 lack the route, and isolated keys may not use it.
-        Err(error) if error.code() == Some(ErrorCode::NotFound) || error.is_forbidden() => {
-            Ok(Vec::new())
-        }
+        // Isolated keys may not use the route.
+        Err(error) if error.is_forbidden() => Ok(Vec::new()),
         warnings => warnings,
     }
 }

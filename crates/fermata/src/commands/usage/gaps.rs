@@ -36,7 +36,7 @@ pub(super) fn explain(gap: UsageGap) -> String {
     }
 }
 
-/// The reasons in a node's CSV. `None` if it has no column for them, as on older nodes.
+/// The reasons in a node's CSV. `None` if it has no column for them.
 pub(super) fn in_csv(csv: &str) -> Option<Vec<String>> {
     let mut rows = csv.lines();
     // Counted from the right, because a tenant's name may contain commas.

@@ -8,7 +8,7 @@ use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
 use fermata_api::time::Timestamp;
 use fermata_api::usage::{
-    Month, SpendingQuery, USAGE_TENANTS_MAX, UsageGroup, UsageHistory, UsageQuery, UsageStep,
+    Month, SpendingQuery, USAGE_TENANTS_MAX, UsageGroup, UsageQuery, UsageStep,
 };
 use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
@@ -96,13 +96,14 @@ pub(crate) fn run(args: &UsageArgs, printer: Printer) -> Result<(), CommandError
         if args.by == Some(Group::Quota) || args.tenant.is_some() {
             return by_quota(&client, args, query, printer).await;
         }
-        if args.csv
-            && args.by.is_some()
-            && let Some((csv, reasons)) = all_tenants(&client, &args.name, query).await?
-        {
+        if args.csv && args.by.is_some() {
+            let (csv, reasons) = all_tenants(&client, &args.name, query).await?;
             return print_csv(&csv, reasons, printer.format);
         }
-        let history = history(&client, &args.name, query).await?;
+        let history = fetch(&client, &args.name, async |id| {
+            client.usage(id, &query).await
+        })
+        .await?;
         if args.csv {
             let reasons = history.incomplete.iter().copied().map(gaps::explain);
             return print_csv(&history.to_csv(), reasons.collect(), printer.format);
@@ -132,34 +133,16 @@ async fn by_quota(
     printer.show(&found, |printer| spending::details(&found, printer))
 }
 
-async fn history(
-    client: &Client,
-    name: &str,
-    mut query: UsageQuery,
-) -> Result<UsageHistory, ClientError> {
-    match fetch(client, name, async |id| client.usage(id, &query).await).await {
-        // Older nodes have neither parameter.
-        Err(error) if error.code() == Some(ErrorCode::UnknownField) => {
-            (query.local_days, query.limit) = (None, None);
-            fetch(client, name, async |id| client.usage(id, &query).await).await
-        }
-        response => response,
-    }
-}
-
 /// The node's CSV, which has more tenants than JSON can list, and the reasons why it is incomplete.
-/// `None` for older nodes, whose CSV stops at 100 tenants.
 async fn all_tenants(
     client: &Client,
     name: &str,
     mut query: UsageQuery,
-) -> Result<Option<(String, Vec<String>)>, ClientError> {
+) -> Result<(String, Vec<String>), ClientError> {
     query.limit = None;
-    let csv = match fetch(client, name, async |id| client.usage_csv(id, &query).await).await {
-        Err(error) if error.code() == Some(ErrorCode::UnknownField) => return Ok(None),
-        response => response?,
-    };
-    Ok(gaps::in_csv(&csv).map(|reasons| (csv, reasons)))
+    let csv = fetch(client, name, async |id| client.usage_csv(id, &query).await).await?;
+    let reasons = gaps::in_csv(&csv).unwrap_or_default();
+    Ok((csv, reasons))
 }
 
 fn print_csv(csv: &str, reasons: Vec<String>, format: Format) -> Result<(), CommandError> {

@@ -76,7 +76,7 @@ fn all_counts(history: &UsageHistory) -> impl Iterator<Item = &UsageCounts> + Cl
 /// The sums that the total and each row show.
 pub(super) struct Columns<'a> {
     units: BTreeSet<&'a String>,
-    /// Older nodes and pools without a quota count none, so a 0 would mislead.
+    /// Pools without a quota count none, so a 0 would mislead.
     has_denials: bool,
 }
 
@@ -188,7 +188,7 @@ fn tenants(history: &UsageHistory, columns: &Columns, printer: Printer) -> Strin
     format!("{}{OWN_MONTH_NOTE}\n", table_of(printer, &heading, &rows))
 }
 
-/// The share of the unit by which rows are sorted. Older nodes name none.
+/// The share of the unit by which rows are sorted.
 pub(super) fn share(counts: &UsageCounts, total: &UsageCounts, unit: Option<&String>) -> Cell {
     let amount = |counts: &UsageCounts| match unit {
         Some(unit) => counts.units.get(unit).copied().unwrap_or(0),

@@ -271,8 +271,7 @@ fn definition(args: &WorkerArgs) -> ServerDefinition {
     let mut body = ServerDefinition::default();
     (body.groups, body.max_jobs) = (args.groups.clone(), args.max_jobs);
     let events = BTreeSet::from_iter(args.events.iter().cloned());
-    // Nodes before 0.6.0 reject the field.
-    body.events = (!events.is_empty()).then(|| Vec::from_iter(events));
+    body.events = Some(Vec::from_iter(events));
     body
 }
 

@@ -50,7 +50,7 @@ impl Assigned {
     }
 }
 
-/// Without a billing day it is only the plan's name, which released versions of `apply` can read.
+/// Without a billing day it is only the plan's name.
 impl Serialize for Assigned {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Some(day) = self.starts_on else {

@@ -42,7 +42,7 @@ fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
 /// Reads a UTF-8 or UTF-16 file, or stdin for `-`. It stops at the limit, also on endless input.
 pub(crate) fn read_text(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
     read(path, bytes_max)
-        .and_then(decode)
+        .and_then(|bytes| decode(&bytes))
         .map_err(|error| unreadable(path, error))
 }
 
@@ -63,30 +63,17 @@ fn read(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn decode(bytes: Vec<u8>) -> io::Result<String> {
-    // Windows PowerShell redirects to UTF-16. Without a byte order mark, ASCII has a zero byte.
-    let text = match bytes[..] {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(&bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, _, ..] => utf16(&bytes, u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes).map_err(|error| {
-            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            let line = valid.split(|byte| *byte == b'\n').count();
-            io::Error::other(format!("line {line} is not UTF-8; save the file as UTF-8"))
-        })?,
+/// Windows PowerShell redirects to UTF-16, which its byte order mark identifies.
+fn decode(bytes: &[u8]) -> io::Result<String> {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let is_invalid = |it| it == '\0' || (is_malformed && it == char::REPLACEMENT_CHARACTER);
+    let Some(at) = text.find(is_invalid) else {
+        return Ok(text.into_owned());
     };
-    // Windows' `copy` appends Ctrl-Z.
-    Ok(text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches('\u{1a}')
-        .to_owned())
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    text.ok()
-        .filter(|text| rest.is_empty() && !text.contains('\0'))
-        .ok_or_else(|| io::Error::other("unknown encoding; save the file as UTF-8"))
+    let line = text[..at].split('\n').count();
+    Err(io::Error::other(format!(
+        "line {line} is not UTF-8; save the file as UTF-8"
+    )))
 }
 
 fn unreadable(path: &Path, source: io::Error) -> CommandError {

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fermata_client::Client;
-use fermata_server::member::{MEMBERS_MAX, Options, Start, Timer, Timers, UpgradePolicy};
+use fermata_server::member::{MEMBERS_MAX, Start, Timer, Timers, UpgradePolicy};
 use serde::Serialize;
 
 use self::partial::Profile;
@@ -71,11 +71,8 @@ pub(crate) struct Settings {
     pub(crate) security: Security,
     #[serde(skip_serializing_if = "Option::is_none")]
     metrics_pools: Option<usize>,
-    /// Omitted when off, so that the previous release can still read the printed file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     hold_format: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    hide_deprecated_metrics: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ready_file: Option<PathBuf>,
     log: String,
@@ -127,7 +124,6 @@ impl PartialSettings {
             security,
             metrics_pools: self.metrics_pools,
             hold_format: self.hold_format,
-            hide_deprecated_metrics: self.hide_deprecated_metrics,
             ready_file: self.ready_file,
             log: log.filter(),
             log_format: log.log_format.unwrap_or_default(),
@@ -173,19 +169,9 @@ impl Settings {
         }
     }
 
-    pub(crate) fn options(&self) -> Result<Options, CommandError> {
-        let options = Options::default().with_timers(self.timers()?);
-        let options = options.with_upgrade_policy(self.upgrade_policy());
-        Ok(match self.bootstrap_expect {
-            Some(nodes) => options.with_bootstrap_expect(nodes),
-            None => options,
-        })
-    }
-
     pub(crate) fn server_options(&self) -> fermata_server::Options {
         let mut options = self.security.options.clone();
         options.metrics_pools = self.metrics_pools.unwrap_or(0);
-        options.hide_deprecated_metrics = self.hide_deprecated_metrics;
         options
     }
 
@@ -194,7 +180,7 @@ impl Settings {
         self.security.log_warning(self.listen);
     }
 
-    fn timers(&self) -> Result<Timers, CommandError> {
+    pub(crate) fn timers(&self) -> Result<Timers, CommandError> {
         let profile = self.profile.timers();
         let or = |ms: Option<u64>, default| ms.map_or(default, Duration::from_millis);
         let heartbeat = or(self.heartbeat_ms, profile.heartbeat());
@@ -216,7 +202,7 @@ impl Settings {
         })
     }
 
-    fn upgrade_policy(&self) -> UpgradePolicy {
+    pub(crate) fn upgrade_policy(&self) -> UpgradePolicy {
         if self.hold_format {
             UpgradePolicy::Hold
         } else {

@@ -88,9 +88,6 @@ pub(crate) struct PartialSettings {
     /// Export usage metrics for up to N pools; their names may contain personal data [default: 0]
     #[arg(long, env = "FERMATA_METRICS_POOLS", value_name = "N")]
     pub(crate) metrics_pools: Option<usize>,
-    /// Omit deprecated metric names, which strict parsers take for duplicates
-    #[arg(long, env = "FERMATA_HIDE_DEPRECATED_METRICS", value_parser = BoolishValueParser::new())]
-    pub(crate) hide_deprecated_metrics: bool,
     /// File with the first admin key, the same on every node; turns authentication on, as does
     /// FERMATA_BOOTSTRAP_KEY
     #[arg(long, env = "FERMATA_BOOTSTRAP_KEY_FILE", value_name = "FILE", help_heading = SECURITY)]
@@ -246,7 +243,6 @@ impl PartialSettings {
             election_timeout_ms: self.election_timeout_ms.or(other.election_timeout_ms),
             connect_timeout_ms: self.connect_timeout_ms.or(other.connect_timeout_ms),
             metrics_pools: self.metrics_pools.or(other.metrics_pools),
-            hide_deprecated_metrics: self.hide_deprecated_metrics || other.hide_deprecated_metrics,
             auth: self.auth.or(other.auth),
             tls_cert: self.tls_cert.or(other.tls_cert),
             tls_key: self.tls_key.or(other.tls_key),

@@ -2,10 +2,9 @@
 //! OpenAPI document, so a new one fails here until "Add a field to an event" in CONTRIBUTING.md is done.
 
 use serde_json::{Map, Value, json};
-use tempfile::TempDir;
 
 use super::apply;
-use crate::harness::{Cluster, Node, Outcome, words};
+use crate::harness::{Cluster, Outcome, words};
 
 /// The cluster sets these, and a write ignores them. `id` and `revision` select what is written.
 const NOT_STORED: &str = "id revision running queued pause last_result last_success condition \
@@ -164,24 +163,6 @@ fn every_field_is_applied_exported_audited_and_removed() {
         save(&cluster, &base, &[]).assert_exit(0, "updated");
         assert_eq!(exported(&cluster), before, "{path} is not removed");
     }
-}
-
-/// Otherwise `apply` would stop in the middle of its writes.
-#[test]
-fn dry_run_rejects_every_field_that_an_old_format_lacks() {
-    let directory = TempDir::new().unwrap();
-    let node = Node::start(directory.path(), 1, &["--bootstrap", "--hold-format"]);
-    let cluster = Cluster { directory, node };
-    cluster.apply_yaml("categories: [{id: reports}]");
-    let mut rejected = 0;
-    for (path, value, base) in samples() {
-        let event = with(&base, path, &value);
-        let predicted = save(&cluster, &event, &["--dry-run"]);
-        let actual = save(&cluster, &event, &[]);
-        assert_eq!(predicted.code, actual.code, "{path}: {actual:?}");
-        rejected += usize::from(actual.stderr.contains("needs format"));
-    }
-    assert!(rejected > 0);
 }
 
 #[test]

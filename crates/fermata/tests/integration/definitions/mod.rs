@@ -6,7 +6,7 @@ mod warnings;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, Node, Outcome};
+use crate::harness::{Cluster, Outcome};
 
 const INPUTS: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -207,25 +207,6 @@ fn the_documented_example_applies_and_can_be_disabled() {
     cluster
         .run(&["apply", "-f", &file])
         .assert_exit(0, "sync unchanged");
-}
-
-#[test]
-fn format_requirements_are_checked_before_any_change() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(directory.path(), 1, &["--bootstrap", "--hold-format"]);
-    let cluster = Cluster { directory, node };
-    let before = cluster.run(&["export"]).assert_exit(0, "settings").stdout;
-    let https = "- id: a\n- {id: b, on_start: {url: 'https://hook.invalid/'}}";
-    for text in [EVERYTHING, https] {
-        apply(&cluster, "file", text).assert_exit(4, "needs format 2");
-    }
-    for (style, most) in [("fixed", 1_000_000), ("sliding", 100_000)] {
-        let count = most + 1;
-        let limit = format!("{{type: job, amount: 1, rate: {count}, window: 60, style: {style}}}");
-        let text = format!("- id: a\n- {{id: b, limits: [{limit}]}}");
-        apply(&cluster, "file", &text).assert_exit(4, &format!("a rate above {most} "));
-    }
-    assert_eq!(cluster.run(&["export"]).stdout, before);
 }
 
 #[test]

@@ -34,7 +34,6 @@ impl Pool {
     }
 
     /// The replacement that makes a rerun of this job outdated (S186, S192).
-    #[doc(hidden)]
     #[must_use]
     pub fn superseded_by(&self, number: JobNumber) -> Option<&str> {
         Some(self.linked_id(self.jobs.superseded_by(number)?))

@@ -182,12 +182,6 @@ impl Pool {
         }
     }
 
-    /// How many of the `count` takes that the request with this id asked for were granted (S114).
-    #[must_use]
-    pub fn takes_granted(&self, id: &str) -> Option<u32> {
-        self.takes_granted_to(id, &[])
-    }
-
     pub(super) fn granted(&self, job: JobNumber) -> Option<u32> {
         find_attribute!(self.jobs.attributes(job), Takes).copied()
     }

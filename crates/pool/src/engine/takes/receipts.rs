@@ -81,7 +81,7 @@ impl Pool {
     /// How many takes the request with this id was granted without waiting, if that is still known.
     /// `sender` has the request's [`Attribute::Key`], if any (S114, S119).
     #[must_use]
-    pub fn takes_granted_to(&self, id: &str, sender: &[Attribute]) -> Option<u32> {
+    pub fn takes_granted(&self, id: &str, sender: &[Attribute]) -> Option<u32> {
         let of_job = || self.granted(self.jobs.holder_of_id(id, &self.header)?);
         self.receipt_of(id, sender)
             .map(|(receipt, _)| receipt.granted)

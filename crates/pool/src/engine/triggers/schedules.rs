@@ -21,7 +21,6 @@ const LATENESS_S_MIN: u64 = 60;
 impl Pool {
     /// Prepares a state for a new cluster. The old one may have run what was due since, so the next firings
     /// only record it (S200).
-    #[doc(hidden)]
     pub fn mark_restored(&mut self) {
         self.triggers.mark_restored(self.now());
         self.triggers.seal();

@@ -23,7 +23,6 @@ impl Pool {
 
     /// The pauses, backoffs and overrides that stop an event's jobs, and what its first queued jobs wait for.
     /// `scopes` come from [`Pool::scopes_of_event`].
-    #[doc(hidden)]
     #[must_use]
     pub fn event_reasons(
         &self,
@@ -43,14 +42,12 @@ impl Pool {
     }
 
     /// Why a queued job has no server.
-    #[doc(hidden)]
     #[must_use]
     pub fn server_reason(&self, job: &str) -> Option<StatusReason> {
         Stalls::new(self.query_view()).server_reason(job)
     }
 
     /// The earlier job that holds back a queued job, or its queue's head, although its gates are open.
-    #[doc(hidden)]
     #[must_use]
     pub fn holdup(&self, job: &str, at: Instant) -> Option<Holdup> {
         holdup(self.query_view(), job, at)

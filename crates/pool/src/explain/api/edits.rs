@@ -32,7 +32,6 @@ impl Pool {
 
     /// Like [`Pool::budget_use`], once `rates` have replaced the owner's. A budget then has the resets of
     /// the one that it replaces.
-    #[doc(hidden)]
     #[must_use]
     pub fn budget_use_under(
         &self,
@@ -45,7 +44,6 @@ impl Pool {
     }
 
     /// What a budget of a new ancestor would gain: the child's spending that it does not count yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn budget_gain(&self, child: &str, ancestor: &str, rate: &QuotaRate, at: Instant) -> u64 {
         let gain = EditPreview::new(self.query_view()).budget_gain(child, ancestor, rate, at);

@@ -18,7 +18,6 @@ const BATCHED_DESCRIPTION_BYTES_MAX: usize = 256;
 
 /// Consecutive launches of permits, or consecutive completions by callers (S168).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PermitBatch {
     template: Template,
     pub(super) items: Vec<Item>,

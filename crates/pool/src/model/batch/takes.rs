@@ -11,7 +11,6 @@ use crate::model::named_quota::QuotaUse;
 
 /// Takes that do not wait, under one id (S167).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TakeBatch {
     /// The id, quota, priority and cost names of all takes.
     pub(crate) shared: QuotaUse,

@@ -1,4 +1,7 @@
 //! Every rule that differs by format, as a named predicate (S52).
+//!
+//! No leader serves a format below [`FORMAT_SERVED_MIN`](super::FORMAT_SERVED_MIN). The predicates that
+//! hold from there or earlier are false only while an old log is replayed, so only this crate needs them.
 
 use super::{
     ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS,
@@ -17,7 +20,6 @@ use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
 /// The rules of one format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Features {
     format: u32,
 }
@@ -369,14 +371,12 @@ impl Features {
     }
 
     /// Refunds, which every format makes, are logged and counted (S178).
-    #[doc(hidden)]
     #[must_use]
     pub fn records_refunds(self) -> bool {
         self.format >= REFUND_RECORDS
     }
 
     /// A takeover names its leader, and recent ones are listed (S179).
-    #[doc(hidden)]
     #[must_use]
     pub fn records_leader_changes(self) -> bool {
         self.format >= REFUND_RECORDS
@@ -389,7 +389,6 @@ impl Features {
 
     /// Events keep their last results, and a job that a launch joins keeps the backoff of its retry
     /// (S101, S185).
-    #[doc(hidden)]
     #[must_use]
     pub fn has_event_controls(self) -> bool {
         self.format >= EVENT_CONTROLS
@@ -402,7 +401,6 @@ impl Features {
     }
 
     /// A replacement supersedes the earlier jobs of its key that did not succeed (S192).
-    #[doc(hidden)]
     #[must_use]
     pub fn supersedes_failures(self) -> bool {
         self.format >= INHERITED_PLACES
@@ -449,7 +447,6 @@ impl Features {
     }
 
     /// Unrelated owners can use the same usage ID or credit ID (S151, S162).
-    #[doc(hidden)]
     #[must_use]
     pub fn scopes_ledger_ids(self) -> bool {
         self.format >= LEDGER_ISOLATION
@@ -486,7 +483,6 @@ impl Features {
     }
 
     /// A server keeps the event filters of its admin and its worker apart (S205).
-    #[doc(hidden)]
     #[must_use]
     pub fn separates_event_filters(self) -> bool {
         self.format >= WORKER_SAFEGUARDS

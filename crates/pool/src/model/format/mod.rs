@@ -24,6 +24,9 @@ pub const FORMAT_FIRST: u32 = 1;
 /// The newest format that this binary supports.
 pub const FORMAT_LATEST: u32 = 8;
 
+/// The format of the previous release. A leader raises an older state to it before it proposes anything.
+pub const FORMAT_SERVED_MIN: u32 = 7;
+
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
 
@@ -133,7 +136,6 @@ pub const BATCHES: u32 = 5;
 
 /// From this format on, jobs wait in lanes, and a job with a mode or a `rate` limit waits for a worker
 /// (S169–S175).
-#[doc(hidden)]
 pub const LANES: u32 = 6;
 
 /// From this format on, the state records refunds, changes of leader and the limit that aborted a job
@@ -145,7 +147,6 @@ pub const KEPT_BUDGETS: u32 = 6;
 
 /// From this format on, events have a `max`, results and dedicated workers, and jobs can be replaced or
 /// promoted (S182, S184–S188).
-#[doc(hidden)]
 pub const EVENT_CONTROLS: u32 = 6;
 
 /// From this format on, a slowdown stays 5% below the quota's rates (S158).
@@ -157,7 +158,6 @@ pub(crate) const PACING_MARGIN: u32 = 6;
 pub(crate) const LEDGER_ISOLATION: u32 = 6;
 
 /// From this format on, an admin can pause a quota, tenant, event or pool (S183).
-#[doc(hidden)]
 pub const PAUSES: u32 = 6;
 
 /// From this format on, a replacement takes the place of a queued job, can bound its delay and supersedes
@@ -178,7 +178,6 @@ pub(crate) const NESTED_WORK: u32 = 7;
 const COUNTS_PER_JOB: u32 = 7;
 
 /// From this format on, events have schedules and notifications (S198–S203).
-#[doc(hidden)]
 pub const TRIGGERS: u32 = 7;
 
 /// From this format on, a last attempt waits for another server, a server keeps its admin's event filter

@@ -127,7 +127,6 @@ impl Cell<'_> {
 
 /// The cells of an account, newest first. Each is a sequence number, a mask of columns and their values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Cells(#[serde(with = "serde_bytes")] Box<[u8]>);
 
 impl Cells {

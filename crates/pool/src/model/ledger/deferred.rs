@@ -34,7 +34,6 @@ pub(crate) fn charged_usage_key(first: UsageKey, quota: &str, tenant: Option<&st
 
 /// What has been charged under one usage ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DeferredUsage {
     pub(crate) quota: Arc<str>,
     pub(crate) tenant: Option<Arc<str>>,

@@ -45,7 +45,6 @@ pub(crate) const FIRST_SEQUENCE: u64 = 1 << 20;
 
 /// What a quota has spent itself, without its descendants. It outlives the quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Book {
     pub(crate) quota: Arc<str>,
     /// The meaning of the columns after the fixed ones.
@@ -77,7 +76,6 @@ pub(crate) enum Column {
 
 /// A time in which a book's charges count alike for every budget: a local day, or part of one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Segment {
     /// The times of its first and last charge. It belongs to the period that contains the last.
     pub(crate) first: Instant,
@@ -107,7 +105,6 @@ impl Segment {
 /// When a segment began to count for a new ancestor, whose earlier reports must not change (S150). Stored
 /// since format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Adoption {
     pub(crate) ancestor: Arc<str>,
     pub(crate) at: Instant,
@@ -149,7 +146,6 @@ pub(crate) enum AccountKind {
 
 /// Identifies an account. The tenants of a book sort by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AccountKey {
     pub(crate) book: u32,
     pub(crate) kind: AccountKind,
@@ -223,7 +219,6 @@ pub(crate) struct Amounts {
 
 /// What a running attempt was charged, so that a refund or settlement corrects exactly that.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AttemptCharge {
     pub(crate) position: Position,
     pub(crate) amounts: Amounts,
@@ -233,7 +228,6 @@ pub struct AttemptCharge {
 
 /// What the ledger knows about a quota or one of its tenants, besides spending.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Metadata {
     /// Oldest first, as are the other lists.
     pub(crate) credits: Vec<Credit>,
@@ -255,7 +249,6 @@ pub(crate) struct Credit {
 
 /// The calendar that a quota's or a tenant's months followed until it changed (S153).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FormerCalendar {
     /// When it was replaced.
     pub until: Instant,
@@ -267,7 +260,6 @@ pub struct FormerCalendar {
 
 /// Why a report is incomplete. Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Gap {
     /// Part of the range is no longer kept.
     Expired,
@@ -308,7 +300,6 @@ impl RecentDenials {
 
 /// The progress of the daily pass that merges old days into months.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Compaction {
     /// When the pass began, or when the next one does.
     pub(crate) at: Instant,
@@ -318,7 +309,6 @@ pub struct Compaction {
 
 /// The progress of moving the usage history of format 4 into the ledger (S155).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Migration {
     pub(crate) raised_at: Instant,
     /// The book in progress.

@@ -19,7 +19,6 @@ pub const DENIALS_PER_COMMAND_MAX: usize = 500;
 
 /// Adds to budgets of a quota or of one tenant for the current period, or withdraws such credits (S151).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QuotaCredit {
     /// The quota.
     pub quota: Box<str>,
@@ -56,7 +55,6 @@ impl QuotaCredit {
 
 /// Takes that the leader denied without an entry of their own (S154).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Denials {
     /// The quota.
     pub quota: Box<str>,

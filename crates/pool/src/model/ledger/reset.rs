@@ -17,7 +17,6 @@ const PERIODS: [Period; 3] = [Period::Day, Period::Week, Period::Month];
 
 /// Takes earlier spending out of budgets, but not out of reports (S150).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Reset {
     /// It covers the segments that count for this quota from `since` on, and there the cells before
     /// `sequence`.
@@ -33,7 +32,6 @@ pub struct Reset {
 /// When the current month began for a tenant without a billing day, and then for each of the 31 days. It
 /// replaces the `since` of a reset of all tenants, which is the earliest of them. Stored since format 7.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct MonthStarts(pub(crate) Vec<Instant>);
 
 impl MonthStarts {

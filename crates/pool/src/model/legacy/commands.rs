@@ -2,7 +2,7 @@
 
 use crate::model::attribute::{Attribute, check_attributes, find_attribute};
 use crate::model::command::Command;
-use crate::model::format::{Features, QUOTAS};
+use crate::model::format::Features;
 use crate::model::quota::{LaunchOptions, Report};
 use crate::model::submission::Submission;
 use crate::model::trace::TraceContext;
@@ -24,22 +24,8 @@ macro_rules! legacy_command {
 pub(crate) use legacy_command;
 
 impl Command {
-    /// The oldest format for which [`Command::for_format`] gives a command that it can apply.
-    #[must_use]
-    pub fn format_min(&self) -> u32 {
-        match self {
-            Command::By { command, .. } => command.format_min(),
-            command if command.has_named_quota_values() => command.format(),
-            Command::With {
-                command,
-                attributes,
-            } if fits_format_2(command, attributes) => QUOTAS,
-            command => command.format(),
-        }
-    }
-
     /// The equivalent command for a cluster on this format. A command that the format cannot
-    /// express is returned unchanged.
+    /// express is returned unchanged. The tests write old logs with it.
     #[must_use]
     pub fn for_format(self, format: u32) -> Command {
         match self {

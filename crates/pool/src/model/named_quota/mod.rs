@@ -45,7 +45,6 @@ pub(crate) const TENANT_GATE: u64 = 1 << 63;
 
 /// A set of limits that governs the pool `cap:NAME` (S78).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Quota {
     /// Its name, which is also its capacity key.
     pub name: Box<str>,
@@ -75,7 +74,6 @@ pub struct Quota {
 
 /// The limits of each tenant of a quota (S84).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TenantLimits {
     /// Maximum starting and active jobs.
     pub max: Option<u64>,
@@ -87,7 +85,6 @@ pub struct TenantLimits {
 
 /// One rate of a quota.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QuotaRate {
     /// What it counts.
     pub unit: Box<str>,
@@ -99,7 +96,6 @@ pub struct QuotaRate {
 
 /// The window of a [`QuotaRate`]. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Length {
     /// A duration. A fixed window is aligned to UTC.
     Seconds {
@@ -122,7 +118,6 @@ pub enum Length {
 
 /// A take from a quota, or a charge to it (S86).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QuotaUse {
     /// The quota.
     pub quota: Box<str>,

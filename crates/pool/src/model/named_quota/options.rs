@@ -22,7 +22,6 @@ const WEIGHT_MAX: u64 = 1_000;
 
 /// The parts of a quota's definition that came with format 4.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct QuotaOptions {
     /// The quotas that its jobs and takes must also pass.
     pub parents: Vec<Box<str>>,
@@ -34,7 +33,6 @@ pub struct QuotaOptions {
 
 /// The limits that apply to some tenants instead of the quota's per-tenant limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Plan {
     /// Its name.
     pub name: Box<str>,
@@ -60,7 +58,6 @@ pub struct PlanInheritance {
 
 /// The plan of one tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Assignment {
     /// The quota.
     pub quota: Box<str>,

@@ -23,7 +23,6 @@ pub(crate) use schedule::PriorityClass;
 
 /// What a quota has learned from its vendor's responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Slowdown {
     pub(crate) limits: Vec<ReportedLimit>,
     pub(crate) refusals: Refusals,

@@ -41,7 +41,6 @@ const LONG_PAUSE_S_MAX: u64 = 86_400;
 
 /// The vendor refused an attempt's call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct VendorRefusal {
     /// Whether it had refused the same call before.
     pub is_repeat: bool,

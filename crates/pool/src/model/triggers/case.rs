@@ -21,7 +21,6 @@ const OUTPUT_BYTES_MAX: usize = 1_024;
 
 /// One failure, or one due time whose job did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Case {
     /// The event.
     pub event: Arc<str>,
@@ -37,7 +36,6 @@ pub struct Case {
 
 /// What happened in a [`Case`]. Stored by position: only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Cause {
     /// A job failed with no retry left.
     Failed {

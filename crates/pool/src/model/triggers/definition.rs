@@ -19,7 +19,6 @@ pub const SCHEDULE_BYTES_MAX: usize = 512;
 
 /// An event's schedule and notification target, and whose jobs they produce.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EventTriggers<'a> {
     /// The cron expressions. Only the leader parses them.
     pub schedule: &'a [Box<str>],

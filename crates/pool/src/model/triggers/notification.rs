@@ -19,7 +19,6 @@ const EVENTS_MAX: usize = 100;
 
 /// The cases of all events that notify one target. They are numbered from 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NotificationState {
     /// How many events name the target.
     pub sources: u32,
@@ -70,7 +69,6 @@ impl NotificationState {
 
 /// A job that reports the unreported cases of its event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Notification {
     /// The event that other events notify.
     pub event: Box<str>,

@@ -19,7 +19,6 @@ const STEP_BACK_US_MAX: i64 = 3 * 3_600 * 1_000_000;
 
 /// What became of due times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RunCounts {
     /// Their jobs were admitted.
     pub submitted: u64,
@@ -46,7 +45,6 @@ impl RunCounts {
 
 /// What became of the due times of all schedules since the counters were reset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RunTotals {
     /// The counts.
     pub counts: RunCounts,
@@ -56,7 +54,6 @@ pub struct RunTotals {
 
 /// The progress of one event's schedule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ScheduleState {
     /// Due times up to this instant have been dealt with, or precede the schedule.
     pub watermark: Instant,
@@ -98,7 +95,6 @@ impl ScheduleState {
 
 /// The due times that the leader found after a schedule's watermark.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Firing {
     /// The event.
     pub event: Box<str>,

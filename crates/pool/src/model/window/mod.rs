@@ -60,7 +60,6 @@ pub enum Shape {
 
 /// The longer length that a sliding window had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Retention {
     length_us: i64,
     /// The first charge from this time on ends the retention.

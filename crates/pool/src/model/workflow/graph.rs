@@ -15,13 +15,13 @@ pub const NODE_PARAMS_BYTES_MAX: usize = 256 << 10;
 
 /// What `run: cluster` adds to a workflow's nodes, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Graph {
+    /// One for each node of the workflow.
     pub nodes: Vec<GraphNode>,
 }
 
+/// A node's place in the graph, and its parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GraphNode {
     /// The positions of the nodes whose steps must succeed first.
     pub after: Vec<u16>,
@@ -109,6 +109,7 @@ impl Graph {
 }
 
 impl GraphNode {
+    /// The positions in `after`.
     pub fn predecessors(&self) -> impl Iterator<Item = usize> {
         self.after.iter().copied().map(usize::from)
     }

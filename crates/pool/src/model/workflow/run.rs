@@ -18,14 +18,15 @@ use crate::model::time_change::Rewind;
 
 /// The steps of a run, in the order of its nodes. It outlives their jobs, which may be evicted first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Run {
+    /// One for each node.
     pub steps: Vec<Step>,
 }
 
+/// What a run knows of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Step {
+    /// How far it has come.
     pub state: StepState,
     /// `None` while it is pending, and if its launch was rejected.
     pub job: Option<JobLink>,
@@ -35,32 +36,35 @@ pub struct Step {
 
 /// Stored by position: only append variants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum StepState {
+    /// It has not been submitted.
     #[default]
     Pending,
     /// Its job is unfinished.
     Submitted,
     /// Its job is delayed until the workflow is resumed.
     Paused,
+    /// Its job has finished, or was rejected.
     Ended(StepEnd),
 }
 
+/// The result of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StepEnd {
     /// `None` if it succeeded.
     pub error: Option<Box<str>>,
+    /// Whether its job was cancelled.
     pub is_cancelled: bool,
     /// When its last attempt was confirmed.
     pub started_at: Option<Instant>,
+    /// When it ended.
     pub ended_at: Instant,
 }
 
 /// One step of one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StepId {
+    /// The workflow's job.
     pub run: JobNumber,
     /// The position of its node.
     pub node: u16,
@@ -68,8 +72,8 @@ pub struct StepId {
 
 /// Launches the job of a step that is due, or admits again one that a pause has delayed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StepLaunch {
+    /// The step that is due.
     pub step: StepId,
     /// The ID for the job.
     pub job: Box<str>,
@@ -85,6 +89,7 @@ impl StepId {
         StepId { run, node }
     }
 
+    /// The position of its node, as an index.
     #[must_use]
     pub fn position(self) -> usize {
         self.node.into()
@@ -117,6 +122,7 @@ impl StepEnd {
 }
 
 impl Step {
+    /// Its result, once it has ended.
     #[must_use]
     pub fn end(&self) -> Option<&StepEnd> {
         match &self.state {
@@ -125,6 +131,7 @@ impl Step {
         }
     }
 
+    /// Whether it has ended without an error.
     #[must_use]
     pub fn has_succeeded(&self) -> bool {
         self.end().is_some_and(|end| end.error.is_none())

@@ -166,7 +166,7 @@ impl Access {
         now: Instant,
     ) -> Result<bool, Refusal> {
         let restrictions = find_attribute!(attributes, Restrictions);
-        key.check_with(restrictions.map_or(&Restrictions::NONE, |it| it))
+        key.check(restrictions.map_or(&Restrictions::NONE, |it| it))
             .map_err(Refusal::Invalid)?;
         let reads_bound = attributes.contains(&Attribute::ReadsBound);
         let has_same_rights =

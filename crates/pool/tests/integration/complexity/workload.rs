@@ -5,12 +5,13 @@
 //! job, window or server and leaves the size unchanged.
 
 use fermata_pool::Pool;
+use fermata_pool::command::Submission;
 use fermata_pool::command::{
     Algo, Claim, Command, Entry, Event, Executor, Holder, Launch, ServerDefinition, Settings,
 };
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit};
 use fermata_pool::outcome::{Applied, JobStatus, Outcome};
-use fermata_pool::query::JobFilter;
+use fermata_pool::query::JobSelector;
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use fermata_pool::why::{GateView, SHOWN_MAX, What, Why};
 
@@ -468,7 +469,11 @@ pub(crate) const OPERATIONS: [Operation; 15] = [
                 assert!(
                     cluster
                         .pool
-                        .would(&launch, cluster.now, &Boundaries::utc)
+                        .dry_run(
+                            &Submission::new(&launch, &[]),
+                            cluster.now,
+                            &Boundaries::utc
+                        )
                         .is_ok()
                 );
             }
@@ -495,7 +500,7 @@ pub(crate) const OPERATIONS: [Operation; 15] = [
             let after = cluster.pool.job(&middle).map(|job| job.number);
             let page = cluster
                 .pool
-                .jobs(&JobFilter::default(), after, PAGE, 10 * PAGE);
+                .select_jobs(&JobSelector::default(), after, PAGE, 10 * PAGE);
             assert_eq!(page.jobs.len(), PAGE);
             let middle = format!("server-{:06}", cluster.size.servers / 2);
             assert_eq!(cluster.pool.servers(&middle).take(PAGE).count(), PAGE);

@@ -2,6 +2,7 @@
 
 use fermata_pool::ledger::TENANTS_PER_MONTH_MAX;
 use fermata_pool::memory::BUDGET_BYTES_MIN;
+use fermata_pool::query::HistoryOptions;
 
 use super::*;
 

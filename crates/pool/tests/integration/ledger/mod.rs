@@ -216,9 +216,9 @@ impl Cluster {
         options: &HistoryOptions,
     ) -> UsageHistory {
         let (scope, range) = (format!("cap:{quota}"), (range, Resolution::Day));
-        let history =
-            self.pool
-                .usage_history_with(&scope, range, Some(&|_| true), options, self.now);
+        let history = self
+            .pool
+            .usage_history(&scope, range, Some(&|_| true), options, self.now);
         history.expect("a history")
     }
 }

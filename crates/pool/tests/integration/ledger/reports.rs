@@ -1,6 +1,7 @@
 //! Reports by month and day, and when they say that they are incomplete (S153, S154).
 
 use fermata_pool::ledger::Denials;
+use fermata_pool::query::HistoryOptions;
 
 use super::*;
 
@@ -91,9 +92,13 @@ fn range_that_cuts_a_day_says_when_it_lacks_tenants() {
     }
     let read = |since| {
         let range = (since..cluster.now.plus_us(1), Resolution::Hour);
-        let history = cluster
-            .pool
-            .usage_history("cap:llm", range, Some(&|_| true), cluster.now);
+        let history = cluster.pool.usage_history(
+            "cap:llm",
+            range,
+            Some(&|_| true),
+            &HistoryOptions::default(),
+            cluster.now,
+        );
         history.map(|it| (tokens(&it), gaps(&it)))
     };
     assert_eq!(read(noon(10)), Some((90, vec![])));

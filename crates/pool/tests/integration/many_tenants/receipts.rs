@@ -82,7 +82,7 @@ fn floods_evict_only_their_own_records() {
     cluster.now = cluster.now.plus_s(60);
     assert!(cluster.apply_all(kept).iter().all(is_repeat));
     assert_eq!(
-        ["k10", "k11"].map(|id| cluster.pool.takes_granted(id)),
+        ["k10", "k11"].map(|id| cluster.pool.takes_granted(id, &[])),
         [None, Some(1)]
     );
     assert_eq!(

@@ -70,7 +70,11 @@ pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
         .iter()
         .filter_map(|receipt| receipt.request.id.as_deref())
     {
-        same(format!("receipt of {id}"), Some(1), pool.takes_granted(id))?;
+        same(
+            format!("receipt of {id}"),
+            Some(1),
+            pool.takes_granted(id, &[]),
+        )?;
     }
     same(
         "size of receipts",

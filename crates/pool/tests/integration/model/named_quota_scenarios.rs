@@ -99,7 +99,6 @@ fn edited(stored: &Quota, new: &Quota, part: u8) -> Quota {
                 (*style, *burst) = (styles[usize::from(part) % 3], None);
             }
             Length::Period { time_zone, .. } => *time_zone = "Other".into(),
-            _ => {}
         }),
     }
     quota

@@ -25,7 +25,6 @@ pub(crate) fn settings_of(rate: &QuotaRate) -> Rate {
             burst,
         } => (per_seconds as u32, style, Align::Utc, burst),
         Length::Period { period, .. } => (longest_s(period), Style::Fixed, Align::Local, None),
-        ref other => panic!("the model does not know {other:?}"),
     };
     Rate {
         count: rate.count,

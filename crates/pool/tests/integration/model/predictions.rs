@@ -15,10 +15,10 @@ use fermata_pool::attribute::find_attribute;
 use fermata_pool::command::{Command, Entry, Launch, Submission};
 use fermata_pool::format::ATTRIBUTES;
 use fermata_pool::job::Note;
+use fermata_pool::job_spec::RateSettings;
 use fermata_pool::outcome::{Applied, JobOutcome, JobStatus, Move, Outcome, Reason, Refusal};
-use fermata_pool::query::{JobFilter, StateKind};
+use fermata_pool::query::{JobSelector, StateKind};
 use fermata_pool::scope::Gate;
-use fermata_pool::terms::RateSettings;
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use fermata_pool::why::{What, Why};
 use std::collections::BTreeMap;
@@ -82,7 +82,7 @@ pub(crate) fn denial(pool: &Pool, entry: &Entry) -> Option<bool> {
     let is_repeat = take
         .id
         .iter()
-        .any(|id| pool.holder_of_id(id).is_some() || pool.takes_granted(id).is_some());
+        .any(|id| pool.holder_of_id(id).is_some() || pool.takes_granted(id, &[]).is_some());
     if take.is_charge || take.timeout_s > 0 || is_repeat {
         return None;
     }
@@ -143,11 +143,11 @@ impl<'a> Simulation<'a> {
     }
 
     fn in_state(&self, state: StateKind) -> Vec<Box<str>> {
-        let filter = JobFilter {
+        let filter = JobSelector {
             state: Some(state),
-            ..JobFilter::default()
+            ..JobSelector::default()
         };
-        let page = self.pool.jobs(&filter, None, JOBS_MAX, JOBS_MAX);
+        let page = self.pool.select_jobs(&filter, None, JOBS_MAX, JOBS_MAX);
         page.jobs.iter().map(|it| Box::from(&*it.job.id)).collect()
     }
 
@@ -398,7 +398,10 @@ fn admitted(mut simulation: Simulation<'_>, launch: &Launch, calendar: Calendar<
     let reason = |simulation: &Simulation<'_>, at| {
         let mut again = launch.clone();
         again.id = "again".into();
-        let would = simulation.pool.would(&again, at, calendar).ok()?;
+        let would = simulation
+            .pool
+            .dry_run(&Submission::new(&again, &[]), at, calendar)
+            .ok()?;
         Some(match would.standing {
             JobStatus::Aborted { reason } => Some(reason),
             _ => None,

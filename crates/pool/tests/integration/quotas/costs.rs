@@ -3,6 +3,8 @@
 use super::harness::{
     BEGIN, Cluster, Formats, LATEST, bucket, costs, event, job, on_each_format, rate, slots,
 };
+use fermata_pool::attribute::Attribute;
+use fermata_pool::command::Submission;
 use fermata_pool::command::{Category, Command, Override};
 use fermata_pool::limits::{COUNT_MAX, JobLimit, Style};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
@@ -316,11 +318,14 @@ fn dry_run_with_options_counts_earlier_costs() {
     let cluster = Cluster::new(LATEST);
     let limit = || [bucket("t", 10, 60, Style::Sliding)];
     let jobs = ["a", "b"].map(|id| job(id).with(limit()).cost("rate:t", 6));
-    let batch = jobs.each_ref().map(|job| (&job.0, &job.1));
+    let costs = jobs
+        .each_ref()
+        .map(|job| [Attribute::Costs(job.1.costs.clone())]);
+    let batch = [0, 1].map(|at| Submission::new(&jobs[at].0, &costs[at]));
     let calendar = fermata_pool::time::Boundaries::utc;
-    let rehearsal = cluster.pool.rehearse_with(&batch, cluster.now, &calendar);
+    let rehearsal = cluster.pool.dry_run_batch(&batch, cluster.now, &calendar);
     let mut rehearsal = rehearsal.expect("a small batch");
-    rehearsal.launch_with(batch[0].0, batch[0].1);
-    let second = rehearsal.would_with(batch[1].0, batch[1].1);
+    rehearsal.submit(&batch[0]);
+    let second = rehearsal.predict(&batch[1]);
     assert_eq!(second.map(|why| why.standing), Ok(JobStatus::Queued));
 }

@@ -52,7 +52,7 @@ fn counted_takes_equal_single_ones() {
             request.id = Some(id.as_str().into());
             let command = Command::UseQuota(request).with(vec![Attribute::Takes(count)]);
             let outcome = counted.apply(command);
-            let granted = counted.pool.takes_granted(&id).unwrap_or(0);
+            let granted = counted.pool.takes_granted(&id, &[]).unwrap_or(0);
             let outcomes = single.apply_all(vec![Command::UseQuota(take(step)); count as usize]);
             let passed = outcomes.iter().filter(|it| **it == Outcome::Done).count();
             assert_eq!(granted as usize, passed, "{style:?}, step {step}");

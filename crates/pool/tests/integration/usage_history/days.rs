@@ -49,7 +49,7 @@ fn read(cluster: &Cluster, days: std::ops::Range<u64>, resolution: Resolution) -
     let range = (midnight(days.start)..midnight(days.end), resolution);
     cluster
         .pool
-        .usage_history_with("cap:q", range, Some(&|_| true), &options, cluster.now)
+        .usage_history("cap:q", range, Some(&|_| true), &options, cluster.now)
         .expect("a history")
 }
 

@@ -6,6 +6,7 @@ use crate::quotas::harness::{FORMATS, bucket, slots};
 use fermata_pool::command::Override;
 use fermata_pool::limits::JobLimit;
 use fermata_pool::named_quota::{Period, ZoneCalendar};
+use fermata_pool::query::HistoryOptions;
 use fermata_pool::quota::Throttle;
 
 /// The peak of the first rate, and its limit.
@@ -92,9 +93,13 @@ fn quiet_minutes_keep_their_backlog_and_usage() {
 
     // A range that ends in a quiet stretch reads the same.
     let range = (minute(5)..minute(6), Resolution::Minute);
-    let part = cluster
-        .pool
-        .usage_history("cap:q", range, None, cluster.now);
+    let part = cluster.pool.usage_history(
+        "cap:q",
+        range,
+        None,
+        &HistoryOptions::default(),
+        cluster.now,
+    );
     assert_eq!(levels(&part.expect("a history").total), (1, 2, 400));
 }
 

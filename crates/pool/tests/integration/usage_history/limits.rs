@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::quotas::harness;
+use fermata_pool::query::HistoryOptions;
 use fermata_pool::quota::Take;
 use fermata_pool::series::{OTHER_SERIES_MAX, TENANTS_KEPT_MAX, TENANTS_TRACKED_MAX};
 use fermata_pool::snapshot::Row;
@@ -52,7 +53,13 @@ fn large_tenant_is_found_after_thousands_of_small_ones() {
         let range = (minute(0)..minute(60), resolution);
         let history = cluster
             .pool
-            .usage_history("cap:q", range, Some(&|_| true), cluster.now)
+            .usage_history(
+                "cap:q",
+                range,
+                Some(&|_| true),
+                &HistoryOptions::default(),
+                cluster.now,
+            )
             .unwrap();
         assert_eq!(history.tenants.len(), TENANTS_KEPT_MAX);
         let (name, counts) = &history.tenants[0];

@@ -12,6 +12,7 @@ use fermata_pool::command::Command;
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Length, Quota, QuotaRate, QuotaUse};
 use fermata_pool::outcome::Outcome;
+use fermata_pool::query::HistoryOptions;
 use fermata_pool::query::{Figures, Resolution, UsageHistory};
 use fermata_pool::snapshot::Restore;
 use fermata_pool::time::Instant;
@@ -93,7 +94,13 @@ fn minute(number: u64) -> Instant {
 fn history(cluster: &Cluster, scope: &str, resolution: Resolution) -> Option<UsageHistory> {
     let range = (BEGIN..cluster.now.plus_s(1), resolution);
     let pool = &cluster.pool;
-    pool.usage_history(scope, range, Some(&|_| true), cluster.now)
+    pool.usage_history(
+        scope,
+        range,
+        Some(&|_| true),
+        &HistoryOptions::default(),
+        cluster.now,
+    )
 }
 
 fn of_quota(cluster: &Cluster, resolution: Resolution) -> UsageHistory {

@@ -82,7 +82,7 @@ impl Run {
             *peak = level.max(*peak);
         }
         for take in std::mem::take(&mut self.waiting_takes) {
-            if self.cluster.pool.takes_granted(&take.id).is_some() {
+            if self.cluster.pool.takes_granted(&take.id, &[]).is_some() {
                 self.count_start(Some(take.tenant), take.tokens);
                 continue;
             }

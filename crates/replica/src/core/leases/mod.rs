@@ -405,7 +405,7 @@ pub struct ServerLease {
 }
 
 impl ServerLease {
-    #[doc(hidden)]
+    /// The timeouts of the cluster's settings.
     #[must_use]
     pub fn of(pool: &Pool) -> ServerLease {
         let settings = pool.settings();

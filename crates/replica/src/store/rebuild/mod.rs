@@ -33,7 +33,6 @@ const CLOCK_BEHIND_US_MAX: i64 = 60_000_000;
 
 /// The result of [`restore`] or [`recover`].
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Rebuilt {
     /// The new cluster and its only node.
     pub owner: Owner,

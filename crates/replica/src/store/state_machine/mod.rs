@@ -38,7 +38,7 @@ use crate::model::error::ReplicaError;
 use crate::platform::blocking::{self, long_work};
 use fermata_pool::Pool;
 use fermata_pool::outcome::Applied;
-use fermata_pool::state::FORMAT_LATEST;
+use fermata_pool::state::{FORMAT_LATEST, FORMAT_SERVED_MIN};
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -100,6 +100,8 @@ struct Machine {
     history: DigestHistory,
     /// The newest state format that this node supports.
     format_max: u32,
+    /// The last entry that was applied under the rules of a format that is no longer served.
+    last_unserved: Option<LogId>,
 }
 
 impl Shared {
@@ -112,6 +114,13 @@ impl Shared {
     pub fn read_applied<R>(&self, read: impl FnOnce(&Pool) -> R) -> (Option<u64>, R) {
         let machine = self.lock();
         (machine.applied.map(|id| id.index), read(&machine.pool))
+    }
+
+    /// Whether the format has risen, and a restart from `snapshot` would still replay entries of one that is
+    /// no longer served.
+    pub(crate) fn has_unserved_entries_after(&self, snapshot: Option<LogId>) -> bool {
+        let machine = self.lock();
+        machine.pool.format() >= FORMAT_SERVED_MIN && machine.last_unserved > snapshot
     }
 
     pub(crate) fn summary(&self) -> Summary {
@@ -221,6 +230,7 @@ impl StateMachine {
             applied_bytes: 0,
             history: DigestHistory::default(),
             format_max: FORMAT_LATEST,
+            last_unserved: None,
         };
         let covered = recovered.as_ref().and_then(|found| found.manifest.last);
         recovery.discard_partial_at_startup(covered);
@@ -310,17 +320,21 @@ impl StateMachine {
             EntryPayload::Blank => None,
             EntryPayload::Normal(proposal) => {
                 decoded = proposal.take_entry()?;
+                // A new cluster begins on the first format too, but has nothing to replay.
+                if machine.pool.format() < FORMAT_SERVED_MIN && machine.pool.takeovers() > 0 {
+                    machine.last_unserved = Some(entry.log_id);
+                }
                 let items = routine_items(&machine.pool, &decoded);
                 let is_quick = items.is_some_and(|items| machine.apply_times.is_quick(items));
                 let mut apply = || {
                     let began = Instant::now();
-                    let applied = machine.pool.apply_traced(entry.log_id.index, &decoded);
+                    let applied = machine.pool.apply(entry.log_id.index, &decoded);
                     if let Some(items) = items {
                         machine.apply_times.record(items, began.elapsed());
                     }
                     applied
                 };
-                let (applied, traces) = if is_quick { apply() } else { long_work(apply) };
+                let applied = if is_quick { apply() } else { long_work(apply) };
                 self.shared.summarize(&machine.pool);
                 if machine.pool.has_due_steps() {
                     self.shared.steps_due.notify_one();
@@ -328,7 +342,7 @@ impl StateMachine {
                 machine.record_growth(proposal.bytes().len() as u64, &decoded);
                 let demand = machine.disk_demand();
                 self.shared.disk_demand.store(demand, Ordering::Relaxed);
-                Some((Arc::new(applied), traces))
+                Some(Arc::new(applied))
             }
             EntryPayload::Membership(membership) => {
                 machine.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
@@ -343,13 +357,13 @@ impl StateMachine {
         drop(machine);
         known.inspect_err(|error| self.shared.halt(error.clone()))?;
         self.shared.applied.send_replace(entry.log_id.index);
-        if let Some((applied, traces)) = &applied {
-            spans::emit(&applied.checks, traces);
+        if let Some(applied) = &applied {
+            spans::emit(&applied.checks, &applied.traces);
             // Sending fails only if there are no subscribers.
             let event = CopyEvent::Applied(Arc::clone(applied));
             let _ = self.shared.events.send(event);
         }
-        Ok(Response(applied.map(|(applied, _)| applied)))
+        Ok(Response(applied))
     }
 }
 

@@ -20,7 +20,6 @@ pub(crate) fn enabled() -> bool {
 }
 
 /// Makes a span that was not yet entered a child of `parent`. Returns false if spans are not exported.
-#[doc(hidden)]
 #[must_use]
 pub fn set_remote_parent(span: &Span, parent: TraceContext) -> bool {
     let remote = SpanContext::new(

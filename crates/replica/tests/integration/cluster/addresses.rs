@@ -41,13 +41,7 @@ async fn restart_at(mut cluster: Cluster, addresses: &[String], join: &[String])
         config.peer_listen.set_port(0);
         config.peer_advertise.clone_from(address);
         let directory = Folder(config.data.clone());
-        let opened = Replica::open_in_with(
-            config,
-            cluster.options(node),
-            environment.clone(),
-            directory,
-        )
-        .await;
+        let opened = Replica::open_in(config, environment.clone(), directory).await;
         let replica = opened.expect("the node restarts");
         let bound = replica.peer_address().to_string();
         names

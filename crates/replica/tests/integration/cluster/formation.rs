@@ -3,7 +3,7 @@
 use crate::cluster::harness::{Cluster, DEADLINE, eventually};
 use fermata_replica::environment::{Accept, Environment, Later, Stream, Transport};
 use fermata_replica::store::{Owner, Store};
-use fermata_replica::{Config, Options, Replica, ReplicaError, Start};
+use fermata_replica::{Config, Replica, ReplicaError, Start};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -58,14 +58,21 @@ fn configs(cluster: &mut Cluster) -> [Config; 3] {
     })
 }
 
+fn on(host: Arc<Host>) -> Environment {
+    Environment {
+        transport: host,
+        ..Environment::machine()
+    }
+}
+
 fn start(dns: &Arc<Dns>, configs: &[Config], at: usize) -> JoinHandle<Replica> {
     let config = Config {
         peer_advertise: NAMES[at].to_owned(),
+        bootstrap_expect: Some(3),
         ..configs[at].clone()
     };
     let host = Arc::new(Host(NAMES[at], Arc::clone(dns)));
-    let options = Options::default().with_bootstrap_expect(3);
-    let opening = Box::pin(Replica::open_with_transport(config, options, host));
+    let opening = Box::pin(Replica::open(config, on(host)));
     tokio::spawn(async { opening.await.expect("the directory opens") })
 }
 
@@ -146,7 +153,7 @@ async fn only_voter_stops_when_another_cluster_appears_in_its_list() {
     let mut config = cluster.config(1, Start::Join { peers });
     config.peer_listen.set_port(0);
     let host = Arc::new(Host(NAMES[0], Arc::clone(&dns)));
-    let opening = Replica::open_with_transport(config, Options::default(), host);
+    let opening = Replica::open(config, on(host));
     let alone = Box::pin(opening).await.expect("the node restarts");
 
     let other = Cluster::with_nodes(1).await;

@@ -7,8 +7,8 @@ use fermata_pool::outcome::Outcome;
 use fermata_replica::environment::{Environment, Transport};
 use fermata_replica::store::{Disk, Folder};
 use fermata_replica::{
-    Config, FORMAT_LATEST, Leadership, NodeId, Options, ProposeError, Replica, ReplicaError, Start,
-    Timers, Timing, UpgradePolicy,
+    Config, FORMAT_LATEST, Leadership, NodeId, ProposeError, Replica, ReplicaError, Start, Timers,
+    UpgradePolicy,
 };
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -116,17 +116,12 @@ impl Cluster {
             peer_advertise: peer_listen.to_owned(),
             client_url: format!("http://node-{node}.test"),
             time_zone: Zone::built_in("UTC").expect("a zone"),
-            timing: Timing::Normal,
+            timers: self.timers,
             start,
+            bootstrap_expect: None,
+            upgrade: self.policies.get(&node).copied().unwrap_or_default(),
             format_max: self.formats.get(&node).copied().unwrap_or(FORMAT_LATEST),
         }
-    }
-
-    pub(crate) fn options(&self, node: NodeId) -> Options {
-        let policy = self.policies.get(&node).copied().unwrap_or_default();
-        Options::default()
-            .with_upgrade_policy(policy)
-            .with_timers(self.timers)
     }
 
     pub(crate) async fn start(
@@ -135,18 +130,18 @@ impl Cluster {
         start: Start,
     ) -> Result<Replica, ReplicaError> {
         let config = self.config(node, start);
-        let options = self.options(node);
         let replica = match self.environments.get(&node) {
             Some(environment) => {
                 let directory = Folder(config.data.clone());
-                Replica::open_in_with(config, options, environment.clone(), directory).await?
+                Replica::open_in(config, environment.clone(), directory).await?
             }
-            None => match self.transports.get(&node) {
-                Some(transport) => {
-                    Replica::open_with_transport(config, options, Arc::clone(transport)).await?
+            None => {
+                let mut environment = Environment::machine();
+                if let Some(transport) = self.transports.get(&node) {
+                    environment.transport = Arc::clone(transport);
                 }
-                None => Replica::open_with(config, options).await?,
-            },
+                Replica::open(config, environment).await?
+            }
         };
         Ok(self.started(node, replica))
     }
@@ -155,8 +150,7 @@ impl Cluster {
     pub(crate) async fn join_with(&mut self, node: NodeId, disk: impl Disk) -> Replica {
         let peers = self.peers();
         let config = self.config(node, Start::Join { peers });
-        let opening =
-            Replica::open_in_with(config, self.options(node), Environment::machine(), disk).await;
+        let opening = Replica::open_in(config, Environment::machine(), disk).await;
         self.started(node, opening.expect("the node joins"))
     }
 

@@ -105,7 +105,7 @@ async fn replacement_is_not_ready_until_its_predecessor_is_removed() {
 async fn open_when_free(config: Config) -> Replica {
     let opening = async {
         loop {
-            match Replica::open(config.clone()).await {
+            match Replica::open(config.clone(), Environment::machine()).await {
                 Err(ReplicaError::Listen { .. }) => tokio::task::yield_now().await,
                 opened => return opened.expect("the node joins"),
             }

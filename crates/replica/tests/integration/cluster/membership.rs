@@ -3,6 +3,7 @@
 use crate::cluster::harness::{
     self, Cluster, DEADLINE, applied, eventually, launch, node_id, propose,
 };
+use fermata_replica::environment::Environment;
 use fermata_replica::format::wire::{Greeting, Hello, Purpose, frame};
 use fermata_replica::{Member, MembershipError, Replica, ReplicaError, Role, Start};
 use std::io;
@@ -153,7 +154,7 @@ async fn empty_directory_cannot_rejoin_with_known_id() {
     let empty = tempfile::TempDir::new().expect("a directory");
     config.data = empty.path().to_path_buf();
     config.peer_listen.set_port(0);
-    let error = Replica::open(config)
+    let error = Replica::open(config, Environment::machine())
         .await
         .err()
         .expect("a node that lost its vote is rejected");
@@ -175,7 +176,7 @@ async fn node_announces_new_address() {
     config.peer_advertise = "127.0.0.1:0".to_owned();
     let until = tokio::time::Instant::now() + DEADLINE;
     let replica = loop {
-        match Replica::open(config.clone()).await {
+        match Replica::open(config.clone(), Environment::machine()).await {
             Ok(replica) => break replica,
             Err(ReplicaError::InUse { .. }) if tokio::time::Instant::now() < until => {}
             Err(error) => panic!("{error}"),

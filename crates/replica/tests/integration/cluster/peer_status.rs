@@ -2,6 +2,7 @@
 
 use crate::cluster::harness::{self, Cluster, DEADLINE, launch, propose};
 use fermata_pool::time::Instant;
+use fermata_replica::environment::Environment;
 use fermata_replica::{CLOCK_SKEW_MS_MAX, NodeId, Replica, Start, Status, WarningKind, Zone};
 
 const ZONES: [&str; 3] = ["Europe/Berlin", "Asia/Kolkata", "Europe/Berlin"];
@@ -18,7 +19,9 @@ async fn start_in_zones() -> Cluster {
         };
         let mut config = cluster.config(node, start);
         config.time_zone = Zone::built_in(zone).expect("a zone");
-        let replica = Replica::open(config).await.expect("the node starts");
+        let replica = Replica::open(config, Environment::machine())
+            .await
+            .expect("the node starts");
         cluster.running.insert(node, replica);
     }
     cluster.wait_for_voters().await;

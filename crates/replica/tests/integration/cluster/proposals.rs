@@ -5,6 +5,7 @@ use crate::cluster::harness::{
 };
 use fermata_pool::command::{Command, Launch};
 use fermata_pool::outcome::{JobStatus, Outcome};
+use fermata_replica::environment::Environment;
 use fermata_replica::{Leadership, ProposeError, Replica, Start, Timers};
 use futures_util::FutureExt;
 use std::collections::BTreeSet;
@@ -20,7 +21,7 @@ fn leader_term(replica: &Replica) -> u64 {
 
 fn jobs(replica: &Replica) -> BTreeSet<String> {
     replica.read(|pool| {
-        let page = pool.jobs(&Default::default(), None, 10_000, 10_000);
+        let page = pool.select_jobs(&Default::default(), None, 10_000, 10_000);
         page.jobs
             .iter()
             .map(|view| view.job.id.to_string())
@@ -409,7 +410,7 @@ async fn failed_startup_changes_nothing() {
     let mut cluster = Cluster::with_nodes(1).await;
     let fresh = cluster.config(7, Start::Restart);
     let data = fresh.data.clone();
-    let error = Replica::open(fresh)
+    let error = Replica::open(fresh, Environment::machine())
         .await
         .err()
         .expect("the directory is empty");
@@ -420,7 +421,10 @@ async fn failed_startup_changes_nothing() {
 
     let mut taken = cluster.config(7, Start::Bootstrap);
     taken.peer_listen = cluster.running[&1].peer_address();
-    let error = Replica::open(taken).await.err().expect("the port is taken");
+    let error = Replica::open(taken, Environment::machine())
+        .await
+        .err()
+        .expect("the port is taken");
     assert!(
         error
             .to_string()
@@ -432,7 +436,7 @@ async fn failed_startup_changes_nothing() {
 
     let mut in_use = cluster.config(1, Start::Restart);
     in_use.peer_listen.set_port(0);
-    let error = Replica::open(in_use)
+    let error = Replica::open(in_use, Environment::machine())
         .await
         .err()
         .expect("the directory is in use");
@@ -448,7 +452,7 @@ async fn failed_startup_changes_nothing() {
     renamed.node = 2;
     let until = tokio::time::Instant::now() + DEADLINE;
     let error = loop {
-        match Replica::open(renamed.clone())
+        match Replica::open(renamed.clone(), Environment::machine())
             .await
             .err()
             .expect("the directory belongs to node 1")

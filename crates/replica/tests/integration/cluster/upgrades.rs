@@ -5,8 +5,13 @@
 
 use crate::cluster::harness::{Cluster, DEADLINE, eventually, launch, propose};
 use fermata_pool::Pool;
-use fermata_replica::{FORMAT_LATEST, FormatBlocker, ReplicaError, UpgradePolicy, WarningKind};
+use fermata_pool::format::FORMAT_SERVED_MIN;
+use fermata_replica::{
+    FORMAT_LATEST, FormatBlocker, Leadership, Replica, ReplicaError, UpgradePolicy, WarningKind,
+};
 
+const OLD: u32 = 3;
+const PREVIOUS: u32 = FORMAT_SERVED_MIN;
 const NEWER: u32 = FORMAT_LATEST + 1;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,39 +120,15 @@ async fn node_cannot_join_on_unsupported_format() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mixed_cluster_rises_to_the_newest_common_format() {
-    // From format 1, either through format 2 or directly.
-    for intermediate in [1, 2] {
-        let mut cluster = Cluster::empty();
-        cluster.set_format_max(1, 1);
-        cluster.set_format_max(2, intermediate);
-        cluster.grow(3).await;
-        assert_eq!(cluster.leader().await.read(Pool::format), 1);
-        for (node, expected) in [(1, intermediate), (2, FORMAT_LATEST)] {
-            cluster.kill(node).await;
-            cluster.set_format_max(node, FORMAT_LATEST);
-            cluster.restart(node).await;
-            propose(&cluster, &launch(&format!("j{node}"))).await;
-            eventually("all nodes have the common format", || {
-                let mut formats = cluster.running.values().map(|it| it.read(Pool::format));
-                formats.all(|format| format == expected)
-            })
-            .await;
-        }
-        cluster.wait_for_same_state().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn one_hold_keeps_the_rollback_window_open() {
     let mut cluster = Cluster::empty();
-    cluster.set_format_max(1, 1);
+    cluster.set_format_max(1, PREVIOUS);
     cluster.policies.insert(3, UpgradePolicy::Hold);
     cluster.grow(3).await;
     let blocked_by = async |cluster: &Cluster, expected: &[(u64, FormatBlocker)]| {
         let replica = &cluster.running[&2];
         let matches = async {
-            while replica.format_blockers(2).await.as_deref() != Ok(expected) {
+            while replica.format_blockers(FORMAT_LATEST).await.as_deref() != Ok(expected) {
                 tokio::task::yield_now().await;
             }
         };
@@ -155,10 +136,19 @@ async fn one_hold_keeps_the_rollback_window_open() {
             .await
             .unwrap_or_else(|_| panic!("expected {expected:?}"));
     };
-    let old = (1, FormatBlocker::Unsupported { format_max: 1 });
+    let old = (
+        1,
+        FormatBlocker::Unsupported {
+            format_max: PREVIOUS,
+        },
+    );
     let held = (3, FormatBlocker::Held);
     // Node 1 is upgraded, rolled back and upgraded again.
-    for (format_max, expected) in [(2, &[held][..]), (1, &[old, held]), (2, &[held])] {
+    for (format_max, expected) in [
+        (FORMAT_LATEST, &[held][..]),
+        (PREVIOUS, &[old, held]),
+        (FORMAT_LATEST, &[held]),
+    ] {
         cluster.kill(1).await;
         cluster.set_format_max(1, format_max);
         cluster.restart(1).await;
@@ -174,6 +164,117 @@ async fn one_hold_keeps_the_rollback_window_open() {
     blocked_by(&cluster, &[(3, FormatBlocker::Unreachable)]).await;
     cluster.policies.clear();
     let replica = cluster.restart(3).await;
-    eventually("the format rises", || replica.read(Pool::format) == 2).await;
+    eventually("the format rises", || {
+        replica.read(Pool::format) == FORMAT_LATEST
+    })
+    .await;
     cluster.wait_for_same_state().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_cluster_starts_on_the_newest_format_despite_a_hold() {
+    let mut cluster = Cluster::empty();
+    cluster.policies.insert(1, UpgradePolicy::Hold);
+    cluster.grow(1).await;
+    assert_eq!(cluster.leader().await.read(Pool::format), FORMAT_LATEST);
+}
+
+/// Three nodes of an old release, which all have a job.
+async fn old_cluster() -> Cluster {
+    let mut cluster = Cluster::empty();
+    for node in 1..=3 {
+        cluster.set_format_max(node, OLD);
+    }
+    cluster.grow(3).await;
+    propose(&cluster, &launch("old")).await;
+    cluster.wait_for_same_state().await;
+    cluster
+}
+
+async fn stop_and_install(cluster: &mut Cluster) {
+    for node in 1..=3 {
+        cluster.kill(node).await;
+        cluster.set_format_max(node, FORMAT_LATEST);
+    }
+}
+
+async fn wait_for_advice(replica: &Replica, cause: &str) {
+    eventually("the node says what to do", || {
+        let mut warnings = replica.status().warnings().into_iter();
+        warnings.any(|it| it.detail.contains(cause) && it.detail.contains("stop all nodes"))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn takeover_raises_an_old_state_with_a_node_missing_and_each_node_takes_a_snapshot() {
+    let mut cluster = old_cluster().await;
+    stop_and_install(&mut cluster).await;
+    let before = cluster.restart(1).await.status().last_log;
+    cluster.restart(2).await;
+    assert_eq!(cluster.leader().await.read(Pool::format), PREVIOUS);
+    propose(&cluster, &launch("new")).await;
+
+    cluster.restart(3).await;
+    for replica in cluster.running.values() {
+        eventually("the node has the newest format and a snapshot", || {
+            let status = replica.status();
+            status.format == FORMAT_LATEST && status.snapshot > before
+        })
+        .await;
+        assert!(replica.read(|pool| pool.job("old").is_some()));
+    }
+    cluster.wait_for_same_state().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_nodes_leave_an_old_state_to_the_old_node_that_runs() {
+    let mut cluster = old_cluster().await;
+    for node in [1, 2] {
+        cluster.kill(node).await;
+        cluster.set_format_max(node, FORMAT_LATEST);
+        let replica = cluster.restart(node).await;
+        wait_for_advice(&replica, "node 3 runs an older release").await;
+        cluster.wait_for_same_state().await;
+
+        let old = cluster.leader().await;
+        let term = old.status().term;
+        let _ = old.transfer(Some(node)).await;
+        eventually("the new node has been elected and has stepped down", || {
+            replica.status().term >= term + 2
+        })
+        .await;
+        propose(&cluster, &launch(&format!("beside-{node}"))).await;
+        assert_eq!(cluster.leader().await.format_max(), OLD);
+    }
+    cluster.wait_for_same_state().await;
+    assert_eq!(cluster.running[&1].read(Pool::format), OLD);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hold_on_an_old_state_delays_the_takeover() {
+    let mut cluster = old_cluster().await;
+    stop_and_install(&mut cluster).await;
+    cluster.policies.insert(2, UpgradePolicy::Hold);
+    for node in [1, 2] {
+        cluster.restart(node).await;
+    }
+    let running = || cluster.running.values();
+    eventually("a node is elected", || {
+        running().all(|it| it.status().leader.is_some())
+    })
+    .await;
+    for replica in running() {
+        wait_for_advice(replica, "node 2 runs with --hold-format").await;
+        assert!(!matches!(
+            *replica.leadership().borrow(),
+            Leadership::Leader { .. }
+        ));
+        assert_eq!(replica.read(Pool::format), OLD);
+    }
+
+    cluster.kill(2).await;
+    cluster.policies.clear();
+    cluster.restart(2).await;
+    assert_eq!(cluster.leader().await.read(Pool::format), PREVIOUS);
 }

@@ -21,7 +21,7 @@ use fermata_replica::format::log::{
 };
 use fermata_replica::format::record::{self, Kind};
 use fermata_replica::format::snapshot::{
-    Arriving, Identity, Manifest, PutBack, RowReader, encode_row,
+    Arriving, Identity, Manifest, RollbackMarker, RowReader, encode_row,
 };
 use fermata_replica::format::wire::SnapshotOutline;
 use fermata_replica::format::{
@@ -534,12 +534,12 @@ fn partial_snapshot_outline_of_version_1() {
 
 #[test]
 fn stale_directory_marker_of_version_1() {
-    let mark = PutBack {
+    let mark = RollbackMarker {
         last: Some(12),
         acknowledged: 345,
     };
     let frozen = fixture("put_back", &mark.to_bytes().unwrap());
-    assert_eq!(PutBack::from_bytes(&frozen).unwrap(), mark);
+    assert_eq!(RollbackMarker::from_bytes(&frozen).unwrap(), mark);
 }
 
 #[test]

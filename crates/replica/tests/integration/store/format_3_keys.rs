@@ -76,7 +76,7 @@ fn entry_with_restrictions() {
 
 #[test]
 fn format_2_never_drops_restrictions() {
-    assert_eq!(create_key().format_min(), 3);
+    assert_eq!(create_key().format(), 3);
     assert_eq!(create_key().for_format(2), create_key());
 }
 

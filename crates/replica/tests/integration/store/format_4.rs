@@ -86,7 +86,7 @@ fn snapshot_with_a_receipt_a_tenant_an_edit_and_a_migration() {
         Vec::from_iter(rates.iter().map(|rate| rate.remaining)),
         [5, 5, 5, 999_999_999_999]
     );
-    assert_eq!(pool.takes_granted("new"), Some(1));
+    assert_eq!(pool.takes_granted("new", &[]), Some(1));
     assert!(pool.has_maintenance());
 }
 

@@ -143,5 +143,5 @@ fn step_pools_and_chosen_ids_are_restored() {
         pool.event_attributes("imported")
             .contains(&Attribute::NodePools)
     );
-    assert_eq!(pool.takes_granted_to("order", &[]), Some(1));
+    assert_eq!(pool.takes_granted("order", &[]), Some(1));
 }

@@ -15,7 +15,7 @@ const PARAMS_BYTES: usize = 500;
 
 fn run_inspect(directory: &Path) -> Result<Inspection, ReplicaError> {
     let scratch = TempDir::new().unwrap();
-    run(inspect(directory, scratch.path()))
+    run(inspect(directory, scratch.path(), |_| ())).map(|(found, ())| found)
 }
 
 /// Writes a snapshot up to entry 3, and a log after it whose last entries are uncommitted. Returns

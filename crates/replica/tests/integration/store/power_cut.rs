@@ -188,7 +188,7 @@ fn purged_file_that_a_crash_left_behind_is_not_reported_as_torn() {
     run(store.log.flush()).unwrap();
     drop(store);
     fs::write(&first, bytes).unwrap();
-    let found = run(inspect(directory.path(), scratch.path())).unwrap();
+    let (found, ()) = run(inspect(directory.path(), scratch.path(), |_| ())).unwrap();
     assert_eq!((found.log.files, found.log.torn_bytes), (2, 0));
 }
 

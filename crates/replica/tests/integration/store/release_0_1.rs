@@ -9,7 +9,7 @@ use super::snapshots::start;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::limits::Style;
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 
 const VERSION: &str = "0.1.0";
 // From `inspect.json`, the released binary's report.
@@ -33,12 +33,12 @@ fn assert_scenario(pool: &Pool, prefix: &str) {
         time_limit";
     for name in jobs.split(' ') {
         let state = match pool.standing(&id(name)) {
-            Some(Standing::Delayed) => "delayed",
-            Some(Standing::Queued) => "queued",
-            Some(Standing::Starting { .. }) => "starting",
-            Some(Standing::Active { .. }) => "active",
-            Some(Standing::Complete { code: 0 }) => "complete",
-            Some(Standing::Aborted { reason }) => reason.code(),
+            Some(JobStatus::Delayed) => "delayed",
+            Some(JobStatus::Queued) => "queued",
+            Some(JobStatus::Starting { .. }) => "starting",
+            Some(JobStatus::Active { .. }) => "active",
+            Some(JobStatus::Complete { code: 0 }) => "complete",
+            Some(JobStatus::Aborted { reason }) => reason.code(),
             other => panic!("{name}: {other:?}"),
         };
         assert_eq!(state, name);
@@ -113,7 +113,7 @@ fn replay_reaches_the_released_state_and_digest() {
     start(&mut store);
     state.read(|pool| {
         assert_scenario(pool, "log");
-        assert_eq!(pool.standing("binary-queued"), Some(Standing::Queued));
+        assert_eq!(pool.standing("binary-queued"), Some(JobStatus::Queued));
         assert_eq!((pool.format(), pool.digest()), (1, RELEASED_DIGEST));
     });
 }

@@ -3,7 +3,7 @@
 
 use super::released_data::{Release, variants};
 use fermata_pool::Pool;
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use fermata_pool::trace::TraceContext;
 use std::ops::Range;
 
@@ -36,7 +36,7 @@ fn assert_scenario(pool: &Pool, prefix: &str) {
     assert_eq!(pool.server_owner(prefix), Some(&*id("worker")));
 
     let settled = pool.standing(&id("settled"));
-    assert_eq!(settled, Some(Standing::Complete { code: 0 }));
+    assert_eq!(settled, Some(JobStatus::Complete { code: 0 }));
     assert_eq!(pool.throttles(number("throttled")), 1);
     assert_eq!(pool.trace_context(&id("traced")), Some(TRACE));
     let params = pool.job(&id("bolt")).unwrap().params;

@@ -5,7 +5,7 @@ use super::released_data::{Release, variants};
 use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::format::FORMAT_LATEST;
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -70,12 +70,15 @@ fn assert_jobs(pool: &Pool, prefix: &str) {
     let standing = |name: &str| pool.standing(&id(name)).unwrap();
     let number = |name: &str| pool.job(&id(name)).unwrap().number;
 
-    assert_eq!(standing("settled"), Standing::Complete { code: 0 });
-    assert!(matches!(standing("held"), Standing::Active { .. }));
-    assert!(matches!(standing("interrupted"), Standing::Starting { .. }));
-    assert!(matches!(standing("cancelled"), Standing::Aborted { .. }));
+    assert_eq!(standing("settled"), JobStatus::Complete { code: 0 });
+    assert!(matches!(standing("held"), JobStatus::Active { .. }));
+    assert!(matches!(
+        standing("interrupted"),
+        JobStatus::Starting { .. }
+    ));
+    assert!(matches!(standing("cancelled"), JobStatus::Aborted { .. }));
     for name in ["throttled", "acme", "bolt", "core", "first", "heavy"] {
-        assert_eq!(standing(name), Standing::Queued, "{name}");
+        assert_eq!(standing(name), JobStatus::Queued, "{name}");
     }
     assert_eq!(pool.throttles(number("throttled")), 1);
     assert!(pool.queue_deadline(number("acme")).is_some());
@@ -86,10 +89,10 @@ fn assert_jobs(pool: &Pool, prefix: &str) {
     let first = pool.job_attributes(number("first"));
     assert!(first.contains(&Attribute::DedupKey("account-17".into())));
 
-    assert_eq!(standing("failed"), Standing::Complete { code: 1 });
+    assert_eq!(standing("failed"), JobStatus::Complete { code: 1 });
     let failed = pool.job_attributes(number("failed"));
     let rerun = find_attribute!(failed, RetriedAs).unwrap();
-    assert_eq!(pool.standing(&rerun.id), Some(Standing::Queued));
+    assert_eq!(pool.standing(&rerun.id), Some(JobStatus::Queued));
     let attributes = pool.job_attributes(rerun.number);
     let original = find_attribute!(attributes, RetryOf).unwrap();
     assert_eq!(original.number, number("failed"));

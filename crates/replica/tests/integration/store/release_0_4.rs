@@ -6,7 +6,7 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -75,12 +75,12 @@ fn assert_jobs(pool: &Pool, prefix: &str) {
     let number = |name: &str| pool.job(&id(name)).unwrap().number;
 
     for name in ["early", "late", "outer", "inner"] {
-        assert!(matches!(standing(name), Standing::Active { .. }), "{name}");
+        assert!(matches!(standing(name), JobStatus::Active { .. }), "{name}");
     }
     for name in ["throttled", "expedited"] {
-        assert_eq!(standing(name), Standing::Queued, "{name}");
+        assert_eq!(standing(name), JobStatus::Queued, "{name}");
     }
-    assert!(matches!(standing("forced"), Standing::Aborted { .. }));
+    assert!(matches!(standing("forced"), JobStatus::Aborted { .. }));
 
     let inner = pool.job_attributes(number("inner"));
     assert!(inner.contains(&Attribute::Borrows(id("outer").into())));

@@ -6,7 +6,7 @@ use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
-use fermata_pool::outcome::Standing;
+use fermata_pool::outcome::JobStatus;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -70,13 +70,13 @@ fn assert_jobs(pool: &Pool, prefix: &str) {
     let standing = |name: &str| pool.standing(&id(name)).unwrap();
 
     for name in ["reserved", "outer", "inner", "mixed-0"] {
-        assert!(matches!(standing(name), Standing::Active { .. }), "{name}");
+        assert!(matches!(standing(name), JobStatus::Active { .. }), "{name}");
     }
     for name in ["acme-1", "acme-2", "bolt-1", "core-1"] {
-        assert_eq!(standing(name), Standing::Queued, "{name}");
+        assert_eq!(standing(name), JobStatus::Queued, "{name}");
     }
     let mixed = ["mixed-1", "mixed-2", "mixed-3", "mixed-4", "mixed-5"].into_iter();
-    let started = Vec::from_iter(mixed.filter(|name| standing(name) != Standing::Queued));
+    let started = Vec::from_iter(mixed.filter(|name| standing(name) != JobStatus::Queued));
     if pool.format() == RELEASE.format {
         assert_eq!(started, [""; 0]);
     } else {

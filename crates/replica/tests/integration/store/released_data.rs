@@ -172,7 +172,7 @@ pub(super) fn reencode_log(store: &mut Store) -> Vec<Command> {
 /// Asserts that inspection finds an intact directory with this applied index, last index and digest.
 pub(super) fn assert_inspection(directory: &Path, applied: u64, last: u64, digest: u64) {
     let scratch = TempDir::new().unwrap();
-    let found = run(inspect(directory, scratch.path())).unwrap();
+    let (found, ()) = run(inspect(directory, scratch.path(), |_| ())).unwrap();
     assert!(found.flaw.is_none(), "{:?}", found.flaw);
     assert_eq!(found.log.torn_bytes, 0);
     assert_eq!(found.log.last.unwrap().index, last);

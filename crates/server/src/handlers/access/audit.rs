@@ -4,25 +4,16 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::audit::{AuditEntry, AuditQuery};
 use fermata_api::query::Page;
-use fermata_pool::format::{AUDIT_VALUES, FORMAT_FIRST};
-use http::{StatusCode, Uri};
+use http::StatusCode;
 
 use crate::convert::audit;
 use crate::handlers::pagination;
-use crate::protocol::extract::{Query, flag};
+use crate::protocol::extract::Query;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 
 /// Page size limit with values, so that the largest page still fits a forwarded response.
 const ITEMS_WITH_VALUES_MAX: usize = 200;
-
-pub(crate) fn format_needed(uri: &Uri) -> u32 {
-    if flag(uri, "values", "true") {
-        AUDIT_VALUES
-    } else {
-        FORMAT_FIRST
-    }
-}
 
 pub(crate) async fn list(
     State(app): State<AppState>,
@@ -32,7 +23,6 @@ pub(crate) async fn list(
     let before = pagination::after(query.after.as_deref())?;
     let with_values = query.values == Some(true);
     if with_values {
-        app.require_format(AUDIT_VALUES).await?;
         items_max = items_max.min(ITEMS_WITH_VALUES_MAX);
     }
     let page = app.replica.read(|pool| {

@@ -48,21 +48,6 @@ impl Confirmation {
 }
 
 impl AppState {
-    /// The id of the sender's key, unless the format cannot store owners.
-    pub(crate) fn owning_key(&self, principal: &Principal) -> Option<Arc<str>> {
-        let key = principal.key.as_ref()?;
-        let is_stored = principal.replicated_key().is_some()
-            || self.replica.read(Pool::features).has_api_keys();
-        is_stored.then(|| Arc::clone(&key.id))
-    }
-
-    /// Names the sender of a backoff, throttle or server, if the format stores it.
-    pub(crate) fn sender_attribute(&self, principal: &Principal) -> Option<Attribute> {
-        let key = principal.key.as_ref()?;
-        let is_stored = self.replica.read(Pool::features).isolates_keys();
-        is_stored.then(|| Attribute::Key(Arc::clone(&key.id)))
-    }
-
     /// Names the sender of a completion with these attributes. The common ones whose effect cannot depend on
     /// it go without, to keep the log small.
     pub(crate) fn reporter_attribute(
@@ -75,7 +60,7 @@ impl AppState {
             Attribute::Costs(_) => principal.restrictions.is_some(),
             _ => true,
         });
-        needs_sender.then(|| self.sender_attribute(principal))?
+        needs_sender.then(|| principal.key_attribute())?
     }
 
     /// Clients do not retry a denial, so a quorum confirms the state before one is returned.
@@ -238,7 +223,7 @@ impl AppState {
             let is_superseded = pool
                 .server(server)
                 .is_some_and(|it| it.superseded.contains(&worker.incarnation));
-            pool.features().has_api_keys() && !is_superseded && pool.must_claim(key, server)
+            !is_superseded && pool.must_claim(key, server)
         });
         if must_claim {
             let command = Command::ClaimServer {

@@ -73,7 +73,6 @@ pub(super) struct Parser<'a> {
     pub(super) seed: IdSeed,
     /// Applies to the launches without a `traceparent` of their own.
     pub(super) trace: Option<TraceContext>,
-    pub(super) keeps_traces: bool,
 }
 
 impl Parser<'_> {
@@ -129,7 +128,7 @@ impl Parser<'_> {
                     None => IdSource::Seed(self.seed, position),
                 };
                 let own = item.traceparent.as_deref().and_then(TraceContext::parse);
-                let trace = own.or(self.trace).filter(|_| self.keeps_traces);
+                let trace = own.or(self.trace);
                 if let Some(launch) = permits.launch(body, trace) {
                     return Ok(Operation::Launch(launch));
                 }

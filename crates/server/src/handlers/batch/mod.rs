@@ -74,7 +74,6 @@ pub(crate) async fn batch(
         authorize,
         seed: IdSeed::generate(),
         trace: trace_context::of_headers(request.headers()),
-        keeps_traces: app.replica.read(Pool::features).keeps_trace_context(),
     };
     // Reading the body drops the request, but the body must stay counted while it is in memory.
     let _slot = request.extensions().get::<Arc<RequestSlot>>().cloned();

@@ -17,7 +17,9 @@ use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 
 use crate::convert::visibility::{Visibility, select};
-use crate::convert::{event_condition, event_status, from_api, rejections, to_api, triggers};
+use crate::convert::{
+    event_condition, event_status, from_api, rejections, schedules, to_api, triggers,
+};
 use crate::handlers::revisions::{Resource, with_etag};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -43,12 +45,12 @@ pub(crate) async fn put(
     let keeps_enabled = parse::<Switch>(&json)?.enabled.is_none();
     let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
     app.check_params(body.params.as_ref())?;
-    let attributes = from_api::event_attributes(&body, app.replica.applied_format())?;
+    let attributes = from_api::event_attributes(&body)?;
     let quotas = named_quotas(&body);
     let event = Box::new(from_api::event(body, &id)?);
     from_api::check_event_attributes(&event, &attributes)?;
     if let Some(zone) = EventTriggers::of(&attributes).time_zone {
-        let opened = app.replica.schedule(&[], Some(zone));
+        let opened = schedules::open(&app.replica, &[], Some(zone));
         opened.map_err(from_api::invalid)?;
     }
     if let Some(action) = &event.on_start {

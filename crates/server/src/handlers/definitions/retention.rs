@@ -7,7 +7,6 @@ use fermata_api::query::CallQuery;
 use fermata_api::settings::Retention;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
-use fermata_pool::format::FAILED_JOBS;
 use http::StatusCode;
 
 use crate::protocol::actor::Actor;
@@ -20,7 +19,6 @@ pub(crate) async fn get(
     State(app): State<AppState>,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(FAILED_JOBS).await?;
     let seconds = app.replica.read(Pool::failed_retention_s);
     Ok(json(StatusCode::OK, &Retention::new(seconds.unwrap_or(0))))
 }

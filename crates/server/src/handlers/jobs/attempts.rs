@@ -14,7 +14,6 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Claim, Command, Executor};
-use fermata_pool::format::{QUOTA_OPTIONS, QUOTAS};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobView;
@@ -178,13 +177,9 @@ impl Runner<'_> {
             reports::tenant_only(body.throttled.as_ref()),
             reports::vendor(body.vendor),
         );
-        if tenant_only.is_some() || vendor.is_some() {
-            self.require_format(QUOTA_OPTIONS).await?;
-        }
-        let report = reports::report(body.cost, body.throttled, app.replica.read(Pool::features));
+        let report = reports::report(body.cost, body.throttled);
         if !report.is_empty() {
             report.check().map_err(invalid)?;
-            self.require_format(QUOTAS).await?;
             let checked = app.replica.read(|pool| pool.check_report(&job, &report));
             checked.map_err(invalid)?;
         }

@@ -2,7 +2,6 @@
 
 use fermata_api::jobs::JobSearch;
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::Pool;
 use fermata_pool::command::Command;
 use fermata_pool::id::is_bucket_name;
 use fermata_pool::limits::InvalidField;
@@ -57,7 +56,7 @@ impl AppState {
         mut step: BulkStep,
         mut commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, ApiError> {
-        if commands.is_empty() || !self.replica.read(Pool::features).audits_bulk_actions() {
+        if commands.is_empty() {
             return self.propose_all(deadline, commands).await;
         }
         let record = Command::By {

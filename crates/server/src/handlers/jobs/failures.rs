@@ -14,7 +14,6 @@ use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
 use fermata_pool::Pool;
 use fermata_pool::command::{Command, Executor};
-use fermata_pool::format::QUOTA_CONTROLS;
 use fermata_pool::job::{self, JobNumber};
 use fermata_pool::query::{JobError, JobSelector, JobView};
 use fermata_pool::rerun::BulkKind;
@@ -108,7 +107,6 @@ pub(crate) async fn dismiss(
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(mut body): Json<DismissRequest>,
 ) -> Result<Response, ApiError> {
-    app.require_format(QUOTA_CONTROLS).await?;
     let before = body.before.take().map(JobNumber);
     let step = bulk::step(BulkKind::Dismiss, &body, before.is_some());
     let mut search = JobSearch::default();

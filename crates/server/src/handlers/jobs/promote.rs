@@ -43,7 +43,7 @@ pub(crate) async fn promote(
         job: job.clone(),
         priority,
     };
-    let command = command.with(Vec::from_iter(app.sender_attribute(&principal)));
+    let command = command.with(Vec::from_iter(principal.key_attribute()));
     let promoted = app.propose_by(actor, deadline, command).await;
     promoted.map_err(|error| app.with_job(&job, visibility, error))?;
     Ok(json(StatusCode::OK, &app.job(&job, visibility)?))

@@ -14,7 +14,6 @@ use fermata_api::query::CallQuery;
 use fermata_api::workflows;
 use fermata_pool::Pool;
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::format::FAILED_JOBS;
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
@@ -116,7 +115,6 @@ pub(crate) async fn step(
     Json(mut body): Json<RetryRequest>,
 ) -> Result<Response, ApiError> {
     // A preview proposes nothing, and must not promise what the format cannot do.
-    app.require_format(FAILED_JOBS).await?;
     if body.reason.is_none() {
         body.result.get_or_insert(JobResult::Failed);
     }
@@ -136,11 +134,9 @@ pub(crate) async fn step(
         progress.may_time_out = has_timeout.into_iter().map(u64::from).sum();
         return Ok(json(StatusCode::OK, &progress));
     }
-    let mut attributes = Vec::from_iter(app.owning_key(&principal).map(Attribute::Key));
+    let mut attributes = Vec::from_iter(principal.key_attribute());
     // A replacement may be applied between the plan and these commands.
-    if app.replica.read(Pool::features).supersedes_failures() {
-        attributes.push(Attribute::UnlessSuperseded);
-    }
+    attributes.push(Attribute::UnlessSuperseded);
     let (originals, commands): (Vec<_>, Vec<_>) = reruns
         .into_iter()
         .map(|(original, job)| (original, job.into_command(&attributes)))

@@ -7,7 +7,6 @@ use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::quotas::{BackoffRequest, BackoffView};
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
-use fermata_pool::format::QUOTAS;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::pool_of;
@@ -69,7 +68,7 @@ pub(in crate::handlers) async fn back_off(
         let fault = InvalidField::new("for_s", for_s, "no backoff, because `backoff_max_s` is 0");
         return Err(ApiError::forbidden_field(key, fault));
     }
-    let (scope, sender) = (id.clone(), app.sender_attribute(principal));
+    let (scope, sender) = (id.clone(), principal.key_attribute());
     let command = Command::BackOff { scope, for_s }.with(Vec::from_iter(sender));
     app.propose_by(actor, deadline, command).await?;
     let at = app.replica.now();
@@ -106,7 +105,6 @@ pub(crate) async fn list(
     visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(QUOTAS).await?;
     let at = app.replica.now();
     let backoffs = |pool: &Pool, after: &str, most| {
         let view = |id: &str| Some(pools::backoff(pool, id, pool.backoff_until(id, at)?, at));

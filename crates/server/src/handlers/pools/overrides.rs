@@ -35,7 +35,7 @@ pub(crate) async fn put(
         note: body.note.clone().filter(|note| !note.is_empty()),
         ..body
     };
-    let command = from_api::put_override(body, scope, app.replica.read(Pool::features))?;
+    let command = from_api::put_override(body, scope)?;
     let describe = |pool: &Pool| pools::describe_overrides(pool, &change.id);
     let before = app.replica.read(describe);
     app.propose_by(actor, deadline, command).await?;

@@ -6,7 +6,6 @@ use fermata_api::flow::{TenantSort, TenantsQuery};
 use fermata_api::problem::ProblemDetails;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::quotas::TenantView;
-use fermata_pool::format::QUOTAS;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::{Pool, query};
 use http::StatusCode;
@@ -26,7 +25,6 @@ pub(crate) async fn list(
     Scope(id): Scope,
     Query(query): Query<TenantsQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(QUOTAS).await?;
     let at = app.replica.now();
     let is_known = |pool: &Pool| {
         let exists = pool.pool(&id, at).is_some() || pool.recent_failures(&id, at) > 0;

@@ -10,7 +10,6 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery, ResetQuery};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::{KEPT_BUDGETS, QUOTA_CONTROLS};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::QuotaReset;
 use http::StatusCode;
@@ -97,7 +96,7 @@ pub(crate) async fn reset(
         .replica
         .read(|pool| Some(pool.quota_of_pool(&scope)?.name.clone()));
     // The pool of a quota stands for all its rates, but budgets are reset only by name.
-    let command = match quota.filter(|_| app.replica.applied_format() >= QUOTA_CONTROLS) {
+    let command = match quota {
         Some(quota) => {
             let mut reset = QuotaReset::default();
             reset.quota = quota;
@@ -119,9 +118,7 @@ pub(crate) async fn reset_all(
         let allowed = "true; reset a budget by its name, with POST /v1/quotas/{id}/reset";
         return Err(invalid(InvalidField::new("keep_budgets", false, allowed)).into());
     }
-    let keeps = query.keep_budgets.is_some() || app.replica.applied_format() >= KEPT_BUDGETS;
-    let keeps = keeps.then_some(Attribute::KeepBudgets);
-    let command = Command::ResetAll.with(Vec::from_iter(keeps));
+    let command = Command::ResetAll.with(vec![Attribute::KeepBudgets]);
     app.propose_by(actor, deadline, command).await?;
     Ok(no_content())
 }

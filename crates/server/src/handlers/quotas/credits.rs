@@ -43,7 +43,7 @@ pub(crate) async fn grant(
 /// Gives each owner its own IDs, so that one's credit is not taken for a repeat of another's. An ID
 /// from before format 6 has no owner, and matches for all of them.
 fn scope_to_owner(pool: &Pool, principal: &Principal, request: &mut QuotaCredit) {
-    if pool.features().scopes_ledger_ids() && pool.repeats_credit(request).is_none() {
+    if pool.repeats_credit(request).is_none() {
         let owner = principal.key.as_ref().map_or("", |key| &key.owner);
         let scoped = |id: Box<str>| job_id::choose(None, Some(&format!("{id}\n{owner}")), 0).into();
         request.id = request.id.take().map(scoped);

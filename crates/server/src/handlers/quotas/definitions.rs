@@ -8,9 +8,8 @@ use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, Page, PageQuery};
 use fermata_api::warnings::{EditWarning, QuotaCheck, QuotaCheckResult};
 use fermata_pool::Pool;
-use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::{DECLARED_LIMITS, NAMED_QUOTAS, QUOTA_CONTROLS};
+use fermata_pool::format::DECLARED_LIMITS;
 use fermata_pool::named_quota;
 use http::{HeaderMap, StatusCode};
 use tokio::task::yield_now;
@@ -59,13 +58,12 @@ pub(super) fn put_command(
 ) -> Result<(Command, Vec<EditWarning>), ApiError> {
     let quota = storable(app, body, name)?;
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
-    let starts = Vec::from_iter(period_starts(app, &quota));
     let (at, edits) = (app.replica.now(), std::slice::from_ref(&quota));
     let warnings = app
         .replica
         .read(|pool| warnings(pool, &quota, edits, &NewLimits::new(), at));
     Ok((
-        Command::put_quota(quota, if_revision, calendars, starts),
+        Command::put_quota(quota, if_revision, calendars, Vec::new()),
         warnings,
     ))
 }
@@ -116,27 +114,12 @@ pub(crate) async fn check(
     Ok(json(StatusCode::OK, &result))
 }
 
-/// Tells `apply` when each current period began, which only format 4 needs (S129). The format may rise
-/// before the command is applied, and then ignores it.
-pub(super) fn period_starts(app: &AppState, quota: &named_quota::Quota) -> Option<Attribute> {
-    let now = app.replica.now();
-    let starts = quota.periods().map_while(|period| {
-        app.replica
-            .recent_boundaries(period)
-            .into_iter()
-            .rfind(|at| *at <= now)
-    });
-    (app.replica.read(Pool::format) == QUOTA_CONTROLS)
-        .then(|| Attribute::PeriodStarts(starts.collect()))
-}
-
 pub(crate) async fn get(
     State(app): State<AppState>,
     visibility: Visibility,
     Key(name): Key,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(NAMED_QUOTAS).await?;
     let quota = read(&app, &visibility, &name)?;
     Ok(with_etag(&quota, quota.revision))
 }
@@ -173,7 +156,6 @@ pub(crate) async fn list(
     visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(NAMED_QUOTAS).await?;
     let at = app.replica.now();
     let names = |pool: &Pool, after: &str, most| {
         let quotas = select(visibility.quotas(pool), after, pool.quotas(after), |name| {

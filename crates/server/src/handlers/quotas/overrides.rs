@@ -9,7 +9,6 @@ use fermata_api::quota_controls::{
 };
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
-use fermata_pool::format::QUOTA_CONTROLS;
 use fermata_pool::id::check_key;
 use http::StatusCode;
 
@@ -132,7 +131,6 @@ pub(crate) async fn reset(
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(body): OptionalJson<QuotaResetRequest>,
 ) -> Result<Response, ApiError> {
-    app.require_format(QUOTA_CONTROLS).await?;
     // A dry run commits nothing, so nothing else would prove that this state is current.
     app.confirm(deadline).await?;
     let (is_dry_run, at) = (body.dry_run, app.replica.now());

@@ -11,7 +11,6 @@ use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::Assignment;
 use http::{HeaderMap, StatusCode};
 
-use super::definitions::period_starts;
 use crate::convert::from_api::invalid;
 use crate::convert::limits::limits;
 use crate::convert::named_quotas;
@@ -47,7 +46,7 @@ pub(crate) async fn assign(
         let allowed = "one of the quota's plans, unless no_plan or starts_on is given";
         return Err(invalid(InvalidField::new("plan", "no value", allowed)).into());
     }
-    let command = command(&app, &name, &tenant, body);
+    let command = command(&name, &tenant, body);
     app.propose_by(actor, deadline, command).await?;
     tenant_with_warnings(&app, &name, &tenant)
 }
@@ -61,7 +60,7 @@ pub(crate) async fn unassign(
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let command = command(&app, &name, &tenant, PlanAssignment::default());
+    let command = command(&name, &tenant, PlanAssignment::default());
     app.propose_by(actor, deadline, command).await?;
     if prefers_representation(&headers) {
         return tenant_with_warnings(&app, &name, &tenant);
@@ -96,16 +95,12 @@ fn tenant_with_warnings(app: &AppState, name: &str, tenant: &str) -> Result<Resp
     ))
 }
 
-fn command(app: &AppState, name: &str, tenant: &str, body: PlanAssignment) -> Command {
+fn command(name: &str, tenant: &str, body: PlanAssignment) -> Command {
     let mut assignment = Box::<Assignment>::default();
     (assignment.quota, assignment.tenant) = (name.into(), tenant.into());
     assignment.plan = (!body.plan.is_empty()).then(|| body.plan.into());
-    let quota = app
-        .replica
-        .read(|pool| Some(pool.quota(name)?.definition.clone()));
-    let starts = quota.and_then(|quota| period_starts(app, &quota));
     let day = body.starts_on.map(Attribute::BillingDay);
     let replaces = body.replace.then_some(Attribute::Replaces);
-    let attributes = [starts, day, replaces].into_iter().flatten();
+    let attributes = [day, replaces].into_iter().flatten();
     Command::AssignPlan(assignment).with(attributes.collect())
 }

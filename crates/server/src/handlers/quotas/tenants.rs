@@ -10,7 +10,6 @@ use fermata_api::named_quotas::TenantUsage;
 use fermata_api::query::{CallQuery, Page, PageQuery};
 use fermata_api::usage::SpendingQuery;
 use fermata_pool::Pool;
-use fermata_pool::format::{LEDGER, NAMED_QUOTAS};
 use fermata_pool::named_quota::pool_of;
 use http::StatusCode;
 use tokio::time::sleep;
@@ -37,7 +36,6 @@ pub(crate) async fn get(
     Tenant(tenant): Tenant,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(NAMED_QUOTAS).await?;
     app.require_visible(&name, Some(&tenant), &visibility)?;
     let (at, mut query) = (app.replica.now(), SpendingQuery::default());
     query.tenant = Some(tenant.to_string());
@@ -57,9 +55,7 @@ pub(crate) async fn get(
         (_, _, view.condition) =
             status::status(pool, &pool_of(&name), Some(&tenant), &visibility, at);
         view.limits = limits(pool, &name, Some(&tenant), &visibility, at);
-        if pool.format() >= LEDGER {
-            view.spending = spending(&app, pool, &name, &query, &visibility, at).ok();
-        }
+        view.spending = spending(&app, pool, &name, &query, &visibility, at).ok();
         Some(view)
     });
     let view = view.ok_or_else(|| app.unknown_quota(&name, &visibility))?;
@@ -72,7 +68,6 @@ pub(crate) async fn list(
     Key(name): Key,
     Query(mut query): Query<TenantsQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(NAMED_QUOTAS).await?;
     app.require_visible(&name, None, &visibility)?;
     let (at, text) = (app.replica.now(), query.search.take());
     let (sort, query) = query.into_parts();

@@ -13,7 +13,6 @@ use axum::response::Response;
 use fermata_api::excerpt::excerpt;
 use fermata_api::named_quotas::{FailedTake, QuotaReceipt, QuotaTake, RateLists, TakeResults};
 use fermata_pool::command::{Command, TakeBatch};
-use fermata_pool::format::BATCHES;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::{Outcome, Refusal};
@@ -114,7 +113,6 @@ impl Runner<'_> {
         request: QuotaRequest,
         lists: TakeColumns,
     ) -> Result<Step, ApiError> {
-        self.require_format(BATCHES).await?;
         let mut takes = self.check_takes(request, lists).await?;
         if takes.positions.is_empty() {
             return Ok(Step::Done(Reply::Takes(takes)));

@@ -32,6 +32,7 @@ use crate::protocol::extract::{self, Key, OptionalJson, Query};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
+use crate::state::take_leases;
 
 /// How many distinct takes of a batch are remembered.
 const SHARED_USES_MAX: usize = 8;
@@ -255,7 +256,7 @@ impl Runner<'_> {
         request.id.as_deref().is_some_and(|id| {
             self.app.replica.read(|pool| {
                 pool.holder_of_id(id).is_some()
-                    || pool.takes_granted_to(id, self.owner.as_slice()).is_some()
+                    || pool.takes_granted(id, self.owner.as_slice()).is_some()
             })
         })
     }
@@ -309,7 +310,7 @@ impl Runner<'_> {
         attributes.extend(parsed.usage_id.map(|id| Attribute::UsageId(id.into())));
         attributes.extend(parsed.if_known.then_some(Attribute::IfKnown));
         if parsed.request.timeout_s > 0 {
-            attributes.extend(self.app.lease_of_take());
+            attributes.push(Attribute::Lease(take_leases::LEASE_S));
         }
         let command = Command::UseQuota(Box::new(parsed.request)).with(attributes);
         Step::Propose(command, Pending::UseQuota(shared, parsed.count))
@@ -359,7 +360,7 @@ impl Runner<'_> {
                 let granted = self
                     .app
                     .replica
-                    .read(|pool| pool.takes_granted_to(&it.job, self.owner.as_slice()));
+                    .read(|pool| pool.takes_granted(&it.job, self.owner.as_slice()));
                 Step::Done(Reply::Charged(shared, granted.or(Some(1))))
             }
             _ => Step::Done(Reply::Charged(shared, count)),

@@ -7,7 +7,6 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::quotas::{TakeRequest, TakeView};
 use fermata_pool::command::Command;
-use fermata_pool::format::QUOTAS;
 use fermata_pool::id::ScopeId;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::quota::Take;
@@ -47,7 +46,6 @@ impl Runner<'_> {
         take: Take,
     ) -> Result<Step, ApiError> {
         self.principal.authorize_scope(&bucket_id(&take))?;
-        self.require_format(QUOTAS).await?;
         let wait_ms = self.app.wait_ms(&take);
         if wait_ms != Some(0) && !self.may_free_quota {
             return Ok(Step::Done(Reply::Rate(take, Err(wait_ms))));

@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::usage::{Month, UsageFormat, UsageQuery};
 use fermata_pool::Pool;
-use fermata_pool::format::{LEDGER, USAGE_HISTORY};
 use fermata_pool::id::ScopeId;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::Period;
@@ -38,7 +37,6 @@ pub(crate) async fn get(
     Scope(id): Scope,
     Query(query): Query<UsageQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(USAGE_HISTORY).await?;
     if !has_history(&id) {
         let allowed = "cap:KEY, event:ID or rate:KEY; the history of a quota is that of cap:NAME";
         return Err(invalid(InvalidField::new("id", format!("{id:?}"), allowed)).into());
@@ -52,7 +50,6 @@ pub(crate) async fn get(
     });
     let mut options = options(&app, &query, months.as_ref());
     if let Some(month) = query.month {
-        app.require_format(LEDGER).await?;
         range = months
             .as_ref()
             .and_then(|it| it.range(month))

@@ -7,7 +7,6 @@ use axum::response::Response;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::usage::{Month, Spending, SpendingQuery, UsageFormat, UsageQuery};
 use fermata_pool::Pool;
-use fermata_pool::format::LEDGER;
 use fermata_pool::id::check_key;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::time::Instant;
@@ -29,7 +28,6 @@ pub(crate) async fn get(
     Key(name): Key,
     Query(query): Query<SpendingQuery>,
 ) -> Result<Response, ApiError> {
-    app.require_format(LEDGER).await?;
     if let Some(tenant) = &query.tenant {
         check_key("tenant", tenant).map_err(invalid)?;
     }

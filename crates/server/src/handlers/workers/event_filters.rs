@@ -50,14 +50,7 @@ impl FilterEdit {
         if filters == EventFilters::default() {
             return Ok(None);
         }
-        Ok(Some(if pool.features().separates_event_filters() {
-            Attribute::EventFilters(Box::new(filters))
-        } else if filters.admin.is_empty() {
-            Attribute::Events(filters.worker)
-        } else {
-            // There is room for one list. A worker drains if it is offered a job outside its own.
-            Attribute::Events(filters.admin)
-        }))
+        Ok(Some(Attribute::EventFilters(Box::new(filters))))
     }
 
     /// A filter from format 6 has no author. It counts as an admin's wherever that format kept it

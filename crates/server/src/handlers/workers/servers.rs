@@ -65,11 +65,10 @@ pub(crate) async fn put(
         if_revision,
     };
     let is_worker = !principal.is_admin() || is_registration;
-    let may_expire = is_worker && app.replica.read(Pool::features).expires_servers();
     let attributes = [
         filter,
-        may_expire.then_some(Attribute::SelfRegistered),
-        app.sender_attribute(&principal),
+        is_worker.then_some(Attribute::SelfRegistered),
+        principal.key_attribute(),
     ];
     let command = command.with(attributes.into_iter().flatten().collect());
     app.edit(actor, deadline, expected, command).await?;

@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Response};
 use fermata_api::auth::Denial;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
-use fermata_pool::format::SEPARATE_SENDERS;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
 use tokio::time::Instant;
@@ -24,26 +23,18 @@ use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::{ApiError, no_content};
 use crate::state::AppState;
 
-/// Tells what a successful logout did: `ended` or `cookie-removed`.
+/// Says that the logout has ended the session for every copy of the cookie.
 const EFFECT: HeaderName = HeaderName::from_static("fermata-session");
 
 /// Keeps the cookie after an error, so that the browser can retry.
 pub(crate) async fn logout(State(app): State<AppState>, parts: Parts) -> Response {
-    // Older formats cannot store a logout, and their clients expect 204.
-    let (mut response, effect) = if app.replica.read(Pool::format) < SEPARATE_SENDERS {
-        (no_content(), "cookie-removed")
-    } else {
-        (
-            end_session(&app, parts.clone()).await.into_response(),
-            "ended",
-        )
-    };
+    let mut response = end_session(&app, parts.clone()).await.into_response();
     if response.status() != StatusCode::NO_CONTENT {
         return response;
     }
     response
         .headers_mut()
-        .insert(EFFECT, HeaderValue::from_static(effect));
+        .insert(EFFECT, HeaderValue::from_static("ended"));
     with_cookie(&app, &parts, "", 0, response)
 }
 

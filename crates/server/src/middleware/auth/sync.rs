@@ -106,11 +106,7 @@ async fn catch_up(app: &AppState) -> Option<()> {
 /// Records in the replicated state that this node requires keys.
 async fn record_requirement(app: &AppState) {
     let mode = app.options.auth.as_ref().map(|auth| auth.mode);
-    if mode != Some(AuthMode::Required)
-        || app
-            .replica
-            .read(|pool| !pool.features().has_api_keys() || pool.requires_keys())
-    {
+    if mode != Some(AuthMode::Required) || app.replica.read(Pool::requires_keys) {
         return;
     }
     let actor = Actor::node(app.replica.status().node);

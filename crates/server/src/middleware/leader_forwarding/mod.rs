@@ -324,7 +324,7 @@ async fn replaced(app: &AppState, leader: &Member) {
     tokio::time::sleep(GRACE + app.replica.timers().round_trip_max()).await;
 }
 
-/// Tells the leader who sent the request. An older leader reads only the actor.
+/// Tells the leader who sent the request.
 fn write_sender(parts: &Parts, headers: &mut HeaderMap) {
     let principal = parts.extensions.get().unwrap_or(&Principal::ANONYMOUS);
     principal.write(headers);

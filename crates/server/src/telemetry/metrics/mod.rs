@@ -15,7 +15,7 @@ use http::header::CONTENT_TYPE;
 use prometheus::{TEXT_FORMAT, TextEncoder};
 
 pub(crate) use self::recorder::follow;
-use self::scrape::{Scrape, deprecated_alias};
+use self::scrape::Scrape;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
@@ -35,10 +35,6 @@ pub(crate) async fn metrics(app: &AppState, shows_pools: bool) -> Result<Respons
         scrape.gauge("pool_metrics_hidden", help, 1.0);
     }
     let mut families = scrape.finish();
-    if !app.options.hide_deprecated_metrics {
-        let aliases: Vec<_> = families.iter().filter_map(deprecated_alias).collect();
-        families.extend(aliases);
-    }
     families.extend(app.metrics.registry.gather());
     let text = TextEncoder::new()
         .encode_to_string(&families)

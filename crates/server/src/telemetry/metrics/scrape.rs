@@ -6,18 +6,6 @@ use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry};
 
 use crate::state::metrics::register;
 
-/// Current names and their deprecated aliases, with the alias's label name if that differs.
-const ALIASES: [(&str, &str, Option<&str>); 9] = [
-    ("attempts_confirmed_total", "attempts_confirmed", None),
-    ("attempts_requeued_total", "attempts_put_back", None),
-    ("attempts_started_total", "attempts_started", None),
-    ("http_long_polls", "edge_held", None),
-    ("http_requests_in_flight", "edge_calls", None),
-    ("jobs_ended_total", "jobs_ended", Some("end")),
-    ("jobs_launched_total", "jobs_launched", None),
-    ("jobs_queued_by_rate_total", "jobs_queued_by_rate", None),
-    ("rate_decisions_total", "rate_decisions", None),
-];
 const PREFIX: &str = "fermata_";
 
 #[derive(Default)]
@@ -92,20 +80,4 @@ impl Scrape {
 
 fn options(name: &str, help: &str) -> Opts {
     Opts::new(format!("{PREFIX}{name}"), help)
-}
-
-pub(super) fn deprecated_alias(family: &MetricFamily) -> Option<MetricFamily> {
-    let current = family.name().strip_prefix(PREFIX)?;
-    let (_, name, label) = ALIASES.into_iter().find(|(name, ..)| *name == current)?;
-    let mut alias = family.clone();
-    alias.set_name(format!("{PREFIX}{name}"));
-    alias.set_help(format!("Deprecated: use {}.", family.name()));
-    if let Some(label) = label {
-        for metric in alias.mut_metric() {
-            let mut pairs = metric.take_label();
-            pairs.first_mut()?.set_name(label.to_owned());
-            metric.set_label(pairs);
-        }
-    }
-    Some(alias)
 }

@@ -1,7 +1,7 @@
 //! Each owner has its own idempotency keys (S111).
 
 use fermata_pool::command::Command;
-use fermata_server::member::{FORMAT_LATEST, UpgradePolicy};
+use fermata_pool::ledger::QuotaCredit;
 use http::Method;
 
 use super::*;
@@ -71,38 +71,18 @@ async fn two_owners_use_the_same_key_for_launches_batches_and_takes() {
 }
 
 #[tokio::test]
-async fn retry_takes_effect_once_across_an_upgrade_and_a_first_key() {
-    let binary = (FORMAT_LATEST, UpgradePolicy::Hold);
-    let optional = options(AuthMode::Optional);
-    let node = Node::configured_binary(1, Start::Bootstrap, optional, binary).await;
-    node.replica
-        .propose(Command::RaiseFormat { to: 2 })
-        .await
-        .unwrap();
-    let (a, b) = (
-        submitter(&node, "a", "a").await,
-        submitter(&node, "b", "b").await,
-    );
-    let (owned, anonymous) = (
-        launch(&node, &a, "one").await,
-        launch(&node, "", "two").await,
-    );
-    assert_eq!((owned.0, anonymous.0), (201, 201));
-    assert_eq!(launch(&node, &b, "one").await.0, 403);
-    node.expect(200, ROOT, "POST /v1/cluster/upgrade", json!({}))
-        .await;
-    assert_eq!(launch(&node, &b, "one").await.0, 201);
-    assert_eq!(launch(&node, &a, "one").await.1, owned.1);
-    assert_eq!(launch(&node, &a, "two").await.1, anonymous.1);
-    assert_eq!(node.replica.read(|pool| pool.stats().launched), 3);
+async fn retry_takes_effect_once_across_a_first_key() {
+    let node = Node::configured(1, Start::Bootstrap, options(AuthMode::Optional)).await;
+    let key = submitter(&node, "a", "a").await;
+    let anonymous = launch(&node, "", "one").await;
+    assert_eq!(anonymous.0, 201);
+    assert_eq!(launch(&node, &key, "one").await.1, anonymous.1);
+    assert_eq!(node.replica.read(|pool| pool.stats().launched), 1);
 }
 
 #[tokio::test]
 async fn credit_ids_belong_to_their_owner_unless_they_predate_format_6() {
-    let binary = (FORMAT_LATEST, UpgradePolicy::Hold);
-    let node = Node::configured_binary(1, Start::Bootstrap, required(), binary).await;
-    let raise = async |to| node.replica.propose(Command::RaiseFormat { to }).await;
-    raise(5).await.unwrap();
+    let node = Node::configured(1, Start::Bootstrap, required()).await;
     let budget = json!({"rates": [{"count": 10, "period": "month"}]});
     node.expect(200, ROOT, "PUT /v1/quotas/q", budget.clone())
         .await;
@@ -116,8 +96,14 @@ async fn credit_ids_belong_to_their_owner_unless_they_predate_format_6() {
         assert_eq!(response.status, 200, "{}", response.json());
         response.json()["repeated"] == true
     };
-    assert!(!is_repeat(0, "old").await);
-    raise(6).await.unwrap();
+    let old = node.replica.read(|pool| QuotaCredit {
+        quota: "q".into(),
+        rates: pool.quota("q").unwrap().definition.rates.clone(),
+        id: Some("old".into()),
+        ..QuotaCredit::default()
+    });
+    let stored = node.replica.propose(Command::CreditQuota(Box::new(old)));
+    stored.await.unwrap();
     assert!(is_repeat(0, "old").await);
     for (key, expected) in [(0, false), (1, false), (0, true), (2, true)] {
         assert_eq!(is_repeat(key, "new").await, expected, "key {key}");

@@ -69,7 +69,7 @@ async fn every_route_admits_exactly_its_roles_on_leader_and_follower() {
 }
 
 #[tokio::test]
-async fn a_denial_precedes_the_body_and_parses_in_released_clients() {
+async fn a_denial_precedes_the_body() {
     let node = secured().await;
     let mut stream = TcpStream::connect(node.url.trim_start_matches("http://"))
         .await
@@ -92,7 +92,7 @@ async fn a_denial_precedes_the_body_and_parses_in_released_clients() {
     );
     assert_eq!(response.json()["status"], 401);
     assert_eq!(response.json()["reason"], "unauthenticated");
-    serde_json::from_slice::<fermata_api::problem::Problem>(&response.bytes).unwrap();
+    serde_json::from_slice::<fermata_api::problem::ProblemDetails>(&response.bytes).unwrap();
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! Clusters whose nodes have different settings.
 
 use fermata_pool::Pool;
-use fermata_server::member::UpgradePolicy;
 use http::Method;
 
 use super::*;
@@ -149,27 +148,4 @@ async fn optional_node_opens_again_once_keys_are_not_required() {
         let session = node.get("/v1/session").await.json();
         assert_eq!(session["role"] == "admin", !required);
     }
-}
-
-#[tokio::test]
-async fn the_bootstrap_key_works_on_format_1() {
-    let node =
-        Node::configured_binary(1, Start::Bootstrap, required(), (2, UpgradePolicy::Hold)).await;
-    node.expect(401, "", "GET /v1/stats", json!({})).await;
-    node.expect(200, ROOT, "PUT /v1/servers/s", json!({})).await;
-    node.expect(
-        200,
-        ROOT,
-        "POST /v1/servers/s/poll",
-        json!({"incarnation": 1, "wait_ms": 0}),
-    )
-    .await;
-    node.expect(201, ROOT, "POST /v1/jobs", json!({})).await;
-    node.expect(
-        409,
-        ROOT,
-        "POST /v1/keys",
-        json!({"id": "k", "role": "admin"}),
-    )
-    .await;
 }

@@ -3,7 +3,6 @@
 use axum::body::Body;
 use fermata_pool::command::Command;
 use fermata_pool::session::ENDED_SESSIONS_MAX;
-use fermata_server::member::{FORMAT_LATEST, UpgradePolicy};
 use http::Method;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -73,37 +72,6 @@ async fn logout_ends_one_session_and_its_streams_on_every_node() {
         (response.status, response.header("set-cookie")),
         (503, None)
     );
-}
-
-#[tokio::test]
-async fn logout_on_format_2_says_that_copies_still_work() {
-    let binary = (FORMAT_LATEST, UpgradePolicy::Hold);
-    let node = Node::configured_binary(1, Start::Bootstrap, required(), binary).await;
-    node.replica
-        .propose(Command::RaiseFormat { to: 2 })
-        .await
-        .unwrap();
-    let cookie = login(&node, ROOT).await;
-    let response = try_with(&node, &cookie, Method::DELETE, "/v1/session").await;
-    assert_eq!(
-        (response.status, response.header("fermata-session")),
-        (204, Some("cookie-removed"))
-    );
-    assert!(
-        response
-            .header("set-cookie")
-            .unwrap()
-            .ends_with("Max-Age=0")
-    );
-    node.expect(200, ROOT, "POST /v1/cluster/upgrade", json!({}))
-        .await;
-    assert_eq!(read(&node, &cookie).await, 200);
-    let response = try_with(&node, &cookie, Method::DELETE, "/v1/session").await;
-    assert_eq!(
-        (response.status, response.header("fermata-session")),
-        (204, Some("ended"))
-    );
-    assert_eq!(read(&node, &cookie).await, 401);
 }
 
 #[tokio::test]

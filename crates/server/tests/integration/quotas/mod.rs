@@ -2,7 +2,6 @@
 
 mod backoff;
 mod costs;
-mod format;
 mod inheritance;
 mod job_fields;
 mod large_counts;
@@ -13,20 +12,14 @@ mod takes;
 mod tenants;
 
 use fermata_server::Options;
-use fermata_server::member::{FORMAT_LATEST, Start, UpgradePolicy};
+use fermata_server::member::Start;
 use serde_json::{Value, json};
 
 use crate::harness::{self, Node, Response};
 
 /// A node on which unconfirmed starts outlast the test.
 async fn node() -> Node {
-    node_on(FORMAT_LATEST).await
-}
-
-async fn node_on(format: u32) -> Node {
-    let binary = (format, UpgradePolicy::Automatic);
-    let node = Node::configured_binary(1, Start::Bootstrap, Options::default(), binary).await;
-    assert_eq!(get(&node, "cluster").await["format"], format);
+    let node = Node::configured(1, Start::Bootstrap, Options::default()).await;
     ok(node
         .put("/v1/settings", json!({"start_timeout_s": 3600}))
         .await);

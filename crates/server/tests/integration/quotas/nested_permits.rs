@@ -1,7 +1,5 @@
 //! Permits that borrow the slots of enclosing ones, and their deadlocks (S142, S143).
 
-use http::Method;
-
 use super::*;
 
 async fn define(node: &Node, name: &str, quota: Value) {
@@ -140,54 +138,4 @@ async fn later_deadlock_ends_a_long_poll_and_a_watch() {
     let reports = ok(node.post("/v1/watches/w", watch).await);
     assert_eq!(reports["jobs"][0]["reason"], "concurrency_limited");
     assert_eq!(reports["retry_after_ms"].get("a-in-b"), None);
-}
-
-/// The launches of the clients of 0.4.0, whose order of fields matters.
-const RELEASED: [&str; 2] = [
-    r#"{"id":"rerank","quota":"rerank","borrows":"chat","executor":"caller","confirm":true,"lease_s":3600,"limits":[{"type":"retry","amount":0,"duration":0}]}"#,
-    r#"{"id":"rerank","executor":"caller","confirm":true,"limits":[{"type":"retry","amount":0,"duration":0}],"quota":"rerank","borrows":"chat","lease_s":3600}"#,
-];
-
-/// The state of a launch that names `chat`, whose only slot `embed` has borrowed.
-async fn state_beside_a_borrower(format: u32, launch: &str, is_batched: bool) -> Value {
-    let node = node_on(format).await;
-    define(&node, "org", json!({"max": 1})).await;
-    for name in ["chat", "embed", "rerank"] {
-        define(&node, name, json!({"parents": ["org"]})).await;
-    }
-    ok(permit(&node, "chat", "chat", None).await);
-    ok(permit(&node, "embed", "embed", Some("chat")).await);
-    let batch = format!(r#"{{"requests":[{{"path":"/v1/jobs","body":{launch}}}]}}"#);
-    let (path, body) = if is_batched {
-        ("/v1/batch", batch)
-    } else {
-        ("/v1/jobs", launch.to_owned())
-    };
-    let headers = [("content-type", "application/json")];
-    ok(node.send(Method::POST, path, &headers, body).await);
-    get(&node, "jobs/rerank").await["state"].take()
-}
-
-#[tokio::test]
-async fn only_released_clients_name_the_holder() {
-    for launch in RELEASED {
-        for (format, is_batched) in [(4, true), (FORMAT_LATEST, true), (FORMAT_LATEST, false)] {
-            let state = state_beside_a_borrower(format, launch, is_batched).await;
-            assert_eq!(state, "active", "format {format}: {launch}");
-        }
-    }
-    let other = r#"{"id":"rerank","quota":"rerank","borrows":"chat","executor":"caller","confirm":true,"lease_s":3600}"#;
-    let state = state_beside_a_borrower(FORMAT_LATEST, other, true).await;
-    assert_eq!(state, "queued");
-}
-
-#[tokio::test]
-async fn leader_reports_the_format() {
-    for format in [4, FORMAT_LATEST] {
-        let response = node_on(format).await.get("/v1/quotas").await;
-        assert_eq!(
-            response.header("fermata-format"),
-            Some(&*format.to_string())
-        );
-    }
 }

@@ -52,25 +52,23 @@ async fn an_invalid_report_changes_nothing() {
 
 #[tokio::test]
 async fn any_retry_after_is_rounded_up_and_clamped() {
-    for (format, most) in [(2, 86_400), (FORMAT_LATEST, 32 * 86_400)] {
-        let node = node_on(format).await;
-        let cases = [
-            (json!(0.35), 1),
-            (json!(2.01), 3),
-            (json!(0), 1),
-            (json!(-7), 1),
-            (json!(-0.5), 1),
-            (json!(u64::MAX), most),
-            (json!(1e300), most),
-        ];
-        for (number, (given, seconds)) in cases.into_iter().enumerate() {
-            let id = format!("j{number}");
-            ok(launch(&node, &id, json!({"limits": [rate(&id, 9, "wait")]})).await);
-            activate(&node, &id, 1).await;
-            let report = json!({"throttled": {"retry_after_s": given}});
-            let job = ok(complete(&node, &id, 1, report).await);
-            assert_says(&job["meta"], &format!("retry after {seconds} s"));
-        }
+    let (node, most) = (node().await, 32 * 86_400);
+    let cases = [
+        (json!(0.35), 1),
+        (json!(2.01), 3),
+        (json!(0), 1),
+        (json!(-7), 1),
+        (json!(-0.5), 1),
+        (json!(u64::MAX), most),
+        (json!(1e300), most),
+    ];
+    for (number, (given, seconds)) in cases.into_iter().enumerate() {
+        let id = format!("j{number}");
+        ok(launch(&node, &id, json!({"limits": [rate(&id, 9, "wait")]})).await);
+        activate(&node, &id, 1).await;
+        let report = json!({"throttled": {"retry_after_s": given}});
+        let job = ok(complete(&node, &id, 1, report).await);
+        assert_says(&job["meta"], &format!("retry after {seconds} s"));
     }
 }
 
@@ -110,12 +108,7 @@ async fn a_throttled_caller_waits_and_starts_again() {
 
 #[tokio::test]
 async fn a_worker_reports_through_its_poll() {
-    for format in 2..=FORMAT_LATEST {
-        check_poll_reports(node_on(format).await).await;
-    }
-}
-
-async fn check_poll_reports(node: Node) {
+    let node = node().await;
     ok(node.put("/v1/servers/s1", json!({})).await);
     node.poll(json!({})).await;
     let mut body = job();

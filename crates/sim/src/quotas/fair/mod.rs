@@ -12,7 +12,6 @@ use crate::protocol::{Request, Response};
 use crate::users::User;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Launch};
-use fermata_pool::format::FAIR_SCHEDULING;
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{QuotaUse, pool_of};
 use fermata_pool::quota::Cost;
@@ -27,11 +26,8 @@ use tokio::time::sleep;
 const PATIENCE_S: u64 = 3_600;
 const WAIT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Creates the quotas once the format allows it, and uses them until the faults end.
+/// Creates the quotas, and uses them until the faults end.
 pub(super) async fn run(user: User) {
-    if !super::wait_for_format(&user, FAIR_SCHEDULING).await {
-        return;
-    }
     let mut random = StdRng::seed_from_u64(user.seed);
     let mut clients = JoinSet::new();
     for plan in [&CONTENDED, &MIXED] {

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use fermata_audit::quota::Span;
 use fermata_pool::command::Command;
-use fermata_pool::format::{NAMED_QUOTAS, QUOTA_OPTIONS};
 use fermata_pool::named_quota::Assignment;
 use plan::{DAILY, EDITED};
 use rand::rngs::StdRng;
@@ -18,11 +17,8 @@ use tokio::time::sleep;
 use self::plan::{CHILDREN, PARENT, PLAN};
 use crate::users::User;
 
-/// Creates the quotas once the format allows it, and uses and edits them until the faults end.
+/// Creates the quotas, and uses and edits them until the faults end.
 pub(super) async fn run(user: User) {
-    if !super::wait_for_format(&user, NAMED_QUOTAS).await {
-        return;
-    }
     put(&user, EDITED, 0).await;
     put(&user, DAILY, 0).await;
     let mut random = StdRng::seed_from_u64(user.seed);
@@ -48,9 +44,6 @@ pub(super) async fn run(user: User) {
 
 /// Two children compete for a parent, which is edited while a tenant gets a plan (S131, S132).
 async fn run_family(user: User) {
-    if !super::wait_for_format(&user, QUOTA_OPTIONS).await {
-        return;
-    }
     put(&user, PARENT, 0).await;
     let (mut random, mut clients) = (StdRng::seed_from_u64(user.seed), JoinSet::new());
     for (child, tenant) in CHILDREN.into_iter().zip(["a", "b"]) {

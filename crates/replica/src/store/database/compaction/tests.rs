@@ -43,8 +43,8 @@ fn crash_states(directory: &Path) -> Vec<(&'static str, TempDir)> {
 
 async fn inspected(directory: &Path) -> inspection::Inspection {
     let scratch = TempDir::new().unwrap();
-    let found = inspection::inspect(directory, scratch.path()).await;
-    found.unwrap()
+    let found = inspection::inspect(directory, scratch.path(), |_| ()).await;
+    found.unwrap().0
 }
 
 #[tokio::test]

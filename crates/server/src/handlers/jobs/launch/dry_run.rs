@@ -8,7 +8,6 @@ use axum::response::Response;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::why::DryRunResponse;
 use fermata_pool::Pool;
-use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Submission;
 use fermata_pool::outcome::Refusal;
 use http::StatusCode;
@@ -111,7 +110,7 @@ impl AppState {
     /// Which job a launch would join depends on its owner (S101).
     fn name_sender(&self, principal: &Principal, jobs: Vec<&mut NewJob>) {
         if jobs.iter().any(|job| job.has_dedup_key()) {
-            let key = self.owning_key(principal).map(Attribute::Key);
+            let key = principal.key_attribute();
             for job in jobs {
                 job.parts_mut().1.extend(key.clone());
             }
@@ -130,5 +129,5 @@ fn adds_job(pool: &Pool, job: &Submission<'_>) -> bool {
 
 /// The oldest format that can express the launch.
 fn format_of(job: &NewJob) -> u32 {
-    job.clone().into_command(&[]).format_min()
+    job.clone().into_command(&[]).format()
 }

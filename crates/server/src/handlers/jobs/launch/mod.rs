@@ -48,7 +48,7 @@ pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Res
     }
     let key = extract::idempotency_key(&parts.headers)?.map(str::to_owned);
     let seed = key.is_none().then(|| IdSeed::read(&parts.headers));
-    let trace = trace_context::of_launch(app, &parts.headers);
+    let trace = trace_context::of_headers(&parts.headers);
     // A long poll needs the full job.
     let form = if query.wait.is_none() && extract::prefers_minimal(&parts.headers) {
         Form::Minimal

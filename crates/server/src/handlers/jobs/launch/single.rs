@@ -2,11 +2,8 @@
 
 use fermata_api::jobs::Launch;
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::Pool;
-use fermata_pool::attribute::Attribute;
 use fermata_pool::trace::TraceContext;
 
-use crate::compat::borrowers::names_holder;
 use crate::convert::submission::NewJob;
 use crate::idempotency::fingerprint;
 use crate::idempotency::job_id::{self, IdSeed};
@@ -49,12 +46,6 @@ impl SingleLaunch {
         let has_new_id = request.id.is_none() && !is_derived;
         let mut job = NewJob::new(request, &id, fingerprint::of_launch(json))?;
         job.has_new_id = has_new_id;
-        if job.borrows()
-            && names_holder(json)
-            && app.replica.read(Pool::features).lends_single_slots()
-        {
-            job.parts_mut().1.push(Attribute::NamesHolder);
-        }
         Ok(Self {
             job,
             is_derived,

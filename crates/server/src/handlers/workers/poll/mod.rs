@@ -38,7 +38,6 @@ use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::servers::{AttemptRef, CompletedAttempt, PollResponse, WorkerPoll};
-use fermata_pool::Pool;
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Claim, Command};
 use fermata_pool::id::check_id;
 use fermata_replica::Leadership;
@@ -98,9 +97,8 @@ pub(crate) async fn poll(
         draining: body.draining,
         server,
     };
-    let features = app.replica.read(Pool::features);
     let sender = |attributes: &_| app.reporter_attribute(&principal, attributes);
-    let mut reports = Reports::read(&poll, body.started, body.completed, features, sender)?;
+    let mut reports = Reports::read(&poll, body.started, body.completed, sender)?;
     reports.drain = app
         .replica
         .read(|pool| drain::commands(pool, &poll, body.requeue, body.no_retry));

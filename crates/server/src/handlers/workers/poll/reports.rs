@@ -10,11 +10,9 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::Features;
-use fermata_pool::id::{QuotaWindow, check_scope_name, is_unit};
-use fermata_pool::job::CODE_INTERRUPTED;
+use fermata_pool::id::{check_scope_name, is_unit};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
-use fermata_pool::quota::{CODE_THROTTLED, Report};
+use fermata_pool::quota::Report;
 use fermata_replica::ServerLease;
 use tokio::time::timeout_at;
 
@@ -66,7 +64,6 @@ impl Reports {
         poll: &Poll,
         started: Vec<AttemptRef>,
         completed: Vec<CompletedAttempt>,
-        features: Features,
         sender: impl Fn(&[Attribute]) -> Option<Attribute>,
     ) -> Result<Self, ProblemDetails> {
         let mut reports = Self {
@@ -90,24 +87,17 @@ impl Reports {
             reports.bytes += ended.description.as_ref().map_or(0, String::len);
             let is_result = ended.throttled.is_none() && !ended.requeue;
             reports.successes.push(is_result.then_some(ended.code == 0));
-            let tenant_only = reports::tenant_only(ended.throttled.as_ref())
-                .filter(|_| features.backs_off_tenants());
-            let report = reports::report(ended.cost, ended.throttled, features);
-            let (report, mut code) = storable(report, ended.code, features);
-            let mut attributes = report.into_attributes();
+            let tenant_only = reports::tenant_only(ended.throttled.as_ref());
+            let report = reports::report(ended.cost, ended.throttled);
+            let mut attributes = storable(report).into_attributes();
             attributes.extend(tenant_only);
-            attributes
-                .extend(reports::no_retry(ended.retry).filter(|_| features.has_event_controls()));
-            if ended.requeue && features.requeues_interrupted_jobs() {
-                attributes.push(Attribute::Interrupted);
-            } else if ended.requeue && code == 0 {
-                code = CODE_INTERRUPTED;
-            }
+            attributes.extend(reports::no_retry(ended.retry));
+            attributes.extend(ended.requeue.then_some(Attribute::Interrupted));
             attributes.extend(sender(&attributes));
             let command = Command::Completed {
                 job: from_api::id(&format!("{field}.job"), &ended.job)?,
                 attempt: attempt.attempt,
-                code,
+                code: ended.code,
                 description: description(&format!("{field}.description"), ended.description)?,
                 from: Some(poll.holder.clone()),
             };
@@ -236,31 +226,18 @@ fn is_own_result(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Job(it) if !it.repeated && !matches!(it.standing, JobStatus::Aborted { .. }))
 }
 
-/// Reduces a report to what the cluster can store, and returns it with the exit code. Rejecting it
-/// would make the worker repeat the poll until its lease expires.
-fn storable(mut report: Report, code: i32, features: Features) -> (Report, i32) {
-    if !features.has_quotas() {
-        // As when a throttled job cannot be requeued (S67), it must not count as a success.
-        let is_throttled = report.throttle.is_some() && code == 0;
-        return (
-            Report::default(),
-            if is_throttled { CODE_THROTTLED } else { code },
-        );
-    }
+/// Reduces a report to what the cluster can store. Rejecting it would make the worker repeat the poll
+/// until its lease expires.
+fn storable(mut report: Report) -> Report {
     // No job uses a malformed window id, so dropping it has the same effect (S65, S67).
-    let is_valid = |window: &str| {
-        let needs_named_quotas = QuotaWindow::parse(window).is_some();
-        check_scope_name("window", window).is_ok()
-            && (features.has_named_quotas() || !needs_named_quotas)
-    };
-    let is_valid_unit = |unit: &str| features.has_named_quotas() && is_unit(unit);
+    let is_valid = |window: &str| check_scope_name("window", window).is_ok();
     report
         .costs
-        .retain(|cost| is_valid(&cost.window) || is_valid_unit(&cost.window));
+        .retain(|cost| is_valid(&cost.window) || is_unit(&cost.window));
     if let Some(throttle) = &mut report.throttle {
         throttle.window.take_if(|window| !is_valid(window));
     }
-    (report, code)
+    report
 }
 
 /// The result of a confirmation that arrived before the start action finished.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use fermata_server::Config;
+use fermata_server::Options;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -51,11 +51,11 @@ async fn one_owner_cannot_hold_all_streams() {
 
 #[tokio::test]
 async fn one_owner_cannot_hold_all_request_slots() {
-    let config = Config {
+    let options = Options {
         calls_max: SLOTS,
-        ..Config::default()
+        ..required()
     };
-    let node = Node::limited(1, Start::Bootstrap, config, required()).await;
+    let node = Node::configured(1, Start::Bootstrap, options).await;
     let (a, b) = (create_team(&node, "a").await, create_team(&node, "b").await);
     let head = format!(
         "POST /v1/jobs HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {}\r\ncontent-length: 9\r\n\r\n",
@@ -111,13 +111,13 @@ fn flood(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_teams_jobs_start_while_another_floods_the_cluster() {
-    let config = Config {
+    let options = Options {
         held_max: SLOTS,
-        ..Config::default()
+        ..required()
     };
-    let leader = Node::limited(1, Start::Bootstrap, config, required()).await;
+    let leader = Node::configured(1, Start::Bootstrap, options.clone()).await;
     let peers = vec![leader.replica.peer_address().to_string()];
-    let follower = Node::limited(2, Start::Join { peers }, config, required()).await;
+    let follower = Node::configured(2, Start::Join { peers }, options).await;
     let rate = json!({"count": 10, "per_seconds": 1, "style": "token_bucket"});
     let quota = json!({"queue": 2000, "rates": [rate]});
     leader

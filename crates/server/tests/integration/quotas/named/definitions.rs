@@ -139,28 +139,3 @@ async fn a_quota_in_use_is_not_deleted() {
         &json!({"code": "in_use", "detail": detail}),
     );
 }
-
-#[tokio::test]
-async fn named_quotas_need_format_3() {
-    let node = node_on(2).await;
-    for (request, body) in [
-        ("PUT quotas/q", json!({})),
-        ("GET quotas", json!({})),
-        ("GET quotas/q", json!({})),
-        ("GET quotas/q/tenants", json!({})),
-        ("DELETE quotas/q", json!({})),
-        ("POST quotas/q/take", json!({})),
-        ("POST quotas/q/charge", json!({})),
-        ("POST jobs", json!({"quota": "q"})),
-        ("POST jobs", json!({"executor": "caller", "confirm": true})),
-        ("POST jobs?dry_run=true", json!({"queue_timeout_s": 1})),
-        ("PUT events/e", json!({"quota": "q"})),
-        ("POST windows/rate:k/backoff", json!({"for_s": 86_401})),
-    ] {
-        let (method, path) = request.split_once(' ').expect("METHOD path");
-        let (method, path) = (method.parse().expect("a method"), format!("/v1/{path}"));
-        let response = node.json(method, &path, &[], body).await;
-        assert_eq!(response.status, 409, "{request}");
-        assert_says(&response.json(), "needs format 3");
-    }
-}

@@ -102,8 +102,6 @@ async fn a_quota_governs_a_job_that_carries_its_own_numbers() {
         &rejected.json()["detail"],
         "has used its 1 request per 3600 s",
     );
-    serde_json::from_slice::<fermata_api::problem::Problem>(&rejected.bytes)
-        .expect("a released problem");
 }
 
 #[tokio::test]

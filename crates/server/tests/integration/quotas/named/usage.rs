@@ -102,13 +102,6 @@ async fn ranges_are_cut_and_bad_requests_explained() {
 }
 
 #[tokio::test]
-async fn history_needs_format_3() {
-    let response = node_on(2).await.get(USAGE).await;
-    assert_eq!(response.status, 409);
-    assert_says(&response.json(), "needs format 3");
-}
-
-#[tokio::test]
 async fn budget_and_counters_reach_the_metrics() {
     let mut options = Options::default();
     options.metrics_pools = 10;

@@ -41,7 +41,6 @@ async fn a_tenant_at_its_max_is_explained() {
         gate(&why, "id", TOKENS),
         &json!({"unit": "tokens", "cost": 100}),
     );
-    serde_json::from_value::<fermata_api::why::WhyView>(why).expect("a released explanation");
 
     let waits = json!({"waits_for": {"gate": "slot"}, "waits_for_tenant_slot": true});
     assert_fields(&get(&node, "pools/cap:llm").await, &waits);

@@ -1,12 +1,11 @@
-//! Checks that only boundary files import `compat` and `legacy` modules.
+//! Checks that only boundary files import `legacy` modules.
 //!
-//! Those modules serve released formats and Rust signatures. They may import each other, and any
-//! file may re-export them with `pub use`, which keeps a released path working.
+//! Those modules replay the logs of released formats. They may import each other.
 
 use super::source::{Source, tokenize};
 use super::{Findings, Tree};
 
-const MODULES: &[&str] = &["compat", "legacy"];
+const MODULE: &str = "legacy";
 
 /// The files that convert between released and current forms.
 const BOUNDARY: &[&str] = &[
@@ -25,7 +24,6 @@ const BOUNDARY: &[&str] = &[
     "crates/pool/src/engine/usage/activity.rs",
     "crates/pool/src/model/pace.rs",
     "crates/pool/src/parts/usage/mod.rs",
-    "crates/server/src/handlers/jobs/launch/single.rs",
 ];
 
 /// A dependency with its own `legacy` module.
@@ -36,7 +34,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
         let mut parts = source.path.trim_end_matches(".rs").split('/');
         let is_exempt = source.is_test_file()
             || BOUNDARY.contains(&source.path.as_str())
-            || parts.any(|part| MODULES.contains(&part));
+            || parts.any(|part| part == MODULE);
         if !is_exempt {
             check_file(source, findings);
         }
@@ -52,15 +50,13 @@ fn check_file(source: &Source, findings: &mut Findings) {
         match *after {
             ["use", next, ..] if next != "<" => declaration = Some(at),
             [";", ..] => declaration = None,
-            [name, next, ..] if MODULES.contains(&name) => {
+            [MODULE, next, ..] => {
                 let is_import = match declaration {
-                    Some(start) => {
-                        !tokens[..start].ends_with(&["pub"]) && tokens[start + 1] != EXTERNAL
-                    }
+                    Some(start) => tokens[start + 1] != EXTERNAL,
                     None => next == "::" && !before.ends_with(&[EXTERNAL, "::", "client", "::"]),
                 };
                 if is_import {
-                    let message = format!("only a listed boundary file may import {name}");
+                    let message = format!("only a listed boundary file may import {MODULE}");
                     findings.error(&source.path, Some(source.line_of(offset)), &message);
                 }
             }

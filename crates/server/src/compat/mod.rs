@@ -1,4 +1,0 @@
-//! What only released programs need.
-
-pub(crate) mod borrowers;
-pub(crate) mod normalize;
