@@ -40,8 +40,10 @@ def test_declared_quota_grants_takes_permits_and_charges(each: Each, cluster):
         admin.call("charge", quota=quota, cost={"tokens": 16})
         assert cluster.used(quota)["tokens"] == 31
 
+        # This format records no declarations, so a lower number only warns.
         admin.call("declare", quota=quota, rate="tokens=31/1h")
-        assert not admin.call("try_take", quota=quota, cost={"tokens": 1})["ok"]
+        assert admin.call("try_take", quota=quota, cost={"tokens": 1})["ok"]
+        wait_for(lambda: "the stored value applies" in admin.log(), "the warning")
 
 
 def test_permit_and_take_wait_for_their_turn(each: Each, cluster):
