@@ -41,7 +41,7 @@ pub type FieldValues = BTreeMap<String, Box<RawValue>>;
 
 /// An audit record with its values: an item of `GET /v1/audit?values=true`.
 ///
-/// Records written while the cluster was on format 1 have no values.
+/// The oldest records of an upgraded cluster may have no values.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct AuditEntry {
@@ -112,7 +112,7 @@ pub struct AuditQuery {
     /// Makes a follower respond with 307 instead of forwarding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<bool>,
-    /// Include before and after values. Needs format 2.
+    /// Include before and after values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub values: Option<bool>,
 }

@@ -32,7 +32,7 @@ pub enum Role {
     Worker,
     /// Has no restrictions.
     Admin,
-    /// Assigns plans and grants credits in the quotas of `capacity_keys`, and reads only those. Needs format 5.
+    /// Assigns plans and grants credits in the quotas of `capacity_keys`, and reads only those.
     Billing,
 }
 
@@ -438,8 +438,7 @@ pub struct AuthSettings {
     pub required: bool,
 }
 
-/// The `reason` of a 401 or 403 problem. Its `code` is `invalid_request`, because released clients
-/// cannot parse a new one.
+/// The `reason` of a 401 or 403 problem. Its `code` is `invalid_request`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

@@ -40,7 +40,7 @@ pub struct ClusterStatus {
     /// The nodes and the leader.
     #[serde(flatten)]
     pub cluster: ClusterView,
-    /// Absent if the responding node runs release 0.1.0.
+    /// The responding node's timers and round trips.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<NetworkView>,
     /// The responding node's certificate and CA, and the certificates that its peers present.
@@ -55,8 +55,7 @@ pub struct ClusterStatus {
     /// The faults that degrade the cluster although its nodes respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<ClusterProblem>,
-    /// The last 20 changes of leader that the responding node has applied, newest first. Recorded from
-    /// format 6.
+    /// The last 20 changes of leader that the responding node has applied, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leader_changes: Vec<LeaderChange>,
 }

@@ -22,7 +22,7 @@ use crate::triggers::{self, ScheduleStatus};
 use crate::workflows::Runner;
 
 /// A named job definition. A `PUT` replaces it, and absent fields take their defaults. The exceptions are
-/// `schedule`, `time_zone`, `notify`, `owner` and `tenant`, which older clients do not know: an absent one
+/// `schedule`, `time_zone`, `notify`, `owner` and `tenant`: an absent one
 /// keeps its stored value, and `null` removes it. An absent `enabled` keeps its stored value too.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an event: an object")]
@@ -203,7 +203,6 @@ impl EventDefinition {
     }
 
     /// Sets each absent field that a `PUT` would keep to `null`, so that the request replaces the whole event.
-    /// Nodes before 0.7.0 reject such a request.
     pub fn remove_absent_fields(&mut self) {
         self.schedule.get_or_insert(None);
         for field in [

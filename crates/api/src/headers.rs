@@ -7,8 +7,7 @@ pub const CLUSTER: &str = "fermata-cluster";
 /// Response header from the leader, also when forwarded: the comma-separated client URLs of all
 /// nodes. Clients use it to discover the cluster.
 pub const MEMBERS: &str = "fermata-members";
-/// Response header from the leader, also when forwarded: the cluster's format. Releases before 0.5.0
-/// omit it.
+/// Response header from the leader, also when forwarded: the cluster's format.
 pub const FORMAT: &str = "fermata-format";
 /// Request header: the client's timeout in milliseconds. The node responds within it, with
 /// `no_leader` or `unknown_outcome` if necessary.

@@ -60,7 +60,7 @@ pub struct Pool {
     /// Whether the head waits for its tenant's own `max`, which `waits_for` shows as `slot` (S84).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_tenant_slot: bool,
-    /// Its state in one word (S105). Absent only from older servers.
+    /// Its state in one word (S105).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<PoolStatus>,
     /// The reason for a status other than `ok`, for humans.
@@ -84,7 +84,7 @@ pub struct Pool {
     /// The first queued job that has no tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub head_without_tenant: Option<String>,
-    /// Its status with typed reasons, which supersedes `status`. Absent before 0.5.0.
+    /// Its status with typed reasons, which supersedes `status`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
     /// Its own pause (S183).
@@ -188,7 +188,7 @@ pub struct Window {
     /// The status of its pool or bucket (S105). Absent inside a pool or gate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<PoolStatus>,
-    /// Its status with typed reasons, which supersedes `status`. Absent before 0.5.0.
+    /// Its status with typed reasons, which supersedes `status`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
 }

@@ -166,7 +166,7 @@ pub struct LimitOverride {
     /// The operator's reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// The API key that set it, or `anonymous@ADDRESS`. Absent if it was set before format 4.
+    /// The API key that set it, or `anonymous@ADDRESS`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<String>,
 }

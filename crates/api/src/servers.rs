@@ -173,11 +173,11 @@ pub struct WorkerPoll {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
     /// With `draining`: if the worker is lost or restarts before it has reported its attempts, they are
-    /// requeued as interrupted (S217). Ignored before format 8.
+    /// requeued as interrupted (S217). Ignored until the cluster's upgrade is complete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requeue: bool,
     /// Running attempts that have declined a retry. A draining worker lists them, since it may be killed
-    /// before it can report them (S217). Ignored before format 8.
+    /// before it can report them (S217). Ignored until the cluster's upgrade is complete.
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",

@@ -85,8 +85,7 @@ pub struct UniversalLimits {
     pub workflow: Vec<Limit>,
 }
 
-/// The body of `PUT /v1/settings/memory` (S57). It is separate from [`Settings`], which older
-/// clients parse strictly and replace as a whole.
+/// The body of `PUT /v1/settings/memory` (S57).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `budget_bytes`")]
 #[non_exhaustive]
@@ -126,7 +125,7 @@ impl Retention {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct MemoryView {
-    /// The budget. Absent while the cluster is on format 1.
+    /// The budget.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget_bytes: Option<u64>,
     /// The size of all jobs, tenants and receipts, and of the ledger. Above the budget, finished jobs are evicted.

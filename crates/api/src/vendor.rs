@@ -26,7 +26,7 @@ pub struct VendorReading {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reset_ms: Option<u64>,
     /// The vendor's window. By default that of the unit's longest rate of at most a minute. With 0 it is
-    /// unknown, and inferred from `reset_ms`, which needs format 5.
+    /// unknown, and inferred from `reset_ms`.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",

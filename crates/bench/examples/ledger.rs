@@ -132,9 +132,11 @@ impl Bench {
     /// Reads the parent's tenants, and returns the time of each step that has the state.
     fn read(&self, days: std::ops::Range<u64>) -> Vec<Duration> {
         let range = NOVEMBER.plus_s(days.start * DAY_S)..NOVEMBER.plus_s(days.end * DAY_S);
-        let mut options = HistoryOptions::default();
-        options.month_starts = vec![range.start, range.end];
-        options.tenants_max = Some(usize::MAX);
+        let options = HistoryOptions {
+            month_starts: vec![range.start, range.end],
+            tenants_max: Some(usize::MAX),
+            ..HistoryOptions::default()
+        };
         let (pool, range, began) = (&self.pool, (range, Resolution::Day), Clock::now());
         let scan = pool.begin_usage("cap:org", range, Some(&|_| true), &options, self.now);
         let mut steps = vec![began.elapsed()];

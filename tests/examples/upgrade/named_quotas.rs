@@ -30,6 +30,8 @@ pub(crate) async fn define(cluster: &Cluster) {
         "max": 1,
         "rates": [daily(UNIT), daily("requests"), monthly],
         "per_tenant": {"rates": [daily(UNIT)]},
+        // It lifts that rate, which the released CLI must cope with.
+        "plans": {"gold": {"max": 1}},
     });
     requests::send(cluster, 1, Method::PUT, PATH, Some(&quota)).await;
     cluster.define_event(EVENT, json!({"quota": QUOTA})).await;

@@ -122,6 +122,8 @@ async fn run_cli(version: Version, url: String) {
         ("job watch job-1", "complete"),
         ("event list", "paused"),
         ("event show paused", "mail"),
+        ("quota show llm", "gold"),
+        ("export", "gold"),
         ("pool list", "cap:paused"),
         ("pool show cap:paused", "cap:paused"),
         ("pool windows", load::EXEC_KEY),

@@ -128,7 +128,7 @@ pub struct Launch {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub borrows: Option<String>,
     /// The running attempt of the job in `borrows`. A worker's job requires it, and lends only to the
-    /// owner of the job or of the worker (S196). Needs format 7.
+    /// owner of the job or of the worker (S196).
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",

@@ -75,6 +75,10 @@ pub struct Quota {
     /// Up to 16 named variations of `per_tenant` (S132).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub plans: BTreeMap<String, Plan>,
+    /// Each plan's `none`, by the plan's name. Responses have it here, and a request may have it in either place.
+    // The Rust client of 0.7.0 cannot read a plan that has a field it does not know.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lifted: BTreeMap<String, Vec<String>>,
     /// Whether reports of the vendor's limits may slow its rates for a while (S134).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follow_vendor: bool,
@@ -103,6 +107,7 @@ impl Default for Quota {
             reserve_percent: 0,
             parents: Vec::new(),
             plans: BTreeMap::new(),
+            lifted: BTreeMap::new(),
             follow_vendor: false,
             units: Vec::new(),
             revision: None,
@@ -122,10 +127,23 @@ impl Quota {
         }
     }
 
+    /// Moves `lifted` to each plan's `none`.
+    #[must_use]
+    pub fn with_lifted_in_plans(mut self) -> Self {
+        for (name, mut limits) in std::mem::take(&mut self.lifted) {
+            if let Some(plan) = self.plans.get_mut(&name) {
+                limits.retain(|limit| !plan.none.contains(limit));
+                plan.none.extend(limits);
+            }
+        }
+        self
+    }
+
     /// Fills in defaults as a response does, and drops `revision`, `pool` and `usage`. Two quotas
     /// have the same definition if these results are equal.
     #[must_use]
     pub fn normalized(mut self) -> Self {
+        self = self.with_lifted_in_plans();
         self.per_tenant.take_if(|it| *it == TenantLimits::default());
         self.units.sort();
         self.plans.values_mut().for_each(|plan| plan.none.sort());
@@ -272,7 +290,7 @@ pub struct PlanAssignment {
         deserialize_with = "integer::optional::<_, _, 1, 31>"
     )]
     pub starts_on: Option<u8>,
-    /// Removes the plan or billing day that is absent here, which otherwise keeps its value. Needs format 5.
+    /// Removes the plan or billing day that is absent here, which otherwise keeps its value.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace: bool,
 }

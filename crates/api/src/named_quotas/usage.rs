@@ -65,7 +65,7 @@ pub struct QuotaUsage {
     /// Its usage IDs that no charge has settled yet. Budgets hold their maximum costs (S162).
     #[serde(default, skip_serializing_if = "integer::is_zero")]
     pub unsettled_usage: u64,
-    /// Its status with typed reasons, which supersedes `status`. Absent before 0.5.0.
+    /// Its status with typed reasons, which supersedes `status`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
     /// Its shared limits, and then those of each ancestor.
@@ -172,7 +172,7 @@ pub struct TenantUsage {
     /// Its own and the shared limits in the quota and each ancestor, and then in the descendants that it uses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<LimitUsage>,
-    /// Its current billing month, with its denials. Absent before format 5.
+    /// Its current billing month, with its denials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spending: Option<Spending>,
     /// Its own pause (S183).

@@ -58,7 +58,7 @@ pub struct UsageQuery {
     )]
     pub limit: Option<u64>,
     /// A quota's billing month that begins in this month, in place of `since` and `until`. It implies
-    /// `local_days`, and a `step` of a day by default. Needs format 5.
+    /// `local_days`, and a `step` of a day by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, pattern = "^[0-9]{4}-(0[1-9]|1[0-2])$")]
     pub month: Option<Month>,

@@ -22,7 +22,9 @@ impl Client {
     pub async fn put_quota(&self, name: &str, quota: &Quota) -> Result<Quota, ClientError> {
         let target = routes::path(routes::QUOTA, name);
         self.check_replace::<Quota>(&target, quota.revision).await?;
-        self.put(target, quota).await
+        self.put(target, quota)
+            .await
+            .map(Quota::with_lifted_in_plans)
     }
 
     /// Returns a quota and its usage.
@@ -30,7 +32,8 @@ impl Client {
     /// # Errors
     /// Codes include `unknown_pool`.
     pub async fn get_quota(&self, name: &str) -> Result<Quota, ClientError> {
-        self.get(routes::path(routes::QUOTA, name)).await
+        let quota = self.get(routes::path(routes::QUOTA, name)).await;
+        quota.map(Quota::with_lifted_in_plans)
     }
 
     /// Returns a page of quotas and their usage, by name.
@@ -38,7 +41,9 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn list_quotas(&self, query: &PageQuery) -> Result<Page<Quota>, ClientError> {
-        self.page(routes::QUOTAS, query).await
+        let Page { items, after } = self.page(routes::QUOTAS, query).await?;
+        let items = items.into_iter().map(Quota::with_lifted_in_plans).collect();
+        Ok(Page { items, after })
     }
 
     /// Deletes a quota.

@@ -59,6 +59,13 @@ impl<'de> Deserializer<'de> for Lenient {
         visitor.visit_seq(SeqDeserializer::new(items.into_iter().map(Self)))
     }
 
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        let entries = Object::parse("map", &self.0)?.fields.into_iter();
+        visitor.visit_map(MapDeserializer::new(
+            entries.map(|(key, json)| (key, Self(json))),
+        ))
+    }
+
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.0.get() {
             "null" => visitor.visit_none(),
@@ -90,6 +97,6 @@ impl<'de> Deserializer<'de> for Lenient {
 
     serde::forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf
-        unit unit_struct tuple tuple_struct map identifier ignored_any
+        unit unit_struct tuple tuple_struct identifier ignored_any
     }
 }

@@ -171,3 +171,14 @@ async fn unassign_tenant_returns_the_tenant() {
     });
     assert_eq!(usage.unwrap().queued, 3);
 }
+
+#[tokio::test]
+async fn plan_gets_its_lifted_limits_and_ignores_a_newer_field() {
+    let (mut node, client) = connect().await;
+    let stored = json!({"plans": {"gold": {"weight": 2, "later": 1}}, "lifted": {"gold": ["max"]}});
+    let (quota, ()) = tokio::join!(client.get_quota("q"), async {
+        node.next_request().await.respond(200, &stored);
+    });
+    let gold = &quota.unwrap().plans["gold"];
+    assert_eq!((gold.weight, &gold.none[..]), (2, &["max".to_owned()][..]));
+}

@@ -959,14 +959,18 @@ async fn draining_polls_list_the_attempts_that_declined_a_retry() {
 }
 
 #[tokio::test]
-async fn drain_asks_for_no_requeue_after_an_opt_out() {
-    let mut harness = Harness::configured(None, |worker| worker.requeue_interrupted(false)).await;
-    let execution = harness.run_one("j").await;
-    execution.run.report(Report::default().without_retry());
-    harness.handle.drain();
-    let poll = harness.draining_poll().await;
-    assert_eq!(poll.body.get("requeue"), None);
-    assert!(poll.body.get("no_retry").is_some());
+async fn drain_asks_for_no_requeue_on_an_old_format_or_after_an_opt_out() {
+    let opt_out: fn(Worker) -> Worker = |worker| worker.requeue_interrupted(false);
+    for (format, configure) in [(8, opt_out), (7, |worker| worker)] {
+        let mut harness = Harness::configured(None, configure).await;
+        let execution = harness.run_one("j").await;
+        execution.run.report(Report::default().without_retry());
+        let _long_poll = harness.set_format(format).await;
+        harness.handle.drain();
+        let poll = harness.draining_poll().await;
+        assert_eq!(poll.body.get("requeue"), None);
+        assert_eq!(poll.body.get("no_retry").is_some(), format == 8);
+    }
 }
 
 #[tokio::test]

@@ -72,7 +72,7 @@ fn row(entry: &AuditEntry) -> [Cell; 6] {
     ]
 }
 
-/// For the sake of released clients, the API reports newer operations under older actions.
+/// The API reports several operations under one action.
 fn action(entry: &AuditEntry) -> &'static str {
     match (entry.operation.as_deref(), entry.record.action) {
         (Some("retry_jobs"), _) => "jobs rerun",

@@ -4,6 +4,9 @@ use clap::Subcommand;
 use fermata_api::cluster::{
     ClusterStatus, LeaderChange, MemberBody, NodeView, PeerRoundTrip, Role,
 };
+use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_client::ClientError;
+use fermata_server::member::FORMAT_LATEST;
 
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
@@ -121,6 +124,15 @@ pub(crate) fn run(args: &ClusterArgs, printer: Printer) -> Result<(), CommandErr
             }
             ClusterAction::Upgrade => {
                 let view = client.upgrade_cluster().await?;
+                // A leader of an older release reports success at its own newest format.
+                if view.format < FORMAT_LATEST {
+                    let detail = format!(
+                        "the cluster stays on format {}, because its leader runs an older release",
+                        view.format
+                    );
+                    let problem = ProblemDetails::new(ErrorCode::MembershipConflict, detail);
+                    return Err(ClientError::from(problem).into());
+                }
                 return printer.show(&view, |_| {
                     format!("The cluster is on format {}.\n", view.format)
                 });

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use fermata_api::bounds::{COUNT_MAX, DURATION_S_MAX};
-use fermata_api::problem::ProblemDetails;
 use fermata_api::quotas::{TakeRequest, TakeView};
 use fermata_client::{Client, ClientError, Take};
 use tokio::time::{Instant, sleep};
@@ -108,7 +107,7 @@ async fn take(client: &Client, args: &TakeArgs) -> Result<TakeView, CommandError
         };
         match retry_after.map(|pause| pause.max(PAUSE_MIN)) {
             Some(pause) if pause <= wait.saturating_sub(since.elapsed()) => sleep(pause).await,
-            _ => return Err(ClientError::from(ProblemDetails::from(*problem)).into()),
+            _ => return Err(ClientError::from(problem).into()),
         }
     }
 }

@@ -314,7 +314,11 @@ impl Cluster {
         let directory = TempDir::new().expect("a directory");
         let data = directory.path().join("node-1");
         run(&["restore", BACKUP, "--data", &data.to_string_lossy()]).assert_exit(0, "node 1");
-        let node = Node::start(directory.path(), 1, &["--hold-format"]);
+        // The backup's cluster required keys.
+        let mut command = fermata();
+        command.env("FERMATA_BOOTSTRAP_KEY", "0123456789abcdef0123456789abcdef");
+        let flags = ["--hold-format", "--auth", "optional"];
+        let node = Node::start_from(command, directory.path(), 1, &flags);
         Self { directory, node }
     }
 

@@ -292,7 +292,7 @@ impl Pool {
                 if_revision,
             } => self
                 .definitions
-                .put_category(category, *if_revision, &mut self.header),
+                .put_category(category, *if_revision, &self.header),
             Command::DeleteCategory {
                 category,
                 if_revision,

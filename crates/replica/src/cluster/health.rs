@@ -20,6 +20,10 @@ const POLLS_PER_HEARTBEAT: u32 = 10;
 
 /// Takes at most three request timeouts.
 pub(crate) async fn check(core: &Core) -> Health {
+    // It could not take over, so the cluster cannot lose another node.
+    if core.unserved_format.borrow().is_some() {
+        return Health::Behind;
+    }
     let limit = core.timers.request_timeout();
     let confirmed = async {
         match confirmed_index(core).await {

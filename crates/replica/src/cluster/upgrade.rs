@@ -12,6 +12,7 @@ use crate::core::Core;
 use crate::format::raft::NodeId;
 use crate::format::wire::FormatSupport;
 use crate::model::config::UpgradePolicy;
+use crate::model::error::ReplicaError;
 use crate::peer::elections::is_quorum;
 use fermata_pool::Pool;
 use fermata_pool::command::Command;
@@ -103,7 +104,13 @@ pub(crate) async fn plan_takeover(core: &Arc<Core>) -> TakeoverPlan {
         Some((*node, support.as_ref()?.format_max))
     });
     if blocking.clone().next().is_none() && is_quorum(core.members().membership(), &responded) {
-        return TakeoverPlan::RaiseTo(served_min(core));
+        let to = served_min(core);
+        tracing::warn!(
+            format,
+            to,
+            "raising an old format; earlier releases can no longer run"
+        );
+        return TakeoverPlan::RaiseTo(to);
     }
     let is_voter = |node| core.members().voter_ids().any(|voter| voter == node);
     let older =
@@ -111,6 +118,22 @@ pub(crate) async fn plan_takeover(core: &Arc<Core>) -> TakeoverPlan {
     TakeoverPlan::Delay {
         successor: older.map(|(node, _)| node),
     }
+}
+
+/// Refuses to hold a format that this node does not serve. A rolling upgrade then stops at its first node,
+/// instead of ending with three that cannot lead.
+pub(crate) fn check_hold(core: &Core) -> Result<(), ReplicaError> {
+    let (format, is_new) = core
+        .state
+        .read(|pool| (pool.format(), pool.takeovers() == 0));
+    if core.upgrade != UpgradePolicy::Hold || is_new || is_served(core) {
+        return Ok(());
+    }
+    let why = format!(
+        "cannot hold format {format}, which this release does not serve: stop all nodes and start them without \
+         --hold-format, or start 0.7.0 and run `fermata cluster upgrade` first"
+    );
+    Err(ReplicaError::Invalid { why })
 }
 
 /// Whether this node could lead on the format of its state.
@@ -149,8 +172,9 @@ fn advice(core: &Core, blockers: &[(NodeId, FormatBlocker)]) -> Option<String> {
     }));
     (!causes.is_empty() && !is_served(core)).then(|| {
         format!(
-            "this release does not serve the cluster's format {}, and cannot raise it while {}: stop all \
-             nodes and start this release on each without --hold-format, or upgrade to 0.7.0 first",
+            "this release does not serve the cluster's format {}, and raises it for good once no running \
+             node objects, but {}: stop all nodes and start this release on each without --hold-format, or \
+             roll this node back and run `fermata cluster upgrade` on 0.7.0 first",
             core.state.summary().format,
             causes.join(" and ")
         )

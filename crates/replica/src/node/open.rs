@@ -144,6 +144,7 @@ pub(crate) async fn open<D: Disk>(
         time: Clocks::new(environment.wall),
     };
     let (core, tasks) = assemble::<D>(&config, own, context, log, machine).await?;
+    upgrade::check_hold(&core)?;
     if D::is_catching_up(&kept) {
         catch_up::begin::<D>(&core, kept.clone());
     }

@@ -41,7 +41,8 @@ export function tenantLimits(quota: StoredQuota, name?: string | null): Plan {
   const ordinary = quota.per_tenant ?? { rates: [] };
   const plan = name ? quota.plans?.[name] : undefined;
   if (!plan) return ordinary;
-  const { rates = [], none = [] } = plan;
+  const rates = plan.rates ?? [];
+  const none = quota.lifted?.[name ?? ""] ?? [];
   const named = [...none, ...rates.map(limitName)];
   const bound = (field: "max" | "queue") =>
     plan[field] ?? (none.includes(field) ? undefined : ordinary[field]);

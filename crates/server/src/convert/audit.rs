@@ -54,7 +54,7 @@ pub(crate) fn record(
             Action::AddMember => AuditAction::AddMember,
             Action::RemoveMember => AuditAction::RemoveMember,
             Action::Transfer => AuditAction::Transfer,
-            // Released clients cannot parse a new action.
+            // The API documents these under one action, and `operation` tells them apart.
             Action::CreateKey
             | Action::RevokeKey
             | Action::PutQuota

@@ -116,8 +116,7 @@ fn result((stored, view): ResultWithJob<'_>) -> EventResult {
     shown
 }
 
-/// The event's gate, if it has a `max` or a pause. Released clients cannot parse a new kind of gate, so
-/// it is a slot gate.
+/// The event's gate, if it has a `max` or a pause. The API shows it as a slot gate.
 pub(super) fn gate(pool: &Pool, event: &str, at: Instant) -> Option<GateStatus> {
     let pause = pauses::of_scope(pool, &ScopeId::Event(event).name(), &Visibility::ALL, at);
     let (running, max) = (pool.event_running(event), pool.event_max(event));

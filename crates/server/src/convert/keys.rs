@@ -77,14 +77,15 @@ pub(crate) fn from_request(
             "none unless the role is submitter",
         )));
     }
-    let mut restrictions = Restrictions::default();
-    restrictions.reads_own = read == ReadScope::Own;
-    restrictions.targets = body.targets.map(stored);
-    restrictions.groups = body.groups.map(stored);
-    restrictions.tenants = body.tenants.map(stored);
-    restrictions.priority_max = body.priority_max.map(Priority::get);
-    restrictions.unfinished_max = body.unfinished_max;
-    restrictions.backoff_max_s = body.backoff_max_s;
+    let restrictions = Restrictions {
+        reads_own: read == ReadScope::Own,
+        targets: body.targets.map(stored),
+        groups: body.groups.map(stored),
+        tenants: body.tenants.map(stored),
+        priority_max: body.priority_max.map(Priority::get),
+        unfinished_max: body.unfinished_max,
+        backoff_max_s: body.backoff_max_s,
+    };
     let key = ApiKey {
         owner: body.owner.as_deref().unwrap_or(&body.id).into(),
         id: body.id.into(),

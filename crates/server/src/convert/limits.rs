@@ -28,7 +28,7 @@ pub(crate) fn limits(
     shown
 }
 
-/// The shared rates of one quota among some limits, as the released `rates` field has them.
+/// The shared rates of one quota among some limits, as the `rates` field has them.
 pub(crate) fn own_rates(limits: &[LimitUsage], quota: &str) -> Vec<RateUsage> {
     let own = limits
         .iter()

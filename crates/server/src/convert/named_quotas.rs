@@ -21,6 +21,7 @@ use super::{pauses, plans, status};
 
 /// Validates everything but the time zones, which only the leader can check.
 pub(crate) fn stored(body: api::Quota, name: &str) -> Result<Quota, ProblemDetails> {
+    let body = body.with_lifted_in_plans();
     if let Some(given) = body.name.filter(|given| given != name) {
         let allowed = format!("{name:?} as in the path, or no name");
         return Err(invalid(InvalidField::new(
@@ -130,6 +131,12 @@ pub(crate) fn view(
 ) -> api::Quota {
     let name = &stored.definition.name;
     let mut shown = definition(stored.definition);
+    let lifting = shown
+        .plans
+        .iter_mut()
+        .filter(|(_, plan)| !plan.none.is_empty());
+    let lifted = lifting.map(|(name, plan)| (name.clone(), std::mem::take(&mut plan.none)));
+    shown.lifted = lifted.collect();
     shown.revision = Some(stored.revision);
     shown.pool = Some(pool_of(name));
     shown.usage = usage(pool, name, at);

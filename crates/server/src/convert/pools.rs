@@ -86,7 +86,7 @@ pub(crate) fn pool(
 fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
     match gate {
         scope::Gate::Due => None,
-        // Released clients cannot parse a new gate.
+        // The API counts an event's `max` as a slot.
         scope::Gate::Slot
         | scope::Gate::Event
         | scope::Gate::TenantSlot

@@ -36,13 +36,14 @@ pub(crate) fn stored_override(
         .rates
         .into_iter()
         .map(|rate| named_rate(rate.unit, rate.per_seconds, rate.period, rate.count));
-    let mut request = QuotaOverride::default();
-    request.quota = quota.into();
-    request.tenant = body.tenant.map(Into::into);
-    request.max = body.max.map(|max| number("max", max)).transpose()?;
-    request.rates = stored_rates("rates", rates.collect())?;
-    request.expires_at = body.expires_at.map(|at| Instant::from_ms(at.unix_ms()));
-    request.note = body.note.unwrap_or_default().into();
+    let request = QuotaOverride {
+        quota: quota.into(),
+        tenant: body.tenant.map(Into::into),
+        max: body.max.map(|max| number("max", max)).transpose()?,
+        rates: stored_rates("rates", rates.collect())?,
+        expires_at: body.expires_at.map(|at| Instant::from_ms(at.unix_ms())),
+        note: body.note.unwrap_or_default().into(),
+    };
     Ok(request)
 }
 
@@ -52,11 +53,12 @@ pub(crate) fn stored_limits(
 ) -> Result<QuotaLimits, ProblemDetails> {
     let rates = body.rates.into_iter();
     let rates = rates.map(|rate| named_rate(rate.unit, rate.per_seconds, rate.period, 0));
-    let mut limits = QuotaLimits::default();
-    limits.quota = quota.into();
-    limits.tenant = body.tenant.map(Into::into);
-    limits.max = body.max;
-    limits.rates = stored_rates("rates", rates.collect())?;
+    let limits = QuotaLimits {
+        quota: quota.into(),
+        tenant: body.tenant.map(Into::into),
+        max: body.max,
+        rates: stored_rates("rates", rates.collect())?,
+    };
     Ok(limits)
 }
 
@@ -73,10 +75,11 @@ pub(crate) fn stored_reset(
         .into_iter()
         .flatten()
         .map(|rate| named_rate(rate.unit, rate.per_seconds, rate.period, 0));
-    let mut request = QuotaReset::default();
-    request.quota = quota.into();
-    request.tenant = body.tenant.map(Into::into);
-    request.rates = stored_rates("rates", rates.collect())?;
+    let request = QuotaReset {
+        quota: quota.into(),
+        tenant: body.tenant.map(Into::into),
+        rates: stored_rates("rates", rates.collect())?,
+    };
     Ok(request)
 }
 

@@ -25,7 +25,7 @@ const SERVERS_SEARCHED_MAX: usize = 64;
 /// The code of a reason that is the lack of a worker.
 pub(super) const NO_SERVER: &str = "no_server";
 
-/// The reason's code, state, severity and released status.
+/// The reason's code, state, severity and one-word `status`.
 fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {
     use PoolStatus::{
         AtLimit, BackingOff, Blocked, Failing, NoServer, Paused, Saturated, Throttled,
@@ -71,7 +71,7 @@ fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity,
     }
 }
 
-/// A reason with the released status that it stands for.
+/// A reason with the one-word `status` that it stands for.
 pub(crate) fn convert(
     pool: &Pool,
     reason: &Reason,

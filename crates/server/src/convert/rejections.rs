@@ -56,7 +56,7 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
             let code = reason(*why).refuses_launch();
             code.unwrap_or(ErrorCode::ConcurrencyLimited)
         }
-        // Released clients cannot parse a new code, and a quota is a pool.
+        // A quota is a pool, and clients match on this code.
         Refusal::UnknownQuota { .. } => ErrorCode::UnknownPool,
     }
 }

@@ -53,20 +53,22 @@ pub(crate) fn selector(search: &JobSearch) -> Result<JobSelector, ProblemDetails
     }
     let id = |field, id: Option<&str>| id.map(|id| from_api::id(field, id)).transpose();
     let pool = search.pool.as_deref();
-    let mut selector = JobSelector::default();
-    selector.state = search.state.map(from_api::state);
-    selector.pool = pool.map(|it| from_api::scope("pool", it)).transpose()?;
-    selector.event = id("event", search.event.as_deref())?;
-    selector.server = id("server", search.server.as_deref())?;
-    selector.owner = id("owner", search.owner.as_deref())?;
-    selector.tenant = search.tenant.as_deref().map(Box::from);
-    selector.result = search.result.and_then(result);
-    selector.reason = search.reason.and_then(reason);
-    selector.retried = search.retried;
-    selector.dismissed = search.dismissed;
-    selector.error_group = search.error_group.as_deref().map(error_group).transpose()?;
-    selector.since = search.since.map(instant);
-    selector.until = search.until.map(instant);
+    let selector = JobSelector {
+        state: search.state.map(from_api::state),
+        pool: pool.map(|it| from_api::scope("pool", it)).transpose()?,
+        event: id("event", search.event.as_deref())?,
+        server: id("server", search.server.as_deref())?,
+        owner: id("owner", search.owner.as_deref())?,
+        tenant: search.tenant.as_deref().map(Box::from),
+        result: search.result.and_then(result),
+        reason: search.reason.and_then(reason),
+        retried: search.retried,
+        dismissed: search.dismissed,
+        error_group: search.error_group.as_deref().map(error_group).transpose()?,
+        since: search.since.map(instant),
+        until: search.until.map(instant),
+        ..JobSelector::default()
+    };
     Ok(selector)
 }
 

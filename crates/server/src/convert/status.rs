@@ -19,7 +19,7 @@ use super::{full_queue, pauses, reasons};
 /// The events that a pool names.
 const EVENTS_MAX: usize = 16;
 
-/// The released `status` and `status_detail`, and the `condition` that supersedes them.
+/// The one-word `status` and `status_detail`, and the `condition` that supersedes them.
 type Status = (Option<PoolStatus>, Option<String>, Option<Condition>);
 
 /// The status of a pool or bucket, or of one tenant of a quota's pool.
@@ -32,7 +32,7 @@ pub(crate) fn status(
 ) -> Status {
     let (mut status, mut details, mut found) = (PoolStatus::Ok, Vec::new(), Vec::new());
     for (position, reason) in pool.reasons(id, tenant, at).iter().enumerate() {
-        let (mut released, mut shown) = reasons::convert(pool, reason, visibility);
+        let (mut word, mut shown) = reasons::convert(pool, reason, visibility);
 
         let is_one_tenants = tenant.is_none()
             && reason.scope != id
@@ -45,8 +45,8 @@ pub(crate) fn status(
         }
         // The quota still serves its other tenants.
         if is_one_tenants && shown.state != ConditionState::Blocked {
-            (released, shown.state) = if holds_next_job {
-                (released.max(PoolStatus::Throttled), ConditionState::Waiting)
+            (word, shown.state) = if holds_next_job {
+                (word.max(PoolStatus::Throttled), ConditionState::Waiting)
             } else {
                 (PoolStatus::Ok, ConditionState::AtLimit)
             };
@@ -55,14 +55,14 @@ pub(crate) fn status(
         // A shared pool also still serves its other events.
         let is_one_events = reason.scope != id && pauses::event_of(&reason.scope).is_some();
         if is_one_events && shown.state == ConditionState::Paused {
-            (released, shown.state) = (PoolStatus::Throttled, ConditionState::Waiting);
+            (word, shown.state) = (PoolStatus::Throttled, ConditionState::Waiting);
             shown.severity = Severity::Info;
         }
-        // The older `status` field has room for one reason, and gets the first that holds up work.
+        // The `status` field has room for one reason, and gets the first that holds up work.
         if status >= PoolStatus::Failing {
-            status = status.min(released);
+            status = status.min(word);
         }
-        details.extend((released != PoolStatus::Ok).then(|| shown.message.clone()));
+        details.extend((word != PoolStatus::Ok).then(|| shown.message.clone()));
         found.push(shown);
     }
     found.extend(full_queue::reason(pool, id, visibility));

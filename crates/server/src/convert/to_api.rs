@@ -226,7 +226,7 @@ pub(crate) fn standing(standing: &JobStatus) -> JobState {
 
 pub(crate) fn event(pool: &Pool, stored: &Stored<'_, Event>) -> EventDefinition {
     let mut shown = event_fields(stored);
-    // Released clients reject the field, so it appears only while it is in use.
+    // The field appears only while it is in use.
     shown.inherit_rates = (!pool.inherits_rates(&stored.definition.id)).then_some(false);
     shown.queue_timeout_s = queue_timeout_s(pool.event_attributes(&stored.definition.id));
     shown.max = pool.event_max(&stored.definition.id).map(u64::from);
@@ -456,7 +456,7 @@ pub(crate) fn mode(mode: Mode) -> api_limits::Mode {
 
 fn executor(executor: Executor) -> jobs::Executor {
     match executor {
-        // Released clients know only these two, and must not try to hold a run.
+        // The API has only these two, and a client must not try to hold a run.
         Executor::Server | Executor::Cluster => jobs::Executor::Server,
         Executor::Caller => jobs::Executor::Caller,
     }

@@ -37,7 +37,7 @@ pub(super) fn attributes(body: &EventDefinition) -> Vec<Attribute> {
     attributes.into_iter().flatten().collect()
 }
 
-/// Released clients reject these fields, so each appears only while it is in use.
+/// Each of these fields appears only while it is in use.
 pub(super) fn show(triggers: EventTriggers<'_>, shown: &mut EventDefinition) {
     let text = |value: Option<&str>| value.map(|it| Some(it.to_owned()));
     let schedule = Vec::from_iter(triggers.schedule.iter().map(ToString::to_string));

@@ -173,7 +173,7 @@ pub(crate) fn extended_problem(
     response
 }
 
-/// No released error code has status 401 or 403, so `reason` carries the precise cause.
+/// No error code has status 401 or 403, so `reason` carries the precise cause.
 pub(crate) fn denial_body(denial: Denial, problem: &ProblemDetails) -> (StatusCode, Value) {
     let (status, title) = match denial {
         Denial::Unauthenticated => (StatusCode::UNAUTHORIZED, "Authentication required"),

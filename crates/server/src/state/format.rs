@@ -20,7 +20,7 @@ impl AppState {
         Err(self.format_conflict(format, &blockers))
     }
 
-    /// The code is `membership_conflict`, because released clients cannot parse a new one.
+    /// The code is `membership_conflict`, on which clients match.
     pub(crate) fn format_conflict(
         &self,
         format: u32,

@@ -185,11 +185,12 @@ fn notifications(replica: &Replica, now: Instant) -> Vec<Command> {
         let commands = due
             .take(NOTIFICATIONS_PER_ROUND_MAX)
             .filter_map(|(_, event)| {
-                let mut notification = Notification::default();
-                notification.event = event.into();
-                notification.last = pool.notification_state(event)?.last;
-                notification.job = job_id::generate_at(now);
-                notification.params = notification_params(pool, event);
+                let notification = Notification {
+                    event: event.into(),
+                    last: pool.notification_state(event)?.last,
+                    job: job_id::generate_at(now),
+                    params: notification_params(pool, event),
+                };
                 Some(Command::Notify(Box::new(notification)))
             });
         commands.collect()

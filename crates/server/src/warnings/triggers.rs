@@ -16,13 +16,10 @@ pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
     if triggers.time_zone.is_some() && !has_schedule {
         warnings.push("time_zone has no effect, because the event has no schedule".to_owned());
     }
-    for (field, value) in [("owner", triggers.owner), ("tenant", triggers.tenant)] {
-        if value.is_some() && !has_schedule && !is_target {
-            warnings.push(format!(
-                "{field} has no effect yet: it applies only to the jobs that the cluster submits, and \
-                 the event has no schedule and is not notified by another"
-            ));
-        }
+    if triggers.owner.is_some() && !has_schedule && !is_target {
+        let warning = "owner has no effect yet: it applies only to the jobs that the cluster submits, and \
+                       the event has no schedule and is not notified by another";
+        warnings.push(warning.to_owned());
     }
     if let Some(owner) = triggers.owner
         && pool.keys("").all(|stored| *stored.key.owner != *owner)

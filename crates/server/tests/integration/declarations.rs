@@ -89,7 +89,7 @@ async fn plans_and_quotas_of_format_7_keep_their_meaning() {
 
     node.call(200, "POST /v1/cluster/upgrade", json!({})).await;
     assert_eq!(
-        node.get("/v1/quotas/q").await.json()["plans"]["gold"]["none"],
+        node.get("/v1/quotas/q").await.json()["lifted"]["gold"],
         json!(["max"])
     );
     for _ in 0..2 {

@@ -429,7 +429,7 @@ async fn cluster_status_probes_and_metrics_respond() {
     let text = String::from_utf8_lossy(&metrics.bytes).into_owned();
     assert!(text.contains("\nfermata_raft_is_leader 1\n"), "{text}");
     assert!(
-        text.contains("fermata_jobs_ended_total{outcome=\"rate_limited\"} 0"),
+        text.contains("fermata_jobs_ended_total{result=\"rate_limited\"} 0"),
         "{text}"
     );
     let alone = node.post("/v1/cluster/transfer", json!({})).await;

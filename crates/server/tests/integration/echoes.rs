@@ -276,8 +276,10 @@ async fn populate(client: &HttpClient, url: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_route_echoes_a_huge_string() {
-    let mut options = Options::default();
-    options.auth = Some(Auth::new(ROOT, AuthMode::Required).expect("a valid key"));
+    let options = Options {
+        auth: Some(Auth::new(ROOT, AuthMode::Required).expect("a valid key")),
+        ..Options::default()
+    };
     let node = Node::configured(1, Start::Bootstrap, options).await;
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let walk = Walk {

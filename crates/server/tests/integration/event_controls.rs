@@ -116,8 +116,10 @@ async fn job_limit_that_a_quota_replaces_warns() {
 
 #[tokio::test]
 async fn results_keep_the_last_twenty_and_the_last_success() {
-    let mut options = Options::default();
-    options.metrics_pools = 10;
+    let options = Options {
+        metrics_pools: 10,
+        ..Options::default()
+    };
     let node = Node::configured(1, Start::Bootstrap, options).await;
     node.call(200, "PUT /v1/events/e", json!({})).await;
     assert_eq!(

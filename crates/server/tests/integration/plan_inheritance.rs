@@ -32,7 +32,8 @@ async fn plan_follows_later_limits_unless_it_lifts_them() {
     .await;
 
     let stored = edit(&node, |quota| quota["per_tenant"] = budget(1_000)).await;
-    let written = json!({"max": 10, "rates": [], "none": ["requests/1h"], "weight": 1});
+    let written = json!({"max": 10, "rates": [], "weight": 1});
+    assert_eq!(stored["lifted"], json!({"gold": ["requests/1h"]}));
     assert_eq!(stored["plans"]["gold"], written);
     assert_eq!(
         [
@@ -63,6 +64,14 @@ async fn plan_follows_later_limits_unless_it_lifts_them() {
     })
     .await;
     assert_eq!(status_of_take(&node, 20_000).await, 200);
+
+    // Sending back what was read keeps them.
+    let stored = edit(&node, |quota| quota["max"] = json!(9)).await;
+    assert_eq!(stored["plans"]["gold"].get("none"), None);
+    assert_eq!(
+        stored["lifted"]["gold"],
+        json!(["requests/1h", "tokens/month"])
+    );
 }
 
 #[tokio::test]

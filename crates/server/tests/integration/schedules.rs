@@ -233,7 +233,6 @@ async fn saving_warns_of_settings_that_cannot_work() {
     for text in [
         "time_zone has no effect",
         "owner has no effect",
-        "tenant has no effect",
         "no API key",
     ] {
         assert!(unused.contains(text), "{unused}");

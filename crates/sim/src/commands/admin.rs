@@ -91,9 +91,11 @@ async fn change_settings(client: &Client) {
 /// Creates a restricted key and a quota, uses them, and deletes both (S106, S112).
 async fn lend_quota(client: &Client) {
     let name = client.new_id();
-    let mut restrictions = Restrictions::default();
-    restrictions.tenants = Some(vec!["guest".into()]);
-    restrictions.backoff_max_s = Some(1);
+    let restrictions = Restrictions {
+        tenants: Some(vec!["guest".into()]),
+        backoff_max_s: Some(1),
+        ..Restrictions::default()
+    };
     let create_key = Command::CreateKey(key(&name, Role::Submitter));
     let mut take = Box::new(QuotaUse::new(&name));
     take.tenant = Some("guest".into());

@@ -79,10 +79,12 @@ fn put_event(id: &str) -> Command {
 
 /// The next whole seconds after the watermark, as far as they have passed.
 fn rapid_firing(pool: &Pool) -> Option<Firing> {
-    let mut firing = Firing::default();
-    firing.event = RAPID.into();
-    firing.revision = pool.event(RAPID)?.revision;
-    firing.watermark = pool.schedule_state(RAPID)?.watermark;
+    let mut firing = Firing {
+        event: RAPID.into(),
+        revision: pool.event(RAPID)?.revision,
+        watermark: pool.schedule_state(RAPID)?.watermark,
+        ..Firing::default()
+    };
     let seconds = firing.watermark.us() / SECOND_US + 1..=pool.stamp().at.us() / SECOND_US;
     let due = seconds.map(|second| Instant::from_us(second * SECOND_US));
     firing.due = due.take(3).collect();

@@ -72,8 +72,10 @@ async fn define(client: &Client, has_node_pools: bool) {
             event: Some(STEP.into()),
             ..Node::default()
         });
-        let mut node = GraphNode::default();
-        node.after = after.to_vec();
+        let node = GraphNode {
+            after: after.to_vec(),
+            ..GraphNode::default()
+        };
         graph.nodes.push(node);
     }
     let put = put_event(WORKFLOW, EventKind::Workflow, nodes);

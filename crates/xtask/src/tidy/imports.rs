@@ -69,6 +69,7 @@ const TABLE: &[Row] = &[
         allowed: &[
             "fermata-ids",
             "fermata-api",
+            "fermata-calendar",
             "fermata-pool",
             "fermata-replica",
             "fermata-tls",

@@ -223,8 +223,8 @@ mod tests {
 
     #[test]
     fn source_selects_its_dependents() {
-        let (groups, tests) = affected("crates/server/src/lib.rs");
-        assert_eq!(tests, ["crates/fermata/", "crates/server/", "tests/"]);
+        let (groups, tests) = affected("crates/supervisor/src/lib.rs");
+        assert_eq!(tests, ["crates/fermata/", "crates/supervisor/", "tests/"]);
         assert!(groups.contains(&Dashboard) && !groups.contains(&Simulation));
         assert!(
             affected("crates/calendar/src/lib.rs")

@@ -51,7 +51,7 @@ const IMPORTS_FORBIDDEN: &[(&str, &str, &str)] = &[
     ),
     (
         "fermata-sim",
-        "[dependencies]\nfermata-server.workspace = true",
+        "[dependencies]\nfermata-client.workspace = true",
         "fermata-sim may import",
     ),
     (

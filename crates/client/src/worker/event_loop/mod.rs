@@ -23,6 +23,9 @@ use crate::worker::ledger::Ledger;
 use crate::worker::run::{self, CODE_KILLED, Ending, Run, SharedReport, Stop, StopSignal};
 use crate::worker::shutdown::{self, Phase, Shutdown};
 
+/// The first format that requeues the jobs of a worker that is killed while it drains (S217).
+const REQUEUE_FORMAT: u32 = 8;
+
 /// The timeout of the leave request.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
 
@@ -200,9 +203,14 @@ where
         self.find_declined_retries();
     }
 
+    /// Whether the cluster acts on `requeue` and `no_retry` in a poll.
+    fn describes_drain(&self) -> bool {
+        self.shutdown.is_draining() && self.client.last_seen_format() >= Some(REQUEUE_FORMAT)
+    }
+
     /// A draining worker may be killed at any time, and the cluster must not requeue these attempts then.
     fn find_declined_retries(&mut self) {
-        let is_needed = self.shutdown.is_draining();
+        let is_needed = self.describes_drain();
         let running = self.executors.iter().filter_map(|(attempt, executor)| {
             (is_needed && executor.report.declines_retry()).then_some(attempt)
         });

@@ -77,7 +77,7 @@ where
         poll.number = Some(self.polls);
         poll.holds = self.ledger.holds();
         poll.draining = self.shutdown.is_draining();
-        if self.shutdown.is_draining() {
+        if self.describes_drain() {
             poll.requeue = self.recovery.requeues_interrupted;
             poll.no_retry = self.shutdown.no_retry();
         }

@@ -249,7 +249,7 @@ impl Settings {
         if let Err(error) = Client::connect([&self.advertise]) {
             return refuse("--advertise", self.advertise.clone(), &error.to_string());
         }
-        // Released clients ignore a hint that has a path.
+        // Clients ignore a hint that has a path.
         if self.advertise.trim_end_matches('/').matches('/').count() > 2 {
             let allowed = "expected a URL without a path";
             return refuse("--advertise", self.advertise.clone(), allowed);

@@ -49,11 +49,13 @@ impl Security {
         let required_with = |file: &Option<PathBuf>| file.as_ref().map(|_| TlsSetting::Required);
         let peer_tls = given.peer_tls.or(required_with(&given.tls_ca));
         let client_tls = given.client_tls.or(required_with(&given.tls_cert));
-        let mut options = Options::default();
-        options.auth = auth(given)?;
-        options.peer_tls = mode(peer_tls);
-        options.client_tls = mode(client_tls);
-        options.tls = identity(given, mode(peer_tls), mode(client_tls))?;
+        let mut options = Options {
+            auth: auth(given)?,
+            peer_tls: mode(peer_tls),
+            client_tls: mode(client_tls),
+            tls: identity(given, mode(peer_tls), mode(client_tls))?,
+            ..Options::default()
+        };
         for url in given.public_url.iter().flatten() {
             let parsed = url.parse::<PublicUrl>();
             options

@@ -131,8 +131,10 @@ fn key_promotes_only_its_own_jobs_up_to_its_priority_max() {
         hash: [1; 32],
         ..ApiKey::default()
     };
-    let mut restrictions = Restrictions::default();
-    restrictions.priority_max = Some(2);
+    let restrictions = Restrictions {
+        priority_max: Some(2),
+        ..Restrictions::default()
+    };
     cluster.apply(
         Command::CreateKey(key.into()).with(vec![Attribute::Restrictions(restrictions.into())]),
     );

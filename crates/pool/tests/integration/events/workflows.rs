@@ -31,8 +31,10 @@ pub(crate) fn put_workflow(
             event: Some((*step_event).into()),
             ..Node::default()
         });
-        let mut node = GraphNode::default();
-        node.after = after.to_vec();
+        let node = GraphNode {
+            after: after.to_vec(),
+            ..GraphNode::default()
+        };
         graph.nodes.push(node);
     }
     attributes.push(Attribute::Graph(Arc::new(graph)));
@@ -54,9 +56,11 @@ impl Cluster {
     pub(super) fn step_launch(&self, step: StepId) -> Command {
         let run = self.pool.job_by_number(step.run).expect("a run").job;
         let (run, retries) = (&run.id, run.retries);
-        let mut launch = StepLaunch::default();
-        launch.step = step;
-        launch.job = format!("{run}.{}{}", step.node, "_".repeat(retries as usize)).into();
+        let launch = StepLaunch {
+            step,
+            job: format!("{run}.{}{}", step.node, "_".repeat(retries as usize)).into(),
+            ..StepLaunch::default()
+        };
         Command::Step(Box::new(launch))
     }
 

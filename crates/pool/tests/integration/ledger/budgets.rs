@@ -187,8 +187,10 @@ fn credit_for_an_ancestors_budget_names_that_ancestor() {
 #[test]
 fn confined_charge_stays_confined_when_a_parent_gains_a_budget() {
     let mut cluster = cluster();
-    let mut restrictions = Restrictions::default();
-    restrictions.tenants = Some(vec!["acme".into()]);
+    let restrictions = Restrictions {
+        tenants: Some(vec!["acme".into()]),
+        ..Restrictions::default()
+    };
     let key = ApiKey {
         id: "k".into(),
         owner: "k".into(),

@@ -24,8 +24,10 @@ fn many_tenants_of_several_children_are_exact_and_read_in_steps() {
         fill(&mut cluster, child, 0..10_500);
     }
     let (pool, now) = (&cluster.pool, cluster.now);
-    let mut options = HistoryOptions::default();
-    options.tenants_max = Some(10_000);
+    let options = HistoryOptions {
+        tenants_max: Some(10_000),
+        ..HistoryOptions::default()
+    };
     let scan = pool.begin_usage(
         "cap:org",
         (november(), Resolution::Day),

@@ -203,9 +203,11 @@ impl Cluster {
 
     /// A report by tenant, whose bounds are those of a billing month or day.
     fn report(&self, quota: &str, range: Range<Instant>) -> UsageHistory {
-        let mut options = HistoryOptions::default();
-        options.month_starts = vec![range.start, range.end];
-        options.tenants_max = Some(usize::MAX);
+        let options = HistoryOptions {
+            month_starts: vec![range.start, range.end],
+            tenants_max: Some(usize::MAX),
+            ..HistoryOptions::default()
+        };
         self.report_with(quota, range, &options)
     }
 

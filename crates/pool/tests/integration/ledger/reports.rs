@@ -40,8 +40,10 @@ fn old_range_that_cuts_a_month_says_so() {
         cluster.advance_to(noon(day));
         cluster.succeed(charge("llm", Some("a"), 1));
     }
-    let mut options = HistoryOptions::default();
-    options.month_starts = vec![november().start, november().end];
+    let options = HistoryOptions {
+        month_starts: vec![november().start, november().end],
+        ..HistoryOptions::default()
+    };
     let report = cluster.report_with("llm", NOVEMBER.plus_s(10 * DAY_S)..cluster.now, &options);
     assert_eq!((tokens(&report), report.since), (70, november().end));
     assert_eq!(gaps(&report), [Gap::Expired]);
@@ -59,8 +61,10 @@ fn days_in_india_end_at_local_midnight() {
     cluster.advance_to(december.plus_s(600));
     cluster.succeed(charge("llm", Some("a"), 10));
     assert_eq!(cluster.pool.governing_calendar("llm"), Some((zone, 1)));
-    let mut options = HistoryOptions::default();
-    options.midnights = boundaries((zone, day), cluster.now).collect();
+    let options = HistoryOptions {
+        midnights: boundaries((zone, day), cluster.now).collect(),
+        ..HistoryOptions::default()
+    };
     for name in ["org", "llm"] {
         let report = cluster.report_with(name, december..cluster.now.plus_us(1), &options);
         assert_eq!(

@@ -114,8 +114,10 @@ fn filters(model: &Model, pool: &Pool) -> Check {
         return Ok(());
     };
     for result in [JobResult::Failed, JobResult::Rejected] {
-        let mut selector = JobSelector::default();
-        selector.result = Some(result);
+        let mut selector = JobSelector {
+            result: Some(result),
+            ..JobSelector::default()
+        };
         selector.event.clone_from(&last.plan.event);
         selector.tenant = last.tenant().map(Box::from);
         let expected = listed.iter().filter(|(job, it)| {

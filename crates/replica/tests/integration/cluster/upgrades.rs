@@ -7,7 +7,7 @@ use crate::cluster::harness::{Cluster, DEADLINE, eventually, launch, propose};
 use fermata_pool::Pool;
 use fermata_pool::format::FORMAT_SERVED_MIN;
 use fermata_replica::{
-    FORMAT_LATEST, FormatBlocker, Leadership, Replica, ReplicaError, UpgradePolicy, WarningKind,
+    FORMAT_LATEST, FormatBlocker, Health, Replica, ReplicaError, UpgradePolicy, WarningKind,
 };
 
 const OLD: u32 = 3;
@@ -235,6 +235,7 @@ async fn new_nodes_leave_an_old_state_to_the_old_node_that_runs() {
         cluster.set_format_max(node, FORMAT_LATEST);
         let replica = cluster.restart(node).await;
         wait_for_advice(&replica, "node 3 runs an older release").await;
+        assert_eq!(replica.health().await, Health::Behind);
         cluster.wait_for_same_state().await;
 
         let old = cluster.leader().await;
@@ -252,29 +253,19 @@ async fn new_nodes_leave_an_old_state_to_the_old_node_that_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hold_on_an_old_state_delays_the_takeover() {
+async fn node_refuses_to_hold_an_old_state_and_can_be_rolled_back() {
     let mut cluster = old_cluster().await;
-    stop_and_install(&mut cluster).await;
+    cluster.shut_down(2).await;
+    cluster.set_format_max(2, FORMAT_LATEST);
     cluster.policies.insert(2, UpgradePolicy::Hold);
-    for node in [1, 2] {
-        cluster.restart(node).await;
-    }
-    let running = || cluster.running.values();
-    eventually("a node is elected", || {
-        running().all(|it| it.status().leader.is_some())
-    })
-    .await;
-    for replica in running() {
-        wait_for_advice(replica, "node 2 runs with --hold-format").await;
-        assert!(!matches!(
-            *replica.leadership().borrow(),
-            Leadership::Leader { .. }
-        ));
-        assert_eq!(replica.read(Pool::format), OLD);
-    }
+    let error = cluster.try_restart(2).await.err().expect("an error");
+    assert!(
+        error.to_string().contains("cannot hold format 3"),
+        "{error}"
+    );
 
-    cluster.kill(2).await;
-    cluster.policies.clear();
+    cluster.set_format_max(2, OLD);
     cluster.restart(2).await;
-    assert_eq!(cluster.leader().await.read(Pool::format), PREVIOUS);
+    propose(&cluster, &launch("after")).await;
+    cluster.wait_for_same_state().await;
 }

@@ -24,13 +24,15 @@ fn create_key() -> Command {
         owner: "team".into(),
         ..ApiKey::default()
     };
-    let mut restrictions = Restrictions::default();
-    restrictions.reads_own = true;
-    restrictions.targets = Some(vec!["g".into()]);
-    restrictions.tenants = Some(Vec::new());
-    restrictions.priority_max = Some(5);
-    restrictions.unfinished_max = Some(1);
-    restrictions.backoff_max_s = Some(60);
+    let restrictions = Restrictions {
+        reads_own: true,
+        targets: Some(vec!["g".into()]),
+        tenants: Some(Vec::new()),
+        priority_max: Some(5),
+        unfinished_max: Some(1),
+        backoff_max_s: Some(60),
+        ..Restrictions::default()
+    };
     Command::CreateKey(key.into()).with(vec![Attribute::Restrictions(restrictions.into())])
 }
 

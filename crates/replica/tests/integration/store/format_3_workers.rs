@@ -96,8 +96,10 @@ fn snapshot_with_past_attempts_and_server_expiries() {
         expiries,
         [(ServerNumber(1), None), (ServerNumber(2), tomorrow)]
     );
-    let mut expected = PastAttempts::default();
-    expected.interruptions = 1;
+    let mut expected = PastAttempts {
+        interruptions: 1,
+        ..PastAttempts::default()
+    };
     expected.failed_on.push("online".into());
     assert_eq!(past, [(JobNumber(1), expected)]);
     fixture_of(3, "snapshot-workers", &stream);

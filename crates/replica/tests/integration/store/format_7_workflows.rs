@@ -41,8 +41,9 @@ fn steps_in_every_state_are_restored() {
         event: Some(event.into()),
         ..Node::default()
     });
-    let mut graph = Graph::default();
-    graph.nodes = vec![GraphNode::default(); 4];
+    let mut graph = Graph {
+        nodes: vec![GraphNode::default(); 4],
+    };
     (graph.nodes[3].after, graph.nodes[3].params) = (vec![1, 2], Some(Box::from(*b"[1]")));
     let workflow = put("w", EventKind::Workflow, nodes.collect());
     let run = Launch {

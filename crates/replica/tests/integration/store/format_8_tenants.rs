@@ -69,8 +69,10 @@ fn bound_keys_and_isolated_servers_are_restored() {
             ..ApiKey::default()
         })
     };
-    let mut own = Restrictions::default();
-    own.reads_own = true;
+    let own = Restrictions {
+        reads_own: true,
+        ..Restrictions::default()
+    };
     let server = ServerDefinition {
         id: "w".into(),
         ..ServerDefinition::default()

@@ -188,8 +188,8 @@ function PlansEditor({ quota, onChange }: EditorProps) {
               label="Lifted limits"
               placeholder="None"
               hint="Limits of each tenant that do not apply, such as max, tokens/month"
-              value={plan.none}
-              onChange={(none) => setPlans(plans.with(index, [name, { ...plan, none }]))}
+              value={quota.lifted?.[name]}
+              onChange={(none) => onChange({ ...quota, lifted: { ...quota.lifted, [name]: none ?? [] } })}
             />
           </div>
         </LimitsCard>

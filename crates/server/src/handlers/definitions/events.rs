@@ -240,7 +240,7 @@ fn add_condition(app: &AppState, principal: &Principal, event: &mut EventDefinit
     });
 }
 
-/// Released clients reject unknown fields of an event, so its status is added only on request.
+/// The status is added only on request, because it is no part of the definition.
 fn view(
     pool: &Pool,
     stored: &Stored<'_, Event>,

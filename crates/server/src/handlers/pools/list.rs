@@ -84,7 +84,7 @@ fn sort_key(pool: &Pool, id: String, at: Instant) -> SortKey {
         return (UNRANKED, Reverse(0), id);
     }
     let (status, _, condition) = status::status(pool, &id, None, &Visibility::ALL, at);
-    // A spent budget has the same released status as a rate that is merely full.
+    // A spent budget has the same `status` as a rate that is merely full.
     let is_critical = condition.is_some_and(|it| it.severity == Severity::Critical);
     let waiting = pool.pool(&id, at).map_or(0, |view| view.waiting);
     (

@@ -98,8 +98,10 @@ pub(crate) async fn reset(
     // The pool of a quota stands for all its rates, but budgets are reset only by name.
     let command = match quota {
         Some(quota) => {
-            let mut reset = QuotaReset::default();
-            reset.quota = quota;
+            let reset = QuotaReset {
+                quota,
+                ..QuotaReset::default()
+            };
             Command::ResetQuota(Box::new(reset))
         }
         None => Command::Reset { scope },

@@ -88,7 +88,7 @@ struct Edit {
 impl Edit {
     /// The edit comes before its record, so that a repeat completes an interrupted request.
     async fn run(&self, json: &[u8]) -> Result<Response, ApiError> {
-        let mut body: Quota = parse(json)?;
+        let mut body = parse::<Quota>(json)?.with_lifted_in_plans();
         let checked = named_quotas::definition(&named_quotas::stored(body.clone(), &self.name)?);
         for (plan, checked) in body.plans.values_mut().zip(checked.plans.into_values()) {
             // These names are now spelled in the usual way.
@@ -105,10 +105,16 @@ impl Edit {
         };
         self.record(&declared).await?;
         let mut quota = read(&self.app, &self.principal.visibility(), &self.name)?;
-        let stored = Settings::of(quota.clone());
+        let stored = Settings::of(quota.clone().with_lifted_in_plans());
+        let can_declare = self.app.replica.read(Pool::features).records_declarations();
+        let until = if can_declare {
+            ""
+        } else {
+            " until the cluster's upgrade is complete"
+        };
         warnings.extend(declared.iter().filter_map(|setting| {
             let message = format!(
-                "quota {:?} {}; the stored value applies, and define_quota or `fermata quota set` changes it",
+                "quota {:?} {}; the stored value applies{until}, and define_quota or `fermata quota set` changes it",
                 self.name,
                 stored.difference(setting)?
             );

@@ -10,7 +10,7 @@ use fermata_pool::server::EventFilters;
 use crate::convert::from_api;
 
 pub(super) struct FilterEdit {
-    /// Released clients omit the field from every edit, which must keep the filter.
+    /// An edit that omits the field keeps the filter.
     pub(super) given: Option<Vec<String>>,
     pub(super) is_admin: bool,
     /// A worker sends it at its start. Without API keys, that worker is an admin too.

@@ -6,8 +6,10 @@ use super::*;
 
 #[tokio::test]
 async fn foreign_origins_are_rejected_with_authentication_off() {
-    let mut options = Options::default();
-    options.public_urls = vec!["https://ops.example/fermata/".parse().unwrap()];
+    let options = Options {
+        public_urls: vec!["https://ops.example/fermata/".parse().unwrap()],
+        ..Options::default()
+    };
     let node = Node::configured(1, Start::Bootstrap, options).await;
     node.put("/v1/servers/s", json!({})).await;
     for (origin, status) in [

@@ -99,12 +99,13 @@ async fn credit_ids_belong_to_their_owner_unless_they_predate_format_6() {
     let old = node.replica.read(|pool| QuotaCredit {
         quota: "q".into(),
         rates: pool.quota("q").unwrap().definition.rates.clone(),
-        id: Some("old".into()),
+        // What the key "order 7" gave before owners had their own IDs.
+        id: Some("key-0fc89f8ae19394b48debd6353bb9ad33".into()),
         ..QuotaCredit::default()
     });
     let stored = node.replica.propose(Command::CreditQuota(Box::new(old)));
     stored.await.unwrap();
-    assert!(is_repeat(0, "old").await);
+    assert!(is_repeat(0, "order 7").await);
     for (key, expected) in [(0, false), (1, false), (0, true), (2, true)] {
         assert_eq!(is_repeat(key, "new").await, expected, "key {key}");
     }

@@ -32,9 +32,10 @@ use crate::harness::{Node, Response, until};
 const ROOT: &str = "bootstrap-key-0123456789abcdef0123456789";
 
 fn options(mode: AuthMode) -> Options {
-    let mut options = Options::default();
-    options.auth = Some(Auth::new(ROOT, mode).expect("a valid key"));
-    options
+    Options {
+        auth: Some(Auth::new(ROOT, mode).expect("a valid key")),
+        ..Options::default()
+    }
 }
 
 fn required() -> Options {

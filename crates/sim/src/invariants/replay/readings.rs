@@ -96,8 +96,10 @@ fn equivalents(command: &Command) -> Vec<Command> {
         Command::By { command, .. } => equivalents(command),
         Command::With { attributes, .. } if attributes.contains(&Attribute::KeepBudgets) => {
             Vec::from_iter(QUOTAS.iter().map(|quota| {
-                let mut reset = QuotaReset::default();
-                reset.quota = (*quota).into();
+                let reset = QuotaReset {
+                    quota: (*quota).into(),
+                    ..QuotaReset::default()
+                };
                 Command::ResetQuota(Box::new(reset))
             }))
         }

@@ -113,13 +113,15 @@ fn request(plan: &Plan, tenant: &Tenant, id: &str, amount: u64) -> Command {
     let window = UNIT.into();
     let costs = vec![Cost { window, amount }];
     if !tenant.needs_slot {
-        let mut take = QuotaUse::default();
-        take.quota = plan.name.into();
-        take.id = Some(id.into());
-        take.costs = costs;
-        take.tenant = Some(tenant.name.into());
-        take.priority = tenant.priority;
-        take.timeout_s = PATIENCE_S;
+        let take = QuotaUse {
+            quota: plan.name.into(),
+            id: Some(id.into()),
+            costs,
+            tenant: Some(tenant.name.into()),
+            priority: tenant.priority,
+            timeout_s: PATIENCE_S,
+            ..QuotaUse::default()
+        };
         return Command::UseQuota(Box::new(take));
     }
     let launch = Launch {

@@ -75,13 +75,15 @@ pub(super) async fn take(user: User, quota: &str, name: &str, tenant: Option<&st
             _ => (draw(&mut random, tenant, 4), QUEUE_TIMEOUT_S),
         };
         record.is_take = true;
-        let mut take = QuotaUse::default();
-        take.quota = quota.into();
-        take.id = Some(id.as_str().into());
-        take.costs = costs_of(&record);
-        take.tenant = tenant.map(Into::into);
-        take.priority = record.priority;
-        take.timeout_s = timeout_s;
+        let take = QuotaUse {
+            quota: quota.into(),
+            id: Some(id.as_str().into()),
+            costs: costs_of(&record),
+            tenant: tenant.map(Into::into),
+            priority: record.priority,
+            timeout_s,
+            ..QuotaUse::default()
+        };
         let command = Command::UseQuota(Box::new(take));
         let sent_us = user.observer.committed_us();
         let standing = acquire(&user, quota, &id, record, &command).await;
@@ -105,9 +107,11 @@ pub(super) async fn take(user: User, quota: &str, name: &str, tenant: Option<&st
 }
 
 fn draw(random: &mut StdRng, tenant: Option<&str>, tokens_max: u64) -> named::Request {
-    let mut record = named::Request::default();
-    record.tenant = tenant.map(str::to_owned);
-    record.priority = -i8::from(random.random_bool(0.15));
+    let mut record = named::Request {
+        tenant: tenant.map(str::to_owned),
+        priority: -i8::from(random.random_bool(0.15)),
+        ..named::Request::default()
+    };
     let tokens = random.random_range(1..=tokens_max);
     record.costs.insert(TOKENS.to_owned(), tokens);
     record

@@ -41,9 +41,10 @@ pub(super) fn parent_of(name: &str) -> Option<&str> {
 }
 
 pub(super) fn expected_plan() -> Limits {
-    let mut limits = Limits::default();
-    limits.rates = vec![Rate::new(REQUESTS, 1, Window::Sliding(WINDOW_S))];
-    limits
+    Limits {
+        rates: vec![Rate::new(REQUESTS, 1, Window::Sliding(WINDOW_S))],
+        ..Limits::default()
+    }
 }
 
 /// The quota after `edit` edits. Its `queue` rises with each, which identifies a repeated request.

@@ -1,9 +1,11 @@
 //! Turns what a poll says about its worker's drain into commands (S42, S217).
 
 use fermata_api::servers::AttemptRef;
+use fermata_api::servers::{CODE_INTERRUPTED, CompletedAttempt};
 use fermata_pool::Pool;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
+use fermata_pool::job_spec::Rules;
 
 use crate::state::polls::Poll;
 
@@ -31,4 +33,23 @@ pub(super) fn commands(
         Command::ServerDraining(poll.holder.clone()).with(attributes)
     });
     declines.chain(drain).collect()
+}
+
+/// Format 7 would requeue an interrupted job whose retry limit is 0, although that says that it must not run
+/// twice (S217). Such an attempt is reported as failed instead.
+pub(super) fn fail_unrepeatable(pool: &Pool, completed: &mut [CompletedAttempt]) {
+    if pool.features().requeues_after_killed_drain() {
+        return;
+    }
+    for ended in completed.iter_mut().filter(|it| it.requeue) {
+        let retry = pool
+            .job(&ended.job)
+            .and_then(|job| Rules::of(&job.terms.limits).retry);
+        if retry.is_some_and(|it| it.amount == 0) {
+            ended.requeue = false;
+            if ended.code == 0 {
+                ended.code = CODE_INTERRUPTED.into();
+            }
+        }
+    }
 }

@@ -98,7 +98,12 @@ pub(crate) async fn poll(
         server,
     };
     let sender = |attributes: &_| app.reporter_attribute(&principal, attributes);
-    let mut reports = Reports::read(&poll, body.started, body.completed, sender)?;
+    let mut completed = body.completed;
+    if completed.iter().any(|it| it.requeue) {
+        app.replica
+            .read(|pool| drain::fail_unrepeatable(pool, &mut completed));
+    }
+    let mut reports = Reports::read(&poll, body.started, completed, sender)?;
     reports.drain = app
         .replica
         .read(|pool| drain::commands(pool, &poll, body.requeue, body.no_retry));

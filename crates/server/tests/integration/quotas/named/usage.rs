@@ -103,8 +103,10 @@ async fn ranges_are_cut_and_bad_requests_explained() {
 
 #[tokio::test]
 async fn budget_and_counters_reach_the_metrics() {
-    let mut options = Options::default();
-    options.metrics_pools = 10;
+    let options = Options {
+        metrics_pools: 10,
+        ..Options::default()
+    };
     let node = Node::configured(1, Start::Bootstrap, options).await;
     let monthly = json!({"rates": [{"unit": "tokens", "count": 1000, "period": "month"}]});
     ok(node.put(QUOTA, monthly).await);

@@ -104,8 +104,10 @@ async fn an_idle_quota_is_in_use_for_an_override() {
 
 #[tokio::test]
 async fn rows_and_metrics_have_each_rate_but_no_tenant() {
-    let mut options = Options::default();
-    options.metrics_pools = 10;
+    let options = Options {
+        metrics_pools: 10,
+        ..Options::default()
+    };
     let node = Node::configured(1, Start::Bootstrap, options).await;
     ok(node.put(QUOTA, per_tenant()).await);
     let mut body = job("acme");
