@@ -58,8 +58,8 @@ impl Api {
         assert!(succeeded, "{path}: {} {}", response.status, response.json);
     }
 
-    /// Launches a job that the caller executes, with a lease of one hour.
-    pub async fn launch_by_caller(&self, id: &str, event: &str) -> Response {
+    /// Submits a job that the caller executes, with a lease of one hour.
+    pub async fn submit_by_caller(&self, id: &str, event: &str) -> Response {
         let body = json!({"id": id, "event": event, "executor": "caller", "lease_s": 3_600});
         self.post("/v1/jobs", &body).await
     }
@@ -115,8 +115,8 @@ impl Api {
     }
 
     /// Sends one worker poll.
-    pub async fn poll(&self, server: &str, body: &Value) -> Response {
-        self.post(&format!("/v1/servers/{server}/poll"), body).await
+    pub async fn poll(&self, worker: &str, body: &Value) -> Response {
+        self.post(&format!("/v1/servers/{worker}/poll"), body).await
     }
 
     fn url_of(&self, path: &str) -> String {

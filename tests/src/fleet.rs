@@ -16,13 +16,13 @@ const SERVER_VARIABLE: &str = "FERMATA_SERVER";
 /// One run of a worker process.
 #[derive(Debug)]
 struct Run {
-    server: String,
+    worker: String,
     from_us: i64,
     killed_us: Option<i64>,
     was_paused: bool,
 }
 
-/// Workers by server id.
+/// Workers by ID.
 #[derive(Debug)]
 pub struct Fleet {
     workers: BTreeMap<String, Worker>,
@@ -54,85 +54,85 @@ impl Fleet {
         }
     }
 
-    /// Starts a worker, replacing any with the same server id.
+    /// Starts a worker, replacing any with the same ID.
     pub fn start(&mut self, options: WorkerOptions) {
-        let server = options.server.clone();
+        let worker_id = options.worker.clone();
         self.runs.push(Run {
-            server: server.clone(),
+            worker: worker_id.clone(),
             from_us: now_us(),
             killed_us: None,
             was_paused: false,
         });
         let worker = Worker::start(options, &self.directory);
-        self.workers.insert(server, worker);
+        self.workers.insert(worker_id, worker);
     }
 
     /// Waits until all workers are online. A worker that never connected cannot go offline.
     pub async fn wait_until_online(&self, client: &Client) {
-        for server in self.servers() {
-            wait_until_online(client, server).await;
+        for worker in self.workers() {
+            wait_until_online(client, worker).await;
         }
     }
 
-    /// The server ids.
-    pub fn servers(&self) -> impl Iterator<Item = &str> {
+    /// The worker ids.
+    pub fn workers(&self) -> impl Iterator<Item = &str> {
         self.workers.keys().map(String::as_str)
     }
 
     /// Kills a worker with SIGKILL and starts a new one with the same id.
-    pub async fn kill(&mut self, server: &str) {
-        let worker = self.workers.remove(server).expect("a running worker");
+    pub async fn kill(&mut self, worker_id: &str) {
+        let worker = self.workers.remove(worker_id).expect("a running worker");
         let options = worker.options.clone();
         worker.kill().await;
-        self.last_run(server).killed_us = Some(now_us());
+        self.last_run(worker_id).killed_us = Some(now_us());
         self.start(options);
     }
 
     /// Pauses a worker with SIGSTOP until it is offline and, if `loses_jobs`, its jobs are lost.
-    pub async fn pause_until_offline(&mut self, client: &Client, server: &str, loses_jobs: bool) {
-        self.last_run(server).was_paused = true;
-        self.workers[server].process().pause();
-        wait_until_offline(client, server, loses_jobs).await;
-        self.workers[server].process().resume();
+    pub async fn pause_until_offline(&mut self, client: &Client, worker: &str, loses_jobs: bool) {
+        self.last_run(worker).was_paused = true;
+        self.workers[worker].process().pause();
+        wait_until_offline(client, worker, loses_jobs).await;
+        self.workers[worker].process().resume();
     }
 
     /// Stops the workers gracefully. Panics if one fails or exceeds `deadline`.
     pub async fn stop(self, deadline: Duration) -> FleetReport {
-        let servers: Vec<String> = self.workers.keys().cloned().collect();
+        let workers: Vec<String> = self.workers.keys().cloned().collect();
         let mut journals = Vec::new();
-        for (server, worker) in self.workers {
+        for (worker_id, worker) in self.workers {
             journals.push(worker.journal().to_owned());
             let exit = worker.stop(deadline).await;
-            assert!(exit.status.success(), "{server}: {exit}");
+            assert!(exit.status.success(), "{worker_id}: {exit}");
         }
         let begins = begins(&journals);
         FleetReport {
             disturbed: disturbances(&begins, &self.runs),
-            leftover_processes: leftover_processes(&servers),
+            leftover_processes: leftover_processes(&workers),
             journals,
             begins,
         }
     }
 
-    fn last_run(&mut self, server: &str) -> &mut Run {
-        let run = self.runs.iter_mut().rev().find(|it| it.server == server);
+    fn last_run(&mut self, worker: &str) -> &mut Run {
+        let run = self.runs.iter_mut().rev().find(|it| it.worker == worker);
         run.expect("a worker that was started")
     }
 }
 
 /// Waits until a worker is online.
-pub async fn wait_until_online(client: &Client, server: &str) {
-    wait_for(&format!("{server} is online"), DEADLINE, async || {
-        let view = client.get_server(server).await.ok()?;
+pub async fn wait_until_online(client: &Client, worker: &str) {
+    wait_for(&format!("{worker} is online"), DEADLINE, async || {
+        let view = client.get_server(worker).await.ok()?;
         view.online.then_some(())
     })
     .await;
 }
 
 /// Waits until a worker is offline and, if `loses_jobs`, its jobs are lost.
-pub async fn wait_until_offline(client: &Client, server: &str, loses_jobs: bool) {
-    wait_for(&format!("{server} is offline"), DEADLINE, async || {
-        let view = client.get_server(server).await.ok()?;
+pub async fn wait_until_offline(client: &Client, worker: &str, loses_jobs: bool) {
+    wait_for(&format!("{worker} is offline"), DEADLINE, async || {
+        let view = client.get_server(worker).await.ok()?;
         let is_offline = !view.online && (!loses_jobs || view.active == 0);
         is_offline.then_some(())
     })
@@ -157,7 +157,7 @@ fn disturbances(begins: &[Begin], runs: &[Run]) -> Vec<Disturbed> {
     let mut found = BTreeMap::new();
     for begin in begins {
         let began_us = i64::try_from(begin.incarnation).unwrap_or(i64::MAX);
-        let mut of_worker = runs.iter().filter(|run| run.server == begin.worker);
+        let mut of_worker = runs.iter().filter(|run| run.worker == begin.worker);
         let run = of_worker.rfind(|run| run.from_us <= began_us);
         let run = run.expect("a run for every incarnation");
         if run.was_paused || run.killed_us.is_some() {
@@ -173,9 +173,9 @@ fn disturbances(begins: &[Begin], runs: &[Run]) -> Vec<Disturbed> {
     disturbed.collect()
 }
 
-/// Lists the processes that belong to jobs of these servers.
-fn leftover_processes(servers: &[String]) -> Vec<String> {
-    let marks: Vec<String> = servers
+/// Lists the processes that belong to jobs of these workers.
+fn leftover_processes(workers: &[String]) -> Vec<String> {
+    let marks: Vec<String> = workers
         .iter()
         .map(|it| format!("{SERVER_VARIABLE}={it}"))
         .collect();

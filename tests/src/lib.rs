@@ -1,7 +1,7 @@
 //! The harness of the end-to-end tests, which run real `fermata` processes on Linux.
 //!
 //! A [`Cluster`] is a set of node processes that a test can kill, pause and restart. A [`Worker`]
-//! is a worker process with a journal. A [`Recorder`] launches jobs, records requests and
+//! is a worker process with a journal. A [`Recorder`] submits jobs, records requests and
 //! responses, and audits them together with the journals. [`http`] and [`Api`] send raw requests to
 //! one node.
 //!

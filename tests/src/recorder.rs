@@ -11,7 +11,7 @@ use fermata_api::jobs::{AbortReason, Job, JobState, Launch, Wait};
 use fermata_api::limits::Limit;
 use fermata_api::problem::ErrorCode;
 use fermata_audit::{
-    Disturbed, Ended, Expectation, History, LaunchPlace, Lost, LostReason, Record,
+    Disturbed, Ended, Expectation, History, Lost, LostReason, Record, SubmissionPlace,
 };
 use fermata_audit::{Report, check};
 use fermata_client::{Client, ClientError};
@@ -21,12 +21,12 @@ use crate::wait::now_us;
 /// The length of one long poll. It is short because the node may be partitioned.
 const LONG_POLL: Duration = Duration::from_secs(1);
 
-/// Launches jobs and records their outcomes.
+/// Submits jobs and records their outcomes.
 #[derive(Debug)]
 pub struct Recorder {
     client: Client,
     pool: String,
-    /// Pools of events that do not launch into `pool`.
+    /// Pools of events that do not submit into `pool`.
     pools: BTreeMap<String, String>,
     state: Mutex<State>,
 }
@@ -34,10 +34,10 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct State {
     records: Vec<Record>,
-    launched: u64,
+    submitted: u64,
     /// Jobs that must finish.
     accepted: Vec<String>,
-    /// Jobs with an unknown launch outcome, which must finish if they exist.
+    /// Jobs with an unknown submission outcome, which must finish if they exist.
     unknown: Vec<String>,
 }
 
@@ -58,7 +58,7 @@ impl Recorder {
         }
     }
 
-    /// Adds an event that launches into the pool of `expectation`.
+    /// Adds an event that submits into the pool of `expectation`.
     #[must_use]
     pub fn with_event(mut self, event: &str, expectation: Expectation) -> Self {
         self.pools
@@ -67,17 +67,17 @@ impl Recorder {
         self
     }
 
-    /// Launches a job and records the outcome, even an error. Assigns an id if the request has
+    /// Submits a job and records the outcome, even an error. Assigns an id if the request has
     /// none.
-    pub async fn launch(&self, mut request: Launch) -> Result<Job, ClientError> {
+    pub async fn submit(&self, mut request: Launch) -> Result<Job, ClientError> {
         let number = {
             let mut state = self.state();
-            state.launched += 1;
-            state.launched
+            state.submitted += 1;
+            state.submitted
         };
         let id = request.id.get_or_insert_with(|| format!("job-{number}"));
         let pool = request.event.as_ref().and_then(|it| self.pools.get(it));
-        let mut launch = fermata_audit::Launch {
+        let mut job_request = fermata_audit::JobRequest {
             job: id.clone(),
             pool: pool.unwrap_or(&self.pool).clone(),
             priority: request.priority.unwrap_or_default().get(),
@@ -91,30 +91,30 @@ impl Recorder {
         let result = self.client.submit_launch(request).send().await;
         match &result {
             Ok(job) => {
-                launch.answered_us = Some(now_us());
-                launch.priority = job.priority.get();
-                launch.retries = retries(job);
-                launch.place = Some(LaunchPlace {
+                job_request.answered_us = Some(now_us());
+                job_request.priority = job.priority.get();
+                job_request.retries = retries(job);
+                job_request.place = Some(SubmissionPlace {
                     number: job.launch_number,
                     at_us: job.launched_at.unix_us(),
                 });
             }
-            // A rejected job must never run, like one that was aborted at launch.
+            // A rejected job must never run, like one that was aborted at submission.
             Err(error)
                 if error.is_refused() || matches!(error, ClientError::Unavailable { .. }) =>
             {
-                launch.answered_us = Some(now_us());
-                launch.was_aborted = true;
+                job_request.answered_us = Some(now_us());
+                job_request.was_aborted = true;
             }
             Err(_) => {}
         }
         let mut state = self.state();
         if result.is_ok() {
-            state.accepted.push(launch.job.clone());
-        } else if !launch.was_aborted {
-            state.unknown.push(launch.job.clone());
+            state.accepted.push(job_request.job.clone());
+        } else if !job_request.was_aborted {
+            state.unknown.push(job_request.job.clone());
         }
-        state.records.push(Record::Launch(launch));
+        state.records.push(Record::Launch(job_request));
         drop(state);
         result
     }
@@ -135,7 +135,7 @@ impl Recorder {
         self.state().records.push(record);
     }
 
-    /// Waits for all launched jobs to finish and records their outcomes. Returns the accepted jobs
+    /// Waits for all submitted jobs to finish and records their outcomes. Returns the accepted jobs
     /// by id.
     ///
     /// Panics if an accepted job is missing, or a job exceeds `deadline`.

@@ -22,8 +22,8 @@ use tokio::task::JoinSet;
 use crate::fleet::Fleet;
 use crate::{Cluster, DEADLINE, Recorder, WorkerOptions, sleep_job, wait_for};
 
-/// Concurrent launch tasks.
-const LAUNCHERS: usize = 8;
+/// Concurrent submission tasks.
+const SUBMITTERS: usize = 8;
 /// The event and its pool.
 const EVENT: &str = "soak";
 const POOL: &str = "event:soak";
@@ -117,10 +117,10 @@ pub async fn soak(options: SoakOptions) -> SoakReport {
         rate: None,
     };
     let recorder = Arc::new(Recorder::new(soak.cluster.client(), expectation));
-    let launchers = launch_all(&recorder, options);
+    let submitters = submit_all(&recorder, options);
     soak.inject_faults(u64::try_from(options.jobs).unwrap_or(u64::MAX))
         .await;
-    launchers.join_all().await;
+    submitters.join_all().await;
     let ended = recorder.wait_for_jobs(RUN_MAX).await;
     let succeeded = count(&ended, |job| {
         job.state == JobState::Complete && job.code == Some(0)
@@ -146,24 +146,24 @@ fn count(jobs: &BTreeMap<String, Job>, matches: impl Fn(&Job) -> bool) -> u64 {
     jobs.values().filter(|job| matches(job)).count() as u64
 }
 
-/// Launches the jobs, each of 20 to 250 ms.
-fn launch_all(recorder: &Arc<Recorder>, options: SoakOptions) -> JoinSet<()> {
-    let mut launchers = JoinSet::new();
-    for launcher in 0..LAUNCHERS {
+/// Submits the jobs, each of 20 to 250 ms.
+fn submit_all(recorder: &Arc<Recorder>, options: SoakOptions) -> JoinSet<()> {
+    let mut submitters = JoinSet::new();
+    for submitter in 0..SUBMITTERS {
         let recorder = Arc::clone(recorder);
-        let mut random = StdRng::seed_from_u64(options.seed ^ launcher as u64);
-        let jobs = options.jobs / LAUNCHERS + usize::from(launcher < options.jobs % LAUNCHERS);
-        launchers.spawn(async move {
+        let mut random = StdRng::seed_from_u64(options.seed ^ submitter as u64);
+        let jobs = options.jobs / SUBMITTERS + usize::from(submitter < options.jobs % SUBMITTERS);
+        submitters.spawn(async move {
             for _ in 0..jobs {
                 let ms = random.random_range(20..=250_u32);
-                // Launches with an unknown outcome are audited too.
+                // Submissions with an unknown outcome are audited too.
                 let _ = recorder
-                    .launch(sleep_job(EVENT, &format!("0.{ms:03}")))
+                    .submit(sleep_job(EVENT, &format!("0.{ms:03}")))
                     .await;
             }
         });
     }
-    launchers
+    submitters
 }
 
 impl Soak {
@@ -182,11 +182,11 @@ impl Soak {
         let mut fleet = Fleet::new(cluster.directory());
         for number in 1..=options.workers {
             // Unique on this machine.
-            let server = format!("w{number}-{}", std::process::id());
+            let worker = format!("w{number}-{}", std::process::id());
             fleet.start(WorkerOptions {
                 max_jobs: options.max_jobs,
                 command: DAEMONIZING_COMMAND.map(str::to_owned).to_vec(),
-                ..WorkerOptions::sleeping(&server, cluster.urls())
+                ..WorkerOptions::sleeping(&worker, cluster.urls())
             });
         }
         fleet.wait_until_online(&client).await;
@@ -207,12 +207,12 @@ impl Soak {
             if ended >= jobs {
                 return;
             }
-            let server = self.fleet.servers().choose(&mut self.random);
-            let server = server.expect("a worker").to_owned();
+            let worker = self.fleet.workers().choose(&mut self.random);
+            let worker = worker.expect("a worker").to_owned();
             match self.random.random_range(0..10) {
-                0..4 => self.kill_worker(&server).await,
-                4..6 => self.pause_worker(&server, false).await,
-                6..8 => self.pause_worker(&server, true).await,
+                0..4 => self.kill_worker(&worker).await,
+                4..6 => self.pause_worker(&worker, false).await,
+                6..8 => self.pause_worker(&worker, true).await,
                 _ => self.kill_leader().await,
             }
             let expected =
@@ -233,16 +233,16 @@ impl Soak {
         .await
     }
 
-    async fn kill_worker(&mut self, server: &str) {
+    async fn kill_worker(&mut self, worker: &str) {
         self.counts[0] += 1;
-        self.fleet.kill(server).await;
+        self.fleet.kill(worker).await;
     }
 
-    async fn pause_worker(&mut self, server: &str, loses_jobs: bool) {
+    async fn pause_worker(&mut self, worker: &str, loses_jobs: bool) {
         self.counts[1 + usize::from(loses_jobs)] += 1;
         let paused = self
             .fleet
-            .pause_until_offline(&self.client, server, loses_jobs);
+            .pause_until_offline(&self.client, worker, loses_jobs);
         paused.await;
     }
 
@@ -257,11 +257,11 @@ impl Soak {
     async fn fill_all_slots(&mut self, recorder: &Recorder) -> u64 {
         let mut jobs = Vec::new();
         for _ in 0..self.options.amount + 5 {
-            let launched = recorder
-                .launch(sleep_job(EVENT, ENDLESS_S))
+            let submitted = recorder
+                .submit(sleep_job(EVENT, ENDLESS_S))
                 .await
                 .expect("a launch");
-            jobs.push(launched.id);
+            jobs.push(submitted.id);
         }
         let running = wait_for("every slot is in use", DEADLINE, async || {
             let stats = self.client.stats().await.ok()?;

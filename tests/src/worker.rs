@@ -12,11 +12,11 @@ use crate::process::{Exit, Process};
 /// The configuration of a worker.
 #[derive(Clone, Debug)]
 pub struct WorkerOptions {
-    /// The server id.
-    pub server: String,
-    /// The server's groups.
+    /// The worker id.
+    pub worker: String,
+    /// The worker's groups.
     pub groups: Vec<String>,
-    /// The server's capacity.
+    /// The worker's capacity.
     pub max_jobs: u64,
     /// The command to run for each job.
     pub command: Vec<String>,
@@ -31,10 +31,10 @@ pub struct WorkerOptions {
 impl WorkerOptions {
     /// A worker whose jobs sleep for the number of seconds in their params.
     #[must_use]
-    pub fn sleeping(server: &str, urls: Vec<String>) -> Self {
+    pub fn sleeping(worker: &str, urls: Vec<String>) -> Self {
         let command = ["sh", "-c", "read -r seconds; exec sleep \"$seconds\""];
         Self {
-            server: server.to_owned(),
+            worker: worker.to_owned(),
             groups: Vec::new(),
             max_jobs: 10,
             command: command.map(str::to_owned).to_vec(),
@@ -48,10 +48,10 @@ impl WorkerOptions {
 /// A job that keeps a [`WorkerOptions::sleeping`] worker busy for `seconds`, a JSON number.
 #[must_use]
 pub fn sleep_job(event: &str, seconds: &str) -> Launch {
-    let mut launch = Launch::default();
-    launch.event = Some(event.to_owned());
-    launch.params = Some(Params::from_json(seconds).expect("a number"));
-    launch
+    let mut request = Launch::default();
+    request.event = Some(event.to_owned());
+    request.params = Some(Params::from_json(seconds).expect("a number"));
+    request
 }
 
 /// A worker process.
@@ -73,7 +73,7 @@ impl Worker {
     /// Like [`Worker::start`], but runs `binary`.
     #[must_use]
     pub fn start_binary(binary: &Path, options: WorkerOptions, directory: &Path) -> Self {
-        let journal = directory.join(format!("{}.journal", options.server));
+        let journal = directory.join(format!("{}.journal", options.worker));
         let process = process(binary, &options, &journal, directory);
         Self {
             options,
@@ -111,7 +111,7 @@ fn process(binary: &Path, options: &WorkerOptions, journal: &Path, directory: &P
         None => tokio::process::Command::new(binary),
     };
     command.arg("worker");
-    command.args(["--server", &options.server]);
+    command.args(["--server", &options.worker]);
     for group in &options.groups {
         command.args(["--group", group]);
     }
@@ -121,5 +121,5 @@ fn process(binary: &Path, options: &WorkerOptions, journal: &Path, directory: &P
     }
     command.args(["--url", &options.urls.join(",")]);
     command.arg("--").args(&options.command);
-    Process::start(&options.server, command, directory)
+    Process::start(&options.worker, command, directory)
 }

@@ -25,7 +25,7 @@ pub struct AuditRecord {
     pub actor: Option<String>,
     /// The kind of change.
     pub action: AuditAction,
-    /// The id of the definition, server, pool, bucket or node. Absent for cluster-wide changes.
+    /// The id of the definition, worker, pool, bucket or node. Absent for cluster-wide changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The definition's revision after the change.
@@ -143,11 +143,11 @@ pub enum AuditAction {
     DeleteCategory,
     /// The settings were edited.
     PutSettings,
-    /// A server was defined or edited.
+    /// A worker was defined or edited.
     PutServer,
-    /// A server was deleted.
+    /// A worker was deleted.
     DeleteServer,
-    /// A server was drained.
+    /// A worker was drained.
     DrainServer,
     /// An override was set.
     PutOverride,

@@ -26,9 +26,9 @@ const SECRET_RANDOM_BYTES: usize = 32;
 pub enum Role {
     /// Only reads.
     Viewer,
-    /// Launches jobs, and cancels or executes its own.
+    /// Submits jobs, and cancels or executes its own.
     Submitter,
-    /// Registers servers and executes their jobs.
+    /// Registers workers and executes their jobs.
     Worker,
     /// Has no restrictions.
     Admin,
@@ -124,10 +124,10 @@ pub struct KeyRequest {
     pub id: String,
     /// The role.
     pub role: Role,
-    /// Keys with the same owner share their jobs and servers (S59). Defaults to `id`.
+    /// Keys with the same owner share their jobs and workers (S59). Defaults to `id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// Lets a submitter set `limits` on a launch.
+    /// Lets a submitter set `limits` on a submission.
     #[serde(default)]
     pub limits: bool,
     /// Binds a submitter to these events.
@@ -136,7 +136,7 @@ pub struct KeyRequest {
     /// Binds a submitter to these quotas, capacity and rate keys, or a billing key to these quotas.
     #[serde(default, deserialize_with = "bounds::list::<_, _, BINDINGS_MAX>")]
     pub capacity_keys: Vec<String>,
-    /// Binds a worker to this server.
+    /// Binds a worker key to this worker ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
     /// When the key stops working.
@@ -152,7 +152,7 @@ pub struct KeyRequest {
         deserialize_with = "read_scope"
     )]
     pub read: Option<ReadScope>,
-    /// The servers and groups on which a submitter's jobs may run. Empty allows only permits.
+    /// The workers and groups on which a submitter's jobs may run. Empty allows only permits.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -262,7 +262,7 @@ pub struct KeyView {
     pub role: Role,
     /// See [`KeyRequest::owner`].
     pub owner: String,
-    /// Whether the key may set `limits` on a launch.
+    /// Whether the key may set `limits` on a submission.
     pub limits: bool,
     /// See [`KeyRequest::events`].
     pub events: Vec<String>,
@@ -391,7 +391,7 @@ pub struct SessionView {
     /// The id of the sender's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// Whether the sender may set `limits` on a launch.
+    /// Whether the sender may set `limits` on a submission.
     pub limits: bool,
     /// See [`KeyRequest::events`].
     pub events: Vec<String>,

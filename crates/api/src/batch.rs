@@ -40,7 +40,7 @@ impl<'a> Requests<'a> {
 #[serde(deny_unknown_fields, expecting = "an object with `path`")]
 #[non_exhaustive]
 pub struct ItemRequest<'a> {
-    /// The percent-encoded path and query of a launch, take, charge, heartbeat, completion or
+    /// The percent-encoded path and query of a submission, take, charge, heartbeat, completion or
     /// cancellation.
     #[serde(borrow)]
     #[schema(value_type = String)]
@@ -121,7 +121,7 @@ pub struct TightestRate<'a> {
     pub resets_in_ms: Option<u64>,
 }
 
-/// The fields of a job that its launcher or executor acts on.
+/// The fields of a job that its submitter or executor acts on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct JobSummary {
@@ -131,7 +131,7 @@ pub struct JobSummary {
     pub state: JobState,
     /// The number of the current or last attempt; 0 before the first start.
     pub attempt: u32,
-    /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
+    /// Whether the request's submission joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
     /// Whether the active job has been asked to stop (S48, S50).
@@ -140,7 +140,7 @@ pub struct JobSummary {
     /// The log position of the current or last start, usable as a fencing token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_index: Option<LogPlace>,
-    /// The costs given at launch, by unit or window id (S62).
+    /// The costs given at submission, by unit or window id (S62).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cost: BTreeMap<String, u64>,
     /// Why an `aborted` job ended.
@@ -167,7 +167,7 @@ pub struct JobSummary {
     /// The job that replaced it (S186).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
-    /// In the response to a launch: what had no effect, such as the params of one that joined this job.
+    /// In the response to a submission: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

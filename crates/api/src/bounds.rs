@@ -16,7 +16,7 @@ pub const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const BATCH_JOBS_MAX: usize = 1_000;
 /// Maximum number of jobs that a bulk cancellation leaves out. They must fit its audit record.
 pub const EXCEPTED_JOBS_MAX: usize = 100;
-/// Maximum bytes of the id of an event, category, node, job or server (S11).
+/// Maximum bytes of the id of an event, category, node, job or worker (S11).
 pub const ID_BYTES_MAX: usize = 64;
 /// Maximum bytes of a capacity key, rate key or idempotency key (S11).
 pub const KEY_BYTES_MAX: usize = 128;
@@ -31,9 +31,9 @@ pub const DESCRIPTION_BYTES_MAX: usize = 4 * 1024;
 pub const LIMITS_MAX: usize = 16;
 /// Maximum targets of a job or event (S3).
 pub const TARGETS_MAX: usize = 32;
-/// Maximum groups of a server (S3).
+/// Maximum groups of a worker (S3).
 pub const GROUPS_MAX: usize = 16;
-/// Maximum events in the filter of a server (S184).
+/// Maximum events in the filter of a worker (S184).
 pub const SERVER_EVENTS_MAX: usize = 32;
 /// Upper bound of an event's `max` (S182).
 pub const EVENT_JOBS_MAX: u64 = 100_000;
@@ -45,7 +45,7 @@ pub const ACTION_TIMEOUT_S_MAX: u64 = 300;
 pub const NODES_MAX: usize = 256;
 /// Maximum entries in each list of a poll; also the upper bound of `max_jobs` (S3).
 pub const POLL_ENTRIES_MAX: usize = 100_000;
-/// Maximum wait of a worker poll, in milliseconds. The server timeout can shorten it (S42).
+/// Maximum wait of a worker poll, in milliseconds. `server_timeout_s` can shorten it (S42).
 pub const POLL_WAIT_MS_MAX: u64 = 30_000;
 /// Maximum `timeout_s` of a long poll for a job.
 pub const WAIT_S_MAX: u64 = 3_600;
@@ -53,7 +53,7 @@ pub const WAIT_S_MAX: u64 = 3_600;
 pub const AMOUNT_MAX: u64 = 10_000_000;
 /// Maximum units per window, capacity of a token bucket, and cost (S3, S62).
 pub const COUNT_MAX: u64 = 1_000_000_000_000;
-/// Maximum units and windows in the `cost` of a launch or completion (S62).
+/// Maximum units and windows in the `cost` of a submission or completion (S62).
 pub const COSTS_MAX: usize = 16;
 /// Longest backoff of a pool or bucket, in seconds (S83).
 pub const LONG_BACKOFF_S_MAX: u64 = 32 * 86_400;
@@ -65,7 +65,7 @@ pub const TAKE_COUNT_MAX: u64 = 1_000;
 pub const RESERVE_PERCENT_MAX: u64 = 99;
 /// Longest window, in seconds (S3).
 pub const WINDOW_S_MAX: u64 = 604_800;
-/// Maximum job weight and server capacity (S3).
+/// Maximum job weight and worker capacity (S3).
 pub const WEIGHT_MAX: u64 = 100_000;
 /// Longest duration of any kind, in seconds (S3).
 pub const DURATION_S_MAX: u64 = 366 * 86_400;

@@ -1,4 +1,4 @@
-//! Deserializes the `cost` field of launches, takes and reports.
+//! Deserializes the `cost` field of submissions, takes and reports.
 
 use std::collections::BTreeMap;
 use std::fmt;

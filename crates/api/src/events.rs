@@ -1,4 +1,4 @@
-//! Events, workflows and categories: the definitions from which jobs are launched.
+//! Events, workflows and categories: the definitions from which jobs are submitted.
 //!
 //! Requests and responses use the same types. In a `PUT`, `revision` works like `If-Match`: the
 //! write fails with `revision_conflict` if the definition has changed. A read-modify-write
@@ -39,7 +39,7 @@ pub struct EventDefinition {
     /// An event or a workflow.
     #[serde(default)]
     pub r#type: EventType,
-    /// Whether it may be launched (S10).
+    /// Whether it may be submitted (S10).
     #[serde(default = "enabled")]
     pub enabled: bool,
     /// The category that supplies the limit types that the event does not set (S7).
@@ -48,10 +48,10 @@ pub struct EventDefinition {
     /// Its limits, at most [`LIMITS_MAX`].
     #[serde(default, deserialize_with = "bounds::list::<_, _, LIMITS_MAX>")]
     pub limits: Vec<Limit>,
-    /// Servers and groups that may run its jobs, at most [`TARGETS_MAX`]. Empty means any (S18).
+    /// Workers and groups that may run its jobs, at most [`TARGETS_MAX`]. Empty means any (S18).
     #[serde(default, deserialize_with = "bounds::list::<_, _, TARGETS_MAX>")]
     pub targets: Vec<String>,
-    /// How a server is picked among the eligible ones (S18).
+    /// How a worker is picked among the eligible ones (S18).
     #[serde(default)]
     pub algo: Algorithm,
     /// The default priority of its jobs (S19).
@@ -315,7 +315,7 @@ pub struct EventResults {
     pub last_success: Option<EventResult>,
 }
 
-/// A node of a workflow: jobs launched from it share a pool within one execution (S9).
+/// A node of a workflow: jobs submitted from it share a pool within one execution (S9).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "a node: an object")]
 #[serde(rename = "Node")]
@@ -327,7 +327,7 @@ pub struct NodeDefinition {
     /// A display name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub title: Option<String>,
-    /// The default event for jobs launched from this node.
+    /// The default event for jobs submitted from this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<String>,
     /// Its limits (S7), at most [`LIMITS_MAX`].
@@ -426,11 +426,11 @@ pub enum EventType {
     /// A job that an executor runs.
     #[default]
     Event,
-    /// A workflow, whose jobs are launched from its nodes and whose executor is its caller.
+    /// A workflow, whose jobs are submitted from its nodes and whose executor is its caller.
     Workflow,
 }
 
-/// How a server is picked among the eligible ones (S18).
+/// How a worker is picked among the eligible ones (S18).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Algorithm {
@@ -451,7 +451,7 @@ pub enum Algorithm {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ResolveLimits {
-    /// When it is launched.
+    /// When it is submitted.
     #[default]
     Launch,
     /// When it first becomes due.

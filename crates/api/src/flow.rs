@@ -15,9 +15,9 @@ use crate::time::Timestamp;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum PoolStatus {
-    /// The next job's cost exceeds a rate's capacity, or its weight that of every server.
+    /// The next job's cost exceeds a rate's capacity, or its weight that of every worker.
     Blocked,
-    /// No server that could run the next job is available.
+    /// No worker that could run the next job is available.
     NoServer,
     /// An override allows no starts.
     Paused,
@@ -25,7 +25,7 @@ pub enum PoolStatus {
     BackingOff,
     /// Jobs wait for a rate.
     Throttled,
-    /// Jobs wait for a slot, or for room on a server.
+    /// Jobs wait for a slot, or for room on a worker.
     Saturated,
     /// It has recent failures.
     Failing,
@@ -71,7 +71,7 @@ pub enum Drain {
     Draining,
     /// Jobs arrive at least as fast as they start, or waiting alone cannot start the next.
     NotDraining,
-    /// No job has started since the backlog formed behind slots or servers, or the jobs disagree on
+    /// No job has started since the backlog formed behind slots or workers, or the jobs disagree on
     /// their limits.
     Unknown,
 }

@@ -18,7 +18,7 @@ pub const AGE_MS: &str = "fermata-age-ms";
 /// Response header: the log index that the response reflects. A node that has applied this index is
 /// at least as up to date.
 pub const APPLIED_INDEX: &str = "fermata-applied-index";
-/// Request header for launches, takes and charges: makes retries safe without an `id` (S40, S86).
+/// Request header for submissions, takes and charges: makes retries safe without an `id` (S40, S86).
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Request header for `POST /v1/jobs`: [`RETURN_MINIMAL`] asks for only ids and states (RFC 7240).
 /// For `PUT /v1/servers/{id}`, see [`EPHEMERAL`].
@@ -29,7 +29,7 @@ pub const PREFERENCE_APPLIED: &str = "preference-applied";
 pub const RETURN_MINIMAL: &str = "return=minimal";
 /// The value of [`PREFER`] with which the removal of an assignment returns the tenant and its warnings.
 pub const RETURN_REPRESENTATION: &str = "return=representation";
-/// The value of [`PREFER`] with which a worker defines its own server, which may then expire (S77).
+/// The value of [`PREFER`] with which a worker registers itself, so that it may expire (S77).
 pub const EPHEMERAL: &str = "ephemeral";
 /// The value of [`PREFER`] with which a client says that it generated all job IDs and idempotency keys of the
 /// request, only to make its own retries safe. They are then held for `retention_s` alone (S220).

@@ -100,10 +100,10 @@ pub struct CancelRequest {
     /// The tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
-    /// The earliest launch time.
+    /// The earliest submission time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
-    /// The jobs were launched before this time.
+    /// The jobs were submitted before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
     /// The ids of up to 100 jobs to leave alone. The first step fails unless all are unfinished, and have the
@@ -164,7 +164,7 @@ pub struct RetryRequest {
     /// The cursor from the previous step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
-    /// The last launch number to consider, from the previous step.
+    /// The last job number to consider, from the previous step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub through: Option<u64>,
     /// The id of a group of `GET /v1/failures`.
@@ -222,7 +222,7 @@ pub struct RetryProgress {
     /// The cursor for the next step; absent after the last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
-    /// The last launch number to consider, so that the action does not reach its own reruns.
+    /// The last job number to consider, so that the action does not reach its own reruns.
     pub through: u64,
 }
 

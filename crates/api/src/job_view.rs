@@ -27,10 +27,10 @@ pub struct WorkflowNode {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Executor {
-    /// A worker on a server that the cluster picks.
+    /// A worker that the cluster picks.
     #[default]
     Server,
-    /// The client that launched the job. It must renew the job's lease.
+    /// The client that submitted the job. It must renew the job's lease.
     Caller,
 }
 
@@ -51,9 +51,9 @@ pub enum Executor {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
-    /// Not due yet: launched with a delay, or before a retry.
+    /// Not due yet: submitted with a delay, or before a retry.
     Delayed,
-    /// Waiting for a slot, a rate limit or a server.
+    /// Waiting for a slot, a rate limit or a worker.
     #[default]
     Queued,
     /// Started, and not yet confirmed by its executor.
@@ -105,9 +105,9 @@ pub enum AbortReason {
     ConcurrencyLimited,
     /// The queue was full (S16).
     QueueFull,
-    /// No server could take it (S16, S18).
+    /// No worker could take it (S16, S18).
     NoServer,
-    /// Its server was silent for the whole lease, or restarted (S42).
+    /// Its worker was silent for the whole lease, or restarted (S42).
     ServerLost,
     /// Its attempts were not confirmed in time (S15).
     StartTimeout,
@@ -138,7 +138,7 @@ pub enum JobResult {
     Rejected,
 }
 
-/// A position in the replicated log. Launches and starts are numbered separately, so a launch and a
+/// A position in the replicated log. Submissions and starts are numbered separately, so a submission and a
 /// start in the same entry are not ordered.
 #[derive(
     Clone,
@@ -157,7 +157,7 @@ pub enum JobResult {
 pub struct LogPlace {
     /// Index of the log entry.
     pub index: u64,
-    /// The number of the launch or start within the entry, from 0.
+    /// The number of the submission or start within the entry, from 0.
     pub ordinal: u32,
 }
 
@@ -169,7 +169,7 @@ pub struct LogPlace {
 pub struct Job {
     /// The id.
     pub id: String,
-    /// The event from which it was launched.
+    /// The event from which it was submitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<String>,
     /// The state.
@@ -201,12 +201,12 @@ pub struct Job {
     /// Why a workflow's job or step that did not succeed cannot be rerun, if so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rerun_error: Option<String>,
-    /// The workflow node from which it was launched.
+    /// The workflow node from which it was submitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workflow: Option<WorkflowNode>,
     /// The number of the current or last attempt; 0 before the first start.
     pub attempt: u32,
-    /// The server of the current or last attempt.
+    /// The worker of the current or last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
     /// Whether the active job has been asked to stop (S48, S50).
@@ -215,9 +215,9 @@ pub struct Job {
     /// The number of jobs ahead of a `queued` job; 0 for the head. Absent in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u64>,
-    /// When it was launched.
+    /// When it was submitted.
     pub launched_at: Timestamp,
-    /// The launch sequence number, which orders jobs of equal priority (S19).
+    /// The submission sequence number, which orders jobs of equal priority (S19).
     pub launch_number: u64,
     /// When a `delayed` job becomes due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -246,7 +246,7 @@ pub struct Job {
     /// Its meta log, oldest first; absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub meta: Vec<MetaLine>,
-    /// The costs given at launch, by unit or window id (S62).
+    /// The costs given at submission, by unit or window id (S62).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cost: BTreeMap<String, u64>,
     /// The tenant (S69).
@@ -255,10 +255,10 @@ pub struct Job {
     /// The due time, if a schedule submitted this job or the one that it reruns (S199).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at: Option<Timestamp>,
-    /// The owner of the API key that launched it (S59).
+    /// The owner of the API key that submitted it (S59).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// False if the launch dropped inherited `rate` limits; otherwise absent (S73).
+    /// False if the submission dropped inherited `rate` limits; otherwise absent (S73).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherit_rates: Option<bool>,
     /// How often the job was requeued because it was throttled; absent if never (S67).
@@ -270,7 +270,7 @@ pub struct Job {
     /// Whether its starts are confirmed at once; absent if not (S87).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirm: bool,
-    /// Its queue timeout in seconds, from the launch or the event (S88).
+    /// Its queue timeout in seconds, from the submission or the event (S88).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue_timeout_s: Option<u64>,
     /// Whether this is a take from a quota or a charge to it; absent if not (S86).
@@ -285,7 +285,7 @@ pub struct Job {
     /// Its rerun, which may no longer be retained (S100).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retried_as: Option<String>,
-    /// The key by which later launches join it while it waits (S101).
+    /// The key by which later submissions join it while it waits (S101).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<String>,
     /// The enclosing permit or job, whose slots it may use (S142).
@@ -298,7 +298,7 @@ pub struct Job {
     /// the ID of that event or pool (S143).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadlock: Option<String>,
-    /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
+    /// Whether the request's submission joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
     /// Why it failed: the last line of its error, or else its exit code or abort reason (S127).
@@ -310,10 +310,10 @@ pub struct Job {
     /// Whether its failure was dismissed; absent if not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dismissed: bool,
-    /// The job whose launch replaced it (S186).
+    /// The job whose submission replaced it (S186).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
-    /// In the response to a launch: what had no effect, such as the params of one that joined this job.
+    /// In the response to a submission: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -1,7 +1,7 @@
 //! The types of fermata's HTTP API.
 //!
 //! The server and the client share these bodies, queries, paths, header names and error codes, so
-//! they cannot disagree. This crate only serializes and parses. The pool decides whether a limit is
+//! they cannot disagree. This crate only serializes and parses. The state machine decides whether a limit is
 //! valid, a job may start or an id is free.
 //!
 //! # Conventions
@@ -25,7 +25,7 @@
 //!
 //! # Caveats
 //!
-//! - The pool checks rules that involve several fields (S3, S5). A `rate` of 10^18 parses here and
+//! - The state machine checks rules that involve several fields (S3, S5). A `rate` of 10^18 parses here and
 //!   is then rejected with the range that its style allows.
 //! - Parameters compare by their text here, while idempotency compares them after parsing (S40).
 

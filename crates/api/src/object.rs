@@ -1,6 +1,6 @@
 //! Requires structs to be JSON objects.
 //!
-//! serde also accepts arrays for structs, so `{"jobs": [[]]}` would be a launch with all defaults.
+//! serde also accepts arrays for structs, so `{"jobs": [[]]}` would be a submission with all defaults.
 //! [`Object`] rejects that. It covers one level only, so each nested struct must use it too.
 
 use serde::de::{Deserialize, Deserializer, Visitor};

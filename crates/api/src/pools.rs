@@ -136,7 +136,7 @@ pub enum Gate {
         /// The bucket's id: `rate:KEY`.
         id: String,
     },
-    /// A server with free capacity.
+    /// A worker with free capacity.
     Server,
 }
 

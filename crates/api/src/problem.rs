@@ -39,7 +39,7 @@ pub enum ErrorCode {
     UnknownNode,
     /// The job does not exist, or its retention period has ended (S47).
     UnknownJob,
-    /// No such server.
+    /// No such worker.
     UnknownServer,
     /// No such category.
     UnknownCategory,
@@ -67,7 +67,7 @@ pub enum ErrorCode {
     IdConflict,
     /// The definition does not have the expected revision.
     RevisionConflict,
-    /// The category still has an event, the server still runs a job, or the quota has users.
+    /// The category still has an event, the worker still runs a job, or the quota has users.
     InUse,
     /// The cluster's nodes do not currently allow this membership change or format.
     MembershipConflict,
@@ -77,7 +77,7 @@ pub enum ErrorCode {
     ConcurrencyLimited,
     /// The job was aborted: the queue was full (S16).
     QueueFull,
-    /// The job was aborted: no server could take it (S16, S18).
+    /// The job was aborted: no worker could take it (S16, S18).
     NoServer,
     /// The cluster has reached its limit of unfinished jobs (S47).
     ClusterFull,
@@ -229,7 +229,7 @@ impl fmt::Display for ErrorCode {
     }
 }
 
-/// What must change to retry an aborted launch, whose id stays in use (S40).
+/// What must change to retry an aborted submission, whose id stays in use (S40).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RetryWith {
@@ -253,13 +253,13 @@ pub struct ProblemDetails {
     /// The path of the offending field, such as `limits[0].amount`.
     #[serde(default)]
     pub field: Option<String>,
-    /// The job, if its launch was aborted or a report about it was rejected.
+    /// The job, if its submission was aborted or a report about it was rejected.
     #[serde(default)]
     pub job: Option<Box<Job>>,
-    /// What must change before the launch is retried.
+    /// What must change before the submission is retried.
     #[serde(default)]
     pub retry_with: Option<RetryWith>,
-    /// Milliseconds until a retry may succeed, if known. For an aborted launch, this assumes no
+    /// Milliseconds until a retry may succeed, if known. For an aborted submission, this assumes no
     /// other activity, and is absent if queued jobs would go first or time alone is not enough.
     /// `Retry-After` has the same value, rounded up to seconds.
     #[serde(default)]

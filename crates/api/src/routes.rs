@@ -22,9 +22,9 @@ pub const SETTINGS: &str = "/v1/settings";
 pub const MEMORY: &str = "/v1/settings/memory";
 /// How long failed jobs are kept: `GET`, `PUT`.
 pub const RETENTION: &str = "/v1/settings/retention";
-/// Jobs: `POST` launches one or many, `GET` lists.
+/// Jobs: `POST` submits one or many, `GET` lists.
 pub const JOBS: &str = "/v1/jobs";
-/// `POST`: several launches, takes and reports in one request.
+/// `POST`: several submissions, takes and reports in one request.
 pub const BATCH: &str = "/v1/batch";
 /// One job: `GET`.
 pub const JOB: &str = "/v1/jobs/{id}";
@@ -50,13 +50,13 @@ pub const JOB_HEARTBEAT: &str = "/v1/jobs/{id}/heartbeat";
 pub const JOB_COMPLETED: &str = "/v1/jobs/{id}/completed";
 /// `POST`: one long poll for many jobs.
 pub const WATCH: &str = "/v1/watches/{id}";
-/// One server: `PUT`, `GET`, `DELETE`.
+/// One worker: `PUT`, `GET`, `DELETE`.
 pub const SERVER: &str = "/v1/servers/{id}";
-/// All servers: `GET`.
+/// All workers: `GET`.
 pub const SERVERS: &str = "/v1/servers";
 /// `POST`: a worker's heartbeat and long poll.
 pub const SERVER_POLL: &str = "/v1/servers/{id}/poll";
-/// `POST`: drains a server. Its worker finishes the running jobs and leaves.
+/// `POST`: drains a worker, which finishes its running jobs and leaves.
 pub const SERVER_DRAIN: &str = "/v1/servers/{id}/drain";
 /// `POST`: its worker leaves.
 pub const SERVER_LEAVE: &str = "/v1/servers/{id}/leave";

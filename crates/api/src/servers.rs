@@ -1,10 +1,10 @@
-//! Servers and the worker poll protocol.
+//! Workers, which the API calls servers, and the protocol of their polls.
 //!
 //! A poll is a heartbeat, a report and a request for work. Workers poll continuously. The node
 //! responds when it has an update, or after at most a third of `server_timeout` (S42).
 //!
-//! - A worker that defines its own server sends `Prefer: ephemeral` with the `PUT`, so that the
-//!   server expires after the worker is gone (S77).
+//! - A worker that registers itself sends `Prefer: ephemeral` with the `PUT`, so that it
+//!   expires once it is gone (S77).
 //! - Each worker process picks a new `incarnation`, such as its start time in Unix microseconds.
 //!   The previous incarnation then gets `superseded`. While that one drains, the new one gets `standby`
 //!   instead, and keeps polling.
@@ -60,7 +60,7 @@ pub struct ServerDefinition {
     /// Whether it takes new jobs.
     #[serde(default = "enabled")]
     pub enabled: bool,
-    /// The expected revision; 0 requires that the server does not exist.
+    /// The expected revision; 0 requires that the worker does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     /// It gets only the jobs of these events, at most 32 (S184). An admin and the worker each have a list,
@@ -87,7 +87,7 @@ impl Default for ServerDefinition {
     }
 }
 
-/// A server in a response.
+/// A worker in a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename = "ServerView")]
 #[schema(as = ServerView)]
@@ -119,7 +119,7 @@ pub struct Server {
     /// The total weight of these jobs.
     pub weight: u64,
     /// When the current leader last received a poll. Absent if it has received none, or once the
-    /// server's jobs count as lost.
+    /// worker's jobs count as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_at: Option<Timestamp>,
     /// It gets only the jobs of these events; absent if it has no filter (S184). It is `["(none)"]` if
@@ -197,7 +197,7 @@ impl WorkerPoll {
     }
 }
 
-/// The body of `POST /v1/servers/{id}/leave`. The server goes offline immediately. Its `starting`
+/// The body of `POST /v1/servers/{id}/leave`. The worker goes offline immediately. Its `starting`
 /// attempts are requeued, and its `active` ones end as `server_lost`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `incarnation`")]
@@ -290,12 +290,12 @@ pub struct PollResponse {
     /// The lease in milliseconds: `server_timeout` + `job_timeout`. Without a renewal, the worker
     /// must have stopped all jobs by then (S42).
     pub lease_ms: u64,
-    /// Milliseconds without a poll after which the server is offline.
+    /// Milliseconds without a poll after which the worker is offline.
     pub server_timeout_ms: u64,
     /// Asks the worker to stop accepting jobs, finish the running ones and leave.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drain: bool,
-    /// The previous worker of this server is still draining. This one gets jobs once that has left.
+    /// The previous worker with this ID is still draining. This one gets jobs once that has left.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
     /// Attempts in `starting` that the worker does not hold.
@@ -329,7 +329,7 @@ pub struct JobOffer {
     /// The parameters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Params>,
-    /// The costs given at launch, by unit or window id (S62).
+    /// The costs given at submission, by unit or window id (S62).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cost: BTreeMap<String, u64>,
     /// The tenant (S69).
@@ -347,7 +347,7 @@ pub struct StartNotification {
     /// The attempt.
     #[serde(flatten)]
     pub offer: JobOffer,
-    /// The server; absent if the caller executes the job.
+    /// The worker; absent if the caller executes the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
 }

@@ -130,7 +130,7 @@ pub struct MemoryView {
     pub budget_bytes: Option<u64>,
     /// The size of all jobs, tenants and receipts, and of the ledger. Above the budget, finished jobs are evicted.
     pub used_bytes: u64,
-    /// The size of unfinished jobs. If they fill what the next three leave, launches get `cluster_full`.
+    /// The size of unfinished jobs. If they fill what the next three leave, submissions get `cluster_full`.
     pub unfinished_bytes: u64,
     /// The size of the tenants of all quotas.
     #[serde(default, skip_serializing_if = "crate::integer::is_zero")]

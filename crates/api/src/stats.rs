@@ -15,7 +15,7 @@ pub struct StatsView {
     pub since: Timestamp,
     /// Current jobs, by state.
     pub jobs: JobCounts,
-    /// Jobs launched.
+    /// Jobs submitted.
     pub launched: u64,
     /// Attempts started.
     pub started: u64,

@@ -83,7 +83,7 @@ pub struct WatchResponse {
     /// The ids of jobs that do not exist, or that the sender may not see.
     pub unknown: Vec<String>,
     /// For reported jobs that a limit aborted, by id: the milliseconds until the same job with a new
-    /// id would not be. Absent where a launch's error would have no `retry_after_ms`.
+    /// id would not be. Absent where a submission's error would have no `retry_after_ms`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retry_after_ms: BTreeMap<String, u64>,
     /// Whether the leader does not know the watch, and so changed nothing; absent if it does.

@@ -5,9 +5,9 @@
 //!
 //! # Caveats
 //!
-//! - Lists of holders, servers and jobs ahead have at most 16 entries; counts are complete. Other
-//!   jobs that wait for the same servers are not listed.
-//! - Predicted times assume no other activity. Jobs that launch, end, become due or are requeued
+//! - Lists of holders, workers and jobs ahead have at most 16 entries; counts are complete. Other
+//!   jobs that wait for the same workers are not listed.
+//! - Predicted times assume no other activity. Jobs that submit, end, become due or are requeued
 //!   can move them either way.
 //! - Future local windows use the responding node's time zone (S24).
 
@@ -32,7 +32,7 @@ use crate::workflows::{Runner, Step};
 pub struct Explanation {
     /// The job's id. A dry run without an id gets a generated one.
     pub id: String,
-    /// The current state, or the state right after the launch.
+    /// The current state, or the state right after the submission.
     pub state: JobState,
     /// Why the job was aborted, would be aborted, or will be at `aborts_at`. `event_missing`
     /// without that time means that the job is aborted when it is next considered (S10).
@@ -44,7 +44,7 @@ pub struct Explanation {
     /// The current or predicted attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
-    /// The server of that attempt.
+    /// The worker of that attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
     /// The pool (S9). Absent until the job's limits are resolved (S8).
@@ -69,7 +69,7 @@ pub struct Explanation {
     ///
     /// - other jobs are ahead in its queue (`behind`);
     /// - other jobs may take its capacity first (`ahead` lists them for buckets, but not for
-    ///   servers or delayed jobs);
+    ///   workers or delayed jobs);
     /// - it is delayed while other jobs wait in its pool; or
     /// - its limits are not resolved yet (S8).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -97,7 +97,7 @@ pub struct Explanation {
     /// The gates in evaluation order (S12). Empty once the job has started or ended.
     #[serde(default)]
     pub gates: Vec<GateStatus>,
-    /// Whether the launch of a dry run would join a waiting job, which this then explains (S101).
+    /// Whether the submission of a dry run would join a waiting job, which this then explains (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
     /// The pause, event's `max`, rate, backoff, slowdown, lack of a worker or earlier job that holds a queued job.
@@ -162,8 +162,8 @@ pub struct GateStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserve: Option<u64>,
     /// Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
-    /// under the current limits (S62, S81). For the server gate, whether the weight exceeds the
-    /// capacity of every matching server.
+    /// under the current limits (S62, S81). For the worker gate, whether the weight exceeds the
+    /// capacity of every matching worker.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub oversized: bool,
     /// When the rate's pace allows the job. A pace spreads starts evenly, to follow a vendor or to share the
@@ -251,17 +251,17 @@ pub enum GateDetail {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         ahead: Vec<String>,
     },
-    /// A server with free capacity.
+    /// A worker with free capacity.
     Server {
         /// Units of weight that the job needs.
         weight: u64,
-        /// Some of the servers that match the job's targets.
+        /// Some of the workers that match the job's targets.
         #[serde(default)]
         servers: Vec<ServerRoom>,
     },
 }
 
-/// A candidate server and its free capacity.
+/// A candidate worker and its free capacity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServerRoom {
     /// Its id.
@@ -301,7 +301,7 @@ pub struct Prediction {
     /// The predicted outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<Box<Explanation>>,
-    /// The error that the launch would return.
+    /// The error that the submission would return.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Box<ProblemDetails>>,
 }

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use crate::rate_model::{Operation, Ration};
 use crate::record::{
-    Begin, Disturbed, End, Ended, Expectation, Launch, Lost, LostReason, Record, Windows,
+    Begin, Disturbed, End, Ended, Expectation, JobRequest, Lost, LostReason, Record, Windows,
 };
 
 /// Why a history could not be read.
@@ -72,7 +72,7 @@ pub(crate) struct Execution {
 #[derive(Clone, Debug, Default)]
 pub struct History {
     pub(crate) expectations: BTreeMap<String, Expectation>,
-    pub(crate) launches: BTreeMap<String, Launch>,
+    pub(crate) submissions: BTreeMap<String, JobRequest>,
     pub(crate) executions: BTreeMap<Attempt, Vec<Execution>>,
     /// End records without a matching begin record.
     pub(crate) unmatched_ends: Vec<End>,
@@ -123,7 +123,7 @@ impl History {
     pub fn add(&mut self, record: Record) -> Result<(), Contradiction> {
         match record {
             Record::Expect(expectation) => return self.expect(expectation),
-            Record::Launch(launch) => self.launch(launch),
+            Record::Launch(request) => self.submit(request),
             Record::Begin(begin) => {
                 let attempt = Attempt {
                     job: begin.job.clone(),
@@ -196,11 +196,11 @@ impl History {
         Ok(())
     }
 
-    /// A retried launch may be recorded twice. The first record with a response is kept.
-    fn launch(&mut self, launch: Launch) {
-        let known = self.launches.get(&launch.job);
+    /// A retried submission may be recorded twice. The first record with a response is kept.
+    fn submit(&mut self, request: JobRequest) {
+        let known = self.submissions.get(&request.job);
         if known.is_none_or(|known| known.answered_us.is_none()) {
-            self.launches.insert(launch.job.clone(), launch);
+            self.submissions.insert(request.job.clone(), request);
         }
     }
 

@@ -41,7 +41,7 @@ pub use invariants::check;
 pub use linearizability::STEPS_MAX;
 pub use rate_model::{Answer, Answered, Ask, Operation, Ration};
 pub use record::{
-    Begin, Disturbed, End, Ended, Expectation, Launch, LaunchPlace, LogPlace, Lost, LostReason,
-    Rate, Record, Windows,
+    Begin, Disturbed, End, Ended, Expectation, JobRequest, LogPlace, Lost, LostReason, Rate,
+    Record, SubmissionPlace, Windows,
 };
 pub use report::{Counts, Invariant, Overlap, PoolCounts, Report, Violation};

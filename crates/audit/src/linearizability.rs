@@ -118,7 +118,7 @@ fn steps<'a>(operations: &[&'a Operation]) -> Vec<Step<'a>> {
             u32::try_from(position).unwrap_or(u32::MAX)
         };
         let event = match &operation.ask {
-            Ask::Launch(job) => Event::Launch(number(job)),
+            Ask::Launch(job) => Event::Submit(number(job)),
             Ask::Confirm(job) => Event::Confirm(number(job)),
             Ask::Cancel(job) => Event::Cancel(number(job)),
             Ask::Reset => Event::Reset,

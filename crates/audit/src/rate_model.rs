@@ -4,7 +4,7 @@
 //! caller-executed jobs. Only client requests change such a pool, so a few rules determine every
 //! response:
 //!
-//! - A launch starts if the window is below its rate, and is aborted otherwise (S16).
+//! - A submission starts if the window is below its rate, and is aborted otherwise (S16).
 //! - A confirmed job keeps its start. Cancelling an unconfirmed job refunds the start to the window
 //!   that was charged (S31, S48).
 //! - A reset begins a new window (S32).
@@ -56,7 +56,7 @@ pub struct Answered {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ask {
-    /// Launch a job, once.
+    /// Submit a job, once.
     Launch(String),
     /// Confirm its start.
     Confirm(String),
@@ -72,9 +72,9 @@ pub enum Ask {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
-    /// The launch started its job.
+    /// The submission started its job.
     Started,
-    /// The launch was aborted.
+    /// The submission was aborted.
     Aborted,
     /// The confirmation, cancellation or reset succeeded.
     Done,
@@ -91,19 +91,19 @@ enum Phase {
     Waiting,
 }
 
-/// The pool between two operations. Jobs are numbered in launch order.
+/// The pool between two operations. Jobs are numbered in submission order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct State {
     window: u64,
     count: u64,
-    /// Jobs that started but are neither confirmed nor ended, in launch order.
+    /// Jobs that started but are neither confirmed nor ended, in submission order.
     unconfirmed: Vec<(u32, Phase)>,
 }
 
 /// An input to the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    Launch(u32),
+    Submit(u32),
     Confirm(u32),
     Cancel(u32),
     Reset,
@@ -140,7 +140,7 @@ impl State {
 
     fn apply(&mut self, rate: u64, event: Event) -> Option<Answer> {
         match event {
-            Event::Launch(job) => Some(self.launch(rate, job)),
+            Event::Submit(job) => Some(self.submit(rate, job)),
             Event::Confirm(job) => {
                 let position = self.position(job)?;
                 matches!(self.unconfirmed[position].1, Phase::Starting(_)).then(|| {
@@ -179,7 +179,7 @@ impl State {
         }
     }
 
-    fn launch(&mut self, rate: u64, job: u32) -> Answer {
+    fn submit(&mut self, rate: u64, job: u32) -> Answer {
         if self.count < rate && !self.has_waiter() {
             self.count += 1;
             self.unconfirmed.push((job, Phase::Starting(self.window)));

@@ -12,8 +12,8 @@ use crate::rate_model::{Operation, Ration};
 pub enum Record {
     /// A pool's limits. Recorded by the test setup.
     Expect(Expectation),
-    /// A launch. Recorded by the client once it has the response or gives up.
-    Launch(Launch),
+    /// A submission. Recorded by the client once it has the response or gives up.
+    Launch(JobRequest),
     /// The start of an execution. Recorded by the worker before the command runs.
     Begin(Begin),
     /// The end of an execution. Recorded by the worker before it reports the result.
@@ -87,21 +87,21 @@ pub struct LogPlace {
     pub ordinal: u32,
 }
 
-/// The position of a launch among all launches. Its timestamp orders it relative to starts, because
+/// The position of a submission among all submissions. Its timestamp orders it relative to starts, because
 /// timestamps increase with the log and are equal within an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct LaunchPlace {
-    /// Its number, higher than that of every earlier launch.
+pub struct SubmissionPlace {
+    /// Its number, higher than that of every earlier submission.
     pub number: u64,
     /// Its committed timestamp from the response, which may be rounded up.
     pub at_us: i64,
 }
 
-/// A launch, as its client saw it.
+/// A submission, as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Launch {
+pub struct JobRequest {
     /// The job.
     pub job: String,
     /// The pool.
@@ -116,9 +116,9 @@ pub struct Launch {
     /// Whether the response reported the job as aborted, in which case it must not run.
     #[serde(default)]
     pub was_aborted: bool,
-    /// The position of the launch, if there was a response.
+    /// The position of the submission, if there was a response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<LaunchPlace>,
+    pub place: Option<SubmissionPlace>,
     /// When a delayed job is due.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_us: Option<i64>,

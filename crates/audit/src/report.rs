@@ -22,7 +22,7 @@ pub enum Invariant {
     /// See `invariants/queue_order.rs`.
     QueueOrder,
     /// See `invariants/launches_exist.rs`.
-    LaunchesExist,
+    SubmissionsExist,
     /// See `invariants/monotonic_timestamps.rs`.
     StampsRise,
     /// See `invariants/linearizable.rs`.
@@ -58,9 +58,9 @@ pub struct Overlap {
 /// How much was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Launches that were recorded.
-    pub launches: u64,
-    /// Launches that were acknowledged and not aborted immediately.
+    /// Submissions that were recorded.
+    pub submissions: u64,
+    /// Submissions that were acknowledged and not aborted immediately.
     pub accepted: u64,
     /// Executions that began.
     pub begins: u64,
@@ -118,7 +118,7 @@ impl Invariant {
         Self::RunOnce,
         Self::OneExecution,
         Self::QueueOrder,
-        Self::LaunchesExist,
+        Self::SubmissionsExist,
         Self::StampsRise,
         Self::Linearizable,
     ];
@@ -147,7 +147,7 @@ impl fmt::Display for Invariant {
             Self::RunOnce => "every job completed exactly once",
             Self::OneExecution => "at most one execution per attempt",
             Self::QueueOrder => "jobs started in queue order",
-            Self::LaunchesExist => "every acknowledged job exists",
+            Self::SubmissionsExist => "every acknowledged job exists",
             Self::StampsRise => "timestamps increase with the log",
             Self::Linearizable => "responses are linearizable",
         })
@@ -160,7 +160,7 @@ impl fmt::Display for Report {
         writeln!(
             formatter,
             "checked {} submissions ({} accepted), {} starts, {} completions, {} queue positions",
-            counts.launches, counts.accepted, counts.begins, counts.ends, counts.ordered
+            counts.submissions, counts.accepted, counts.begins, counts.ends, counts.ordered
         )?;
         if counts.lost + counts.torn_lines > 0 {
             writeln!(

@@ -25,7 +25,7 @@ pub struct ScheduledJob {
 pub struct ScheduleHistory {
     /// The due times that have passed.
     pub due_us: BTreeSet<i64>,
-    /// The jobs that were admitted, in launch order.
+    /// The jobs that were admitted, in submission order.
     pub jobs: Vec<ScheduledJob>,
     /// The runs that the cluster counts as missed, skipped or rejected.
     pub not_run: u64,

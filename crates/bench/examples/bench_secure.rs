@@ -1,4 +1,4 @@
-//! Compares launch throughput with and without API keys and TLS. See `scripts/bench/secure`.
+//! Compares submission throughput with and without API keys and TLS. See `scripts/bench/secure`.
 
 #![expect(clippy::expect_used, reason = "a failed benchmark panics")]
 
@@ -21,7 +21,7 @@ struct Subject {
     cluster: Cluster,
     /// One for each connection.
     clients: Vec<Http>,
-    launches: u32,
+    submissions: u32,
     refused: u32,
     elapsed: Duration,
 }
@@ -85,13 +85,13 @@ impl Subject {
         Self {
             cluster,
             clients,
-            launches: 0,
+            submissions: 0,
             refused: 0,
             elapsed: Duration::ZERO,
         }
     }
 
-    /// Runs one round and returns its launches per second.
+    /// Runs one round and returns its submissions per second.
     async fn measure(&mut self, time: Duration) -> f64 {
         let leader = self.cluster.leader().await;
         // Connect before the clock starts.
@@ -102,25 +102,25 @@ impl Subject {
         let mut tasks = JoinSet::new();
         for http in &self.clients {
             let url = self.cluster.url(leader, "/v1/jobs");
-            tasks.spawn(launch_until(http.clone(), url, began + time));
+            tasks.spawn(submit_until(http.clone(), url, began + time));
         }
         let counts = tasks.join_all().await;
         let elapsed = began.elapsed();
-        let launches: u32 = counts.iter().map(|(launches, _)| launches).sum();
+        let submissions: u32 = counts.iter().map(|(submissions, _)| submissions).sum();
         self.refused += counts.iter().map(|(_, refused)| refused).sum::<u32>();
-        self.launches += launches;
+        self.submissions += submissions;
         self.elapsed += elapsed;
-        f64::from(launches) / elapsed.as_secs_f64()
+        f64::from(submissions) / elapsed.as_secs_f64()
     }
 
     fn rate(&self) -> f64 {
-        assert!(self.launches > 0, "every launch was refused");
-        f64::from(self.launches) / self.elapsed.as_secs_f64()
+        assert!(self.submissions > 0, "every launch was refused");
+        f64::from(self.submissions) / self.elapsed.as_secs_f64()
     }
 }
 
-/// Returns the numbers of accepted and refused launches.
-async fn launch_until(http: Http, url: String, ends: Instant) -> (u32, u32) {
+/// Returns the numbers of accepted and refused submissions.
+async fn submit_until(http: Http, url: String, ends: Instant) -> (u32, u32) {
     let body = json!({"event": "waiting", "params": "x".repeat(PAYLOAD_BYTES)}).to_string();
     let (mut accepted, mut refused) = (0, 0);
     while Instant::now() < ends {

@@ -50,8 +50,13 @@ async fn main() {
         .collect();
     let client = cluster.client();
     wait_for("the workers are online", DEADLINE, async || {
-        let servers = client.list_servers(&Default::default()).await.ok()?.items;
-        (servers.iter().filter(|server| server.online).count() == WORKERS).then_some(())
+        let worker_ids = client.list_servers(&Default::default()).await.ok()?.items;
+        (worker_ids
+            .iter()
+            .filter(|worker_id| worker_id.online)
+            .count()
+            == WORKERS)
+            .then_some(())
     })
     .await;
     one_by_one(&client, &reports, rounds).await;
@@ -129,7 +134,7 @@ async fn window(cluster: &Cluster, client: &Client, reports: &UnixDatagram) {
         .define_event("burst", json!({"limits": limits}))
         .await;
     let window_us = WINDOW_S * 1_000_000;
-    // Launch early in a window, so that the first batch finishes within it.
+    // Submit early in a window, so that the first batch finishes within it.
     wait_for("a window begins", DEADLINE, async || {
         (now_us() % window_us < window_us / 4).then_some(())
     })

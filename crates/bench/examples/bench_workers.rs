@@ -32,10 +32,13 @@ async fn main() {
     let client = cluster.client();
     let mut polling = JoinSet::new();
     for number in 0..workers {
-        let server = format!("w{number}");
+        let worker_id = format!("w{number}");
         let mut body = ServerDefinition::default();
         body.max_jobs = Some(1);
-        client.save_server(&server, &body).await.expect("a server");
+        client
+            .save_server(&worker_id, &body)
+            .await
+            .expect("a server");
         // Each worker has its own connections, like a separate process.
         let own = ClientOptions {
             connections_max: 2,
@@ -43,7 +46,7 @@ async fn main() {
         };
         let own = Client::connect_with(cluster.urls(), own).expect("URLs");
         let execute = |_: Run| async { Ending::default() };
-        let worker = own.worker(WorkerOptions::new(server));
+        let worker = own.worker(WorkerOptions::new(worker_id));
         polling.spawn(worker.run(execute));
     }
     cluster

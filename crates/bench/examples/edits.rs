@@ -37,9 +37,9 @@ fn time(run: &mut dyn FnMut()) -> Duration {
 
 fn delays(tenants: usize) -> Vec<(&'static str, Duration)> {
     let mut cluster = backlog::waiting(tenants);
-    let (pool, calendar) = (&cluster.pool, |at| Stamp::utc(at).boundaries);
+    let (state, calendar) = (&cluster.state, |at| Stamp::utc(at).boundaries);
     let preview = time(&mut || {
-        let starts = pool.dry_run_reset(&backlog::reset(), cluster.now, &calendar);
+        let starts = state.dry_run_reset(&backlog::reset(), cluster.now, &calendar);
         starts.expect("a valid reset");
     });
     let mut delays = vec![("preview a reset", preview)];

@@ -30,7 +30,7 @@ fn compare(mut states: [Lanes; 2]) -> [f64; 2] {
     assert!(
         states
             .iter()
-            .all(|state| state.pool.job_counts().queued > 0)
+            .all(|state| state.state.job_counts().queued > 0)
     );
     times.map(|mut times| {
         times.sort_by(f64::total_cmp);

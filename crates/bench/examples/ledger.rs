@@ -3,8 +3,8 @@
 //! Run `scripts/bench/pool ledger`. Memory is the growth of the resident set. Tenants are named like UUIDs.
 
 use fermata_bench::{median, resident_bytes};
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{Length, Quota, QuotaRate, QuotaUse};
 use fermata_pool::outcome::Outcome;
@@ -34,7 +34,7 @@ const DAYS: u64 = 426;
 const MIB: u64 = 1 << 20;
 
 struct Bench {
-    pool: Pool,
+    state: ClusterState,
     now: Instant,
     entries: u64,
     takes: u64,
@@ -43,7 +43,7 @@ struct Bench {
 impl Bench {
     fn new(format: u32) -> Self {
         let mut bench = Self {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             now: NOVEMBER,
             entries: 0,
             takes: 0,
@@ -72,12 +72,12 @@ impl Bench {
     fn apply(&mut self, commands: Vec<Command>) -> Duration {
         (self.entries, self.now) = (self.entries + 1, self.now.plus_us(10_000));
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(self.now),
             commands,
         };
         let began = Clock::now();
-        let outcomes = self.pool.apply(self.entries, &entry).outcomes;
+        let outcomes = self.state.apply(self.entries, &entry).outcomes;
         let elapsed = began.elapsed();
         let is_refused = |outcome: &Outcome| matches!(outcome, Outcome::Refused(_));
         assert!(
@@ -118,7 +118,7 @@ impl Bench {
             if day % days == 0 {
                 self.now = NOVEMBER.plus_s(day * DAY_S + DAY_S / 2);
                 self.apply(Vec::new());
-                while self.pool.has_maintenance() {
+                while self.state.has_maintenance() {
                     longest = longest.max(self.apply(Vec::new()));
                 }
                 for quota in QUOTAS {
@@ -137,15 +137,15 @@ impl Bench {
             tenants_max: Some(usize::MAX),
             ..HistoryOptions::default()
         };
-        let (pool, range, began) = (&self.pool, (range, Resolution::Day), Clock::now());
-        let scan = pool.begin_usage("cap:org", range, Some(&|_| true), &options, self.now);
+        let (state, range, began) = (&self.state, (range, Resolution::Day), Clock::now());
+        let scan = state.begin_usage("cap:org", range, Some(&|_| true), &options, self.now);
         let mut steps = vec![began.elapsed()];
         let Some(mut scan) = scan else {
             unreachable!("the quota has usage");
         };
         loop {
             let began = Clock::now();
-            let has_more = pool.continue_usage(&mut scan, &|_| true, &mut |_| None);
+            let has_more = state.continue_usage(&mut scan, &|_| true, &mut |_| None);
             steps.push(began.elapsed());
             if !has_more {
                 break;
@@ -153,7 +153,7 @@ impl Bench {
         }
         scan.rank();
         let began = Clock::now();
-        let report = pool.finish_usage(scan, self.now);
+        let report = state.finish_usage(scan, self.now);
         steps.push(began.elapsed());
         assert!(report.incomplete.is_empty(), "the report is incomplete");
         assert_eq!(report.tenants.len() as u64, TENANTS);
@@ -170,7 +170,7 @@ fn measure_size() -> u64 {
         "14 months of {TENANTS} tenants in {} quotas: {} MiB resident, {} MiB counted",
         QUOTAS.len(),
         resident / MIB,
-        bench.pool.memory().ledger_bytes / MIB
+        bench.state.memory().ledger_bytes / MIB
     );
     println!("the longest entry of compaction: {maintenance:.1?}");
     for (what, days) in [("oldest", 0..30), ("latest", DAYS - 31..DAYS)] {

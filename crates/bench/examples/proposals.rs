@@ -5,7 +5,7 @@
 //! until its successor accepts a command.
 
 use fermata_calendar::Zone;
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::{Command, JobRequest};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_replica::{
     Config, FORMAT_LATEST, Leadership, Replica, Start, Timers, UpgradePolicy,
@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
-fn launch(id: String) -> Command {
+fn submit(id: String) -> Command {
     let limits = [
         LimitKind::Job(JobLimit {
             amount: 1,
@@ -29,17 +29,17 @@ fn launch(id: String) -> Command {
         enabled: true,
         kind,
     });
-    Command::Launch(Box::new(Launch {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         limits: limits.into(),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
-async fn open(node: u64, folder: &TempDir, start: Start) -> Result<Replica, Box<dyn Error>> {
+async fn open(node: u64, directory: &TempDir, start: Start) -> Result<Replica, Box<dyn Error>> {
     let config = Config {
         node,
-        data: folder.path().to_path_buf(),
+        data: directory.path().to_path_buf(),
         peer_listen: "127.0.0.1:0".parse()?,
         peer_advertise: "127.0.0.1:0".to_owned(),
         client_url: String::new(),
@@ -76,7 +76,7 @@ async fn measure(leader: &Replica, proposers: usize, time: Duration) -> Result<(
             while Instant::now() < until {
                 let began = Instant::now();
                 let id = format!("{proposers}-{proposer}-{}", waited.len());
-                leader.propose(launch(id)).await?;
+                leader.propose(submit(id)).await?;
                 waited.push(began.elapsed());
             }
             Ok::<_, fermata_replica::ProposeError>(waited)
@@ -103,11 +103,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let seconds = std::env::args()
         .nth(1)
         .map_or(Ok(5), |given| given.parse())?;
-    let folders = [TempDir::new()?, TempDir::new()?, TempDir::new()?];
-    let mut replicas = vec![open(1, &folders[0], Start::Bootstrap).await?];
-    for (node, folder) in [(2, &folders[1]), (3, &folders[2])] {
+    let directories = [TempDir::new()?, TempDir::new()?, TempDir::new()?];
+    let mut replicas = vec![open(1, &directories[0], Start::Bootstrap).await?];
+    for (node, directory) in [(2, &directories[1]), (3, &directories[2])] {
         let peers = vec![replicas[0].peer_address().to_string()];
-        replicas.push(open(node, folder, Start::Join { peers }).await?);
+        replicas.push(open(node, directory, Start::Join { peers }).await?);
     }
     let all_vote = |replica: &Replica| {
         let status = replica.status();
@@ -127,7 +127,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     drop(gone);
     loop {
         let next = leader(&replicas).await;
-        if next.propose(launch("after".to_owned())).await.is_ok() {
+        if next.propose(submit("after".to_owned())).await.is_ok() {
             break;
         }
     }

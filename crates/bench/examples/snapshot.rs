@@ -1,9 +1,9 @@
-//! Measures how much building and sending a large snapshot delays launches.
+//! Measures how much building and sending a large snapshot delays submissions.
 //!
 //! `cargo run --profile dist -p fermata-bench --example snapshot [JOBS [MEMBERS]]` fills an in-process
-//! cluster (default 1 node) with waiting jobs (default 1,000,000). It launches continuously while
+//! cluster (default 1 node) with waiting jobs (default 1,000,000). It submits continuously while
 //! every node builds a snapshot, and while a new node joins and receives it. It prints apply gaps
-//! and launch latency before, during and after, and the snapshot's duration. It fails if a gap
+//! and submission latency before, during and after, and the snapshot's duration. It fails if a gap
 //! during the build exceeds [`GAP_MS_MAX`], if p99 latency grows [`SLOWER_MAX`] times, or if there
 //! is an election.
 //!
@@ -11,7 +11,7 @@
 //! line is the baseline. Unlike real nodes, these share CPUs and a disk.
 
 use fermata_calendar::Zone;
-use fermata_pool::command::{Command, Event, Launch};
+use fermata_pool::command::{Command, Event, JobRequest};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_replica::{
     Config, FORMAT_LATEST, Leadership, ProposeError, Replica, SnapshotTaken, Start, Timers,
@@ -29,11 +29,11 @@ use tokio::task::JoinSet;
 
 /// The longest gap that is allowed between two applied entries.
 const GAP_MS_MAX: u128 = 20;
-/// How many times longer than before the 99th percentile of launches may be, and does not reach.
+/// How many times longer than before the 99th percentile of submissions may be, and does not reach.
 const SLOWER_MAX: f64 = 5.0;
-/// Who launches, one job after the other, while the snapshot is built.
+/// Who submits, one job after the other, while the snapshot is built.
 const PROPOSERS: u64 = 64;
-/// Jobs that are launched at a time while the cluster is filled.
+/// Jobs that are submitted at a time while the cluster is filled.
 const JOBS_PER_CALL: u64 = 1_000;
 /// How long the gaps are looked at before the snapshot, and after it.
 const AROUND: Duration = Duration::from_secs(4);
@@ -65,18 +65,18 @@ fn event() -> Command {
 }
 
 /// Ids are as long as those that a node gives.
-fn launch(number: u64) -> Command {
-    Command::Launch(Box::new(Launch {
+fn submit(number: u64) -> Command {
+    Command::Submit(Box::new(JobRequest {
         id: format!("01890a5d-ac96-774b-bcce-{number:012}").into(),
         event: Some("held".into()),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
-async fn open(node: u64, folder: &TempDir, start: Start) -> Fallible<Replica> {
+async fn open(node: u64, directory: &TempDir, start: Start) -> Fallible<Replica> {
     let config = Config {
         node,
-        data: folder.path().to_path_buf(),
+        data: directory.path().to_path_buf(),
         peer_listen: "127.0.0.1:0".parse()?,
         peer_advertise: "127.0.0.1:0".to_owned(),
         client_url: String::new(),
@@ -102,16 +102,16 @@ fn leads(replica: &Replica) -> bool {
 }
 
 /// The members, the leader first.
-async fn cluster(folders: &[TempDir]) -> Fallible<Vec<Replica>> {
+async fn cluster(directories: &[TempDir]) -> Fallible<Vec<Replica>> {
     let mut replicas = Vec::new();
-    for (node, folder) in (1..).zip(folders) {
+    for (node, directory) in (1..).zip(directories) {
         let start = match replicas.first() {
             None => Start::Bootstrap,
             Some(first) => Start::Join {
                 peers: vec![Replica::peer_address(first).to_string()],
             },
         };
-        replicas.push(open(node, folder, start).await?);
+        replicas.push(open(node, directory, start).await?);
         let all_vote = |replica: &Replica| {
             let status = replica.status();
             let voters = status.members.iter().filter(|member| member.voter);
@@ -188,8 +188,12 @@ fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1_000.0
 }
 
-/// Launches until told to stop; answers each launch.
-fn launch_on(leader: &Replica, from: u64, stop: &Arc<AtomicBool>) -> JoinSet<Launched<Vec<Taken>>> {
+/// Submits until told to stop; answers each submission.
+fn submit_on(
+    leader: &Replica,
+    from: u64,
+    stop: &Arc<AtomicBool>,
+) -> JoinSet<Submitted<Vec<Taken>>> {
     let mut working = JoinSet::new();
     for proposer in 0..PROPOSERS {
         let (leader, stop) = (leader.clone(), Arc::clone(stop));
@@ -200,7 +204,7 @@ fn launch_on(leader: &Replica, from: u64, stop: &Arc<AtomicBool>) -> JoinSet<Lau
                     break;
                 }
                 let asked = Instant::now();
-                leader.propose(launch(number)).await?;
+                leader.propose(submit(number)).await?;
                 answered.push(Taken {
                     at: Instant::now(),
                     time: asked.elapsed(),
@@ -212,16 +216,16 @@ fn launch_on(leader: &Replica, from: u64, stop: &Arc<AtomicBool>) -> JoinSet<Lau
     working
 }
 
-/// A launch that was answered.
+/// A submission that was answered.
 struct Taken {
     at: Instant,
     time: Duration,
 }
 
-/// Prints a line about the launches that were answered within a span, and answers the time within
+/// Prints a line about the submissions that were answered within a span, and answers the time within
 /// which 99 of 100 were.
-fn tell_launches(span: &str, launches: &[Taken], from: Instant, to: Instant) -> Duration {
-    let within = launches.iter().filter(|it| from < it.at && it.at <= to);
+fn tell_starts(span: &str, submissions: &[Taken], from: Instant, to: Instant) -> Duration {
+    let within = submissions.iter().filter(|it| from < it.at && it.at <= to);
     let mut times: Vec<Duration> = within.map(|it| it.time).collect();
     times.sort_unstable();
     let of = |share: usize| times.get(times.len() * share / 100).copied();
@@ -237,14 +241,14 @@ fn tell_launches(span: &str, launches: &[Taken], from: Instant, to: Instant) -> 
     rare
 }
 
-type Launched<T> = Result<T, ProposeError>;
+type Submitted<T> = Result<T, ProposeError>;
 
 async fn fill(leader: &Replica, jobs: u64) -> Fallible<()> {
     let begun = Instant::now();
     leader.propose(event()).await?;
     for from in (0..jobs).step_by(JOBS_PER_CALL as usize) {
         let numbers = from..jobs.min(from + JOBS_PER_CALL);
-        leader.propose_all(numbers.map(launch).collect()).await?;
+        leader.propose_all(numbers.map(submit).collect()).await?;
     }
     let per_second = jobs as f64 / begun.elapsed().as_secs_f64();
     println!("{jobs} jobs wait; they were launched at {per_second:.0} per second");
@@ -266,13 +270,13 @@ async fn take_snapshots(replicas: &[Replica]) -> Fallible<SnapshotTaken> {
 }
 
 /// One member more, which is sent the snapshot, and is waited for until it votes.
-async fn join(replicas: &[Replica], folder: &TempDir) -> Fallible<Replica> {
+async fn join(replicas: &[Replica], directory: &TempDir) -> Fallible<Replica> {
     let peers = replicas.iter().map(|it| it.peer_address().to_string());
     let start = Start::Join {
         peers: peers.collect(),
     };
     let node = replicas.len() as u64 + 1;
-    let joined = open(node, folder, start).await?;
+    let joined = open(node, directory, start).await?;
     until(|| {
         let status = joined.status();
         let mut members = status.members.iter();
@@ -283,9 +287,9 @@ async fn join(replicas: &[Replica], folder: &TempDir) -> Fallible<Replica> {
 }
 
 async fn run(jobs: u64, members: usize) -> Fallible<bool> {
-    let folders = (0..=members).map(|_| TempDir::new());
-    let folders = folders.collect::<Result<Vec<TempDir>, _>>()?;
-    let replicas = cluster(&folders[..members]).await?;
+    let directories = (0..=members).map(|_| TempDir::new());
+    let directories = directories.collect::<Result<Vec<TempDir>, _>>()?;
+    let replicas = cluster(&directories[..members]).await?;
     let leader = &replicas[0];
     fill(leader, jobs).await?;
     // What was begun by itself meanwhile is not what is measured.
@@ -295,28 +299,28 @@ async fn run(jobs: u64, members: usize) -> Fallible<bool> {
     let watch = Watch::begin(leader)?;
     let stop = Arc::new(AtomicBool::new(false));
     let begun = Instant::now();
-    let mut launching = launch_on(leader, jobs, &stop);
+    let mut submitting = submit_on(leader, jobs, &stop);
     tokio::time::sleep(AROUND).await;
     let before = Instant::now();
     let taken = take_snapshots(&replicas).await?;
     let built = Instant::now();
     tokio::time::sleep(AROUND).await;
     let joins = Instant::now();
-    let joined = join(&replicas, &folders[members]).await?;
+    let joined = join(&replicas, &directories[members]).await?;
     let votes = Instant::now();
     tokio::time::sleep(AROUND).await;
     let ended = Instant::now();
     let applied = watch.end();
     stop.store(true, Ordering::Relaxed);
-    let mut launches = Vec::new();
-    while let Some(answered) = launching.join_next().await {
-        launches.extend(answered??);
+    let mut submissions = Vec::new();
+    while let Some(answered) = submitting.join_next().await {
+        submissions.extend(answered??);
     }
     let elections = leader.status().term - term;
     let sent = joined.status().snapshot;
 
-    let launched = launches.len();
-    println!("{launched} more were launched meanwhile, by {PROPOSERS} at a time");
+    let submitted = submissions.len();
+    println!("{submitted} more were launched meanwhile, by {PROPOSERS} at a time");
     let head = |what, count, rare, last| {
         println!(
             "{what:<24} {:>9} {count:>9} {:>9} {rare:>9} {:>9}{last}",
@@ -333,7 +337,7 @@ async fn run(jobs: u64, members: usize) -> Fallible<bool> {
     ];
     let longest = spans.map(|(span, from, to)| tell(span, &applied, from, to));
     head("launches", "launches", "p99 ms", "");
-    let rare = spans.map(|(span, from, to)| tell_launches(span, &launches, from, to));
+    let rare = spans.map(|(span, from, to)| tell_starts(span, &submissions, from, to));
     println!(
         "the snapshot: {:.1} MiB in {:.2} s, {} bytes for each waiting job; the new member's covers \
          entry {} of {}",

@@ -4,8 +4,8 @@
 //! UUIDs, and have two fixed rates.
 
 use fermata_bench::{median, resident_bytes};
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{Length, Quota, QuotaRate, QuotaUse};
@@ -26,7 +26,7 @@ const ROUNDS: usize = 41;
 const TAKES_PER_ROUND: u64 = 5_000;
 
 struct Bench {
-    pool: Pool,
+    state: ClusterState,
     tenants: u64,
     entries: u64,
     takes: u64,
@@ -56,7 +56,7 @@ fn put_quota(count: u64) -> Command {
 impl Bench {
     fn filled(tenants: u64) -> Self {
         let mut bench = Self {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             tenants,
             entries: 0,
             takes: 0,
@@ -74,12 +74,12 @@ impl Bench {
         self.entries += 1;
         let at = Instant::from_ms(1_780_000_000_000 + 10 * self.entries.cast_signed());
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(at),
             commands,
         };
         let began = Clock::now();
-        let outcomes = self.pool.apply(self.entries, &entry).outcomes;
+        let outcomes = self.state.apply(self.entries, &entry).outcomes;
         let elapsed = began.elapsed();
         let is_refused = |outcome: &Outcome| matches!(outcome, Outcome::Refused(_));
         assert!(
@@ -151,7 +151,7 @@ fn main() {
         println!("{what}: {few_us} us with {FEW} tenants, {many_us} us with {MANY}");
     }
     let maintenance = Vec::from_iter(std::iter::from_fn(|| {
-        many.pool.has_maintenance().then(|| many.apply(Vec::new()))
+        many.state.has_maintenance().then(|| many.apply(Vec::new()))
     }));
     let longest = maintenance.iter().max().map_or(0, Duration::as_micros);
     println!(

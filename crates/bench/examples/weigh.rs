@@ -1,18 +1,18 @@
 //! Measures memory per waiting job, command throughput and snapshot pauses on one core.
 //!
 //! Run `cargo run --profile dist -p fermata-bench --example weigh -- [JOBS]`. It first measures starts
-//! and full lifecycles in an empty pool: launch under a concurrency and rate limit, start on one of
-//! 100 servers, confirm, complete, and evict after [`FINISHED_MAX`] later jobs. It then queues JOBS
+//! and full lifecycles in an empty pool: submission under a concurrency and rate limit, start on one of
+//! 100 workers, confirm, complete, and evict after [`FINISHED_MAX`] later jobs. It then queues JOBS
 //! jobs (default 1,000,000) and reports bytes per job, enqueue and dequeue rates, lifecycle
-//! throughput with that backlog, and the longest snapshot step during launches.
+//! throughput with that backlog, and the longest snapshot step during submissions.
 //!
 //! Memory is the growth of the resident set, including allocator overhead. On a busy machine, use
 //! the best round.
 
 use fermata_bench::resident_bytes;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{
-    Claim, Command, Entry, Event, Holder, Launch, ServerDefinition, Settings,
+    Command, Entry, Event, Holder, JobRequest, Settings, Term, WorkerDefinition,
 };
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::{Applied, JobStatus, Outcome};
@@ -24,8 +24,8 @@ use std::time::{Duration, Instant as Clock};
 const BATCH: usize = 256;
 /// Finished jobs that are kept.
 const FINISHED_MAX: u32 = 100_000;
-/// Servers, each with a worker.
-const SERVERS: usize = 100;
+/// Workers that poll.
+const WORKERS: usize = 100;
 /// Job lifecycles per round.
 const LIFECYCLES: usize = 20_000;
 /// The best and median of these rounds are printed.
@@ -34,7 +34,7 @@ const ROUNDS: usize = 25;
 const WALK_ROWS: usize = 500;
 
 struct Bench {
-    pool: Pool,
+    state: ClusterState,
     index: u64,
     now: Instant,
 }
@@ -44,12 +44,12 @@ impl Bench {
         self.index += 1;
         self.now = self.now.plus_us(100);
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(self.now),
             commands,
         };
         let begun = Clock::now();
-        let applied = self.pool.apply(self.index, &entry);
+        let applied = self.state.apply(self.index, &entry);
         let elapsed = begun.elapsed();
         assert!(applied.outcomes.is_ok(), "{applied:?}");
         (applied, elapsed)
@@ -86,12 +86,12 @@ fn event(id: &str, limits: Vec<Limit>) -> Command {
     }
 }
 
-fn launch(id: &str, event: &str) -> Command {
+fn submit(id: &str, event: &str) -> Command {
     let event = Some(event.into());
-    Command::Launch(Box::new(Launch {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         event,
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
@@ -99,10 +99,10 @@ fn per_second(count: usize, elapsed: Duration) -> u128 {
     count as u128 * 1_000_000_000 / elapsed.as_nanos().max(1)
 }
 
-/// A cluster with servers, an event with a concurrency of 1, and an event whose jobs start at once.
+/// A cluster with workers, an event with a concurrency of 1, and an event whose jobs start at once.
 fn setup() -> Bench {
     let mut bench = Bench {
-        pool: Pool::new(),
+        state: ClusterState::new(),
         index: 0,
         now: Instant::from_ms(1_780_000_000_000),
     };
@@ -130,17 +130,17 @@ fn setup() -> Bench {
         event("held", vec![limit(LimitKind::Job(held)), queue()]),
         event("free", vec![limit(LimitKind::Job(free)), queue()]),
     ]);
-    for server in 0..SERVERS {
-        let definition = ServerDefinition {
-            id: format!("server-{server}").into(),
+    for worker_id in 0..WORKERS {
+        let definition = WorkerDefinition {
+            id: format!("server-{worker_id}").into(),
             max_jobs: Some(1_000),
             enabled: true,
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         };
-        let seen = Command::ServerSeen(worker(&definition.id));
+        let seen = Command::WorkerSeen(worker(&definition.id));
         bench.apply(vec![
-            Command::PutServer {
-                server: definition,
+            Command::PutWorker {
+                worker: definition,
                 if_revision: None,
             },
             seen,
@@ -149,9 +149,9 @@ fn setup() -> Bench {
     bench
 }
 
-fn worker(server: &str) -> Holder {
+fn worker(worker: &str) -> Holder {
     Holder {
-        server: server.into(),
+        worker: worker.into(),
         incarnation: "1".into(),
     }
 }
@@ -179,14 +179,14 @@ fn completed(job: &str) -> Command {
     }
 }
 
-/// The jobs that started, each with its server.
+/// The jobs that started, each with its worker.
 fn starts_of(applied: &Applied) -> Vec<(Arc<str>, Arc<str>)> {
     let outcomes = applied.outcomes.as_deref().unwrap_or_default();
     let starts: Vec<_> = outcomes
         .iter()
         .filter_map(|outcome| match outcome {
-            Outcome::Job(job) => match &job.standing {
-                JobStatus::Starting { server, .. } => Some((job.job.clone(), server.clone()?)),
+            Outcome::Job(job) => match &job.status {
+                JobStatus::Starting { worker, .. } => Some((job.job.clone(), worker.clone()?)),
                 _ => None,
             },
             _ => None,
@@ -196,40 +196,41 @@ fn starts_of(applied: &Applied) -> Vec<(Arc<str>, Arc<str>)> {
     starts
 }
 
-/// Runs one round. Returns the time for launches and starts, and the total time.
+/// Runs one round. Returns the time for submissions and starts, and the total time.
 fn run_round(bench: &mut Bench, round: &str) -> (Duration, Duration) {
-    let (mut launching, mut total) = (Duration::ZERO, Duration::ZERO);
+    let (mut submitting, mut total) = (Duration::ZERO, Duration::ZERO);
     for first in (0..LIFECYCLES).step_by(BATCH) {
         let ids = first..LIFECYCLES.min(first + BATCH);
-        let launches = ids.map(|job| launch(&format!("{round}-ac96-774b-bcce-{job:012}"), "free"));
-        let (applied, elapsed) = bench.apply(launches.collect());
-        launching += elapsed;
+        let submissions =
+            ids.map(|job| submit(&format!("{round}-ac96-774b-bcce-{job:012}"), "free"));
+        let (applied, elapsed) = bench.apply(submissions.collect());
+        submitting += elapsed;
         let starts = starts_of(&applied);
-        let confirm = |(job, server): &(Arc<str>, Arc<str>)| Command::Started {
+        let confirm = |(job, worker_id): &(Arc<str>, Arc<str>)| Command::Started {
             job: Box::from(&**job),
             attempt: 1,
-            from: Some(worker(server)),
+            from: Some(worker(worker_id)),
         };
         let (_, confirming) = bench.apply(starts.iter().map(confirm).collect());
-        let complete = |(job, server): &(Arc<str>, Arc<str>)| Command::Completed {
+        let complete = |(job, worker_id): &(Arc<str>, Arc<str>)| Command::Completed {
             job: Box::from(&**job),
             attempt: 1,
             code: 0,
             description: "".into(),
-            from: Some(worker(server)),
+            from: Some(worker(worker_id)),
         };
         let (_, completing) = bench.apply(starts.iter().map(complete).collect());
         total += elapsed + confirming + completing;
     }
-    (launching, total)
+    (submitting, total)
 }
 
 /// Runs and prints all rounds. `name` keeps the job ids unique.
 fn run_rounds(bench: &mut Bench, name: char, backlog: &str) {
     let rounds = (0..ROUNDS).map(|round| run_round(bench, &format!("0189{name}a5d-{round:03}")));
-    let (mut launching, mut total): (Vec<_>, Vec<_>) = rounds.unzip();
+    let (mut submitting, mut total): (Vec<_>, Vec<_>) = rounds.unzip();
     for (what, elapsed) in [
-        ("launches that start at once", &mut launching),
+        ("launches that start at once", &mut submitting),
         ("full lifecycles", &mut total),
     ] {
         elapsed.sort_unstable();
@@ -248,10 +249,10 @@ fn main() {
         .unwrap_or(1_000_000);
     let mut bench = setup();
     run_rounds(&mut bench, '0', "empty queue");
-    bench.apply(vec![launch("head", "held")]);
+    bench.apply(vec![submit("head", "held")]);
 
     let before = resident_bytes();
-    let elapsed = bench.apply_all(jobs, |job| launch(&waiting_id(job), "held"));
+    let elapsed = bench.apply_all(jobs, |job| submit(&waiting_id(job), "held"));
     let bytes = resident_bytes().saturating_sub(before);
     println!("{jobs} jobs wait: {} bytes each", bytes / jobs as u64);
     println!(
@@ -277,16 +278,19 @@ fn main() {
     walk(&mut bench);
 }
 
-/// Takes a snapshot while launches continue.
+/// Takes a snapshot while submissions continue.
 fn walk(bench: &mut Bench) {
-    assert!(bench.pool.begin_walk().is_ok(), "a snapshot is in progress");
+    assert!(
+        bench.state.begin_walk().is_ok(),
+        "a snapshot is in progress"
+    );
     let (mut rows, mut steps, mut longest) = (0_u64, 0_usize, Duration::ZERO);
     let begun = Clock::now();
     loop {
         let step = Clock::now();
-        let more = bench.pool.walk(WALK_ROWS, &mut |_| rows += 1);
+        let more = bench.state.walk(WALK_ROWS, &mut |_| rows += 1);
         longest = longest.max(step.elapsed());
-        bench.apply(vec![launch(&format!("during-{steps}"), "held")]);
+        bench.apply(vec![submit(&format!("during-{steps}"), "held")]);
         steps += 1;
         if !more {
             break;

@@ -1,4 +1,4 @@
-//! Launches a job and waits for it to end. With `fermata dev` running:
+//! Submits a job and waits for it to end. With `fermata dev` running:
 //!
 //! ```sh
 //! cargo run -p fermata-client --example launch -- '{"hello": "world"}'
@@ -17,7 +17,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let params = std::env::args().nth(1).unwrap_or_else(|| "{}".to_owned());
     let client = Client::connect(url.split(','))?;
 
-    // `submit("sync")` would launch a job of an event. The client's own retries are safe; set an
+    // `submit("sync")` would submit a job of an event. The client's own retries are safe; set an
     // `id` to also make it safe to run this program again after a crash.
     let job = client
         .submit_ad_hoc()

@@ -1,4 +1,4 @@
-//! Splits launches into batches that fit the API's limits.
+//! Splits submissions into batches that fit the API's limits.
 
 use fermata_api::bounds::{BATCH_JOBS_MAX, BODY_BYTES_MAX};
 use fermata_api::jobs::Launch;
@@ -9,8 +9,8 @@ use crate::size::take_batch;
 /// The body limit, minus room for the enclosing JSON.
 const JOBS_BYTES_MAX: usize = BODY_BYTES_MAX - 64;
 
-/// Splits launches into batches for [`crate::Client::submit_batch`], by count and size, preserving
-/// their order. Assigns an `id` to launches without one.
+/// Splits submissions into batches for [`crate::Client::submit_batch`], by count and size, preserving
+/// their order. Assigns an `id` to submissions without one.
 pub fn split_batches(
     launches: impl IntoIterator<Item = Launch>,
 ) -> impl Iterator<Item = Vec<Launch>> {

@@ -56,7 +56,7 @@ pub enum ClientError {
     /// applied or may still be. Reads and dry runs never end this way.
     #[error("the outcome is unknown after {waited:.1?}; last error: {cause}")]
     Unknown {
-        /// The job ids of a launch, including generated ones. Use them to look the jobs up or to
+        /// The job ids of a submission, including generated ones. Use them to look the jobs up or to
         /// retry without duplicates. Empty for other requests.
         launched: Vec<String>,
         /// The time spent trying.
@@ -125,7 +125,7 @@ impl ClientError {
         }
     }
 
-    /// Returns the job if its launch was aborted or a request about it was rejected.
+    /// Returns the job if its submission was aborted or a request about it was rejected.
     #[must_use]
     pub fn job(&self) -> Option<Job> {
         self.problem()?.job.map(|job| *job)
@@ -133,7 +133,7 @@ impl ClientError {
 
     /// Returns how long to wait before a retry may succeed, if the rejection says so.
     ///
-    /// A rejected launch has used up its id, so the retry needs a new one. A repeat of that launch,
+    /// A rejected submission has used up its id, so the retry needs a new one. A repeat of that submission,
     /// such as the client sends after a lost response, returns `None`.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {

@@ -24,7 +24,7 @@
 //! There are three ways to use a cluster. Each has an example in `examples/` that runs against
 //! `fermata dev`:
 //!
-//! - Launch jobs for workers to execute: [`Client::submit`].
+//! - Submit jobs for workers to execute: [`Client::submit`].
 //! - Hold a self-renewing [`permit`] while your own code runs: [`SubmitBuilder::permit`].
 //! - Run a [`worker`] that executes jobs with an async function: [`Client::worker`].
 //!
@@ -35,7 +35,7 @@
 //!
 //! A [`Client`] starts with some node URLs and discovers the rest from response headers. It sends
 //! each request to the presumed leader and tries other nodes on failure. Idempotent requests are
-//! retried with backoff and jitter until the deadline. Launches are idempotent because they always
+//! retried with backoff and jitter until the deadline. Submissions are idempotent because they always
 //! have an id, and confirmations and completions because they name their attempt (S40).
 //!
 //! A failed request was either rejected ([`ClientError::problem`]), certainly not applied
@@ -45,7 +45,7 @@
 //!
 //! # Concurrent calls
 //!
-//! A lone call is sent at once on its own route. Beyond four at a time, launches, takes, charges,
+//! A lone call is sent at once on its own route. Beyond four at a time, submissions, takes, charges,
 //! renewals, completions and cancellations share `POST /v1/batch` requests, and waits for jobs and
 //! permits share one watch. Each call keeps its own result, deadline and retries. If a node or a
 //! proxy rejects these routes, the client sends calls separately for the next minute.
@@ -53,11 +53,11 @@
 //!
 //! # Quotas, costs and tenants
 //!
-//! [`Client::put_quota`] stores a named set of limits, under which a launch or permit
+//! [`Client::put_quota`] stores a named set of limits, under which a submission or permit
 //! [runs](SubmitBuilder::quota). [`Client::take_quota`] and [`Client::charge_quota`] use its rates
 //! without a job, and [`Client::credit_quota`] adds to a budget for its current period.
 //!
-//! A launch can have a [cost](SubmitBuilder::cost) and a [tenant](SubmitBuilder::tenant). A
+//! A submission can have a [cost](SubmitBuilder::cost) and a [tenant](SubmitBuilder::tenant). A
 //! [`Report`] gives an attempt's actual cost, or says that it was throttled. [`Client::back_off`]
 //! pauses a key, and [`Client::take`] checks a rate without a job. See `docs/quotas.md` in the
 //! repository.

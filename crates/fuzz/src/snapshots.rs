@@ -22,9 +22,9 @@ fn restore(input: &[u8]) -> Option<()> {
             restore.push(row).ok()?;
         }
     }
-    let pool = restore.finish().ok().filter(|_| reader.is_empty())?;
+    let state = restore.finish().ok().filter(|_| reader.is_empty())?;
     assert_eq!(encoded, input);
-    assert_eq!(pool.check_invariants(), Ok(()));
+    assert_eq!(state.check_invariants(), Ok(()));
     Some(())
 }
 

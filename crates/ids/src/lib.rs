@@ -80,7 +80,7 @@ pub fn is_scope(text: &str) -> bool {
 pub fn is_id(text: &str) -> bool {
     let allowed =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'-');
-    // Avoids a branch per byte, because this runs on every launch.
+    // Avoids a branch per byte, because this runs on every submission.
     (1..=64).contains(&text.len()) && text.bytes().fold(true, |good, byte| good & allowed(byte))
 }
 

@@ -1,9 +1,9 @@
 //! Attribute lists, and their equivalence to the commands and rows of format 2 (S74).
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::restore::Restore;
 use crate::model::attribute::Attribute;
-use crate::model::command::{Claim, Command, Entry, Executor, Launch};
+use crate::model::command::{Command, Entry, Executor, JobRequest, Term};
 use crate::model::definitions::{Event, Override};
 use crate::model::format::{ATTRIBUTES, QUOTAS};
 use crate::model::outcome::{Outcome, Refusal};
@@ -20,40 +20,40 @@ const TRACE: TraceContext = TraceContext {
     flags: 1,
 };
 
-fn apply_after(pool: &mut Pool, seconds: u64, command: Command) -> Outcome {
+fn apply_after(state: &mut ClusterState, seconds: u64, command: Command) -> Outcome {
     let entry = Entry {
-        claim: Claim(1),
-        stamp: Stamp::utc(pool.now().plus_s(seconds)),
+        term: Term(1),
+        stamp: Stamp::utc(state.now().plus_s(seconds)),
         commands: vec![command],
     };
-    pool.apply(1, &entry).outcomes.unwrap().remove(0)
+    state.apply(1, &entry).outcomes.unwrap().remove(0)
 }
 
-fn accept(pool: &mut Pool, command: Command) {
-    let command = command.for_format(pool.format());
-    let outcome = apply_after(pool, 0, command);
+fn accept(state: &mut ClusterState, command: Command) {
+    let command = command.for_format(state.format());
+    let outcome = apply_after(state, 0, command);
     assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
 }
 
-fn pool_on(format: u32) -> Pool {
-    let mut pool = Pool::new();
-    apply_after(&mut pool, 1, Command::Takeover);
-    accept(&mut pool, Command::RaiseFormat { to: format });
-    pool
+fn pool_on(format: u32) -> ClusterState {
+    let mut state = ClusterState::new();
+    apply_after(&mut state, 1, Command::Takeover);
+    accept(&mut state, Command::RaiseFormat { to: format });
+    state
 }
 
-fn restored(pool: &mut Pool) -> Pool {
+fn restored(state: &mut ClusterState) -> ClusterState {
     let mut restore = Restore::default();
-    pool.begin_walk().unwrap();
-    while pool.walk(1, &mut |row| restore.push(row.clone()).unwrap()) {}
+    state.begin_walk().unwrap();
+    while state.walk(1, &mut |row| restore.push(row.clone()).unwrap()) {}
     restore.finish().unwrap()
 }
 
-fn launch(id: &str) -> Command {
-    Command::Launch(Box::new(Launch {
+fn submit(id: &str) -> Command {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
@@ -95,8 +95,8 @@ fn commands_convert_to_format_2_and_back() {
     let origin = [Attribute::Key("k".into()), Attribute::Trace(TRACE)];
     let options = [costs.clone(), tenant(), Attribute::NoInheritedRates];
     for command in [
-        launch("j").with(origin.to_vec()),
-        launch("j").with([&options[..], &origin].concat()),
+        submit("j").with(origin.to_vec()),
+        submit("j").with([&options[..], &origin].concat()),
         completion.with(vec![costs, throttle]),
         put_override.with(vec![Attribute::Count(1 << 33)]),
         Command::By {
@@ -113,7 +113,7 @@ fn commands_convert_to_format_2_and_back() {
 
 #[test]
 fn invalid_attribute_lists_are_rejected() {
-    let with_tenant = || launch("j").with(vec![tenant()]);
+    let with_tenant = || submit("j").with(vec![tenant()]);
     let nested = Command::With {
         command: Box::new(with_tenant()),
         attributes: vec![],
@@ -124,7 +124,7 @@ fn invalid_attribute_lists_are_rejected() {
         (ATTRIBUTES, with_tenant().with(vec![tenant()]), "attributes"),
         (
             ATTRIBUTES,
-            launch("j").with(vec![tenant(); 2]),
+            submit("j").with(vec![tenant(); 2]),
             "attributes",
         ),
         (
@@ -133,63 +133,63 @@ fn invalid_attribute_lists_are_rejected() {
             "attributes",
         ),
     ] {
-        let mut pool = pool_on(format);
-        let before = pool.digest();
-        match apply_after(&mut pool, 0, command) {
+        let mut state = pool_on(format);
+        let before = state.digest();
+        match apply_after(&mut state, 0, command) {
             Outcome::Refused(Refusal::Invalid(error)) => assert_eq!(&*error.field, field),
             outcome => panic!("{outcome:?}"),
         }
-        assert_eq!(pool.digest(), before);
+        assert_eq!(state.digest(), before);
     }
 }
 
 #[test]
 fn conversion_to_format_2_never_drops_an_attribute() {
-    let invalid = launch("j").with(vec![tenant(), Attribute::Count(1)]);
+    let invalid = submit("j").with(vec![tenant(), Attribute::Count(1)]);
     assert_eq!(invalid.clone().for_format(QUOTAS), invalid);
 }
 
 #[test]
 fn rows_of_both_formats_survive_a_snapshot_and_are_removed_with_their_owner() {
-    let mut pool = pool_on(QUOTAS);
+    let mut state = pool_on(QUOTAS);
     for id in ["old", "new"] {
-        accept(&mut pool, launch(id).with(vec![Attribute::Trace(TRACE)]));
+        accept(&mut state, submit(id).with(vec![Attribute::Trace(TRACE)]));
         accept(
-            &mut pool,
+            &mut state,
             put_event(id).with(vec![Attribute::NoInheritedRates]),
         );
-        accept(&mut pool, Command::RaiseFormat { to: ATTRIBUTES });
+        accept(&mut state, Command::RaiseFormat { to: ATTRIBUTES });
     }
-    let mut pool = restored(&mut pool);
-    let rows = |pool: &mut Pool| {
+    let mut state = restored(&mut state);
+    let rows = |state: &mut ClusterState| {
         [
             RowKind::JobOrigin,
             RowKind::JobAttributes,
             RowKind::NoInheritedRates,
             RowKind::DefinitionAttributes,
         ]
-        .map(|kind| pool.count_rows(kind))
+        .map(|kind| state.count_rows(kind))
     };
-    assert_eq!(rows(&mut pool), [1; 4]);
+    assert_eq!(rows(&mut state), [1; 4]);
     for id in ["old", "new"] {
-        assert_eq!(pool.trace_context(id), Some(TRACE));
-        assert!(!pool.inherits_rates(id));
-        accept(&mut pool, put_event(id));
-        assert!(pool.inherits_rates(id));
-        accept(&mut pool, Command::Cancel { job: id.into() });
+        assert_eq!(state.trace_context(id), Some(TRACE));
+        assert!(!state.inherits_rates(id));
+        accept(&mut state, put_event(id));
+        assert!(state.inherits_rates(id));
+        accept(&mut state, Command::Cancel { job: id.into() });
     }
-    let retention_s = pool.failed_retention_s().unwrap();
-    apply_after(&mut pool, retention_s, Command::ResetStats);
-    assert_eq!(rows(&mut pool), [0; 4]);
+    let retention_s = state.failed_retention_s().unwrap();
+    apply_after(&mut state, retention_s, Command::ResetStats);
+    assert_eq!(rows(&mut state), [0; 4]);
 }
 
 #[test]
-fn retry_in_another_trace_is_the_same_launch() {
-    let mut pool = pool_on(ATTRIBUTES);
-    accept(&mut pool, launch("j").with(vec![tenant()]));
-    let retry = launch("j").with(vec![Attribute::Trace(TRACE), tenant()]);
-    accept(&mut pool, retry);
-    assert_eq!(pool.trace_context("j"), None);
-    let other = apply_after(&mut pool, 0, launch("j"));
+fn retry_in_another_trace_is_the_same_submission() {
+    let mut state = pool_on(ATTRIBUTES);
+    accept(&mut state, submit("j").with(vec![tenant()]));
+    let retry = submit("j").with(vec![Attribute::Trace(TRACE), tenant()]);
+    accept(&mut state, retry);
+    assert_eq!(state.trace_context("j"), None);
+    let other = apply_after(&mut state, 0, submit("j"));
     assert_eq!(other, Outcome::Refused(Refusal::IdConflict));
 }

@@ -1,7 +1,7 @@
 //! The state machine that decides when a job may start.
 //!
-//! A [`Pool`] holds the events, servers, jobs, queues and rate windows of a whole cluster.
-//! [`Pool::apply`] applies the next entry of the replicated log. Comments cite the rules of this
+//! A [`ClusterState`] holds the events, workers, jobs, queues and rate windows of a whole cluster.
+//! [`ClusterState::apply`] applies the next entry of the replicated log. Comments cite the rules of this
 //! crate's `SEMANTICS.md` by number, such as S12.
 //!
 //! The crate is `no_std`, so it has no IO, clock, time zone, randomness, threads or logging.
@@ -15,7 +15,7 @@
 //! |---|---|
 //! | `explain` | Predictions: why a job waits, forecasts, dry runs |
 //! | `query` | Read-only views |
-//! | `engine` | `Pool`, its commands, snapshots and restore, and the types that do their work |
+//! | `engine` | `ClusterState`, its commands, snapshots and restore, and the types that do their work |
 //! | `parts` | The parts of the state, each with its own tables and indexes |
 //! | `schema` | The header and the kinds of stored row |
 //! | `model` | Data types, validation and rate windows |
@@ -24,26 +24,26 @@
 //! # Terminology
 //!
 //! - A *scope* is a pool of jobs or a rate bucket.
-//! - A *gate* is a condition for starting: a concurrency slot, a rate, or a server with capacity.
+//! - A *gate* is a condition for starting: a concurrency slot, a rate, or a worker with capacity.
 //! - A *head* is the first job in a queue. It is *due* while it awaits evaluation.
-//! - A job's *order* is its sort key: priority, then launch number.
+//! - A job's *order* is its sort key: priority, then job number.
 //! - A blocked head may *hold* a gate, which reserves it against later jobs.
 //! - A *take* uses rates without running a job, and a *permit* is a job that its caller executes.
 //! - A *budget* is a rate with a calendar period. A job is *oversized* if it exceeds a whole rate.
 //! - A *pace* spreads the starts of a rate evenly over its window.
 //! - A tenant's windows are *packed* in one row, or *expanded* into scopes, as while it waits.
 //! - An API key with `tenants` or `groups` is *confined*: what it adds to shared rates is capped.
-//! - A *waiter class* is a set of plain heads that buckets and servers treat identically.
+//! - A *waiter class* is a set of plain heads that buckets and workers treat identically.
 //! - A *managed head* has a cost or a quota, or takes turns with tenants. Any other is *plain*.
 //! - A job is *triggered* if the cluster submitted it, for a schedule or as a notification.
-//! - A *job spec* ([`job_spec::JobSpec`]) is the resolved definition that a job was launched with.
+//! - A *job spec* ([`job_spec::JobSpec`]) is the resolved definition that a job was submitted with.
 //!
 //! # Complexity
 //!
-//! A command costs a few O(log n) map operations for n jobs, pools or servers. The scheduler
+//! A command costs a few O(log n) map operations for n jobs, pools or workers. The scheduler
 //! evaluates only heads, only when their gate opens, and only one per waiter class. Debug builds
 //! count these [`steps`]. Snapshots scan the tables incrementally between entries. A takeover
-//! visits every starting job, server and caller lease.
+//! visits every starting job, worker and caller lease.
 //!
 //! # Panics
 //!
@@ -72,19 +72,19 @@ mod schema;
 mod series_tests;
 
 pub use collections::{steps, violations};
-pub use engine::Pool;
+pub use engine::ClusterState;
 pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
     access, attribute, audit, declaration, format, id, job, job_spec, ledger, limits, memory,
-    outcome, queue, quota, refund, rerun, scope, series, server, session, time, trace, triggers,
-    window, workflow,
+    outcome, queue, quota, refund, rerun, scope, series, session, time, trace, triggers, window,
+    worker, workflow,
 };
 
 /// The replicated state, its header and its stored definitions.
 pub mod state {
-    pub use crate::engine::Pool;
+    pub use crate::engine::ClusterState;
     pub use crate::model::format::{FORMAT_FIRST, FORMAT_LATEST, FORMAT_SERVED_MIN};
     pub use crate::schema::header::{
         Header, LastNumbers, StoredCategory, StoredEvent, StoredQuota,

@@ -1,8 +1,8 @@
 //! Shared parameters and the memory budget (S56, S57).
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::restore::Restore;
-use crate::model::command::{Claim, Command, Entry, Executor, Launch};
+use crate::model::command::{Command, Entry, Executor, JobRequest, Term};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::job::Params;
 use crate::model::memory::{
@@ -27,33 +27,33 @@ const SET_BUDGET: Command = Command::SetMemoryBudget {
 
 const FULL: Outcome = Outcome::Refused(Refusal::ClusterFull);
 
-fn apply_after(pool: &mut Pool, seconds: u64, commands: Vec<Command>) -> Vec<Outcome> {
+fn apply_after(state: &mut ClusterState, seconds: u64, commands: Vec<Command>) -> Vec<Outcome> {
     let entry = Entry {
-        claim: Claim(1),
-        stamp: Stamp::utc(pool.now().plus_s(seconds)),
+        term: Term(1),
+        stamp: Stamp::utc(state.now().plus_s(seconds)),
         commands,
     };
-    pool.apply(1, &entry).outcomes.unwrap()
+    state.apply(1, &entry).outcomes.unwrap()
 }
 
-fn apply(pool: &mut Pool, command: Command) -> Outcome {
-    apply_after(pool, 0, vec![command]).remove(0)
+fn apply(state: &mut ClusterState, command: Command) -> Outcome {
+    apply_after(state, 0, vec![command]).remove(0)
 }
 
-fn submit(pool: &mut Pool, launch: Launch) -> Outcome {
-    apply(pool, Command::Launch(Box::new(launch)))
+fn submit(state: &mut ClusterState, request: JobRequest) -> Outcome {
+    apply(state, Command::Submit(Box::new(request)))
 }
 
 /// A pool with the event `e` and, from format 2, the smallest budget.
-fn pool_in(format: u32) -> Pool {
-    let mut pool = Pool::new();
+fn pool_in(format: u32) -> ClusterState {
+    let mut state = ClusterState::new();
     let raise = Command::RaiseFormat { to: format };
     apply_after(
-        &mut pool,
+        &mut state,
         1,
         vec![Command::Takeover, raise, SET_BUDGET, put_event(b'1')],
     );
-    pool
+    state
 }
 
 fn params(digit: u8) -> Box<[u8]> {
@@ -74,101 +74,102 @@ fn put_event(digit: u8) -> Command {
     }
 }
 
-/// Aborted at once, because there is no server.
-fn inheriting(n: usize) -> Launch {
-    Launch {
+/// Aborted at once, because there is no worker.
+fn inheriting(n: usize) -> JobRequest {
+    JobRequest {
         id: format!("j{n}").into(),
         event: Some("e".into()),
-        ..Launch::default()
+        ..JobRequest::default()
     }
 }
 
-fn large(n: usize) -> Launch {
-    Launch {
+fn large(n: usize) -> JobRequest {
+    JobRequest {
         params: Some(params(b'9')),
         ..inheriting(n)
     }
 }
 
-fn delayed(launch: Launch) -> Launch {
-    Launch {
+fn delayed(request: JobRequest) -> JobRequest {
+    JobRequest {
         delay_s: Some(600),
-        ..launch
+        ..request
     }
 }
 
 /// Returns a restored copy, and the number of rows with parameters in the snapshot.
-fn restored(pool: &mut Pool) -> (Pool, usize) {
+fn restored(state: &mut ClusterState) -> (ClusterState, usize) {
     let (mut restore, mut copies) = (Restore::default(), 0);
-    pool.begin_walk().unwrap();
-    while pool.walk(7, &mut |row| {
+    state.begin_walk().unwrap();
+    while state.walk(7, &mut |row| {
         copies += usize::from(matches!(row, Row::Params(..) | Row::SharedParams(..)));
         restore.push(row.clone()).unwrap();
     }) {}
     let copy = restore.finish().unwrap();
-    assert_eq!(copy.memory(), pool.memory());
+    assert_eq!(copy.memory(), state.memory());
     (copy, copies)
 }
 
 #[test]
 fn inherited_params_are_stored_once_and_removed_with_their_last_job() {
     for (format, expected) in [(1, 1_001), (2, 2)] {
-        let mut pool = pool_in(format);
+        let mut state = pool_in(format);
         for n in 0..1_000 {
-            submit(&mut pool, inheriting(n));
+            submit(&mut state, inheriting(n));
         }
-        apply_after(&mut pool, 60, vec![put_event(b'2')]);
-        submit(&mut pool, inheriting(1_000));
-        let (mut pool, copies) = restored(&mut pool);
+        apply_after(&mut state, 60, vec![put_event(b'2')]);
+        submit(&mut state, inheriting(1_000));
+        let (mut state, copies) = restored(&mut state);
         assert_eq!(copies, expected);
         assert_eq!(
-            pool.memory().used_bytes,
+            state.memory().used_bytes,
             (1_001 * 640 + 2_048 + copies * PARAMS_BYTES) as u64
         );
-        assert_eq!(pool.job("j0").unwrap().params, Some(&*params(b'1')));
-        assert_eq!(pool.job("j1000").unwrap().params, Some(&*params(b'2')));
+        assert_eq!(state.job("j0").unwrap().params, Some(&*params(b'1')));
+        assert_eq!(state.job("j1000").unwrap().params, Some(&*params(b'2')));
         for (seconds, left) in [(3_540, 1), (60, 0)] {
-            apply_after(&mut pool, seconds, vec![]);
-            assert_eq!(restored(&mut pool).1, left);
+            apply_after(&mut state, seconds, vec![]);
+            assert_eq!(restored(&mut state).1, left);
         }
-        assert_eq!(pool.memory().used_bytes, 0);
+        assert_eq!(state.memory().used_bytes, 0);
     }
 }
 
 #[test]
 fn a_hash_collision_does_not_mix_up_params() {
-    let mut pool = pool_in(2);
-    submit(&mut pool, inheriting(0));
+    let mut state = pool_in(2);
+    submit(&mut state, inheriting(0));
     let other = Cow::Owned(Params(params(b'2')));
-    pool.jobs
+    state
+        .jobs
         .load(Row::SharedParams(params_key(&params(b'1')), other));
-    submit(&mut pool, inheriting(1));
-    assert_eq!(pool.job("j1").unwrap().params, Some(&*params(b'1')));
+    submit(&mut state, inheriting(1));
+    assert_eq!(state.job("j1").unwrap().params, Some(&*params(b'1')));
 }
 
 #[test]
-fn the_oldest_finished_jobs_go_first_and_then_launches_are_rejected() {
-    let mut pool = pool_in(2);
+fn the_oldest_finished_jobs_go_first_and_then_submissions_are_rejected() {
+    let mut state = pool_in(2);
     for n in 0..61 {
-        submit(&mut pool, large(n));
+        submit(&mut state, large(n));
     }
-    apply_after(&mut pool, GRACE_S, vec![]);
+    apply_after(&mut state, GRACE_S, vec![]);
     for n in 0..61 {
-        assert!(pool.job(&format!("j{n}")).is_some());
-        assert_ne!(submit(&mut pool, delayed(large(100 + n))), FULL);
-        assert!(pool.job(&format!("j{n}")).is_none());
-        assert!(pool.memory().used_bytes <= BUDGET_BYTES_MIN);
+        assert!(state.job(&format!("j{n}")).is_some());
+        assert_ne!(submit(&mut state, delayed(large(100 + n))), FULL);
+        assert!(state.job(&format!("j{n}")).is_none());
+        assert!(state.memory().used_bytes <= BUDGET_BYTES_MIN);
     }
-    let caller = Launch {
+    let caller = JobRequest {
         executor: Some(Executor::Caller),
         ..large(200)
     };
-    submit(&mut pool, caller.clone());
-    assert_eq!(submit(&mut pool, inheriting(201)), FULL);
+    submit(&mut state, caller.clone());
+    assert_eq!(submit(&mut state, inheriting(201)), FULL);
 
     let (job, attempt) = (caller.id.clone(), 1);
     for command in [
-        Command::Launch(Box::new(caller)),
+        Command::Submit(Box::new(caller)),
         put_event(b'2'),
         Command::Started {
             job: job.clone(),
@@ -183,73 +184,73 @@ fn the_oldest_finished_jobs_go_first_and_then_launches_are_rejected() {
             from: None,
         },
     ] {
-        assert!(!matches!(apply(&mut pool, command), Outcome::Refused(_)));
+        assert!(!matches!(apply(&mut state, command), Outcome::Refused(_)));
     }
-    assert_ne!(submit(&mut pool, delayed(large(201))), FULL);
-    apply_after(&mut pool, GRACE_S - 1, vec![]);
-    assert!(pool.job("j200").is_some());
-    apply_after(&mut pool, 1, vec![]);
-    assert!(pool.job("j200").is_none());
+    assert_ne!(submit(&mut state, delayed(large(201))), FULL);
+    apply_after(&mut state, GRACE_S - 1, vec![]);
+    assert!(state.job("j200").is_some());
+    apply_after(&mut state, 1, vec![]);
+    assert!(state.job("j200").is_none());
 }
 
 #[test]
-fn a_flood_of_aborted_launches_is_bounded_within_the_grace_period() {
-    let mut pool = pool_in(2);
+fn a_flood_of_aborted_submissions_is_bounded_within_the_grace_period() {
+    let mut state = pool_in(2);
     for n in 0..2_500 {
-        assert_ne!(submit(&mut pool, large(n)), FULL);
-        assert!(pool.memory().used_bytes <= GRACE_BYTES_MAX);
+        assert_ne!(submit(&mut state, large(n)), FULL);
+        assert!(state.memory().used_bytes <= GRACE_BYTES_MAX);
     }
-    assert!(pool.job("j1500").is_some());
+    assert!(state.job("j1500").is_some());
 }
 
 #[test]
-fn dry_runs_agree_with_launches() {
-    let mut pool = pool_in(2);
-    let (at, calendar) = (pool.now(), |at| Stamp::utc(at).boundaries);
-    let launch = |n: usize| match n % 5 {
+fn dry_runs_agree_with_submissions() {
+    let mut state = pool_in(2);
+    let (at, calendar) = (state.now(), |at| Stamp::utc(at).boundaries);
+    let submit_job = |n: usize| match n % 5 {
         0 => large(n),
         1 => inheriting(n),
         2 => delayed(large(n)),
         3 => delayed(inheriting(n)),
-        _ => Launch {
+        _ => JobRequest {
             executor: Some(Executor::Caller),
             ..inheriting(n)
         },
     };
-    for batch in (0..400).map(launch).collect::<Vec<_>>().chunks(50) {
+    for batch in (0..400).map(submit_job).collect::<Vec<_>>().chunks(50) {
         let submissions = Vec::from_iter(batch.iter().map(|it| Submission::new(it, &[])));
-        let mut dry_run = pool.dry_run_batch(&submissions, at, &calendar).unwrap();
-        for (launch, submission) in batch.iter().zip(&submissions) {
+        let mut dry_run = state.dry_run_batch(&submissions, at, &calendar).unwrap();
+        for (submit_job, submission) in batch.iter().zip(&submissions) {
             let predicted = [
                 dry_run.predict(submission).err(),
-                pool.dry_run(submission, at, &calendar).err(),
+                state.dry_run(submission, at, &calendar).err(),
             ];
             dry_run.submit(submission);
-            let is_full = submit(&mut pool, launch.clone()) == FULL;
+            let is_full = submit(&mut state, submit_job.clone()) == FULL;
             for refusal in predicted {
                 assert_eq!(refusal, is_full.then_some(Refusal::ClusterFull));
             }
-            assert_eq!(dry_run.pool().memory(), pool.memory());
+            assert_eq!(dry_run.pool().memory(), state.memory());
         }
     }
-    assert_eq!(submit(&mut pool, inheriting(400)), FULL);
+    assert_eq!(submit(&mut state, inheriting(400)), FULL);
 }
 
 #[test]
 fn an_upgrade_over_the_default_budget_loses_nothing() {
-    let mut pool = pool_in(1);
+    let mut state = pool_in(1);
     for n in 0..100 {
-        submit(&mut pool, large(n));
+        submit(&mut state, large(n));
     }
     // Stands for a backlog that is too large to allocate in a test.
-    pool.jobs.add_unfinished_bytes(2 * BUDGET_BYTES_DEFAULT);
-    let budget = Some(pool.memory().used_bytes * 5 / 4);
+    state.jobs.add_unfinished_bytes(2 * BUDGET_BYTES_DEFAULT);
+    let budget = Some(state.memory().used_bytes * 5 / 4);
     for n in [100, 101] {
-        apply_after(&mut pool, 60, vec![Command::RaiseFormat { to: 2 }]);
-        assert_eq!(pool.memory().budget_bytes, budget);
-        assert_ne!(submit(&mut pool, large(n)), FULL);
+        apply_after(&mut state, 60, vec![Command::RaiseFormat { to: 2 }]);
+        assert_eq!(state.memory().budget_bytes, budget);
+        assert_ne!(submit(&mut state, large(n)), FULL);
     }
-    assert_eq!(pool.job_counts().finished, 102);
+    assert_eq!(state.job_counts().finished, 102);
 }
 
 #[test]
@@ -259,11 +260,11 @@ fn format_1_and_invalid_budgets_are_rejected() {
         (2, BUDGET_BYTES_MIN - 1),
         (2, BUDGET_BYTES_MAX + 1),
     ] {
-        let mut pool = pool_in(format);
-        let digest = pool.digest();
-        let outcome = apply(&mut pool, Command::SetMemoryBudget { bytes });
+        let mut state = pool_in(format);
+        let digest = state.digest();
+        let outcome = apply(&mut state, Command::SetMemoryBudget { bytes });
         assert!(matches!(outcome, Outcome::Refused(Refusal::Invalid(_))));
-        assert_eq!(pool.digest(), digest);
+        assert_eq!(state.digest(), digest);
     }
     let mut restore = Restore::default();
     restore

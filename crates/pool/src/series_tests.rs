@@ -1,7 +1,7 @@
 //! The size limit of the usage history (S104), which is too large to reach through `apply`.
 
-use crate::engine::Pool;
-use crate::model::command::{Claim, Command, Entry};
+use crate::engine::ClusterState;
+use crate::model::command::{Command, Entry, Term};
 use crate::model::limits::RateLimit;
 use crate::model::named_quota::{Quota, QuotaUse};
 use crate::model::quota::Take;
@@ -15,13 +15,13 @@ fn minute(number: u64) -> Instant {
     Instant::from_ms(500_000 * 3_600_000).plus_s(60 * number)
 }
 
-fn apply(pool: &mut Pool, at: Instant, commands: Vec<Command>) {
+fn apply(state: &mut ClusterState, at: Instant, commands: Vec<Command>) {
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(at),
         commands,
     };
-    pool.apply(1, &entry).outcomes.unwrap();
+    state.apply(1, &entry).outcomes.unwrap();
 }
 
 fn take(key: &str) -> Command {
@@ -43,21 +43,22 @@ fn size_limit_drops_the_oldest_points_of_the_largest_group() {
         if_revision: None,
         calendars: Vec::new(),
     };
-    let mut pool = Pool::new();
+    let mut state = ClusterState::new();
     let setup = vec![Command::Takeover, Command::RaiseFormat { to: 3 }, put];
-    apply(&mut pool, minute(0), setup);
+    apply(&mut state, minute(0), setup);
     for number in 0..90 {
         let used = Command::UseQuota(Box::new(QuotaUse::new("q")));
-        apply(&mut pool, minute(number), vec![used, take("a"), take("b")]);
+        apply(&mut state, minute(number), vec![used, take("a"), take("b")]);
     }
-    let bytes_max = pool.usage.closed_bytes() * 3 / 4;
-    pool.usage.shrink_history(bytes_max);
-    assert!(pool.usage.closed_bytes() <= bytes_max);
-    assert_eq!(pool.check_invariants(), Ok(()));
+    let bytes_max = state.usage.closed_bytes() * 3 / 4;
+    state.usage.shrink_history(bytes_max);
+    assert!(state.usage.closed_bytes() <= bytes_max);
+    assert_eq!(state.check_invariants(), Ok(()));
 
     let read = |scope, resolution| {
         let range = (minute(0)..minute(90), resolution);
-        pool.usage_history(scope, range, None, &HistoryOptions::default(), minute(89))
+        state
+            .usage_history(scope, range, None, &HistoryOptions::default(), minute(89))
             .unwrap()
     };
     assert_eq!(read("cap:q", Resolution::Minute).total.counts.starts, 90);

@@ -1,4 +1,4 @@
-//! One node of a cluster: the pool, its log and snapshots, and its peer connections.
+//! One node of a cluster: the state, its log and snapshots, and its peer connections.
 //!
 //! [`Replica`] is the entry point. Each layer imports only from those listed after it:
 //!
@@ -48,7 +48,7 @@ pub use crate::cluster::membership::{ADDRESS_BYTES_MAX, MEMBERS_MAX};
 pub use crate::cluster::problems::{Problem, ProblemKind};
 pub use crate::cluster::upgrade::FormatBlocker;
 pub use crate::cluster::warnings::{CLOCK_SKEW_MS_MAX, Warning, WarningKind};
-pub use crate::core::leases::ServerLease;
+pub use crate::core::leases::WorkerLease;
 pub use crate::core::proposal_queue::{Proposed, QUEUED_BYTES_MAX, QUEUED_COMMANDS_MAX};
 pub use crate::format::raft::NodeId;
 pub use crate::format::wire::FORWARDED_BYTES_MAX;

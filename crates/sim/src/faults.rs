@@ -292,13 +292,13 @@ impl Faults {
             Fault::Kill(worker) => {
                 let worker = &cluster.workers[*worker];
                 record_disturbance(worker);
-                sim.crash(worker.server.as_str());
+                sim.crash(worker.worker.as_str());
                 worker.killed(EPOCH_US + now.as_micros() as i64);
             }
             Fault::CutWorker(worker) => {
                 let worker = &cluster.workers[*worker];
                 for node in 1..=crate::NODES {
-                    sim.partition(worker.server.as_str(), name(node).as_str());
+                    sim.partition(worker.worker.as_str(), name(node).as_str());
                 }
             }
         }
@@ -343,11 +343,11 @@ impl Faults {
             Fault::Jump(node, _) => {
                 cluster.clocks[index_of(*node)].set_ahead_us(cluster.skews[index_of(*node)]);
             }
-            Fault::Kill(worker) => sim.bounce(cluster.workers[*worker].server.as_str()),
+            Fault::Kill(worker) => sim.bounce(cluster.workers[*worker].worker.as_str()),
             Fault::CutWorker(worker) => {
                 for node in 1..=crate::NODES {
-                    let server = cluster.workers[*worker].server.as_str();
-                    sim.repair(server, name(node).as_str());
+                    let worker_id = cluster.workers[*worker].worker.as_str();
+                    sim.repair(worker_id, name(node).as_str());
                 }
             }
             Fault::LostWrite { lagging } => self.lose_write(sim, cluster, *lagging),
@@ -466,7 +466,7 @@ pub(crate) fn links(node: u64, act: impl Fn(&str, &str)) {
 /// Tells the history checker that this worker's executions may overlap with their retries.
 fn record_disturbance(worker: &Worker) {
     worker.observer.record(Record::Disturbed(Disturbed {
-        worker: worker.server.clone(),
+        worker: worker.worker.clone(),
         incarnation: worker.incarnation(),
         // `Worker::killed` records the ends of its executions.
         killed_us: None,

@@ -1,12 +1,12 @@
 //! Clients of a pool with only a rate. Each operation is recorded, and the audit searches for a
-//! linearization. A launch whose response was lost must count once (F06), and a partitioned leader
+//! linearization. A submission whose response was lost must count once (F06), and a partitioned leader
 //! must not return a stale count (F27).
 
 use crate::clock::true_us;
 use crate::protocol::{Request, Response};
 use crate::users::User;
 use fermata_audit::{Answer as OperationResult, Answered, Ask, Operation, Ration, Record};
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Style};
 use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use rand::rngs::StdRng;
@@ -52,7 +52,7 @@ pub(crate) fn limits() -> Vec<Limit> {
 }
 
 impl User {
-    /// Launches, confirms, cancels, resets and reads until the faults end.
+    /// Submits, confirms, cancels, resets and reads until the faults end.
     pub(crate) async fn run_linearizable_client(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
         sleep(Duration::from_secs(3)).await;
@@ -74,25 +74,26 @@ impl User {
                 _ => {
                     number += 1;
                     let job = format!("{RATIONED}-{}-{number}", self.name);
-                    self.launch_one(&job, random.random_bool(0.3)).await;
+                    self.submit_one(&job, random.random_bool(0.3)).await;
                 }
             }
         }
         Ok(())
     }
 
-    /// Launches a job, then cancels or runs it.
-    async fn launch_one(&self, job: &str, is_cancelled: bool) {
-        let launch = Launch {
+    /// Submits a job, then cancels or runs it.
+    async fn submit_one(&self, job: &str, is_cancelled: bool) {
+        let job_request = JobRequest {
             id: job.into(),
             event: Some(RATIONED.into()),
             executor: Some(Executor::Caller),
             lease_s: Some(LEASE_S),
-            ..Launch::default()
+            ..JobRequest::default()
         };
-        let request = Request::Propose(Command::Launch(Box::new(launch)));
+        let request = Request::Propose(Command::Submit(Box::new(job_request)));
         let operation = Ask::Launch(job.to_owned());
-        if self.operate(operation, &request, launch_result).await != Some(OperationResult::Started)
+        if self.operate(operation, &request, submission_result).await
+            != Some(OperationResult::Started)
         {
             return;
         }
@@ -162,11 +163,11 @@ impl User {
     }
 }
 
-fn launch_result(response: &Response) -> Option<OperationResult> {
+fn submission_result(response: &Response) -> Option<OperationResult> {
     let Response::Done(Outcome::Job(job)) = response else {
         return None;
     };
-    match job.standing {
+    match job.status {
         // Without a queue limit, a queued job must have started and been requeued.
         JobStatus::Starting { .. } | JobStatus::Queued => Some(OperationResult::Started),
         JobStatus::Aborted {

@@ -1,6 +1,6 @@
 //! Runs a whole cluster in one process, with a simulated network, disks and clocks.
 //!
-//! The nodes run the real pool, leader driver and openraft under a workload of launches, cancels,
+//! The nodes run the real pool, leader driver and openraft under a workload of submissions, cancels,
 //! resets and reads, and one of costs, backoffs and tenants in `quotas/`. After the faults are
 //! repaired, every job must finish. The workload in `commands/` generates every command and
 //! attribute. Each file in `invariants/` checks one property of the history.

@@ -164,7 +164,7 @@ async fn watch(replica: Replica, node: Node) {
     let mut events = replica.events();
     loop {
         let status = replica.status();
-        let stamp = replica.read(|pool| pool.stamp().at.us());
+        let stamp = replica.read(|state| state.stamp().at.us());
         node.observer
             .format(node.number, status.format, node.binary.format_max());
         if let Some(index) = status.applied {
@@ -176,7 +176,7 @@ async fn watch(replica: Replica, node: Node) {
                 .read(|log| node.observer.log(log, index, status.digest));
             node.observer
                 .state(node.number, index, status.digest, stamp);
-            replica.read(|pool| node.observer.queues(index, pool));
+            replica.read(|state| node.observer.queues(index, state));
         }
         node.observer.status(status);
         while let Ok(event) = events.try_recv() {

@@ -1,4 +1,4 @@
-//! The simulation's client protocol and the server that handles it.
+//! The simulation's client protocol and the worker that handles it.
 //!
 //! It replaces the HTTP server with a few messages over the same replica. Each request uses its own
 //! connection, with one frame in each direction.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bincode::Options;
 use fermata_audit::{Begin, LogPlace, Record};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, Holder};
 use fermata_pool::job::{Attempt, State};
 use fermata_pool::named_quota::{Quota, QuotaOptions, pool_of};
@@ -111,10 +111,10 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    fn of(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> Offer {
+    fn of(state: &ClusterState, view: &JobView<'_>, attempt: &Attempt) -> Offer {
         Offer {
             job: view.job.id.to_string(),
-            pool: pool.pool_name(view).unwrap_or_default(),
+            pool: state.pool_name(view).unwrap_or_default(),
             attempt: view.job.attempt,
             start_us: attempt.at.us(),
             index: attempt.index,
@@ -142,10 +142,10 @@ impl Offer {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JobInfo {
-    pub(crate) standing: JobStatus,
+    pub(crate) status: JobStatus,
     pub(crate) attempt: u32,
     pub(crate) number: u64,
-    pub(crate) launched_us: i64,
+    pub(crate) submitted_us: i64,
     pub(crate) ended_us: Option<i64>,
     pub(crate) offer: Option<Offer>,
 }
@@ -230,7 +230,8 @@ async fn handle(replica: &Replica, request: Request) -> Response {
         Request::Count(pool) => match replica.confirm().await {
             Ok(()) => {
                 let now = replica.now();
-                let window = |state: &Pool| state.window(&pool, now).map(|window| window.count);
+                let window =
+                    |state: &ClusterState| state.window(&pool, now).map(|window| window.count);
                 Response::Count(replica.read(window).unwrap_or(0).into())
             }
             Err(error) => propose_error(&error),
@@ -268,7 +269,8 @@ async fn propose(replica: &Replica, command: Command) -> Response {
 }
 
 async fn put_quota(replica: &Replica, quota: Quota) -> Response {
-    let stored_queue = replica.read(|pool| Some(pool.quota_of_pool(&pool_of(&quota.name))?.queue));
+    let stored_queue =
+        replica.read(|state| Some(state.quota_of_pool(&pool_of(&quota.name))?.queue));
     if stored_queue >= Some(quota.queue) {
         return Response::Done(Outcome::Done);
     }
@@ -284,13 +286,13 @@ async fn retry(replica: &Replica, job: &str, id: &str) -> Response {
     if let Err(error) = replica.confirm().await {
         return propose_error(&error);
     }
-    let rerun = replica.read(|pool| {
-        let original = pool.job(job).ok_or(Refusal::UnknownJob)?;
-        pool.rerun_of(original.number, id)
+    let rerun = replica.read(|state| {
+        let original = state.job(job).ok_or(Refusal::UnknownJob)?;
+        state.rerun_of(original.number, id)
     });
     match rerun {
-        Ok((launch, attributes)) => {
-            propose(replica, Command::Launch(Box::new(launch)).with(attributes)).await
+        Ok((request, attributes)) => {
+            propose(replica, Command::Submit(Box::new(request)).with(attributes)).await
         }
         Err(refusal) => Response::Refused(refusal),
     }
@@ -315,15 +317,15 @@ fn renewal_error(error: HeardError) -> Response {
 }
 
 async fn poll(replica: &Replica, holder: Holder) -> Response {
-    let server = holder.server.clone();
-    let lease = match replica.server_heard(holder).await {
+    let worker = holder.worker.clone();
+    let lease = match replica.worker_heard(holder).await {
         Ok(lease) => lease,
         Err(error) => return renewal_error(error),
     };
-    let offers = replica.read(|pool| {
-        let held = pool.held_by(&server);
+    let offers = replica.read(|state| {
+        let held = state.held_by(&worker);
         held.filter_map(|view| match &view.job.state {
-            State::Starting(attempt) => Some(Offer::of(pool, &view, attempt)),
+            State::Starting(attempt) => Some(Offer::of(state, &view, attempt)),
             _ => None,
         })
         .collect()
@@ -335,20 +337,20 @@ async fn poll(replica: &Replica, holder: Holder) -> Response {
 }
 
 fn show(replica: &Replica, job: &str) -> Response {
-    Response::Job(replica.read(|pool| {
-        let view = pool.job(job)?;
-        let standing = pool.standing(job)?;
+    Response::Job(replica.read(|state| {
+        let view = state.job(job)?;
+        let status = state.job_status(job)?;
         let attempt = view.job.current();
-        let offer = attempt.map(|attempt| Offer::of(pool, &view, attempt));
+        let offer = attempt.map(|attempt| Offer::of(state, &view, attempt));
         let ended_us = match &view.job.state {
             State::Ended(end) => Some(end.at.us()),
             _ => None,
         };
         Some(JobInfo {
-            standing,
+            status,
             attempt: view.job.attempt,
             number: view.number.0,
-            launched_us: view.job.launched_at.us(),
+            submitted_us: view.job.launched_at.us(),
             ended_us,
             offer,
         })

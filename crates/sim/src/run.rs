@@ -25,7 +25,7 @@ use turmoil::Sim;
 /// The last node may be removed during a run.
 pub(crate) const NODES: u64 = 4;
 pub(crate) const WORKERS: u64 = 3;
-/// Clients that launch jobs for workers, and clients that run their own.
+/// Clients that submit jobs for workers, and clients that run their own.
 const USERS: u64 = 3;
 const CALLERS: u64 = 2;
 /// Clients whose operations are checked for linearizability.
@@ -193,7 +193,7 @@ impl<'a> Run<'a> {
             let worker = Worker::new(number, network, observer, self.random.random());
             self.cluster.workers.push(worker.clone());
             self.sim
-                .host(worker.server.clone(), move || worker.clone().run());
+                .host(worker.worker.clone(), move || worker.clone().run());
         }
         let admin = self.user("admin".to_owned(), faults_end);
         self.sim.client("admin", admin.run_admin());
@@ -212,7 +212,7 @@ impl<'a> Run<'a> {
     fn start_users(&mut self, hosts_max: u64, faults_end: Duration) {
         for number in 1..=USERS.min(hosts_max) {
             let user = self.user(format!("u{number}"), faults_end);
-            self.sim.client(user.name.clone(), user.run_launcher());
+            self.sim.client(user.name.clone(), user.run_submitter());
         }
         for number in 1..=CALLERS.min(hosts_max) {
             let user = self.user(format!("c{number}"), faults_end);
@@ -237,8 +237,8 @@ impl<'a> Run<'a> {
             seed: self.random.random(),
             faults_end,
             deadline: DEADLINE,
-            // Elsewhere, launching every job would take far longer than the faults.
-            last_launch: match self.scenario {
+            // Elsewhere, submitting every job would take far longer than the faults.
+            last_submission: match self.scenario {
                 Scenario::Faults
                 | Scenario::StaleLeader
                 | Scenario::LostWrite

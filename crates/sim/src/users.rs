@@ -1,4 +1,4 @@
-//! The cluster's clients: an admin, users that launch jobs for workers, and callers that run their
+//! The cluster's clients: an admin, users that submit jobs for workers, and callers that run their
 //! own jobs.
 
 use crate::clock::true_us;
@@ -8,11 +8,11 @@ use crate::network::Network;
 use crate::protocol::{JobInfo, Request, Response, send};
 use crate::trace::EventKind;
 use fermata_audit::{
-    End, Ended, Expectation, Launch as LaunchRecord, LaunchPlace, Lost, LostReason, Rate, Record,
-    Windows,
+    End, Ended, Expectation, JobRequest as SubmissionRecord, Lost, LostReason, Rate, Record,
+    SubmissionPlace, Windows,
 };
 use fermata_pool::command::{
-    Command, Event, Executor, Launch, Override, ServerDefinition, Settings,
+    Command, Event, Executor, JobRequest, Override, Settings, WorkerDefinition,
 };
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
@@ -41,13 +41,13 @@ pub(crate) const SHARED: &str = "shared";
 pub(crate) const CALLED: &str = "called";
 const CALLED_AMOUNT: u64 = 2;
 const CALLER_LEASE_S: u64 = 3;
-/// A silent server goes offline after this time, and loses its jobs after twice this time.
-const SERVER_TIMEOUT_S: u32 = 2;
+/// A silent worker goes offline after this time, and loses its jobs after twice this time.
+const WORKER_TIMEOUT_S: u32 = 2;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Jobs that one user launches.
+/// Jobs that one user submits.
 const JOBS_PER_USER: u32 = 40;
-/// Jobs that one caller launches.
+/// Jobs that one caller submits.
 const JOBS_PER_CALLER: u32 = 8;
 
 /// A client of the cluster.
@@ -60,8 +60,8 @@ pub(crate) struct User {
     /// When the last fault may begin, and when the run must end.
     pub(crate) faults_end: Duration,
     pub(crate) deadline: Duration,
-    /// When to stop launching, even if jobs are left.
-    pub(crate) last_launch: Duration,
+    /// When to stop submitting, even if jobs are left.
+    pub(crate) last_submission: Duration,
 }
 
 /// The limits of the event whose jobs make up a pool.
@@ -129,8 +129,8 @@ impl User {
         turmoil::sim_elapsed().unwrap_or_default() >= self.faults_end
     }
 
-    fn may_launch(&self) -> bool {
-        turmoil::sim_elapsed().unwrap_or_default() < self.last_launch
+    fn may_submit(&self) -> bool {
+        turmoil::sim_elapsed().unwrap_or_default() < self.last_submission
     }
 
     pub(crate) async fn send(&self, request: Request) -> Response {
@@ -156,8 +156,8 @@ impl User {
         let settings = Settings {
             start_timeout_s: 2,
             max_start_attempts: 1_000,
-            server_timeout_s: SERVER_TIMEOUT_S,
-            job_timeout_s: SERVER_TIMEOUT_S,
+            server_timeout_s: WORKER_TIMEOUT_S,
+            job_timeout_s: WORKER_TIMEOUT_S,
             ..Settings::default()
         };
         self.commit(Command::PutSettings {
@@ -165,13 +165,13 @@ impl User {
             if_revision: None,
         })
         .await;
-        for server in 1..=crate::WORKERS {
-            self.commit(Command::PutServer {
-                server: ServerDefinition {
-                    id: format!("w{server}").into(),
+        for worker in 1..=crate::WORKERS {
+            self.commit(Command::PutWorker {
+                worker: WorkerDefinition {
+                    id: format!("w{worker}").into(),
                     max_jobs: Some(10),
                     enabled: true,
-                    ..ServerDefinition::default()
+                    ..WorkerDefinition::default()
                 },
                 if_revision: None,
             })
@@ -226,49 +226,49 @@ impl User {
         }
     }
 
-    /// Launches jobs during the faults, then waits for all of them to end.
-    pub(crate) async fn run_launcher(self) -> turmoil::Result {
+    /// Submits jobs during the faults, then waits for all of them to end.
+    pub(crate) async fn run_submitter(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
         sleep(Duration::from_secs(3)).await;
-        let mut launched = Vec::new();
+        let mut submitted = Vec::new();
         let pause_ms = self.faults_end.as_millis() as u64 / u64::from(JOBS_PER_USER);
-        for number in (1..=JOBS_PER_USER).take_while(|_| self.may_launch()) {
+        for number in (1..=JOBS_PER_USER).take_while(|_| self.may_submit()) {
             sleep(Duration::from_millis(random.random_range(1..pause_ms * 2))).await;
             let pool = [STEADY, STEADY, ROLLING, PACED, SHARED][random.random_range(0..5)];
-            let launch = Launch {
+            let request = JobRequest {
                 id: format!("{pool}-{}-{number}", self.name).into(),
                 event: Some(pool.into()),
                 priority: random.random_bool(0.2).then_some(1),
-                ..Launch::default()
+                ..JobRequest::default()
             };
             let sent_us = true_us();
-            self.observer.launched(&launch.id, false);
-            let response = self.send_launch(&launch).await;
-            launched.push((launch.clone(), sent_us, response));
+            self.observer.submitted(&request.id, false);
+            let response = self.send_submission(&request).await;
+            submitted.push((request.clone(), sent_us, response));
             if random.random_bool(0.05) {
-                self.send(Request::Propose(Command::Cancel { job: launch.id }))
+                self.send(Request::Propose(Command::Cancel { job: request.id }))
                     .await;
             }
         }
-        for (launch, sent_us, answered_us) in launched {
-            self.wait_for_end(&launch, sent_us, answered_us).await;
+        for (request, sent_us, answered_us) in submitted {
+            self.wait_for_end(&request, sent_us, answered_us).await;
         }
         Ok(())
     }
 
     /// Returns the time of the acknowledgement, if there was one.
-    async fn send_launch(&self, launch: &Launch) -> Option<i64> {
-        let command = Command::Launch(Box::new(launch.clone()));
+    async fn send_submission(&self, request: &JobRequest) -> Option<i64> {
+        let command = Command::Submit(Box::new(request.clone()));
         let response = self.send(Request::Propose(command)).await;
         match response {
             Response::Done(Outcome::Job(_)) => {
-                self.observer.launched(&launch.id, true);
+                self.observer.submitted(&request.id, true);
                 Some(true_us())
             }
             Response::Unknown | Response::Refused(Refusal::EventMissing { .. }) => None,
             other => {
                 self.observer
-                    .violate(format!("launch of {} returned {other:?}", launch.id));
+                    .violate(format!("launch of {} returned {other:?}", request.id));
                 None
             }
         }
@@ -278,7 +278,7 @@ impl User {
     pub(crate) async fn read_end(&self, job: &str, must_exist: bool) -> Option<JobInfo> {
         while turmoil::sim_elapsed().unwrap_or_default() <= self.deadline {
             match self.send(Request::Show(job.to_owned())).await {
-                Response::Job(Some(info)) if info.standing.is_final() => return Some(info),
+                Response::Job(Some(info)) if info.status.is_final() => return Some(info),
                 Response::Job(None) => {
                     if must_exist {
                         self.observer
@@ -293,22 +293,22 @@ impl User {
     }
 
     /// Reads a job until it has ended, and records what was read.
-    async fn wait_for_end(&self, launch: &Launch, sent_us: i64, answered_us: Option<i64>) {
-        let job = launch.id.to_string();
+    async fn wait_for_end(&self, request: &JobRequest, sent_us: i64, answered_us: Option<i64>) {
+        let job = request.id.to_string();
         let Some(info) = self.read_end(&job, answered_us.is_some()).await else {
             return;
         };
-        let pool = launch.event.as_deref().unwrap_or_default();
-        self.observer.record(Record::Launch(LaunchRecord {
+        let pool = request.event.as_deref().unwrap_or_default();
+        self.observer.record(Record::Launch(SubmissionRecord {
             job: job.clone(),
             pool: format!("cap:{pool}"),
-            priority: launch.priority.unwrap_or(0),
+            priority: request.priority.unwrap_or(0),
             sent_us,
             answered_us,
             was_aborted: false,
-            place: Some(LaunchPlace {
+            place: Some(SubmissionPlace {
                 number: info.number,
-                at_us: info.launched_us,
+                at_us: info.submitted_us,
             }),
             due_us: None,
             retries: 0,
@@ -317,13 +317,13 @@ impl User {
     }
 
     pub(crate) fn record_end(&self, job: &str, info: &JobInfo) {
-        let (code, aborted) = match info.standing {
+        let (code, aborted) = match info.status {
             JobStatus::Complete { code } => (Some(code), None),
             JobStatus::Aborted { reason } => (None, Some(reason)),
             _ => return,
         };
         let lost = match aborted {
-            Some(Reason::ServerLost) => Some(LostReason::ServerLost),
+            Some(Reason::WorkerLost) => Some(LostReason::ServerLost),
             Some(Reason::LeaseExpired) => Some(LostReason::LeaseExpired),
             _ => None,
         };
@@ -347,24 +347,25 @@ impl User {
     pub(crate) async fn run_caller(self) -> turmoil::Result {
         let mut random = StdRng::seed_from_u64(self.seed);
         sleep(Duration::from_secs(3)).await;
-        for number in (1..=JOBS_PER_CALLER).take_while(|_| self.may_launch()) {
+        for number in (1..=JOBS_PER_CALLER).take_while(|_| self.may_submit()) {
             sleep(Duration::from_millis(random.random_range(100..3_000))).await;
-            let launch = Launch {
+            let request = JobRequest {
                 id: format!("{CALLED}-{}-{number}", self.name).into(),
                 event: Some(CALLED.into()),
                 executor: Some(Executor::Caller),
                 lease_s: Some(CALLER_LEASE_S),
-                ..Launch::default()
+                ..JobRequest::default()
             };
             let sent_us = true_us();
-            self.observer.launched(&launch.id, false);
-            if let Some(answered_us) = self.send_launch(&launch).await {
+            self.observer.submitted(&request.id, false);
+            if let Some(answered_us) = self.send_submission(&request).await {
                 self.hold(
-                    &launch.id,
+                    &request.id,
                     Duration::from_millis(random.random_range(100..1_500)),
                 )
                 .await;
-                self.wait_for_end(&launch, sent_us, Some(answered_us)).await;
+                self.wait_for_end(&request, sent_us, Some(answered_us))
+                    .await;
             }
         }
         Ok(())
@@ -387,7 +388,7 @@ impl User {
             )
             .await;
             match response {
-                Response::Job(Some(info)) if !info.standing.is_final() => {
+                Response::Job(Some(info)) if !info.status.is_final() => {
                     lease_end = sent + lease;
                     if using.is_none() && self.begin(job, &info, lease_end).await {
                         using = Some((info.attempt, Instant::now() + length));
@@ -415,8 +416,7 @@ impl User {
 
     /// Confirms a start, and begins the execution only if the lease still holds.
     async fn begin(&self, job: &str, info: &JobInfo, lease_end: Instant) -> bool {
-        let (JobStatus::Starting { attempt, .. }, Some(offer)) = (&info.standing, &info.offer)
-        else {
+        let (JobStatus::Starting { attempt, .. }, Some(offer)) = (&info.status, &info.offer) else {
             return false;
         };
         let started = Request::Propose(Command::Started {

@@ -13,8 +13,8 @@ use serde::{Deserializer, Serialize, forward_to_deserialize_any};
 
 /// Only old logs have these. Attributes have replaced them (S74).
 const FORMAT_2_COMMANDS: [&str; 5] = [
-    "LaunchWith",
-    "LaunchWithOptions",
+    "SubmitWith",
+    "SubmitWithOptions",
     "CompletedWithReport",
     "PutEventWith",
     "PutLargeOverride",

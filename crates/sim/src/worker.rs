@@ -23,7 +23,7 @@ pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The parts of a worker that survive its restarts. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Worker {
-    pub(crate) server: String,
+    pub(crate) worker: String,
     pub(crate) network: Network,
     pub(crate) observer: Observer,
     inner: Arc<Mutex<Inner>>,
@@ -40,7 +40,7 @@ struct Inner {
 impl Worker {
     pub(crate) fn new(number: u64, network: Network, observer: Observer, seed: u64) -> Worker {
         Worker {
-            server: format!("w{number}"),
+            worker: format!("w{number}"),
             network,
             observer,
             inner: Arc::new(Mutex::new(Inner {
@@ -63,7 +63,7 @@ impl Worker {
 
     pub(crate) fn holder(&self) -> Holder {
         Holder {
-            server: self.server.as_str().into(),
+            worker: self.worker.as_str().into(),
             incarnation: format!("{:020}", self.lock().incarnation).into(),
         }
     }
@@ -88,7 +88,7 @@ impl Worker {
         self.observer.record(Record::End(End {
             job: job.to_owned(),
             attempt,
-            worker: self.server.clone(),
+            worker: self.worker.clone(),
             incarnation: self.lock().incarnation,
             at_us,
             code,
@@ -215,6 +215,6 @@ impl Worker {
             .insert((offer.job.clone(), offer.attempt), true);
         let incarnation = self.lock().incarnation;
         self.observer
-            .record(offer.begin_record(&self.server, incarnation));
+            .record(offer.begin_record(&self.worker, incarnation));
     }
 }

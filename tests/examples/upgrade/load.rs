@@ -1,4 +1,4 @@
-//! The load that runs throughout the upgrade: recorded launches for released workers, and released
+//! The load that runs throughout the upgrade: recorded submissions for released workers, and released
 //! `exec` commands, and permits with costs and a named quota if the release has them. None of them
 //! may fail.
 
@@ -22,13 +22,13 @@ use crate::version::Version::Released;
 pub(crate) const WORKERS: [&str; 2] = ["worker-1", "worker-2"];
 pub(crate) const EXEC_KEY: &str = "exclusive";
 const EVENT: &str = "sync";
-/// The launchers ask for more than this, so both limits bind.
+/// The submitters ask for more than this, so both limits bind.
 const LIMITS: RatedPool = RatedPool {
     amount: 3,
     starts_per_window: 10,
     window_s: 1,
 };
-const LAUNCHERS: usize = 6;
+const SUBMITTERS: usize = 6;
 const EXEC_LOOPS: u64 = 2;
 /// No limit binds these jobs, so the load paces them itself.
 const METERED_JOB_INTERVAL: Duration = Duration::from_millis(200);
@@ -51,12 +51,12 @@ struct Progress {
 impl Load {
     pub(crate) async fn start(cluster: &Cluster) -> Self {
         cluster.define_event(EVENT, LIMITS.event(Some("crm"))).await;
-        let workers = WORKERS.map(|server| {
-            let options = WorkerOptions::sleeping(server, cluster.urls());
+        let workers = WORKERS.map(|worker| {
+            let options = WorkerOptions::sleeping(worker, cluster.urls());
             Worker::start_binary(&Released.binary(), options, cluster.directory())
         });
-        for server in WORKERS {
-            fleet::wait_until_online(&cluster.client(), server).await;
+        for worker in WORKERS {
+            fleet::wait_until_online(&cluster.client(), worker).await;
         }
         let recorder = Arc::new(Recorder::new(
             cluster.client(),
@@ -64,8 +64,8 @@ impl Load {
         ));
         let progress = Arc::new(Progress::default());
         let mut tasks = JoinSet::new();
-        for _ in 0..LAUNCHERS {
-            tasks.spawn(launch_jobs(Arc::clone(&recorder), Arc::clone(&progress)));
+        for _ in 0..SUBMITTERS {
+            tasks.spawn(submit_jobs(Arc::clone(&recorder), Arc::clone(&progress)));
         }
         for _ in 0..EXEC_LOOPS {
             let lock = cluster.directory().join("exec.lock");
@@ -146,10 +146,10 @@ impl Load {
     }
 }
 
-async fn launch_jobs(recorder: Arc<Recorder>, progress: Arc<Progress>) {
+async fn submit_jobs(recorder: Arc<Recorder>, progress: Arc<Progress>) {
     while !progress.stopping.load(Relaxed) {
         let request = sleep_job(EVENT, "0.1");
-        let job = recorder.launch(request).await.expect("the launch succeeds");
+        let job = recorder.submit(request).await.expect("the launch succeeds");
         let job = recorder.wait_for_job(&job.id, 4 * DEADLINE).await;
         let job = job.expect("an accepted job exists");
         assert_eq!(job.code, Some(0), "{job:?}");

@@ -134,15 +134,15 @@ async fn upgrade_automatically(newest: u32) {
     let mut cluster = nodes::start_released(&retries::key_flags(keys.path())).await;
     nodes::wait_for_format(&cluster, FORMAT).await;
     retries::fail_job(&cluster).await;
-    let launch = retries::KeyedLaunch::send(&cluster).await;
+    let request = retries::KeyedSubmission::send(&cluster).await;
     for id in NODES {
         nodes::wait_for_format(&cluster, FORMAT).await;
         nodes::stop_and_compare_digests(&mut cluster, id).await;
         nodes::start(&mut cluster, id, Current, &[]).await;
-        launch.repeat(&cluster).await;
+        request.repeat(&cluster).await;
     }
     nodes::wait_for_format(&cluster, newest).await;
-    launch.repeat(&cluster).await;
+    request.repeat(&cluster).await;
     retries::rerun_failed_job(&cluster).await;
     cluster.assert_same_state().await;
 }

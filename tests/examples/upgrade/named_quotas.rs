@@ -39,10 +39,10 @@ pub(crate) async fn define(cluster: &Cluster) {
 
 /// Settles a permit below its estimate, then sends a take and a charge.
 pub(crate) async fn run_round(client: &Client, tenant: &str) {
-    let launch = client.submit(EVENT).tenant(tenant);
+    let request = client.submit(EVENT).tenant(tenant);
     // A leader of the previous release does not know `confirm_immediate`, the default.
-    let launch = launch.confirm(true);
-    let permit = launch.cost(UNIT, ESTIMATED_COST).permit().acquire().await;
+    let request = request.confirm(true);
+    let permit = request.cost(UNIT, ESTIMATED_COST).permit().acquire().await;
     let permit = permit.expect("the permit is granted");
     let job = permit.finish(0).cost(UNIT, ACTUAL_COST).send().await;
     let job = job.expect("the completion succeeds");

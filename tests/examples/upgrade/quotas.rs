@@ -24,10 +24,14 @@ pub(crate) async fn define_event(cluster: &Cluster) {
 
 /// Acquires a permit and completes it below its estimate.
 pub(crate) async fn run_job(client: &Client, tenant: &str) {
-    let launch = client.submit(EVENT).tenant(tenant);
+    let request = client.submit(EVENT).tenant(tenant);
     // A leader of the previous release does not know `confirm_immediate`, the default.
-    let launch = launch.confirm(true);
-    let permit = launch.cost(WINDOW, ESTIMATED_COST).permit().acquire().await;
+    let request = request.confirm(true);
+    let permit = request
+        .cost(WINDOW, ESTIMATED_COST)
+        .permit()
+        .acquire()
+        .await;
     let permit = permit.expect("the permit is granted");
     let job = permit.finish(0).cost(WINDOW, ACTUAL_COST).send().await;
     let job = job.expect("the completion succeeds");

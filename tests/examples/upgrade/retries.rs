@@ -1,4 +1,4 @@
-//! Work that begins on the release and is repeated after the upgrade: a failed job, and a launch
+//! Work that begins on the release and is repeated after the upgrade: a failed job, and a submission
 //! with an idempotency key.
 
 use std::path::Path;
@@ -32,9 +32,9 @@ pub(crate) async fn fail_job(cluster: &Cluster) {
     let worker = Worker::start_binary(&Released.binary(), options, cluster.directory());
     fleet::wait_until_online(&cluster.client(), "failing").await;
     let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 1}]);
-    let launch = json!({"id": FAILED_JOB, "params": {"account": 42}, "limits": limits});
+    let request = json!({"id": FAILED_JOB, "params": {"account": 42}, "limits": limits});
     let path = "/v1/jobs?wait=end";
-    let job = requests::send(cluster, 1, Method::POST, path, Some(&launch)).await;
+    let job = requests::send(cluster, 1, Method::POST, path, Some(&request)).await;
     assert_eq!(job_status(&job), "complete:1");
     worker.stop(DEADLINE).await;
 }
@@ -52,14 +52,14 @@ pub(crate) async fn rerun_failed_job(cluster: &Cluster) {
     assert_eq!(repeated["id"], rerun["id"]);
 }
 
-/// A launch with an `Idempotency-Key`. It has an API key if the release has keys, because format 3
+/// A submission with an `Idempotency-Key`. It has an API key if the release has keys, because format 3
 /// derives the job's id from the key's owner too.
-pub(crate) struct KeyedLaunch {
+pub(crate) struct KeyedSubmission {
     authorization: String,
     job: Value,
 }
 
-impl KeyedLaunch {
+impl KeyedSubmission {
     pub(crate) async fn send(cluster: &Cluster) -> Self {
         cluster.define_event(EVENT, json!({})).await;
         let admin = Client::builder(cluster.urls()).api_key(BOOTSTRAP_KEY);
@@ -68,14 +68,14 @@ impl KeyedLaunch {
         let created = admin.create_key(request.expect("a key request")).await;
         let secret = created.expect("a new key").secret;
         let authorization = format!("Bearer {}", secret.expose());
-        let job = launch(cluster, 1, &authorization).await;
+        let job = submit(cluster, 1, &authorization).await;
         Self { authorization, job }
     }
 
     /// Repeats it through every node.
     pub(crate) async fn repeat(&self, cluster: &Cluster) {
         for id in NODES {
-            let job = launch(cluster, id, &self.authorization).await;
+            let job = submit(cluster, id, &self.authorization).await;
             assert_eq!(job, self.job, "node {id} launched another job");
         }
         let path = format!("/v1/jobs?event={EVENT}");
@@ -85,7 +85,7 @@ impl KeyedLaunch {
 }
 
 /// Returns the job's id. The job is delayed, so it needs no worker.
-async fn launch(cluster: &Cluster, id: u64, authorization: &str) -> Value {
+async fn submit(cluster: &Cluster, id: u64, authorization: &str) -> Value {
     let url = cluster.url(id, "/v1/jobs");
     let body = json!({"event": EVENT, "delay_s": 3_600});
     let mut response = wait_for("the launch has an outcome", DEADLINE, async || {

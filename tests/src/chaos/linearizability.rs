@@ -52,7 +52,7 @@ pub(super) struct RateClient {
 }
 
 impl RateClient {
-    /// Launches, confirms, cancels, resets and reads the count until `is_done`.
+    /// Submits, confirms, cancels, resets and reads the count until `is_done`.
     pub(super) async fn run(mut self, is_done: impl Fn() -> bool) {
         let mut number = 0;
         let mut ticks = interval(INTERVAL);
@@ -72,7 +72,7 @@ impl RateClient {
                 _ => {
                     number += 1;
                     let job = format!("{EVENT}-{}-{number}", self.name);
-                    self.launch(job).await;
+                    self.submit(job).await;
                 }
             }
         }
@@ -85,8 +85,8 @@ impl RateClient {
         Some(window.map_or(0, |window| window.count))
     }
 
-    /// Launches a job, then cancels or confirms it.
-    async fn launch(&mut self, job: String) {
+    /// Submits a job, then cancels or confirms it.
+    async fn submit(&mut self, job: String) {
         let request = self
             .client
             .submit(EVENT)

@@ -1,4 +1,4 @@
-//! The load during a scenario: launches, cancellations and window resets.
+//! The load during a scenario: submissions, cancellations and window resets.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,15 +31,15 @@ pub(super) const LIMITS: RatedPool = RatedPool {
     starts_per_window: 24,
     window_s: 2,
 };
-/// Clients that launch one job at a time.
-const LAUNCHERS: u64 = 5;
+/// Clients that submit one job at a time.
+const SUBMITTERS: u64 = 5;
 /// Clients of the pool that is checked for linearizability.
 const RATE_CLIENTS: u64 = 3;
 /// Unfinished jobs per client.
 const OUTSTANDING_MAX: usize = 4;
 /// The inverse of the share of jobs that are cancelled.
 const CANCELLED_ONE_IN: u32 = 12;
-/// Launches between window resets.
+/// Submissions between window resets.
 const RESET_EVERY: u32 = 25;
 /// Longer than any scenario, so the job ends only when it is stopped.
 const ENDLESS_S: &str = "36000";
@@ -75,15 +75,15 @@ impl Load {
         let (sender, last_sent) = watch::channel(Instant::now());
         let counts = Arc::new(Counts::default());
         let mut clients = JoinSet::new();
-        for launcher in 0..LAUNCHERS {
-            let launcher = Launcher {
+        for submitter in 0..SUBMITTERS {
+            let submitter = Submitter {
                 recorder: Arc::clone(&recorder),
                 client: client.clone(),
                 counts: Arc::clone(&counts),
-                random: StdRng::seed_from_u64(seed.wrapping_add(launcher)),
+                random: StdRng::seed_from_u64(seed.wrapping_add(submitter)),
                 sender: sender.clone(),
             };
-            clients.spawn(launcher.launch());
+            clients.spawn(submitter.submit());
         }
         drop(sender);
         cluster
@@ -96,7 +96,7 @@ impl Load {
                 name: format!("r{rate_client}"),
                 client: client.clone(),
                 recorder: Arc::clone(&recorder),
-                random: StdRng::seed_from_u64(seed.wrapping_add(LAUNCHERS + rate_client)),
+                random: StdRng::seed_from_u64(seed.wrapping_add(SUBMITTERS + rate_client)),
             };
             let is_done = move || counts.is_done.load(Ordering::Relaxed);
             clients.spawn(rate_client.run(is_done));
@@ -111,9 +111,9 @@ impl Load {
         }
     }
 
-    /// Waits for `launches` successful launches, each sent after the previous one completed.
-    pub(super) async fn wait_for_progress(&mut self, launches: u32) {
-        for _ in 0..launches {
+    /// Waits for `launches` successful submissions, each sent after the previous one completed.
+    pub(super) async fn wait_for_progress(&mut self, submissions: u32) {
+        for _ in 0..submissions {
             let started_at = Instant::now();
             let later = self.last_sent.wait_for(|sent| *sent > started_at);
             let later = tokio::time::timeout(2 * DEADLINE, later).await;
@@ -123,12 +123,12 @@ impl Load {
         }
     }
 
-    /// Launches an endless job on `server`, waits until it is active, and returns its id.
-    pub(super) async fn launch_endless_job(&self, client: &Client, server: &str) -> String {
+    /// Submits an endless job on `server`, waits until it is active, and returns its id.
+    pub(super) async fn submit_endless_job(&self, client: &Client, worker: &str) -> String {
         let mut request = sleep_job(RATED, ENDLESS_S);
-        request.targets = vec![server.to_owned()];
-        let held = self.recorder.launch(request).await.expect("a launch").id;
-        wait_for(&format!("{server} runs {held}"), DEADLINE, async || {
+        request.targets = vec![worker.to_owned()];
+        let held = self.recorder.submit(request).await.expect("a launch").id;
+        wait_for(&format!("{worker} runs {held}"), DEADLINE, async || {
             let held = client.get_job(&held).await.ok()?;
             (held.state == JobState::Active).then_some(())
         })
@@ -148,7 +148,7 @@ impl Load {
     }
 }
 
-struct Launcher {
+struct Submitter {
     recorder: Arc<Recorder>,
     client: Client,
     counts: Arc<Counts>,
@@ -156,14 +156,14 @@ struct Launcher {
     sender: watch::Sender<Instant>,
 }
 
-impl Launcher {
-    async fn launch(mut self) {
+impl Submitter {
+    async fn submit(mut self) {
         let mut outstanding = VecDeque::new();
         while !self.counts.is_done.load(Ordering::Relaxed) {
             let sent = Instant::now();
             let request = self.request();
-            // Failed launches are recorded and audited too.
-            let Ok(job) = self.recorder.launch(request).await else {
+            // Failed submissions are recorded and audited too.
+            let Ok(job) = self.recorder.submit(request).await else {
                 continue;
             };
             self.sender.send_if_modified(|last| {
@@ -198,7 +198,7 @@ impl Launcher {
     }
 }
 
-/// Resets a window every [`RESET_EVERY`] launches, until the launchers exit.
+/// Resets a window every [`RESET_EVERY`] submissions, until the submitters exit.
 async fn reset(client: Client, counts: Arc<Counts>, mut last_sent: watch::Receiver<Instant>) {
     let mut seen = 0;
     while last_sent.changed().await.is_ok() {

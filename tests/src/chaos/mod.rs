@@ -255,7 +255,7 @@ impl<S: fmt::Display> fmt::Display for ChaosReport<S> {
         writeln!(
             formatter,
             "load    {} submissions, {} cancels, {} resets",
-            self.audit.counts.launches, self.cancels, self.resets
+            self.audit.counts.submissions, self.cancels, self.resets
         )?;
         writeln!(formatter, "{}", self.audit)?;
         for fault in &self.failures {

@@ -12,7 +12,7 @@ use crate::wait::{DEADLINE, now_us, wait_for};
 use crate::{Worker, WorkerOptions};
 
 const EVENTS: usize = 30;
-const SERVER: &str = "scheduled";
+const WORKER: &str = "scheduled";
 const MINUTE_US: i64 = 60_000_000;
 /// Enough to define the events before they are due.
 const SETUP_US: i64 = 10_000_000;
@@ -27,17 +27,17 @@ pub(super) async fn kill_at_due_time(testbed: &mut Testbed) {
     let events = Vec::from_iter((0..EVENTS).map(|number| format!("due-{minute}-{number}")));
     let api = testbed.cluster.api(1);
     // Its filter keeps it from the load's jobs, and the targets keep the load's workers from these.
-    let server = json!({"events": events});
-    api.must_put(&format!("/v1/servers/{SERVER}"), &server)
+    let worker_id = json!({"events": events});
+    api.must_put(&format!("/v1/servers/{WORKER}"), &worker_id)
         .await;
-    let event = json!({"schedule": format!("{} * * * *", minute % 60), "targets": [SERVER]});
+    let event = json!({"schedule": format!("{} * * * *", minute % 60), "targets": [WORKER]});
     for id in &events {
         api.must_put(&format!("/v1/events/{id}"), &event).await;
     }
     let options = WorkerOptions {
         command: vec!["true".to_owned()],
         has_journal: false,
-        ..WorkerOptions::sleeping(SERVER, testbed.cluster.urls())
+        ..WorkerOptions::sleeping(WORKER, testbed.cluster.urls())
     };
     let worker = Worker::start(options, testbed.cluster.directory());
 

@@ -31,8 +31,8 @@ const MAX_JOBS: u64 = 8;
 const TIMEOUT_S: u64 = 2;
 /// Longer than a write that waits for two syncs of 2 s.
 const SLOW_DISK_TIMEOUT_S: u64 = 10;
-/// Successful launches between rounds.
-const RECOVERY_LAUNCHES: u32 = 6;
+/// Successful submissions between rounds.
+const RECOVERY_SUBMISSIONS: u32 = 6;
 /// Enough for two log segments and the snapshots.
 const DISK_BYTES: u64 = 128 << 20;
 /// The page size for reading the audit log.
@@ -145,16 +145,16 @@ impl Testbed {
         let number = TESTBEDS.fetch_add(1, Ordering::Relaxed);
         let mut fleet = Fleet::new(cluster.directory());
         for node in 1..=NODES {
-            let server = worker(node.into(), number);
+            let worker_id = worker(node.into(), number);
             let mut host = colocate.then(|| cluster.node(node.into()).host.clone());
             if cluster.is_secured() {
-                let request = json!({"id": server, "role": "worker", "server": server});
+                let request = json!({"id": worker_id, "role": "worker", "server": worker_id});
                 host = Some(cluster.client_host(&cluster.create_key(request).await.1));
             }
             fleet.start(WorkerOptions {
                 max_jobs: MAX_JOBS,
                 host,
-                ..WorkerOptions::sleeping(&server, cluster.urls())
+                ..WorkerOptions::sleeping(&worker_id, cluster.urls())
             });
         }
         fleet.wait_until_online(&client).await;
@@ -178,13 +178,13 @@ impl Testbed {
         *self.injected.entry(what.to_owned()).or_default() += 1;
     }
 
-    /// Waits for a leader and [`RECOVERY_LAUNCHES`] launches.
+    /// Waits for a leader and [`RECOVERY_SUBMISSIONS`] submissions.
     pub(super) async fn wait_for_recovery(&mut self) {
         self.cluster.leader().await;
-        self.load.wait_for_progress(RECOVERY_LAUNCHES).await;
+        self.load.wait_for_progress(RECOVERY_SUBMISSIONS).await;
     }
 
-    /// Waits until launches succeed despite the fault.
+    /// Waits until submissions succeed despite the fault.
     pub(super) async fn wait_for_progress(&mut self) {
         self.load.wait_for_progress(2).await;
     }

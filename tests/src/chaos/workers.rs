@@ -14,7 +14,7 @@ pub(super) async fn cut(testbed: &mut Testbed) {
     let worker = testbed.worker_on_host(leader);
     let held = testbed
         .load
-        .launch_endless_job(&testbed.client, &worker)
+        .submit_endless_job(&testbed.client, &worker)
         .await;
     testbed.network().cut(host_number(leader));
     testbed.count_fault("the leader was partitioned with a worker");
@@ -26,11 +26,11 @@ pub(super) async fn cut(testbed: &mut Testbed) {
 }
 
 pub(super) async fn pause(testbed: &mut Testbed) {
-    let worker = testbed.fleet.servers().choose(&mut testbed.random);
+    let worker = testbed.fleet.workers().choose(&mut testbed.random);
     let worker = worker.expect("a worker").to_owned();
     let held = testbed
         .load
-        .launch_endless_job(&testbed.client, &worker)
+        .submit_endless_job(&testbed.client, &worker)
         .await;
     let paused = testbed
         .fleet
@@ -41,7 +41,7 @@ pub(super) async fn pause(testbed: &mut Testbed) {
     testbed.wait_for_progress().await;
 }
 
-/// Asserts that the job was aborted because its server was lost.
+/// Asserts that the job was aborted because its worker was lost.
 async fn assert_lost(testbed: &Testbed, held: &str) {
     let job = testbed.client.get_job(held).await.expect("the job");
     assert_eq!(job.reason, Some(AbortReason::ServerLost), "{job:?}");

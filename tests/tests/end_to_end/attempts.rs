@@ -11,17 +11,17 @@ use fermata_e2e::{Api, Cluster, DEADLINE, long_window_s, now_us, wait_for};
 use serde_json::{Value, json};
 
 /// Polls as a worker. By default it is incarnation 1 and does not wait.
-async fn poll(api: &Api, server: &str, mut body: Value) -> Value {
+async fn poll(api: &Api, worker: &str, mut body: Value) -> Value {
     let object = body.as_object_mut().expect("a JSON object");
     object.entry("incarnation").or_insert(json!(1));
     object.entry("wait_ms").or_insert(json!(0));
-    // A start timeout takes the server offline and fails its open poll, so a worker polls again.
+    // A start timeout takes the worker offline and fails its open poll, so it polls again.
     let response = wait_for("a poll has a known outcome", DEADLINE, async || {
-        let response = api.poll(server, &body).await;
+        let response = api.poll(worker, &body).await;
         (response.json["code"] != "unknown_outcome").then_some(response)
     })
     .await;
-    assert_eq!(response.status, 200, "{server}: {}", response.json);
+    assert_eq!(response.status, 200, "{worker}: {}", response.json);
     response.json
 }
 
@@ -29,16 +29,16 @@ fn attempt(job: &str, number: u32) -> Value {
     json!({"job": job, "attempt": number})
 }
 
-/// Defines a server and brings it online.
-async fn register(api: &Api, server: &str, groups: &[&str]) {
-    let path = format!("/v1/servers/{server}");
+/// Defines a worker and brings it online.
+async fn register(api: &Api, worker: &str, groups: &[&str]) {
+    let path = format!("/v1/servers/{worker}");
     api.must_put(&path, &json!({"groups": groups, "max_jobs": 100}))
         .await;
-    poll(api, server, json!({})).await;
+    poll(api, worker, json!({})).await;
 }
 
-/// Launches a job for the workers, and returns its status.
-async fn launch(api: &Api, id: &str, event: &str) -> String {
+/// Submits a job for the workers, and returns its status.
+async fn submit(api: &Api, id: &str, event: &str) -> String {
     let body = json!({"id": id, "event": event});
     let response = api.post("/v1/jobs", &body).await;
     assert_eq!(response.status, 201, "{}", response.json);
@@ -76,11 +76,11 @@ async fn f01_late_report_frees_no_slot() {
     register(&api, "b-awake", &[]).await;
 
     // The worker sleeps through an active attempt.
-    assert_eq!(launch(&api, "ran", "one").await, "starting#1");
+    assert_eq!(submit(&api, "ran", "one").await, "starting#1");
     let ran = attempt("ran", 1);
     poll(&api, "a-sleeper", json!({"holds": [ran], "started": [ran]})).await;
-    assert_eq!(launch(&api, "next", "one").await, "queued");
-    assert_eq!(launch(&api, "last", "one").await, "queued");
+    assert_eq!(submit(&api, "next", "one").await, "queued");
+    assert_eq!(submit(&api, "last", "one").await, "queued");
     wait_for_status(&api, "next", "starting#1", "b-awake", &[]).await;
     let next = attempt("next", 1);
     let body = json!({"holds": [next], "started": [next]});
@@ -124,9 +124,9 @@ async fn f01_late_report_frees_no_slot() {
 async fn f10_unconfirmed_start_is_refunded_once() {
     let cluster = Cluster::with_nodes(1).await;
     let api = cluster.api(1);
-    let settings = |start_s: u64, server_s: u64| {
+    let settings = |start_s: u64, worker_s: u64| {
         json!({"start_timeout_s": start_s, "max_start_attempts": 2,
-               "server_timeout_s": server_s, "job_timeout_s": 60})
+               "server_timeout_s": worker_s, "job_timeout_s": 60})
     };
     api.must_put("/v1/settings", &settings(1, 30)).await;
     let limits = json!([
@@ -143,14 +143,14 @@ async fn f10_unconfirmed_start_is_refunded_once() {
         (running, window, api.quota_used("rate:mail").await)
     };
     register(&api, "w", &[]).await;
-    assert_eq!(launch(&api, "first", "send").await, "starting#1");
-    assert_eq!(launch(&api, "second", "send").await, "queued");
+    assert_eq!(submit(&api, "first", "send").await, "starting#1");
+    assert_eq!(submit(&api, "second", "send").await, "queued");
     assert_eq!(taken().await, (1, 1, 1));
     wait_for_status(&api, "first", "starting#2", "w", &[]).await;
     assert_eq!(taken().await, (1, 1, 1));
     assert_eq!(api.job_status("second").await, "queued");
     wait_for_status(&api, "first", "aborted:start_timeout", "w", &[]).await;
-    // After a missed start, the server gets no job until it polls again (S55).
+    // After a missed start, the worker gets no job until it polls again (S55).
     wait_for_status(&api, "second", "starting#1", "w", &[]).await;
     assert_eq!(taken().await, (1, 1, 1));
 
@@ -172,13 +172,13 @@ async fn f10_unconfirmed_start_is_refunded_once() {
 }
 
 /// Polls as a worker that holds one job, until `is_done` is set.
-async fn keep_polling(client: Client, server: &str, held: AttemptRef, is_done: Arc<AtomicBool>) {
+async fn keep_polling(client: Client, worker: &str, held: AttemptRef, is_done: Arc<AtomicBool>) {
     while !is_done.load(Ordering::Relaxed) {
         let mut poll = WorkerPoll::new(1);
         poll.holds = vec![held.clone()];
         poll.wait_ms = Some(200);
         // Polls fail while there is no leader.
-        let _ = client.poll(server, &poll, Duration::from_secs(1)).await;
+        let _ = client.poll(worker, &poll, Duration::from_secs(1)).await;
     }
 }
 
@@ -200,16 +200,16 @@ async fn f09_only_dead_workers_lose_leases_across_transfers() {
     client.put_settings(&settings).await.expect("settings");
     let leader = cluster.leader().await;
     let api = cluster.api(leader);
-    for server in ["alive", "dead"] {
+    for worker in ["alive", "dead"] {
         cluster
-            .define_event(server, json!({"targets": [server]}))
+            .define_event(worker, json!({"targets": [worker]}))
             .await;
-        register(&api, server, &[]).await;
-        assert_eq!(launch(&api, server, server).await, "starting#1");
-        let attempt = attempt(server, 1);
+        register(&api, worker, &[]).await;
+        assert_eq!(submit(&api, worker, worker).await, "starting#1");
+        let attempt = attempt(worker, 1);
         poll(
             &api,
-            server,
+            worker,
             json!({"holds": [attempt], "started": [attempt]}),
         )
         .await;
@@ -223,8 +223,8 @@ async fn f09_only_dead_workers_lose_leases_across_transfers() {
     let poller = tokio::spawn(poller);
     // Going offline takes a third of the lease.
     wait_for("the dead worker is offline", DEADLINE, async || {
-        let server = client.get_server("dead").await.ok()?;
-        (!server.online).then_some(())
+        let worker = client.get_server("dead").await.ok()?;
+        (!worker.online).then_some(())
     })
     .await;
 
@@ -283,7 +283,7 @@ async fn f29_requeued_job_keeps_its_position() {
         .await;
     let api = cluster.api(cluster.leader().await);
     for job in JOBS {
-        assert_eq!(api.launch_by_caller(job, "hold").await.status, 201);
+        assert_eq!(api.submit_by_caller(job, "hold").await.status, 201);
     }
     let hold = "/v1/overrides/event:hold";
     api.must_put(hold, &json!({"amount": 0})).await;
@@ -335,7 +335,7 @@ async fn f35_dispatch_handles_new_restarted_and_missing_workers() {
     cluster.define_event("nowhere", event("nobody")).await;
 
     // A job for an empty group waits without blocking others.
-    assert_eq!(launch(&api, "lonely", "nowhere").await, "queued");
+    assert_eq!(submit(&api, "lonely", "nowhere").await, "queued");
 
     let (one, two, three) = (cluster.api(1), cluster.api(2), cluster.api(3));
     tokio::join!(
@@ -345,14 +345,14 @@ async fn f35_dispatch_handles_new_restarted_and_missing_workers() {
     );
     for number in 0..9 {
         let job = format!("job-{number}");
-        assert_eq!(launch(&api, &job, "spread").await, "starting#1");
+        assert_eq!(submit(&api, &job, "spread").await, "starting#1");
     }
     let mut first = Vec::new();
-    for server in ["w1", "w2", "w3"] {
-        let result = poll(&api, server, json!({})).await;
+    for worker in ["w1", "w2", "w3"] {
+        let result = poll(&api, worker, json!({})).await;
         let offers = result["launches"].as_array().expect("offers").clone();
-        assert_eq!(offers.len(), 3, "{server}: {result}");
-        if server == "w1" {
+        assert_eq!(offers.len(), 3, "{worker}: {result}");
+        if worker == "w1" {
             first = offers;
         }
     }

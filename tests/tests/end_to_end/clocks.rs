@@ -76,8 +76,8 @@ async fn f17_skewed_clocks_and_zones_give_the_same_state() {
         for at in 0..kinds.len() {
             for number in 0..3 {
                 let id = format!("job-{leader}-{at}-{number}");
-                let launched = api.launch_by_caller(&id, &format!("kind-{at}")).await;
-                assert_eq!(launched.status, 201, "{}", launched.json);
+                let submitted = api.submit_by_caller(&id, &format!("kind-{at}")).await;
+                assert_eq!(submitted.status, 201, "{}", submitted.json);
             }
             let delayed =
                 json!({"event": format!("kind-{at}"), "executor": "caller", "delay_s": 1});
@@ -113,13 +113,13 @@ async fn f17_skewed_clocks_and_zones_give_the_same_state() {
     cluster.assert_same_state().await;
 }
 
-/// Launches a job and completes it if it starts. Returns the HTTP status of the launch.
+/// Submits a job and completes it if it starts. Returns the HTTP status of the submission.
 async fn run(api: &Api, job: &str, event: &str) -> u16 {
-    let launched = api.launch_by_caller(job, event).await;
-    if launched.status == 201 {
+    let submitted = api.submit_by_caller(job, event).await;
+    if submitted.status == 201 {
         end(api, job).await;
     }
-    launched.status.as_u16()
+    submitted.status.as_u16()
 }
 
 /// Confirms and completes a starting job.
@@ -163,8 +163,8 @@ async fn f18_clock_steps_neither_double_nor_freeze_limits() {
         // The rate is one per second, so the second job needs a new window.
         for half in ["a", "b"] {
             let job = format!("tick-{round}-{half}");
-            let launched = api.launch_by_caller(&job, "ticking").await;
-            assert_eq!(launched.status, 201, "{what}: {}", launched.json);
+            let submitted = api.submit_by_caller(&job, "ticking").await;
+            assert_eq!(submitted.status, 201, "{what}: {}", submitted.json);
             wait_for(&format!("{what}: {job} starts"), DEADLINE, async || {
                 (api.job_status(&job).await == "starting#1").then_some(())
             })
@@ -363,8 +363,8 @@ async fn f19_windows_end_at_local_boundaries() {
             .define_event("local", json!({"limits": limits}))
             .await;
         let api = cluster.api(1);
-        let launched = api.launch_by_caller("first", "local").await;
-        assert_eq!(launched.status, 201, "{}", launched.json);
+        let submitted = api.submit_by_caller("first", "local").await;
+        assert_eq!(submitted.status, 201, "{}", submitted.json);
         let windows = api.get("/v1/windows").await.json;
         let shown = &windows["items"][0]["expires_at"];
         assert_eq!(*shown, json!(ends), "{window_s} s in {zone}");

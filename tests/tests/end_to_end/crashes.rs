@@ -16,8 +16,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 const KILLS: usize = 9;
-/// Concurrent launch tasks.
-const LAUNCHERS: u64 = 3;
+/// Concurrent submission tasks.
+const SUBMITTERS: u64 = 3;
 const LIMITS: RatedPool = RatedPool {
     amount: 6,
     starts_per_window: 40,
@@ -30,8 +30,8 @@ fn short_job(random: &mut StdRng) -> Launch {
     sleep_job("sync", &format!("0.{ms:03}"))
 }
 
-/// Launches jobs until `stop` is set, and publishes the send time of the latest successful one.
-async fn launch_continuously(
+/// Submits jobs until `stop` is set, and publishes the send time of the latest successful one.
+async fn submit_continuously(
     recorder: Arc<Recorder>,
     mut random: StdRng,
     stop: Arc<AtomicBool>,
@@ -39,7 +39,7 @@ async fn launch_continuously(
 ) {
     while !stop.load(Ordering::Relaxed) {
         let sent = Instant::now();
-        if recorder.launch(short_job(&mut random)).await.is_ok() {
+        if recorder.submit(short_job(&mut random)).await.is_ok() {
             last_sent.send_if_modified(|last| {
                 let is_later = sent > *last;
                 *last = sent.max(*last);
@@ -58,7 +58,7 @@ async fn killed_nodes_lose_nothing_and_repeat_nothing() {
         .define_event("sync", LIMITS.event(Some("crm")))
         .await;
     let workers = ["east", "west"]
-        .map(|server| WorkerOptions::sleeping(server, cluster.urls()))
+        .map(|worker| WorkerOptions::sleeping(worker, cluster.urls()))
         .map(|options| Worker::start(options, cluster.directory()));
     let recorder = Arc::new(Recorder::new(
         cluster.client(),
@@ -67,11 +67,11 @@ async fn killed_nodes_lose_nothing_and_repeat_nothing() {
 
     let stop = Arc::new(AtomicBool::new(false));
     let (last_sent, mut progress) = watch::channel(Instant::now());
-    let mut launchers = JoinSet::new();
-    for launcher in 0..LAUNCHERS {
-        launchers.spawn(launch_continuously(
+    let mut submitters = JoinSet::new();
+    for submitter in 0..SUBMITTERS {
+        submitters.spawn(submit_continuously(
             Arc::clone(&recorder),
-            StdRng::seed_from_u64(seed.wrapping_add(launcher)),
+            StdRng::seed_from_u64(seed.wrapping_add(submitter)),
             Arc::clone(&stop),
             last_sent.clone(),
         ));
@@ -102,7 +102,7 @@ async fn killed_nodes_lose_nothing_and_repeat_nothing() {
         cluster.start_node(victim).await;
     }
     stop.store(true, Ordering::Relaxed);
-    launchers.join_all().await;
+    submitters.join_all().await;
     print_gaps(&gaps);
 
     recorder.wait_for_jobs(Duration::from_secs(120)).await;
@@ -214,7 +214,7 @@ async fn full_restart_preserves_state() {
     }
 }
 
-/// Id, state, attempt and position of each job, in launch order.
+/// Id, state, attempt and position of each job, in submission order.
 async fn rows(cluster: &Cluster) -> Vec<Value> {
     let mut rows = Vec::new();
     for id in ["active", "starting", "third", "fourth", "fifth"] {

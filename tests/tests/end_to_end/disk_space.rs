@@ -47,13 +47,13 @@ async fn cancelled_jobs_free_the_disk_of_every_idle_node() {
         ..ClientOptions::default()
     });
     let params = Params::from_json(&format!("\"{}\"", "x".repeat(PARAMS_BYTES)));
-    let mut launch = client
+    let mut request = client
         .submit("big")
         .params(params.expect("a string"))
         .into_launch();
-    launch.delay_s = Some(3_600);
+    request.delay_s = Some(3_600);
     for _ in 0..BATCHES {
-        let batch = client.submit_batch(vec![launch.clone(); BATCH_JOBS]);
+        let batch = client.submit_batch(vec![request.clone(); BATCH_JOBS]);
         batch.send().await.expect("a batch");
     }
     // A backup takes a snapshot, so this node has the jobs in both stores.
@@ -153,10 +153,10 @@ async fn backlog_of_small_jobs_leaves_a_small_disk_healthy() {
         answer_timeout: DEADLINE,
         ..ClientOptions::default()
     });
-    let mut launch = client.submit("small").into_launch();
-    launch.delay_s = Some(3_600);
+    let mut request = client.submit("small").into_launch();
+    request.delay_s = Some(3_600);
     for _ in 0..20 {
-        let batch = client.submit_batch(vec![launch.clone(); 1_000]);
+        let batch = client.submit_batch(vec![request.clone(); 1_000]);
         batch.send().await.expect("a batch");
     }
     assert_eq!(client.stats().await.expect("stats").jobs.delayed, 20_000);

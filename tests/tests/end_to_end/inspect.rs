@@ -52,12 +52,12 @@ async fn node_with_jobs() -> Cluster {
         .define_event("hold", json!({"limits": limits}))
         .await;
     for number in 0..10 {
-        launch(&cluster, number).await;
+        submit(&cluster, number).await;
     }
     cluster
 }
 
-async fn launch(cluster: &Cluster, number: u64) {
+async fn submit(cluster: &Cluster, number: u64) {
     let request = json!({"id": format!("job-{number}"), "event": "hold", "executor": "caller",
         "lease_s": 3_600});
     let request = serde_json::from_value(request).expect("a launch");
@@ -106,7 +106,7 @@ async fn reports_stopped_nodes_and_rejects_running_ones() {
 
     cluster.start_node(1).await;
     cluster.leader().await;
-    launch(&cluster, 10).await;
+    submit(&cluster, 10).await;
     cluster.kill(1).await;
     let killed = inspect(&data).await;
     assert_eq!(killed.code, Some(0), "{}", killed.error);

@@ -261,7 +261,7 @@ const CASES: &[Case] = &[
         "invalid_request",
         "lease_s",
     ),
-    // Launches.
+    // Submissions.
     case(
         JOBS,
         r#"{"event": "nobody"}"#,
@@ -512,10 +512,11 @@ async fn every_accepted_key_is_addressable() {
         let limits = json!([
             {"type": "job", "amount": 5, "rate": 5, "window": 604_800, "align": "utc", "cap_key": key},
         ]);
-        let launch = json!({"id": format!("key-{number}"), "executor": "caller", "limits": limits});
+        let request =
+            json!({"id": format!("key-{number}"), "executor": "caller", "limits": limits});
         let response = cluster
             .http()
-            .post(&cluster.url(1, "/v1/jobs"), &launch)
+            .post(&cluster.url(1, "/v1/jobs"), &request)
             .await;
         assert_eq!(response.status, 201, "{key:?}: {}", response.json);
     }

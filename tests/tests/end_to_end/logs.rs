@@ -32,17 +32,20 @@ async fn f39_logs_contain_no_secrets() {
     for node in [cluster.leader().await, cluster.follower().await] {
         let api = cluster.api(node);
         wait_for("the worker is online", DEADLINE, async || {
-            let server = api.get("/v1/servers/w").await;
-            (server.json["online"] == true).then_some(())
+            let worker_id = api.get("/v1/servers/w").await;
+            (worker_id.json["online"] == true).then_some(())
         })
         .await;
         let id = format!("job-{node}");
-        let launch = json!({"id": id, "event": "send", "params": {"token": SECRET}});
+        let job_request = json!({"id": id, "event": "send", "params": {"token": SECRET}});
         let url = cluster.url(node, "/v1/jobs");
-        let request = cluster.http().request(Method::POST, &url).json(&launch);
+        let request = cluster
+            .http()
+            .request(Method::POST, &url)
+            .json(&job_request);
         let bearer = format!("Bearer {SECRET}");
-        let launched = request.header("authorization", &bearer).send().await;
-        assert_eq!(launched.status, 201, "{}", launched.json);
+        let submitted = request.header("authorization", &bearer).send().await;
+        assert_eq!(submitted.status, 201, "{}", submitted.json);
         for refused in [
             format!("{{\"params\": \"{SECRET}\""),
             format!("{{\"params\": {{\"token\": \"{SECRET}\"}}, \"priority\": \"high\"}}"),

@@ -17,8 +17,8 @@ const LIMITS: RatedPool = RatedPool {
     starts_per_window: 30,
     window_s: 2,
 };
-/// Launches that must be accepted between two membership changes.
-const LAUNCHES_PER_CHANGE: usize = 10;
+/// Submissions that must be accepted between two membership changes.
+const SUBMISSIONS_PER_CHANGE: usize = 10;
 
 async fn define(cluster: &Cluster) {
     cluster
@@ -26,14 +26,14 @@ async fn define(cluster: &Cluster) {
         .await;
 }
 
-/// Asserts that a launch succeeds.
-async fn assert_launch_succeeds(cluster: &Cluster) {
-    let launched = cluster
+/// Asserts that a submission succeeds.
+async fn assert_submission_succeeds(cluster: &Cluster) {
+    let submitted = cluster
         .client()
         .submit_launch(sleep_job("sync", "0.05"))
         .send()
         .await;
-    launched.expect("a launch is accepted");
+    submitted.expect("a launch is accepted");
 }
 
 /// F28: membership changes stopped the work or made two majorities.
@@ -52,18 +52,18 @@ async fn cluster_grows_and_shrinks_under_load() {
         LIMITS.expectation("cap:crm"),
     ));
     let stop = Arc::new(AtomicBool::new(false));
-    let mut launchers = JoinSet::new();
+    let mut submitters = JoinSet::new();
     for _ in 0..2 {
         let (recorder, stop) = (Arc::clone(&recorder), Arc::clone(&stop));
-        launchers.spawn(async move {
+        submitters.spawn(async move {
             while !stop.load(Ordering::Relaxed) {
                 // The recorder keeps the outcome.
-                let _ = recorder.launch(sleep_job("sync", "0.05")).await;
+                let _ = recorder.submit(sleep_job("sync", "0.05")).await;
             }
         });
     }
-    let wait_for_launches = async || {
-        let load = recorder.accepted() + LAUNCHES_PER_CHANGE;
+    let wait_for_submissions = async || {
+        let load = recorder.accepted() + SUBMISSIONS_PER_CHANGE;
         wait_for("more launches were accepted", DEADLINE, async || {
             (recorder.accepted() >= load).then_some(())
         })
@@ -71,17 +71,17 @@ async fn cluster_grows_and_shrinks_under_load() {
     };
     // Shrink to one node, whichever leads, and grow to three.
     for id in [2, 5, 1, 4] {
-        wait_for_launches().await;
+        wait_for_submissions().await;
         cluster.remove_node(id).await;
         cluster.kill(id).await;
     }
     for _ in 0..2 {
-        wait_for_launches().await;
+        wait_for_submissions().await;
         cluster.add_node().await;
     }
-    wait_for_launches().await;
+    wait_for_submissions().await;
     stop.store(true, Ordering::Relaxed);
-    launchers.join_all().await;
+    submitters.join_all().await;
     let view = cluster.client().cluster().await.expect("a view");
     let voters: Vec<u64> = view.nodes.iter().map(|node| node.id).collect();
     assert_eq!(voters, [3, 6, 7]);
@@ -91,7 +91,7 @@ async fn cluster_grows_and_shrinks_under_load() {
     assert!(report.holds(), "{report}");
     assert!(report.overlaps.is_empty(), "{report}");
     assert!(
-        report.counts.accepted >= 7 * LAUNCHES_PER_CHANGE as u64,
+        report.counts.accepted >= 7 * SUBMISSIONS_PER_CHANGE as u64,
         "{report}"
     );
 }
@@ -107,7 +107,7 @@ async fn replaced_node_cannot_rejoin() {
     // The new node counts towards the quorum.
     let follower = if cluster.leader().await == 2 { 1 } else { 2 };
     cluster.kill(follower).await;
-    assert_launch_succeeds(&cluster).await;
+    assert_submission_succeeds(&cluster).await;
     cluster.start_node(follower).await;
 
     // The removed node learns why it is rejected.
@@ -136,7 +136,7 @@ async fn replaced_node_cannot_rejoin() {
     for change in ["add_member", "remove_member"] {
         assert!(audit.contains(change), "{audit}");
     }
-    assert_launch_succeeds(&cluster).await;
+    assert_submission_succeeds(&cluster).await;
     let view = cluster.view(4).await.expect("the node responds");
     assert!(view.nodes.iter().all(|node| node.id != 3), "{view:?}");
 }
@@ -156,10 +156,10 @@ async fn wiped_node_cannot_reuse_its_id() {
     assert_ne!(exit.status.code(), Some(0));
     let log = exit.output;
     assert!(log.contains("never used"), "the remedy is missing: {log}");
-    assert_launch_succeeds(&cluster).await;
+    assert_submission_succeeds(&cluster).await;
     cluster.remove_node(id).await;
     cluster.add_node().await;
-    assert_launch_succeeds(&cluster).await;
+    assert_submission_succeeds(&cluster).await;
 }
 
 /// F28: adding a member with a wrong address cost the quorum.
@@ -177,8 +177,8 @@ async fn unreachable_new_member_does_not_affect_the_quorum() {
         .json(&nowhere)
         .send();
     let meanwhile = async {
-        for _ in 0..LAUNCHES_PER_CHANGE {
-            assert_launch_succeeds(&cluster).await;
+        for _ in 0..SUBMISSIONS_PER_CHANGE {
+            assert_submission_succeeds(&cluster).await;
         }
     };
     let (added, ()) = tokio::join!(adding, meanwhile);
@@ -192,7 +192,7 @@ async fn unreachable_new_member_does_not_affect_the_quorum() {
         .collect();
     assert_eq!((view.leader, voters), (Some(leader), vec![1, 2, 3]));
     cluster.remove_node(9).await;
-    assert_launch_succeeds(&cluster).await;
+    assert_submission_succeeds(&cluster).await;
 }
 
 /// A removed node sees no more changes, so it must end its long polls.
@@ -201,11 +201,11 @@ async fn removed_node_ends_its_long_polls() {
     let cluster = Cluster::start().await;
     let id = cluster.follower().await;
     let job = json!({"id": "j", "delay_s": 3_600});
-    let launched = cluster
+    let submitted = cluster
         .http()
         .post(&cluster.url(id, "/v1/jobs"), &job)
         .await;
-    assert_eq!(launched.status, StatusCode::CREATED);
+    assert_eq!(submitted.status, StatusCode::CREATED);
     let url = cluster.url(id, "/v1/jobs/j?wait=end&timeout_s=600");
     let (held, ()) = tokio::join!(cluster.http().get(&url), cluster.remove_node(id));
     assert_eq!(held.status, StatusCode::ACCEPTED);

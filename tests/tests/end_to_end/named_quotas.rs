@@ -27,14 +27,14 @@ async fn failover_grants_no_take_or_permit_twice() {
         .await;
     };
     let permit = async |id: &str| {
-        let launch = json!({
+        let job_request = json!({
             "id": id, "quota": "vendor", "executor": "caller", "confirm": true, "lease_s": 3_600,
         });
         wait_for(&format!("{id} is launched"), DEADLINE, async || {
-            let response = api.post("/v1/jobs", &launch).await;
+            let response = api.post("/v1/jobs", &job_request).await;
             assert!(!response.status.is_client_error(), "{}", response.json);
-            let is_launched = response.status.is_success();
-            is_launched.then(|| job_status(&response.json))
+            let is_submitted = response.status.is_success();
+            is_submitted.then(|| job_status(&response.json))
         })
         .await
     };

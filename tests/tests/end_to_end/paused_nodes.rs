@@ -46,8 +46,8 @@ async fn forwarded_poll_ends_when_paused_leader_is_replaced() {
     );
     let waited = paused_at.elapsed();
     assert!(waited < Duration::from_millis(LONG_POLL_MS), "{waited:?}");
-    let servers = http.get(&url("/v1/servers/s1")).await;
-    assert_eq!(servers.status, 200, "{}", servers.json);
+    let workers = http.get(&url("/v1/servers/s1")).await;
+    assert_eq!(workers.status, 200, "{}", workers.json);
     cluster.node(leader).process().resume();
 }
 
@@ -60,8 +60,8 @@ async fn resumed_follower_reports_its_staleness() {
     let http = cluster.http();
     cluster.node(follower).process().pause();
     let job = json!({"id": "j", "delay_s": 600});
-    let launched = http.post(&cluster.url(leader, "/v1/jobs"), &job).await;
-    assert_eq!(launched.status, 201);
+    let submitted = http.post(&cluster.url(leader, "/v1/jobs"), &job).await;
+    assert_eq!(submitted.status, 201);
     let acknowledged_at = Instant::now();
     wait_for("the pause is over", DEADLINE, async || {
         (acknowledged_at.elapsed() >= PAUSE).then_some(())

@@ -69,12 +69,12 @@ impl Direction {
 
 /// F06: a write got "not leader" but was committed later, so the retry duplicated it.
 ///
-/// Launches reach a leader just after a one-way partition. A definite rejection means that the job
+/// Submissions reach a leader just after a one-way partition. A definite rejection means that the job
 /// does not exist, any other failure is `unknown_outcome`, and a retry makes one job and one start.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and ip"]
 async fn f06_uncertain_write_returns_unknown_outcome() {
-    const LAUNCHES: u64 = 6;
+    const SUBMISSIONS: u64 = 6;
     let (cluster, network) = start_in_namespaces().await;
     let limits = json!([{"type": "job", "rate": 1_000, "window": long_window_s(), "align": "utc"}]);
     cluster.define_event("pay", json!({"limits": limits})).await;
@@ -91,7 +91,7 @@ async fn f06_uncertain_write_returns_unknown_outcome() {
         let leader = cluster.leader().await;
         direction.cut(&network, leader);
         let id = |number: u64| format!("pay-{round}-{number}");
-        let launch = |number: u64| {
+        let submit = |number: u64| {
             let http = cluster.http().clone();
             // Send to the leader, and to followers that still forward to it.
             let url = cluster.url(1 + number % 3, "/v1/jobs");
@@ -101,11 +101,11 @@ async fn f06_uncertain_write_returns_unknown_outcome() {
                 (number, request.timeout(TIMEOUT).send().await)
             }
         };
-        let mut launches = JoinSet::new();
-        (0..LAUNCHES).for_each(|number| {
-            launches.spawn(launch(number));
+        let mut submissions = JoinSet::new();
+        (0..SUBMISSIONS).for_each(|number| {
+            submissions.spawn(submit(number));
         });
-        let responses: Vec<(u64, Response)> = launches.join_all().await;
+        let responses: Vec<(u64, Response)> = submissions.join_all().await;
         direction.heal(&network, leader);
         cluster.leader().await;
         for (number, response) in responses {
@@ -117,7 +117,7 @@ async fn f06_uncertain_write_returns_unknown_outcome() {
                 503 => assert!(stored.is_err(), "rejected but applied: {what}"),
                 _ => panic!("{what}"),
             }
-            let (_, again) = launch(number).await;
+            let (_, again) = submit(number).await;
             assert_eq!(again.status, 201, "{}", again.json);
             expected += 1;
         }
@@ -141,9 +141,9 @@ async fn f06_uncertain_write_returns_unknown_outcome() {
 async fn f25_requests_fail_in_time_without_a_quorum() {
     let (cluster, network) = start_in_namespaces().await;
     cluster.define_event("mail", json!({})).await;
-    let launch = json!({"id": "lonely", "event": "mail", "executor": "caller"});
+    let job_request = json!({"id": "lonely", "event": "mail", "executor": "caller"});
     let requests = [
-        (Method::POST, "/v1/jobs", Some(launch.clone())),
+        (Method::POST, "/v1/jobs", Some(job_request.clone())),
         (
             Method::POST,
             "/v1/jobs?dry_run=true",
@@ -196,7 +196,7 @@ async fn f25_requests_fail_in_time_without_a_quorum() {
     }
     cluster.leader().await;
     for node in 1..=3 {
-        let response = cluster.api(node).post("/v1/jobs", &launch).await;
+        let response = cluster.api(node).post("/v1/jobs", &job_request).await;
         assert_eq!(
             response.status, 201,
             "through node {node}: {}",
@@ -219,7 +219,7 @@ async fn f27_partitioned_leader_serves_no_stale_reads() {
     cluster.define_event("pay", json!({"limits": limits})).await;
     let deposed = cluster.leader().await;
     let others: Vec<u64> = (1..=3).filter(|node| *node != deposed).collect();
-    let first = cluster.api(deposed).launch_by_caller("first", "pay").await;
+    let first = cluster.api(deposed).submit_by_caller("first", "pay").await;
     assert_eq!(first.status, 201, "{}", first.json);
 
     Direction::Both.cut(&network, deposed);

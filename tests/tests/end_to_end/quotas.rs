@@ -26,16 +26,16 @@ async fn f12_window_expiry_wakes_queued_jobs() {
     // Queue every job before the first window opens.
     let hold = "/v1/overrides/event:send";
     api.must_put(hold, &json!({"count": 0})).await;
-    let launches: Vec<Value> = (0..JOBS)
+    let submissions: Vec<Value> = (0..JOBS)
         .map(|number| json!({"id": format!("job-{number}"), "event": "send", "params": 0}))
         .collect();
-    let response = api.post("/v1/jobs", &json!({"jobs": launches})).await;
+    let response = api.post("/v1/jobs", &json!({"jobs": submissions})).await;
     assert_eq!(response.status, 200, "{}", response.json);
     let options = WorkerOptions::sleeping("w", cluster.urls());
     let worker = Worker::start(options, cluster.directory());
     wait_for("the worker is online", DEADLINE, async || {
-        let server = api.get("/v1/servers/w").await;
-        (server.json["online"] == true).then_some(())
+        let worker_id = api.get("/v1/servers/w").await;
+        (worker_id.json["online"] == true).then_some(())
     })
     .await;
     api.must_delete(hold).await;
@@ -60,7 +60,7 @@ async fn f12_window_expiry_wakes_queued_jobs() {
 /// F14: the first of two limits was charged although the second rejected the job.
 ///
 /// Each of three rates is exhausted in turn, in every order and both modes. Then a job lacks a slot
-/// or a server. A blocked job is never charged.
+/// or a worker. A blocked job is never charged.
 #[tokio::test]
 async fn f14_multiple_limits_are_charged_atomically() {
     const ORDERS: [[usize; 3]; 6] = [
@@ -91,8 +91,8 @@ async fn f14_multiple_limits_are_charged_atomically() {
         ]);
         for number in 0..2 {
             let id = format!("{name}-{number}");
-            let launch = json!({"id": id, "limits": limits, "executor": executor});
-            let response = api.post("/v1/jobs", &launch).await;
+            let request = json!({"id": id, "limits": limits, "executor": executor});
+            let response = api.post("/v1/jobs", &request).await;
             assert_eq!(response.status, 201, "{}", response.json);
         }
         let taken = u64::from(executor == "caller");
@@ -111,7 +111,7 @@ fn bucket(key: &str, count: u64, mode: &str) -> Value {
     json!({"type": "rate", "key": key, "count": count, "per_seconds": long_window_s(), "mode": mode})
 }
 
-/// Exhausts one of three rates, and launches a job that needs all of them in the given order.
+/// Exhausts one of three rates, and submits a job that needs all of them in the given order.
 async fn check_one_exhausted(api: &Api, keys: [String; 3], exhausted: usize, mode: &str) {
     let limits =
         |keys: &[String]| -> Vec<Value> { keys.iter().map(|key| bucket(key, 1, mode)).collect() };
@@ -125,8 +125,8 @@ async fn check_one_exhausted(api: &Api, keys: [String; 3], exhausted: usize, mod
         json!({"type": "job", "cap_key": keys[exhausted], "rate": 1, "window": long_window_s(),
         "align": "utc"}),
     );
-    let launch = json!({"id": id, "executor": "caller", "limits": all});
-    let response = api.post("/v1/jobs", &launch).await;
+    let request = json!({"id": id, "executor": "caller", "limits": all});
+    let response = api.post("/v1/jobs", &request).await;
     let expected = if mode == "skip" { 429 } else { 201 };
     assert_eq!(response.status, expected, "{}", response.json);
     let open: Vec<String> = keys.iter().map(|key| format!("rate:{key}")).collect();
@@ -174,12 +174,12 @@ async fn f15_start_is_refunded_at_most_once() {
             assert_eq!(api.quota_used(&window).await, expected, "{style}: {what}");
         };
         let id = |name: &str| format!("{style}-{name}");
-        let launch = async |name: &str| api.launch_by_caller(&id(name), style).await.status;
+        let submit = async |name: &str| api.submit_by_caller(&id(name), style).await.status;
         let (nothing, attempt) = (json!({}), json!({"attempt": 1}));
         let end = json!({"attempt": 1, "code": 0});
 
         for name in ["cancelled", "ran"] {
-            assert_eq!(launch(name).await, 201);
+            assert_eq!(submit(name).await, 201);
         }
         used(2, "two have started").await;
         api.must_post_job(&id("cancelled"), "cancel", &nothing)
@@ -198,9 +198,9 @@ async fn f15_start_is_refunded_at_most_once() {
         api.must_post_job(&id("ran"), "completed", &end).await;
         used(1, "an active attempt stays counted").await;
         for name in ["second", "third"] {
-            assert_eq!(launch(name).await, 201);
+            assert_eq!(submit(name).await, 201);
         }
-        assert_eq!(launch("too-many").await, 429);
+        assert_eq!(submit("too-many").await, 429);
     }
     // The takeover requeues and restarts the two starting jobs of each style.
     cluster.kill(1).await;
@@ -215,7 +215,7 @@ async fn f15_start_is_refunded_at_most_once() {
         assert_eq!(api.quota_used(&window).await, 3, "{style}");
 
         api.must_delete(&format!("/v1/windows/{window}")).await;
-        let fourth = api.launch_by_caller(&id("fourth"), style).await;
+        let fourth = api.submit_by_caller(&id("fourth"), style).await;
         assert_eq!(fourth.status, 201);
         for name in ["second", "third"] {
             api.must_post_job(&id(name), "cancel", &json!({})).await;
@@ -226,8 +226,8 @@ async fn f15_start_is_refunded_at_most_once() {
             "{style}: charges from before the reset are not refunded"
         );
         for (name, status) in [("fifth", 201), ("sixth", 201), ("seventh", 429)] {
-            let launched = api.launch_by_caller(&id(name), style).await;
-            assert_eq!(launched.status, status, "{style}: {name}");
+            let submitted = api.submit_by_caller(&id(name), style).await;
+            assert_eq!(submitted.status, status, "{style}: {name}");
         }
         // Refunding everything fills the bucket exactly.
         for name in ["fourth", "fifth", "sixth"] {
@@ -235,8 +235,8 @@ async fn f15_start_is_refunded_at_most_once() {
         }
         assert_eq!(api.quota_used(&window).await, 0, "{style}");
         for (name, status) in [("a", 201), ("b", 201), ("c", 201), ("d", 429)] {
-            let launched = api.launch_by_caller(&id(name), style).await;
-            assert_eq!(launched.status, status, "{style}: {name}");
+            let submitted = api.submit_by_caller(&id(name), style).await;
+            assert_eq!(submitted.status, status, "{style}: {name}");
         }
     }
 }
@@ -254,8 +254,8 @@ async fn f31_lowering_a_limit_stops_no_running_job() {
         .await;
     let jobs: Vec<String> = (0..12).map(|number| format!("job-{number:02}")).collect();
     for job in &jobs {
-        let launched = api.launch_by_caller(job, "hold").await;
-        assert_eq!(launched.status, 201, "{}", launched.json);
+        let submitted = api.submit_by_caller(job, "hold").await;
+        assert_eq!(submitted.status, 201, "{}", submitted.json);
     }
     for job in &jobs[..5] {
         api.must_post_job(job, "started", &json!({"attempt": 1}))
@@ -319,8 +319,8 @@ async fn f32_override_applies_at_once_and_survives_restarts() {
         .await;
     let api = cluster.api(cluster.follower().await);
     for number in 0..9 {
-        let launched = api.launch_by_caller(&format!("job-{number}"), "hold").await;
-        assert_eq!(launched.status, 201, "{}", launched.json);
+        let submitted = api.submit_by_caller(&format!("job-{number}"), "hold").await;
+        assert_eq!(submitted.status, 201, "{}", submitted.json);
     }
     let pool = "event:hold";
     let path = "/v1/overrides/event:hold";
@@ -381,8 +381,8 @@ async fn f33_deleting_an_event_aborts_its_waiting_jobs() {
         .define_event("gone", json!({"limits": limits}))
         .await;
     for job in ["runs", "unconfirmed", "waits-1", "waits-2"] {
-        let launched = api.launch_by_caller(job, "gone").await;
-        assert_eq!(launched.status, 201, "{}", launched.json);
+        let submitted = api.submit_by_caller(job, "gone").await;
+        assert_eq!(submitted.status, 201, "{}", submitted.json);
     }
     let delayed = json!({"id": "delayed", "event": "gone", "executor": "caller", "delay_s": 1});
     let delayed = api.post("/v1/jobs", &delayed).await;
@@ -408,6 +408,6 @@ async fn f33_deleting_an_event_aborts_its_waiting_jobs() {
     assert_eq!(api.job_status("runs").await, "complete:0");
     let pools = api.get("/v1/pools").await;
     assert_eq!(pools.json["items"], json!([]), "the pool must be removed");
-    let late = api.launch_by_caller("late", "gone").await;
+    let late = api.submit_by_caller("late", "gone").await;
     assert_eq!((late.status.as_u16(), late.code()), (404, "event_missing"));
 }

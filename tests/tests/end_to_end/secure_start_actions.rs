@@ -43,7 +43,7 @@ async fn restart(cluster: &mut Cluster, flags: &[&str]) {
 
 async fn assert_fails(cluster: &Cluster, job: &str, event: &str, expected: &str) {
     let api = cluster.api(1);
-    api.launch_by_caller(job, event).await;
+    api.submit_by_caller(job, event).await;
     let description = wait_for("the action fails", DEADLINE, async || {
         let job = api.get(&format!("/v1/jobs/{job}")).await.json;
         job["description"].as_str().map(str::to_owned)

@@ -26,8 +26,8 @@ impl Load {
         let (progress, completed) = watch::channel(());
         let task = tokio::spawn(async move {
             while progress.send(()).is_ok() {
-                let launch = client.submit_launch(sleep_job("sync", "0.01"));
-                let job = launch.wait(Wait::End).timeout(DEADLINE).send().await;
+                let request = client.submit_launch(sleep_job("sync", "0.01"));
+                let job = request.wait(Wait::End).timeout(DEADLINE).send().await;
                 let job = json!(job.expect("no request fails"));
                 assert!(job["state"] == "complete" && job["code"] == 0, "{job}");
             }

@@ -43,10 +43,10 @@ pub(crate) async fn purge_log(cluster: &Cluster, leader: u64) {
         "the first log segment is purged",
         4 * DEADLINE,
         async || {
-            let launch = client.submit(FILLER).params(params.clone()).into_launch();
-            // Without a server, each job is aborted at once and evicted by the next.
-            let launched = client.submit_batch(vec![launch; BATCH_JOBS]).send().await;
-            launched.expect("a batch");
+            let request = client.submit(FILLER).params(params.clone()).into_launch();
+            // Without a worker, each job is aborted at once and evicted by the next.
+            let submitted = client.submit_batch(vec![request; BATCH_JOBS]).send().await;
+            submitted.expect("a batch");
             (!first.exists()).then_some(())
         },
     )
@@ -90,8 +90,8 @@ async fn populate(api: &Api) {
         ("cancelled", "kept"),
         ("starting", "plain"),
     ] {
-        let launched = api.launch_by_caller(job, event).await;
-        assert_eq!(launched.status, 201, "{}", launched.json);
+        let submitted = api.submit_by_caller(job, event).await;
+        assert_eq!(submitted.status, 201, "{}", submitted.json);
     }
     for job in ["active", "second"] {
         api.must_post_job(job, "started", &json!({"attempt": 1}))
@@ -179,7 +179,7 @@ async fn f22_f07_installed_snapshot_restores_the_exact_state() {
         ["active#1", "starting#2", "queued"]
     );
     let assert_ids_deduplicate = async |api: &Api| {
-        let again = api.launch_by_caller("active", "kept").await;
+        let again = api.submit_by_caller("active", "kept").await;
         assert_eq!(again.status, 201, "{}", again.json);
         assert_eq!(again.json["launch_number"], launch_number);
         let other = json!({"id": "active", "event": "kept", "executor": "caller", "priority": 9});

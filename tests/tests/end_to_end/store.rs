@@ -21,7 +21,7 @@ use tokio::process::Command;
 
 const KILLS: u32 = 8;
 /// Concurrent clients.
-const LAUNCHERS: u64 = 4;
+const SUBMITTERS: u64 = 4;
 /// Slightly more than a node needs to start.
 const DISK_BYTES: u64 = 24 << 20;
 
@@ -46,14 +46,14 @@ fn short_timeout_client(cluster: &Cluster) -> Client {
     })
 }
 
-/// Launches until a request fails, and returns the number of acknowledged jobs.
-async fn launch_until_it_fails(client: &Client, name: &str, acknowledged: &AtomicU64) -> u64 {
+/// Submits until a request fails, and returns the number of acknowledged jobs.
+async fn submit_until_it_fails(client: &Client, name: &str, acknowledged: &AtomicU64) -> u64 {
     for number in 0.. {
-        let launched = client
+        let submitted = client
             .submit_launch(queued_job(&format!("{name}-{number}")))
             .send()
             .await;
-        if launched.is_err() {
+        if submitted.is_err() {
             return number;
         }
         acknowledged.fetch_add(1, Ordering::Relaxed);
@@ -89,13 +89,13 @@ async fn random_kills_lose_no_acknowledged_job() {
     define(&cluster).await;
     for kill in 0..KILLS {
         let acknowledged = Arc::new(AtomicU64::new(0));
-        let launchers: Vec<_> = (0..LAUNCHERS)
-            .map(|launcher| {
+        let submitters: Vec<_> = (0..SUBMITTERS)
+            .map(|submitter| {
                 let (client, acknowledged) =
                     (short_timeout_client(&cluster), Arc::clone(&acknowledged));
-                let name = format!("k{kill}-{launcher}");
+                let name = format!("k{kill}-{submitter}");
                 tokio::spawn(
-                    async move { launch_until_it_fails(&client, &name, &acknowledged).await },
+                    async move { submit_until_it_fails(&client, &name, &acknowledged).await },
                 )
             })
             .collect();
@@ -106,14 +106,14 @@ async fn random_kills_lose_no_acknowledged_job() {
         .await;
         cluster.kill(1).await;
         let mut counts = Vec::new();
-        for launcher in launchers {
-            counts.push(launcher.await.expect("a launcher"));
+        for submitter in submitters {
+            counts.push(submitter.await.expect("a launcher"));
         }
         assert_store_intact(&cluster).await;
         cluster.start_node(1).await;
         cluster.leader().await;
-        for (launcher, jobs) in counts.into_iter().enumerate() {
-            assert_jobs_exist(&cluster, &format!("k{kill}-{launcher}"), jobs).await;
+        for (submitter, jobs) in counts.into_iter().enumerate() {
+            assert_jobs_exist(&cluster, &format!("k{kill}-{submitter}"), jobs).await;
         }
     }
 }
@@ -138,7 +138,7 @@ async fn full_disk_stops_the_node_without_data_loss() {
     let (mut cluster, disk) = start_on_small_disk().await;
     let acknowledged = AtomicU64::new(0);
     disk.fill();
-    let jobs = launch_until_it_fails(&short_timeout_client(&cluster), "full", &acknowledged).await;
+    let jobs = submit_until_it_fails(&short_timeout_client(&cluster), "full", &acknowledged).await;
     // The node may have refused the job in time, but it accepts definitions until it fails.
     let client = short_timeout_client(&cluster);
     let event = json!({"params": "x".repeat(10_000)});
@@ -162,21 +162,21 @@ async fn full_disk_stops_the_node_without_data_loss() {
     cluster.start_node(1).await;
     cluster.leader().await;
     assert_jobs_exist(&cluster, "full", jobs).await;
-    launch_one(&cluster, "after").await;
+    submit_one(&cluster, "after").await;
     cluster.stop(1).await;
     drop(disk);
 }
 
-async fn launch_one(cluster: &Cluster, id: &str) {
-    let launched = cluster.client().submit_launch(queued_job(id)).send().await;
-    launched.expect("a launch");
+async fn submit_one(cluster: &Cluster, id: &str) {
+    let submitted = cluster.client().submit_launch(queued_job(id)).send().await;
+    submitted.expect("a launch");
 }
 
 #[tokio::test]
 #[ignore = "needs root and mount"]
 async fn read_only_directory_is_rejected() {
     let (mut cluster, disk) = start_on_small_disk().await;
-    launch_one(&cluster, "kept-0").await;
+    submit_one(&cluster, "kept-0").await;
     cluster.stop(1).await;
     disk.make_read_only();
     let command = cluster.serve_command(1);
@@ -207,11 +207,11 @@ async fn failed_sync_stops_the_node_without_acknowledging() {
     let mut cluster = Cluster::with_nodes(1).await;
     define(&cluster).await;
     let acknowledged = AtomicU64::new(0);
-    launch_one(&cluster, "before-0").await;
+    submit_one(&cluster, "before-0").await;
     let process = cluster.node(1).process().id();
     let disk = FaultyDisk::attach(process, DiskFault::Failing).await;
     let jobs =
-        launch_until_it_fails(&short_timeout_client(&cluster), "failing", &acknowledged).await;
+        submit_until_it_fails(&short_timeout_client(&cluster), "failing", &acknowledged).await;
     assert_eq!(jobs, 0, "a launch was acknowledged without a sync");
     let exit = cluster.wait_for_exit(1).await;
     drop(disk);
@@ -226,13 +226,13 @@ async fn failed_sync_stops_the_node_without_acknowledging() {
     cluster.start_node(1).await;
     cluster.leader().await;
     assert_jobs_exist(&cluster, "before", 1).await;
-    launch_one(&cluster, "after").await;
+    submit_one(&cluster, "after").await;
 }
 
 /// A slow sync must delay every response.
 #[tokio::test]
 #[ignore = "needs root and strace"]
-async fn launch_is_acknowledged_only_after_its_sync() {
+async fn submission_is_acknowledged_only_after_its_sync() {
     const DELAY: Duration = Duration::from_millis(400);
     let cluster = Cluster::with_nodes(1).await;
     define(&cluster).await;
@@ -240,7 +240,7 @@ async fn launch_is_acknowledged_only_after_its_sync() {
     let disk = FaultyDisk::attach(process, DiskFault::Slow(DELAY)).await;
     for number in 0..3 {
         let sent = Instant::now();
-        launch_one(&cluster, &format!("slow-{number}")).await;
+        submit_one(&cluster, &format!("slow-{number}")).await;
         assert!(
             sent.elapsed() >= DELAY,
             "acknowledged after {:?}",
@@ -248,7 +248,7 @@ async fn launch_is_acknowledged_only_after_its_sync() {
         );
     }
     disk.detach().await;
-    launch_one(&cluster, "quick").await;
+    submit_one(&cluster, "quick").await;
 }
 
 /// A follower that is restored from an old copy lacks entries that it acknowledged. The leader
@@ -258,7 +258,7 @@ async fn launch_is_acknowledged_only_after_its_sync() {
 async fn rolled_back_follower_is_rejected_without_data_loss() {
     let mut cluster = Cluster::start().await;
     define(&cluster).await;
-    launch_one(&cluster, "before-0").await;
+    submit_one(&cluster, "before-0").await;
     let follower = cluster.follower().await;
     let data = cluster.node(follower).data.clone();
     let backup = cluster.directory().join("backup");
@@ -267,7 +267,7 @@ async fn rolled_back_follower_is_rejected_without_data_loss() {
     cluster.start_node(follower).await;
     let leader = cluster.leader().await;
     for number in 0..20 {
-        launch_one(&cluster, &format!("meanwhile-{number}")).await;
+        submit_one(&cluster, &format!("meanwhile-{number}")).await;
     }
     cluster.stop(follower).await;
     fs::remove_dir_all(&data).expect("the data directory");
@@ -296,7 +296,7 @@ async fn rolled_back_follower_is_rejected_without_data_loss() {
             && log.contains("with an empty data directory and a new node id"),
         "{log}"
     );
-    launch_one(&cluster, "after-0").await;
+    submit_one(&cluster, "after-0").await;
     let view = cluster
         .view(leader)
         .await
@@ -324,7 +324,7 @@ async fn f23_torn_tail_is_repaired_and_corrupt_node_does_not_vote() {
     let api = cluster.api(cluster.leader().await);
     for number in 0..JOBS {
         let job = format!("job-{number}");
-        assert_eq!(api.launch_by_caller(&job, "hold").await.status, 201);
+        assert_eq!(api.submit_by_caller(&job, "hold").await.status, 201);
         api.must_post_job(&job, "started", &json!({"attempt": 1}))
             .await;
     }
@@ -369,12 +369,12 @@ async fn f23_torn_tail_is_repaired_and_corrupt_node_does_not_vote() {
     for number in 0..JOBS {
         assert_eq!(api.job_status(&format!("job-{number}")).await, "active#1");
     }
-    assert_eq!(api.launch_by_caller("after", "hold").await.status, 201);
+    assert_eq!(api.submit_by_caller("after", "hold").await.status, 201);
 }
 
 /// F24: a leader with a full or hung disk kept leading and did nothing.
 ///
-/// Launches continue through the other nodes. With a full disk the node exits, and restarts once
+/// Submissions continue through the other nodes. With a full disk the node exits, and restarts once
 /// there is space. With a hung disk it hands over, and resumes when the sync returns.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, mount and strace"]
@@ -402,11 +402,11 @@ async fn f24_leader_with_full_or_hung_disk_is_replaced() {
     let mut full = 0;
     wait_for("the remaining space is used", DEADLINE, async || {
         for _ in 0..10 {
-            let launched = client
+            let submitted = client
                 .submit_launch(queued_job(&format!("full-{full}")))
                 .send()
                 .await;
-            launched.expect("the launch succeeds");
+            submitted.expect("the launch succeeds");
             full += 1;
         }
         cluster.view(leader).await.is_none().then_some(())
@@ -425,11 +425,11 @@ async fn f24_leader_with_full_or_hung_disk_is_replaced() {
     let disk = FaultyDisk::attach(process, DiskFault::Slow(HANGS)).await;
     let started_at = Instant::now();
     for number in 0..10 {
-        let launched = client
+        let submitted = client
             .submit_launch(queued_job(&format!("hung-{number}")))
             .send()
             .await;
-        launched.expect("the launch succeeds");
+        submitted.expect("the launch succeeds");
     }
     assert!(
         started_at.elapsed() < HANGS / 2,
@@ -441,7 +441,7 @@ async fn f24_leader_with_full_or_hung_disk_is_replaced() {
     disk.detach().await;
     assert_jobs_exist(&cluster, "hung", 10).await;
     cluster.leader().await;
-    launch_one(&cluster, "after").await;
+    submit_one(&cluster, "after").await;
     for node in 1..=3 {
         cluster.kill(node).await;
     }

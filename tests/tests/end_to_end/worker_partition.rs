@@ -54,9 +54,9 @@ async fn partitioned_worker_stops_before_its_slot_is_reused() {
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
     let beside = host_of(&network, leader);
     let far = host_of(&network, others[0]);
-    let worker = |server: &str, host| WorkerOptions {
+    let worker = |worker_id: &str, host| WorkerOptions {
         host: Some(host),
-        ..WorkerOptions::sleeping(server, cluster.urls())
+        ..WorkerOptions::sleeping(worker_id, cluster.urls())
     };
     let cut_off = Worker::start(worker("a-beside", beside), cluster.directory());
     let reached = Worker::start(worker("b-far", far), cluster.directory());
@@ -67,12 +67,12 @@ async fn partitioned_worker_stops_before_its_slot_is_reused() {
     let majority = majority.expect("URLs");
     let recorder = Recorder::new(majority.clone(), expectation());
     let held = recorder
-        .launch(sleep_job("mutex", ENDLESS_S))
+        .submit(sleep_job("mutex", ENDLESS_S))
         .await
         .expect("a launch");
     for _ in 0..5 {
         recorder
-            .launch(sleep_job("mutex", "0.2"))
+            .submit(sleep_job("mutex", "0.2"))
             .await
             .expect("a launch");
     }
@@ -99,7 +99,7 @@ async fn partitioned_worker_stops_before_its_slot_is_reused() {
     network.heal(u8::try_from(leader).expect("a small id"));
     wait_until_online(&cluster.client(), "a-beside").await;
     let after = recorder
-        .launch(sleep_job("mutex", "0.1"))
+        .submit(sleep_job("mutex", "0.1"))
         .await
         .expect("a launch");
     let ended = recorder.wait_for_jobs(DEADLINE).await;

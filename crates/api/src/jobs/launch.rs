@@ -17,7 +17,7 @@ use crate::params::Params;
 use crate::problem::{ProblemDetails, split_result};
 use crate::{integer, object};
 
-/// One job to launch.
+/// One job to submit.
 ///
 /// An absent field differs from an explicit default, because retries are compared before defaults
 /// are applied (S40).
@@ -30,7 +30,7 @@ pub struct Launch {
     /// The job's id, which makes retries safe (S40). Generated if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// The event. A job without one gets its own pool (S9). A launch from a workflow node defaults
+    /// The event. A job without one gets its own pool (S9). A submission from a workflow node defaults
     /// to the node's event, and uses the node's limits with any event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<String>,
@@ -47,7 +47,7 @@ pub struct Launch {
         deserialize_with = "bounds::list::<_, _, LIMITS_MAX>"
     )]
     pub limits: Vec<Limit>,
-    /// Servers and groups that replace the event's targets (S18); at most [`TARGETS_MAX`]. Not
+    /// Workers and groups that replace the event's targets (S18); at most [`TARGETS_MAX`]. Not
     /// allowed if the caller executes the job.
     #[serde(
         default,
@@ -62,14 +62,14 @@ pub struct Launch {
         deserialize_with = "integer::optional::<_, _, 0, { bounds::DURATION_S_MAX }>"
     )]
     pub delay_s: Option<u64>,
-    /// The workflow job and its node from which the job is launched (S9).
+    /// The workflow job and its node from which the job is submitted (S9).
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
         deserialize_with = "object::optional_by_name"
     )]
     pub workflow: Option<WorkflowNode>,
-    /// Who executes the job. Defaults to a server; a workflow is always executed by its caller.
+    /// Who executes the job. Defaults to a worker; a workflow is always executed by its caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub executor: Option<Executor>,
     /// The lease in seconds if the caller executes the job (S46). Defaults to the cluster setting.
@@ -119,7 +119,7 @@ pub struct Launch {
         deserialize_with = "integer::optional::<_, _, 0, { bounds::DURATION_S_MAX }>"
     )]
     pub queue_timeout_s: Option<u64>,
-    /// While a job of the same event and owner with this key is delayed or queued, the launch returns
+    /// While a job of the same event and owner with this key is delayed or queued, the submission returns
     /// that job instead of creating one (S101).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dedup_key: Option<String>,
@@ -144,12 +144,12 @@ pub struct Launch {
     )]
     pub cost_max: BTreeMap<String, u64>,
     /// Cancels the waiting jobs with the same `dedup_key`, event, owner and tenant instead of joining one.
-    /// Running ones continue, but are not retried. If the launch is refused, they all stay (S186).
+    /// Running ones continue, but are not retried. If the submission is refused, they all stay (S186).
     /// Without a delay, the new job takes the place of a queued one of its pool and priority (S189).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace: bool,
     /// Shortens `delay_s`, so that the job is due at most this many seconds after the first of the
-    /// launches that have replaced each other without running. Needs `replace`, and must be at least
+    /// submissions that have replaced each other without running. Needs `replace`, and must be at least
     /// `delay_s` (S190).
     #[serde(
         default,
@@ -164,7 +164,7 @@ pub struct Launch {
 pub enum LaunchBody<'a> {
     /// One job. The response is a [`Job`] or a problem.
     One(Box<Launch>),
-    /// Several jobs, launched in list order. The response is a [`BatchResponse`].
+    /// Several jobs, submitted in list order. The response is a [`BatchResponse`].
     Batch(Vec<ParsedLaunch<'a>>),
 }
 
@@ -178,7 +178,7 @@ pub struct ParsedLaunch<'a> {
     pub request: Result<Launch, ProblemDetails>,
 }
 
-/// The request body of a batch launch.
+/// The request body of a batch submission.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `jobs`")]
 #[serde(rename = "LaunchBatch")]
@@ -213,7 +213,7 @@ impl<'a> LaunchBody<'a> {
     /// See [`parse`]. A batch fails as a whole if it is not valid JSON, or if `jobs` is not a list
     /// or is too long.
     pub fn decode(body: &'a [u8]) -> Result<Self, ProblemDetails> {
-        // A launch has no field `jobs`, so a valid one needs no search for it.
+        // A submission has no field `jobs`, so a valid one needs no search for it.
         if let Ok(object::Object(launch)) = serde_json::from_slice(body) {
             return Ok(Self::One(launch));
         }
@@ -284,7 +284,7 @@ pub struct LaunchQuery {
         deserialize_with = "integer::optional_text::<_, _, 0, { bounds::WAIT_S_MAX }>"
     )]
     pub timeout_s: Option<u64>,
-    /// Predicts the outcome without launching. Returns an explanation, or one for each item of a
+    /// Predicts the outcome without submitting. Returns an explanation, or one for each item of a
     /// batch. Cannot be combined with `wait`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dry_run: Option<bool>,
@@ -293,7 +293,7 @@ pub struct LaunchQuery {
     pub redirect: Option<bool>,
 }
 
-/// The response to a batch launch. Its status is 200 even if items failed.
+/// The response to a batch submission. Its status is 200 even if items failed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename = "BatchAnswer")]
 #[schema(as = BatchAnswer)]
@@ -311,10 +311,10 @@ pub struct BatchResponse {
 pub struct BatchResult {
     /// The HTTP status that the item would get as a single request.
     pub status: u16,
-    /// The job, if it was launched.
+    /// The job, if it was submitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Box<Job>>,
-    /// The error, if the launch was rejected or the job was aborted immediately.
+    /// The error, if the submission was rejected or the job was aborted immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Box<ProblemDetails>>,
 }
@@ -337,7 +337,7 @@ impl FromIterator<Result<Job, ProblemDetails>> for BatchResponse {
     }
 }
 
-/// A launched job in a response to `Prefer: return=minimal`.
+/// A submitted job in a response to `Prefer: return=minimal`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct MinimalJob {
@@ -345,16 +345,16 @@ pub struct MinimalJob {
     pub id: String,
     /// The state when the request was applied.
     pub state: JobState,
-    /// Whether the request's launch joined this job instead of creating one; absent if not (S101).
+    /// Whether the request's submission joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
-    /// In the response to a launch: what had no effect, such as the params of one that joined this job.
+    /// In the response to a submission: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
 impl MinimalJob {
-    /// Describes a launched job.
+    /// Describes a submitted job.
     #[must_use]
     pub fn new(id: String, state: JobState) -> Self {
         Self {
@@ -366,7 +366,7 @@ impl MinimalJob {
     }
 }
 
-/// The response to a batch launch with `Prefer: return=minimal`.
+/// The response to a batch submission with `Prefer: return=minimal`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename = "MinimalBatch")]
 #[schema(as = MinimalBatch)]
@@ -384,10 +384,10 @@ pub struct MinimalBatchResponse {
 pub struct MinimalBatchResult {
     /// The HTTP status that the item would get as a single request.
     pub status: u16,
-    /// The job, if it was launched.
+    /// The job, if it was submitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<MinimalJob>,
-    /// The error, if the launch was rejected or the job was aborted immediately.
+    /// The error, if the submission was rejected or the job was aborted immediately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<Box<ProblemDetails>>,
 }

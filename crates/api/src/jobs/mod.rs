@@ -1,4 +1,4 @@
-//! Launching and querying jobs, and the reports that executors send.
+//! Submitting and querying jobs, and the reports that executors send.
 
 mod launch;
 mod search;
@@ -61,7 +61,7 @@ pub struct JobsQuery {
     /// Jobs of this event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event: Option<String>,
-    /// Jobs whose current attempt is on this server.
+    /// Jobs whose current attempt is on this worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
     /// The page size, 1 to [`crate::bounds::PAGE_ITEMS_MAX`].
@@ -103,7 +103,7 @@ impl AbortReason {
 }
 
 impl Job {
-    /// Converts the job to the result of its launch.
+    /// Converts the job to the result of its submission.
     ///
     /// # Errors
     /// The job was denied admission. Its id stays in use, so a retry needs a new one (S40).
@@ -142,7 +142,7 @@ pub struct StartedRequest {
 /// attempt, the request fails with `stale_attempt` and the sender must stop it. If the job has
 /// ended, it fails with `final`. Both errors include the job.
 ///
-/// An executor on a server has no lease of its own, but may send this to learn whether it must
+/// A worker's job has no lease of its own, but may send this to learn whether it must
 /// stop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object")]
@@ -241,7 +241,7 @@ pub struct AttemptAnswer {
     /// Its current attempt.
     pub attempt: u32,
     /// The lease in seconds, counted from when the request was sent (S41). Absent for a job on a
-    /// server, which uses the server's lease.
+    /// worker, which uses the worker's lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_s: Option<u64>,
     /// Whether the executor must stop and report completion (S48, S50). The job keeps its slot

@@ -22,13 +22,13 @@ pub struct JobSearch {
     /// Jobs of this event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub event: Option<String>,
-    /// Jobs whose current or last attempt is on this server.
+    /// Jobs whose current or last attempt is on this worker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
     /// Jobs of this tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
-    /// Jobs that the API keys of this owner launched.
+    /// Jobs that the API keys of this owner submitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// Jobs that ended like this.
@@ -40,7 +40,7 @@ pub struct JobSearch {
     /// Jobs that were rerun, or were not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retried: Option<bool>,
-    /// Jobs that ended at this time or later. For an unfinished job, its launch counts.
+    /// Jobs that ended at this time or later. For an unfinished job, its submission counts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
     /// Likewise, jobs before this time.

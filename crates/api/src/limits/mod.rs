@@ -1,4 +1,4 @@
-//! Limits on launches, events, workflow nodes, categories and settings (S1–S5, S49, S50).
+//! Limits on submissions, events, workflow nodes, categories and settings (S1–S5, S49, S50).
 //!
 //! A limit is a JSON object with a `type`. Fields of other types are rejected. Numbers are `u64`
 //! regardless of their allowed range (S3), so that the pool can quote an out-of-range value.
@@ -63,7 +63,7 @@ pub struct JobLimit {
     /// What happens to a job when the rate is exhausted. By default the queue limit decides.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<Mode>,
-    /// Capacity units that one job takes on its server; 1 by default.
+    /// Capacity units that one job takes on its worker; 1 by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weight: Option<u64>,
 }
@@ -288,11 +288,11 @@ pub enum Mode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LimitSource {
-    /// The launch request.
+    /// The submission request.
     Launch,
     /// The event.
     Event,
-    /// The workflow node from which the job was launched.
+    /// The workflow node from which the job was submitted.
     Node,
     /// The event's category.
     Category,

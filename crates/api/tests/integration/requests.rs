@@ -208,15 +208,17 @@ fn list_lengths_are_limited_during_parsing() {
 fn params_are_preserved_verbatim() {
     let text = "{ \"b\":1.50,  \"a\":[1e2, \"\\u00e9\" ], \"b\":null}";
     let body = format!(r#"{{"event": "e", "params":  {text}  }}"#);
-    let launch: Launch = parse(body.as_bytes()).expect("accepted");
-    let params = launch.params.as_ref().expect("given");
+    let request: Launch = parse(body.as_bytes()).expect("accepted");
+    let params = request.params.as_ref().expect("given");
     assert_eq!(params.as_json(), text);
     assert!(
-        serde_json::to_string(&launch).expect("JSON").contains(text),
+        serde_json::to_string(&request)
+            .expect("JSON")
+            .contains(text),
         "params are serialized verbatim"
     );
     assert!(
-        !format!("{launch:?}").contains("1.50"),
+        !format!("{request:?}").contains("1.50"),
         "Debug hides params"
     );
 }

@@ -100,9 +100,9 @@ fn tenant_csv_has_each_range_and_the_gaps() {
 
 #[test]
 fn unknown_response_fields_are_ignored() {
-    let server = json!({"id": "s", "groups": [], "enabled": true, "revision": 1, "online": true, "draining": false, "starting": 0,
+    let worker = json!({"id": "s", "groups": [], "enabled": true, "revision": 1, "online": true, "draining": false, "starting": 0,
         "active": 0, "weight": 0, "added_in_a_later_version": 1});
-    assert!(serde_json::from_value::<Server>(server).is_ok());
+    assert!(serde_json::from_value::<Server>(worker).is_ok());
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! The invariants, one file each.
 
 mod amount;
-mod launches_exist;
 mod linearizable;
 mod monotonic_timestamps;
 mod one_execution;
 mod queue_order;
 mod run_once;
+mod submissions_exist;
 mod window_rate;
 
 use crate::history::{Execution, History};
@@ -21,7 +21,7 @@ pub fn check(history: &History) -> Report {
     run_once::check(history, &mut report);
     one_execution::check(history, &mut report);
     queue_order::check(history, &mut report);
-    launches_exist::check(history, &mut report);
+    submissions_exist::check(history, &mut report);
     monotonic_timestamps::check(history, &mut report);
     linearizable::check(history, &mut report);
     report
@@ -30,9 +30,9 @@ pub fn check(history: &History) -> Report {
 fn initial_report(history: &History) -> Report {
     let mut report = Report::default();
     let counts = &mut report.counts;
-    for launch in history.launches.values() {
-        counts.launches += 1;
-        counts.accepted += u64::from(launch.answered_us.is_some() && !launch.was_aborted);
+    for request in history.submissions.values() {
+        counts.submissions += 1;
+        counts.accepted += u64::from(request.answered_us.is_some() && !request.was_aborted);
     }
     for execution in executions(history) {
         counts.begins += 1;

@@ -1,6 +1,6 @@
 //! At most one execution per committed attempt.
 //!
-//! > S13: A start gives a job a new `attempt`, a timestamp, a log position and a server. S39: No
+//! > S13: A start gives a job a new `attempt`, a timestamp, a log position and a worker. S39: No
 //! > attempt is executed by two executors.
 //!
 //! No attempt may begin twice, no two attempts may share a log position, and every end needs a

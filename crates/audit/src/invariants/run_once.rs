@@ -5,12 +5,12 @@
 //!
 //! An accepted job has exactly one completed execution. Its earlier attempts were lost, or failed
 //! with a retry left. The result that clients read must match the worker's record. A job that was
-//! later read as aborted need not have run, and one that was aborted at launch must not have.
+//! later read as aborted need not have run, and one that was aborted at submission must not have.
 
 use std::collections::BTreeMap;
 
 use crate::history::{Attempt, Execution, History};
-use crate::record::Launch;
+use crate::record::JobRequest;
 use crate::report::{Invariant, Report};
 
 pub(super) fn check(history: &History, report: &mut Report) {
@@ -19,9 +19,9 @@ pub(super) fn check(history: &History, report: &mut Report) {
         let list = by_job.entry(&attempt.job).or_default();
         list.extend(executions.iter().map(|execution| (attempt, execution)));
     }
-    for (job, launch) in &history.launches {
+    for (job, request) in &history.submissions {
         let executions = by_job.get(job.as_str()).map_or(&[][..], Vec::as_slice);
-        if launch.was_aborted {
+        if request.was_aborted {
             if !executions.is_empty() {
                 report.violate(
                     Invariant::RunOnce,
@@ -34,21 +34,21 @@ pub(super) fn check(history: &History, report: &mut Report) {
             .ended
             .get(job)
             .is_some_and(|ended| ended.aborted.is_some());
-        // A launch without a response may never have been committed.
+        // A submission without a response may never have been committed.
         let must_run =
-            !was_read_as_aborted && (launch.answered_us.is_some() || !executions.is_empty());
-        check_job(history, launch, executions, must_run, report);
+            !was_read_as_aborted && (request.answered_us.is_some() || !executions.is_empty());
+        check_job(history, request, executions, must_run, report);
     }
 }
 
 fn check_job(
     history: &History,
-    launch: &Launch,
+    request: &JobRequest,
     executions: &[(&Attempt, &Execution)],
     must_run: bool,
     report: &mut Report,
 ) {
-    let job = &launch.job;
+    let job = &request.job;
     let last = executions.iter().map(|(attempt, _)| attempt.number).max();
     let (mut ends, mut retries, mut is_open) = (0, 0, false);
     for (attempt, execution) in executions {
@@ -58,7 +58,7 @@ fn check_job(
             _ if is_lost => {}
             // Attempts are in order, so the earliest ones use up the retries.
             Some(end)
-                if end.code != 0 && Some(attempt.number) != last && retries < launch.retries =>
+                if end.code != 0 && Some(attempt.number) != last && retries < request.retries =>
             {
                 retries += 1;
             }

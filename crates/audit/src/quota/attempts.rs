@@ -49,7 +49,7 @@ impl<'a> Attempts<'a> {
 
     fn add(&mut self, history: &'a History, job: &'a Job, starts: &BTreeMap<u32, &'a Start>) {
         let end_us = job.end.map_or(i64::MAX, |end| end.at_us);
-        let mut queued_us = job.launched.map(|launched| launched.at_us);
+        let mut queued_us = job.submitted.map(|submitted| submitted.at_us);
         let (mut last, mut last_us) = (0, queued_us.unwrap_or(i64::MIN));
         let mut starts = starts.values().copied().peekable();
         while let Some(start) = starts.next() {

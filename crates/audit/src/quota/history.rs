@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::{LaunchPlace, LogPlace};
+use crate::record::{LogPlace, SubmissionPlace};
 
 /// Everything that was recorded. The lists may be in any order.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// The expected rates, by window ID.
     pub quotas: BTreeMap<String, Quota>,
-    /// Every job whose launch was sent, by ID.
+    /// Every job whose submission was sent, by ID.
     pub jobs: BTreeMap<String, Job>,
     /// The starts that were observed. Some may be missing.
     pub starts: Vec<Start>,
@@ -97,8 +97,8 @@ pub struct Job {
     pub costs: BTreeMap<String, u64>,
     /// The amount of its retry limit.
     pub retries: u32,
-    /// Its launch number and exact timestamp, if they were read.
-    pub launched: Option<LaunchPlace>,
+    /// Its job number and exact timestamp, if they were read.
+    pub submitted: Option<SubmissionPlace>,
     /// Its end, if that was read.
     pub end: Option<JobEnd>,
 }

@@ -10,7 +10,7 @@
 //! # Caveats
 //!
 //! - A window must keep one [`Quota`] for the whole history, without resets or overrides.
-//! - The jobs of a pool must have the same executor, targets and weight, and no launch delay.
+//! - The jobs of a pool must have the same executor, targets and weight, and no submission delay.
 //! - Admitting too little is not a violation, so an overrun that is charged twice goes unnoticed.
 //! - A token bucket must stay below its maximum debt (S65).
 //! - The time is at least quadratic in the number of starts.

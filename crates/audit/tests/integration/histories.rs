@@ -8,7 +8,7 @@ use std::path::Path;
 
 use fermata_audit::{
     Answer, Answered, Ask, Begin, Contradiction, End, Expectation, History, HistoryError,
-    Invariant, Launch, LaunchPlace, LogPlace, Operation, Ration, Record, Report, check,
+    Invariant, JobRequest, LogPlace, Operation, Ration, Record, Report, SubmissionPlace, check,
 };
 use serde::Deserialize;
 
@@ -193,14 +193,14 @@ fn long_history_gives_a_bounded_report() {
     for number in 0..JOBS {
         let at_us = i64::try_from(number).expect("fits in i64") * 1_000;
         let job = format!("j{number}");
-        let launch = Launch {
+        let request = JobRequest {
             job: job.clone(),
             pool: "p".to_owned(),
             priority: 0,
             sent_us: 0,
             answered_us: Some(1),
             was_aborted: false,
-            place: Some(LaunchPlace { number, at_us: -1 }),
+            place: Some(SubmissionPlace { number, at_us: -1 }),
             due_us: None,
             retries: 0,
         };
@@ -225,7 +225,9 @@ fn long_history_gives_a_bounded_report() {
             at_us: at_us + 5_000,
             code: 0,
         };
-        history.add(Record::Launch(launch)).expect("a valid record");
+        history
+            .add(Record::Launch(request))
+            .expect("a valid record");
         history.add(Record::Begin(begin)).expect("a valid record");
         history.add(Record::End(end)).expect("a valid record");
     }

@@ -49,9 +49,9 @@ struct Kept {
 pub(crate) struct Log(Arc<Mutex<Kept>>);
 
 impl Log {
-    pub(crate) fn open(folder: &Path) -> io::Result<Log> {
-        std::fs::create_dir_all(folder)?;
-        let path = folder.join("log");
+    pub(crate) fn open(directory: &Path) -> io::Result<Log> {
+        std::fs::create_dir_all(directory)?;
+        let path = directory.join("log");
         let mut options = File::options();
         let mut file = options.create(true).append(true).read(true).open(path)?;
         let mut bytes = Vec::new();

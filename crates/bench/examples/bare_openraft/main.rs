@@ -115,7 +115,7 @@ fn because<E: Display>(what: &str) -> impl FnOnce(E) -> String + use<'_, E> {
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [node, folder, peers, clients] = arguments.as_slice() else {
+    let [node, directory, peers, clients] = arguments.as_slice() else {
         return Err("usage: bare_openraft NODE FOLDER PEERS CLIENTS".into());
     };
     let node: u64 = node.parse().map_err(because("NODE is no number"))?;
@@ -129,7 +129,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let bind = async |at: String| TcpListener::bind(&at).await.map_err(because(&at));
     let (peer_listener, client_listener) = (bind(peer).await?, bind(client).await?);
 
-    let log = Log::open(Path::new(folder)).map_err(because("the log cannot be opened"))?;
+    let log = Log::open(Path::new(directory)).map_err(because("the log cannot be opened"))?;
     let config = Arc::new(openraft::Config {
         // The replica has its own probe, and openraft alone needs this one.
         quorum_loss_probe_interval: Some(1_000),

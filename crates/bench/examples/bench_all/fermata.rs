@@ -1,4 +1,4 @@
-//! Starts fermata and launches jobs over HTTP.
+//! Starts fermata and submits jobs over HTTP.
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ const EXCERPT_BYTES_MAX: usize = 160;
 static PROBLEM: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""problem":"#));
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Launches {
+pub(crate) struct Submissions {
     pub(crate) clients: usize,
     /// Jobs per request.
     pub(crate) batch: u64,
@@ -61,7 +61,7 @@ impl Pools {
         }
     }
 
-    /// The launches that each client sends in rotation.
+    /// The submissions that each client sends in rotation.
     fn jobs(self) -> Vec<Value> {
         match self {
             Pools::One => vec![json!({"event": EVENT, "params": params()})],
@@ -74,7 +74,7 @@ impl Pools {
     }
 }
 
-impl Launches {
+impl Submissions {
     pub(crate) const SINGLE: Self = Self {
         clients: CLIENTS,
         batch: 1,
@@ -83,19 +83,19 @@ impl Launches {
     };
 
     /// Opens the connections.
-    pub(crate) async fn connect(self, address: SocketAddr) -> Vec<Launcher> {
+    pub(crate) async fn connect(self, address: SocketAddr) -> Vec<Submitter> {
         let jobs = self.pools.jobs();
         let requests: Rc<[_]> = jobs.iter().map(|job| self.encode(address, job)).collect();
-        let mut launchers = Vec::new();
+        let mut submitters = Vec::new();
         for client in 0..self.clients {
-            launchers.push(Launcher {
+            submitters.push(Submitter {
                 connection: Connection::open(address).await.expect("the node listens"),
                 requests: Rc::clone(&requests),
                 next: client * requests.len() / self.clients,
                 batch: self.batch,
             });
         }
-        launchers
+        submitters
     }
 
     fn encode(self, address: SocketAddr, job: &Value) -> Vec<u8> {
@@ -112,31 +112,31 @@ impl Launches {
     }
 }
 
-pub(crate) struct Launcher {
+pub(crate) struct Submitter {
     connection: Connection,
     requests: Rc<[Vec<u8>]>,
     next: usize,
     batch: u64,
 }
 
-impl Launcher {
+impl Submitter {
     /// Sends one request, and describes how the response differs from what the row claims.
-    async fn probe(&mut self, launches: Launches) -> Option<String> {
+    async fn probe(&mut self, submissions: Submissions) -> Option<String> {
         let response = self
             .connection
             .send(&self.requests[0])
             .await
             .expect("a response");
-        if launches.minimal && memmem::find(response.body, br#""params":"#).is_some() {
+        if submissions.minimal && memmem::find(response.body, br#""params":"#).is_some() {
             return Some("the binary ignores `Prefer: return=minimal`".to_owned());
         }
         let has_rate = memmem::find(response.head, b"\r\nratelimit:").is_some();
-        let lacks_rate = launches.pools == Pools::Rated && !has_rate;
+        let lacks_rate = submissions.pools == Pools::Rated && !has_rate;
         lacks_rate.then(|| "the responses have no RateLimit header".to_owned())
     }
 }
 
-impl Client for Launcher {
+impl Client for Submitter {
     async fn send(&mut self) -> io::Result<Outcome> {
         self.next = (self.next + 1) % self.requests.len();
         let response = self.connection.send(&self.requests[self.next]).await?;
@@ -241,26 +241,26 @@ pub(crate) async fn stop(cluster: &mut Cluster) {
     }
 }
 
-pub(crate) async fn measure(launches: Launches, load: Load) -> Sample {
-    let fermata = Fermata::start(&binary(), launches.pools).await;
-    measure_on(fermata, launches, load).await
+pub(crate) async fn measure(submissions: Submissions, load: Load) -> Sample {
+    let fermata = Fermata::start(&binary(), submissions.pools).await;
+    measure_on(fermata, submissions, load).await
 }
 
 /// Like [`measure`], with latency between the nodes.
 pub(crate) async fn measure_distant(
-    launches: Launches,
+    submissions: Submissions,
     load: Load,
     round_trip: Duration,
 ) -> Sample {
     let (cluster, _proxies) = DelayedPeers::start(cluster_options(), round_trip).await;
-    let fermata = Fermata::set_up(cluster, launches.pools).await;
-    measure_on(fermata, launches, load).await
+    let fermata = Fermata::set_up(cluster, submissions.pools).await;
+    measure_on(fermata, submissions, load).await
 }
 
-async fn measure_on(fermata: Fermata, launches: Launches, load: Load) -> Sample {
-    let mut launchers = launches.connect(fermata.leader_address().await).await;
-    let mismatch = launchers[0].probe(launches).await;
-    let mut sample = load.run(launchers).await;
+async fn measure_on(fermata: Fermata, submissions: Submissions, load: Load) -> Sample {
+    let mut submitters = submissions.connect(fermata.leader_address().await).await;
+    let mismatch = submitters[0].probe(submissions).await;
+    let mut sample = load.run(submitters).await;
     sample.notes.extend(mismatch);
     fermata.finish(sample).await
 }

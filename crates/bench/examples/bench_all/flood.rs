@@ -1,4 +1,4 @@
-//! Measures launches beside a flood of denied takes from an unrelated quota.
+//! Measures submissions beside a flood of denied takes from an unrelated quota.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::client::{CLIENTS, Client, Outcome};
 use crate::connection::{Connection, encode_post};
-use crate::fermata::{Fermata, Launches};
+use crate::fermata::{Fermata, Submissions};
 use crate::sample::Sample;
 use crate::{closed_loop, open_loop};
 
@@ -21,7 +21,7 @@ pub(crate) const METRICS: &[&str] = &[
     "denials per second at full speed",
     "log entries that they wrote",
 ];
-const LAUNCHES_PER_SECOND: u32 = 500;
+const SUBMISSIONS_PER_SECOND: u32 = 500;
 /// A fixed rate, because at full speed the flood would take all CPUs however cheap a denial is.
 const DENIALS_PER_SECOND: u32 = 5_000;
 const FULL_SPEED_DURATION: Duration = Duration::from_secs(1);
@@ -50,24 +50,24 @@ impl Client for Taker {
 }
 
 pub(crate) async fn measure(has_flood: bool, duration: Duration) -> Sample {
-    let fermata = Fermata::start(&binary(), Launches::SINGLE.pools).await;
+    let fermata = Fermata::start(&binary(), Submissions::SINGLE.pools).await;
     let address = fermata.leader_address().await;
-    let launchers = Launches::SINGLE.connect(address).await;
-    let launches = open_loop::run(launchers, LAUNCHES_PER_SECOND, duration);
+    let submitters = Submissions::SINGLE.connect(address).await;
+    let submissions = open_loop::run(submitters, SUBMISSIONS_PER_SECOND, duration);
     if !has_flood {
-        return fermata.finish(launches.await).await;
+        return fermata.finish(submissions.await).await;
     }
 
     exhaust_quota(&fermata, address).await;
     let flood = open_loop::run(connect(address).await, DENIALS_PER_SECOND, duration);
-    let (mut sample, flood) = tokio::join!(launches, flood);
+    let (mut sample, flood) = tokio::join!(submissions, flood);
     sample.notes.extend(flood.notes);
     if flood.values[1].is_infinite() {
         let note = format!("the flood fell below {DENIALS_PER_SECOND} a second");
         sample.notes.push(note);
     }
 
-    // The flood runs alone, so that no launch adds entries.
+    // The flood runs alone, so that no submission adds entries.
     let takers = connect(address).await;
     let before = last_index(&fermata).await;
     let alone = closed_loop::run(takers, FULL_SPEED_DURATION).await;

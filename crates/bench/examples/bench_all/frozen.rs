@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::connection::{Connection, encode_post};
-use crate::contenders::contender::{Contender, Launcher, params};
+use crate::contenders::contender::{Contender, Submitter, params};
 use crate::contenders::fermata::{EVENT, Fermata};
 use crate::contenders::switching::{ATTEMPT_TIMEOUT, Endpoint, Switching};
 
@@ -25,11 +25,11 @@ pub(crate) trait Freeze: Contender {
 pub(crate) struct Frozen<'a, C>(pub(crate) &'a mut C);
 
 impl<C: Freeze> Contender for Frozen<'_, C> {
-    type Launcher = Prober<C::Endpoint>;
+    type Submitter = Prober<C::Endpoint>;
 
     const NAME: &'static str = C::NAME;
 
-    fn launcher(&self) -> Self::Launcher {
+    fn submitter(&self) -> Self::Submitter {
         Prober(Switching::new(self.0.members()))
     }
 
@@ -50,8 +50,8 @@ impl<C: Freeze> Contender for Frozen<'_, C> {
 /// would be that of the next wave. A random pause spreads their attempts evenly.
 pub(crate) struct Prober<E>(Switching<E>);
 
-impl<E: Endpoint> Launcher for Prober<E> {
-    async fn launch(&mut self) {
+impl<E: Endpoint> Submitter for Prober<E> {
+    async fn submit_job(&mut self) {
         while !self.0.attempt().await {
             sleep(ATTEMPT_TIMEOUT.mul_f64(rand::random())).await;
         }
@@ -71,7 +71,7 @@ impl Freeze for Etcd {
 }
 
 impl Freeze for Fermata {
-    type Endpoint = HttpLauncher;
+    type Endpoint = HttpSubmitter;
 
     fn members(&self) -> Vec<SocketAddr> {
         self.0.nodes().iter().map(|node| node.client).collect()
@@ -82,12 +82,12 @@ impl Freeze for Fermata {
     }
 }
 
-pub(crate) struct HttpLauncher {
+pub(crate) struct HttpSubmitter {
     connection: Connection,
     request: Vec<u8>,
 }
 
-impl Endpoint for HttpLauncher {
+impl Endpoint for HttpSubmitter {
     async fn connect(address: SocketAddr) -> Option<Self> {
         let connection = Connection::open(address).await.ok()?;
         let job = json!({"event": EVENT, "params": params()}).to_string();

@@ -1,7 +1,7 @@
-//! Measures the latency of single launches and etcd puts at rising rates.
+//! Measures the latency of single submissions and etcd puts at rising rates.
 
 use crate::client::CLIENTS;
-use crate::fermata::Launches;
+use crate::fermata::Submissions;
 use crate::load::Load;
 use crate::options::Options;
 use crate::sample::{Sample, Spread};
@@ -30,7 +30,7 @@ impl System {
 
     async fn measure(self, load: Load) -> Sample {
         match self {
-            System::Fermata => fermata::measure(Launches::SINGLE, load).await,
+            System::Fermata => fermata::measure(Submissions::SINGLE, load).await,
             System::Etcd => etcd::measure(CLIENTS, load).await,
         }
     }

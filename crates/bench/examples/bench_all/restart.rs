@@ -9,7 +9,7 @@ use http::Method;
 use rustix::param::{clock_ticks_per_second, page_size};
 
 use crate::client::Tally;
-use crate::fermata::{Fermata, Launches, Pools};
+use crate::fermata::{Fermata, Pools, Submissions};
 use crate::sample::Sample;
 
 pub(crate) const METRICS: &[&str] = &[
@@ -61,24 +61,24 @@ pub(crate) async fn measure(binary: &Path, jobs: u64) -> Sample {
         .await
 }
 
-/// Launches batches until `jobs` are queued. After an error, asks the cluster how many are missing.
+/// Submits batches until `jobs` are queued. After an error, asks the cluster how many are missing.
 async fn fill(fermata: &Fermata, jobs: u64) -> Tally {
     let tally = Tally::default();
     let (mut queued, mut stalled) = (0, 0);
     while queued < jobs {
         let missing = jobs - queued;
         let batch = missing.min(BATCH_JOBS_MAX as u64);
-        let launches = Launches {
+        let submissions = Submissions {
             clients: 1,
             batch,
-            ..Launches::SINGLE
+            ..Submissions::SINGLE
         };
-        let mut launcher = launches
+        let mut submitter = submissions
             .connect(fermata.leader_address().await)
             .await
             .remove(0);
         for _ in 0..missing / batch {
-            if tally.send(&mut launcher).await != Some(true) {
+            if tally.send(&mut submitter).await != Some(true) {
                 break;
             }
         }

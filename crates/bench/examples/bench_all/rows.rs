@@ -7,7 +7,7 @@ use self::Target::{AtLeast, AtMost};
 use crate::client::CLIENTS;
 use crate::driver::{self, Call, Mode};
 use crate::failover::Fault;
-use crate::fermata::{Launches, Pools};
+use crate::fermata::{Pools, Submissions};
 use crate::load::Load;
 use crate::options::{Options, Row};
 use crate::sample::Sample;
@@ -42,8 +42,8 @@ pub(crate) enum Target {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Workload {
-    Launch(Launches),
-    DistantLaunch(Launches),
+    Submit(Submissions),
+    DistantSubmission(Submissions),
     Library(Call, Mode),
     Failover(Fault),
     Flood,
@@ -176,15 +176,15 @@ fn drain(calls: [Call; 2], at_once: usize, targets: &'static [Target]) -> Compar
     )
 }
 
-fn against_etcd(title: &str, launches: Launches, targets: &'static [Target]) -> Comparison {
-    let clients = launches.clients;
-    let workloads = [Workload::Launch(launches), Workload::EtcdPut { clients }];
+fn against_etcd(title: &str, submissions: Submissions, targets: &'static [Target]) -> Comparison {
+    let clients = submissions.clients;
+    let workloads = [Workload::Submit(submissions), Workload::EtcdPut { clients }];
     compare(title, PER_SECOND, workloads, targets)
 }
 
-fn against_add_bulk(title: &str, launches: Launches) -> Comparison {
-    let peer = library(Call::BullmqAdd, launches.clients, launches.batch);
-    let workloads = [Workload::Launch(launches), peer];
+fn against_add_bulk(title: &str, submissions: Submissions) -> Comparison {
+    let peer = library(Call::BullmqAdd, submissions.clients, submissions.batch);
+    let workloads = [Workload::Submit(submissions), peer];
     compare(title, PER_SECOND, workloads, &[AtLeast(7.0)])
 }
 
@@ -197,20 +197,20 @@ fn against_etcd_failover(title: &str, fault: Fault, targets: &'static [Target]) 
 impl Row {
     /// None for the latency sweep, which has a table of its own.
     pub(crate) fn comparisons(self) -> Vec<Comparison> {
-        let single = Launches::SINGLE;
-        let clients = |clients, launches| Launches {
+        let single = Submissions::SINGLE;
+        let clients = |clients, submissions| Submissions {
             clients,
-            ..launches
+            ..submissions
         };
-        let batch = Launches {
+        let batch = Submissions {
             batch: BATCH_JOBS,
             ..clients(BATCH_CLIENTS, single)
         };
-        let minimal = |launches| Launches {
+        let minimal = |submissions| Submissions {
             minimal: true,
-            ..launches
+            ..submissions
         };
-        let pools = |pools| Launches { pools, ..single };
+        let pools = |pools| Submissions { pools, ..single };
         vec![match self {
             Row::NodeSubmit => NODE_SUBMIT.throughput(),
             Row::NodeTake => NODE_TAKE.throughput(),
@@ -242,7 +242,7 @@ impl Row {
             Row::BatchDistant => {
                 let title = "Jobs in batches of 100, 20 ms between nodes, 64 connections";
                 let batch = clients(DISTANT_BATCH_CLIENTS, batch);
-                let workloads = [Workload::DistantLaunch(batch), Workload::Launch(batch)];
+                let workloads = [Workload::DistantSubmission(batch), Workload::Submit(batch)];
                 compare(title, PER_SECOND, workloads, &[])
             }
             Row::OneConnection => {
@@ -291,7 +291,7 @@ impl Workload {
         match self {
             Self::Library(call, _) => call.system(),
             Self::EtcdPut { .. } | Self::EtcdFailover(_) => "etcd",
-            Self::Launch(_) => "on loopback",
+            Self::Submit(_) => "on loopback",
             Self::NoFlood => "without them",
             Self::ReleasedRestart => "released binary",
             _ => "fermata",
@@ -303,9 +303,9 @@ impl Workload {
         let duration = options.duration();
         let closed = Load::Closed(duration);
         match self {
-            Self::Launch(launches) => fermata::measure(launches, closed).await,
-            Self::DistantLaunch(launches) => {
-                fermata::measure_distant(launches, closed, PEER_ROUND_TRIP).await
+            Self::Submit(submissions) => fermata::measure(submissions, closed).await,
+            Self::DistantSubmission(submissions) => {
+                fermata::measure_distant(submissions, closed, PEER_ROUND_TRIP).await
             }
             Self::Library(call, mode) => call.measure(mode, duration).await,
             Self::Failover(fault) => failover::measure_fermata(fault, options.kills).await,

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::contender::{Backoff, Contender, Launcher};
+use crate::contender::{Backoff, Contender, Submitter};
 
 const MEMBERS: usize = 3;
 /// A member that lags by at most this many in-flight entries counts as caught up.
@@ -72,12 +72,12 @@ impl Bare {
 }
 
 impl Contender for Bare {
-    type Launcher = BareLauncher;
+    type Submitter = BareSubmitter;
 
     const NAME: &str = "bare openraft";
 
-    fn launcher(&self) -> BareLauncher {
-        BareLauncher {
+    fn submitter(&self) -> BareSubmitter {
+        BareSubmitter {
             members: self.clients.clone(),
             target: rand::random_range(0..MEMBERS),
             connection: None,
@@ -137,14 +137,14 @@ async fn exchange(connection: &mut Connection, at: SocketAddr, what: &str) -> io
     Ok(response.trim_end().to_owned())
 }
 
-pub(crate) struct BareLauncher {
+pub(crate) struct BareSubmitter {
     members: Vec<SocketAddr>,
     /// The index of the member that gets the next request.
     target: usize,
     connection: Connection,
 }
 
-impl BareLauncher {
+impl BareSubmitter {
     fn switch_to(&mut self, target: usize) {
         self.target = target;
         self.connection = None;
@@ -174,8 +174,8 @@ impl BareLauncher {
     }
 }
 
-impl Launcher for BareLauncher {
-    async fn launch(&mut self) {
+impl Submitter for BareSubmitter {
+    async fn submit_job(&mut self) {
         let mut backoff = Backoff::new();
         while !self.attempt().await {
             backoff.wait().await;

@@ -19,13 +19,13 @@ pub(crate) fn params() -> serde_json::Value {
 /// A cluster of three members whose leader is killed.
 pub(crate) trait Contender {
     /// The cluster's client.
-    type Launcher: Launcher;
+    type Submitter: Submitter;
 
     /// The name in the report.
     const NAME: &str;
 
     /// A new client with its own connections.
-    fn launcher(&self) -> Self::Launcher;
+    fn submitter(&self) -> Self::Submitter;
 
     /// Waits until all members have caught up with one leader, and returns its id.
     async fn wait_until_caught_up(&mut self) -> u64;
@@ -38,9 +38,9 @@ pub(crate) trait Contender {
 }
 
 /// A client that sends one write at a time.
-pub(crate) trait Launcher: Send + 'static {
+pub(crate) trait Submitter: Send + 'static {
     /// Sends one write, and retries until it succeeds.
-    fn launch(&mut self) -> impl Future<Output = ()> + Send;
+    fn submit_job(&mut self) -> impl Future<Output = ()> + Send;
 }
 
 /// Exponential backoff between retries.

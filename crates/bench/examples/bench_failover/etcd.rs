@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use fermata_bench::{Etcd, EtcdClient};
 
-use super::contender::{Backoff, Contender, Launcher, PAYLOAD_BYTES};
+use super::contender::{Backoff, Contender, PAYLOAD_BYTES, Submitter};
 use super::switching::{Endpoint, Switching};
 
 /// The heartbeat matches the `fast` profile. etcd needs five heartbeats per election timeout, and
@@ -21,11 +21,11 @@ pub(crate) async fn start() -> Option<Etcd> {
 }
 
 impl Contender for Etcd {
-    type Launcher = Switching<EtcdClient>;
+    type Submitter = Switching<EtcdClient>;
 
     const NAME: &str = "etcd";
 
-    fn launcher(&self) -> Self::Launcher {
+    fn submitter(&self) -> Self::Submitter {
         Switching::new(self.addresses().to_vec())
     }
 
@@ -53,8 +53,8 @@ impl Endpoint for EtcdClient {
     }
 }
 
-impl Launcher for Switching<EtcdClient> {
-    async fn launch(&mut self) {
+impl Submitter for Switching<EtcdClient> {
+    async fn submit_job(&mut self) {
         let mut backoff = Backoff::new();
         while !self.attempt().await {
             backoff.wait().await;

@@ -5,7 +5,7 @@ use fermata_client::Client;
 use fermata_e2e::{Cluster, ClusterOptions, DEADLINE, wait_for};
 use serde_json::json;
 
-use super::contender::{Contender, Launcher, params};
+use super::contender::{Contender, Submitter, params};
 
 pub(crate) const EVENT: &str = "waiting";
 /// A node that lags by at most this many in-flight entries counts as caught up.
@@ -28,11 +28,11 @@ impl Fermata {
 }
 
 impl Contender for Fermata {
-    type Launcher = Client;
+    type Submitter = Client;
 
     const NAME: &str = "fermata";
 
-    fn launcher(&self) -> Client {
+    fn submitter(&self) -> Client {
         self.0.client()
     }
 
@@ -55,8 +55,8 @@ impl Contender for Fermata {
     }
 }
 
-impl Launcher for Client {
-    async fn launch(&mut self) {
+impl Submitter for Client {
+    async fn submit_job(&mut self) {
         let params = serde_json::from_str(&params().to_string()).expect("valid params");
         self.submit(EVENT)
             .params(params)

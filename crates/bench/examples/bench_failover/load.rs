@@ -6,16 +6,16 @@ use fermata_e2e::DEADLINE;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::contender::{Contender, Launcher};
+use super::contender::{Contender, Submitter};
 
 /// Concurrent clients.
-const LAUNCHERS: usize = 16;
-/// Successful launches before the next fault, so that the cluster has recovered.
-const RECOVERY_LAUNCHES: usize = 500;
-/// The capacity of the channel: more launches than complete while a member restarts.
+const SUBMITTERS: usize = 16;
+/// Successful submissions before the next fault, so that the cluster has recovered.
+const RECOVERY_SUBMISSIONS: usize = 500;
+/// The capacity of the channel: more submissions than complete while a member restarts.
 const COMPLETIONS_MAX: usize = 1_000_000;
 
-/// A completed launch.
+/// A completed submission.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Completion {
     pub(crate) sent: Instant,
@@ -35,9 +35,9 @@ impl Load {
         let (is_running, _) = watch::channel(false);
         let (completions, receiver) = mpsc::channel(COMPLETIONS_MAX);
         let mut clients = JoinSet::new();
-        for _ in 0..LAUNCHERS {
-            clients.spawn(launch_continuously(
-                cluster.launcher(),
+        for _ in 0..SUBMITTERS {
+            clients.spawn(submit_continuously(
+                cluster.submitter(),
                 is_running.subscribe(),
                 completions.clone(),
             ));
@@ -49,7 +49,7 @@ impl Load {
         }
     }
 
-    /// Kills the leader under load and returns the time until the first response to a launch that
+    /// Kills the leader under load and returns the time until the first response to a submission that
     /// was sent later. Restarts the member and waits until it has caught up.
     pub(crate) async fn kill_leader(&mut self, cluster: &mut impl Contender) -> Duration {
         self.resume();
@@ -68,15 +68,15 @@ impl Load {
         self.is_running.send_replace(true);
     }
 
-    /// Launches in flight still complete.
+    /// Submissions in flight still complete.
     pub(crate) fn pause(&self) {
         self.is_running.send_replace(false);
     }
 
-    /// Waits for [`RECOVERY_LAUNCHES`] new launches.
+    /// Waits for [`RECOVERY_SUBMISSIONS`] new submissions.
     pub(crate) async fn wait_for_recovery(&mut self) {
         while self.completions.try_recv().is_ok() {}
-        for _ in 0..RECOVERY_LAUNCHES {
+        for _ in 0..RECOVERY_SUBMISSIONS {
             self.next().await;
         }
     }
@@ -88,7 +88,7 @@ impl Load {
             .expect("the clients are running")
     }
 
-    /// The first completed launch that was sent after `instant`.
+    /// The first completed submission that was sent after `instant`.
     async fn first_sent_after(&mut self, instant: Instant) -> Completion {
         loop {
             let completion = self.next().await;
@@ -99,15 +99,15 @@ impl Load {
     }
 }
 
-/// Launches while the load is running, until it is dropped.
-async fn launch_continuously(
-    mut launcher: impl Launcher,
+/// Submits while the load is running, until it is dropped.
+async fn submit_continuously(
+    mut submitter: impl Submitter,
     mut is_running: watch::Receiver<bool>,
     completions: mpsc::Sender<Completion>,
 ) {
     while is_running.wait_for(|is_running| *is_running).await.is_ok() {
         let sent = Instant::now();
-        launcher.launch().await;
+        submitter.submit_job().await;
         let at = Instant::now();
         if completions.send(Completion { sent, at }).await.is_err() {
             return;

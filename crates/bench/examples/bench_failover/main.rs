@@ -1,4 +1,4 @@
-//! Measures how long launches stall when the leader is killed or transfers leadership, and compares
+//! Measures how long submissions stall when the leader is killed or transfers leadership, and compares
 //! failover with bare openraft and etcd.
 //!
 //! Run it with `scripts/bench/failover`, which describes the method. The arguments are the numbers
@@ -84,7 +84,7 @@ impl<C: Contender> Measured<C> {
 
 impl Measured<Fermata> {
     /// Transfers leadership under load. Returns the longest gap between responses, up to the first
-    /// launch that was sent after the transfer.
+    /// submission that was sent after the transfer.
     async fn transfer_leadership(&mut self) -> Duration {
         self.load.resume();
         let before = self.cluster.wait_until_caught_up().await;

@@ -1,7 +1,7 @@
-//! A pool with one server, and the commands that take a job through it.
+//! A pool with one worker, and the commands that take a job through it.
 
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, Event, Holder, ServerDefinition, Settings};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Event, Holder, Settings, Term, WorkerDefinition};
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::Limit;
 use fermata_pool::outcome::Outcome;
@@ -10,19 +10,19 @@ use std::time::{Duration, Instant as Clock};
 
 /// Commands per entry.
 pub(crate) const BATCH: usize = 100;
-const SERVER: &str = "server";
+const WORKER: &str = "server";
 
 pub(crate) struct Driver {
-    pub(crate) pool: Pool,
+    pub(crate) state: ClusterState,
     pub(crate) now: Instant,
     index: u64,
 }
 
 impl Driver {
-    pub(crate) fn new(pool: Pool, finished_max: u32) -> Driver {
+    pub(crate) fn new(state: ClusterState, finished_max: u32) -> Driver {
         let now = Instant::from_ms(1_780_000_000_000);
         let mut driver = Driver {
-            pool,
+            state,
             now,
             index: 0,
         };
@@ -32,11 +32,11 @@ impl Driver {
             start_timeout_s: 86_400,
             ..Settings::default()
         });
-        let server = ServerDefinition {
-            id: SERVER.into(),
+        let worker_id = WorkerDefinition {
+            id: WORKER.into(),
             max_jobs: Some(1_000),
             enabled: true,
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         };
         let if_revision = None;
         driver.apply(vec![
@@ -46,11 +46,11 @@ impl Driver {
                 settings,
                 if_revision,
             },
-            Command::PutServer {
-                server,
+            Command::PutWorker {
+                worker: worker_id,
                 if_revision,
             },
-            Command::ServerSeen(worker()),
+            Command::WorkerSeen(worker()),
         ]);
         driver
     }
@@ -60,12 +60,12 @@ impl Driver {
         self.index += 1;
         self.now = self.now.plus_us(1_000);
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(self.now),
             commands,
         };
         let begun = Clock::now();
-        let applied = self.pool.apply(self.index, &entry);
+        let applied = self.state.apply(self.index, &entry);
         let elapsed = begun.elapsed();
         let is_refused = |it: &Outcome| matches!(it, Outcome::Refused(_));
         let outcomes = applied.outcomes.as_deref();
@@ -90,7 +90,7 @@ impl Driver {
 
 fn worker() -> Holder {
     Holder {
-        server: SERVER.into(),
+        worker: WORKER.into(),
         incarnation: "1".into(),
     }
 }

@@ -4,9 +4,9 @@
 //! full, and the large state has a hundred times as many jobs to skip.
 
 use crate::driver::{BATCH, Driver, completed, job_id, quartiles, started};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::{Command, JobRequest};
 use fermata_pool::outcome::Reason;
 use fermata_pool::query::{JobResult, JobSelector};
 use fermata_pool::time::Instant;
@@ -28,11 +28,11 @@ const FAILS_EVERY: usize = 7;
 const ROUNDS: usize = 101;
 
 struct State {
-    pool: Pool,
+    state: ClusterState,
     recent: Instant,
 }
 
-/// The launch of a job, and the commands that end it.
+/// The submission of a job, and the commands that end it.
 fn life_of(number: usize, size: usize) -> (Command, Vec<Command>) {
     // Each common tenant has one event, so that the rare pair below has two common halves.
     let mut event = format!("event-{}", number % EVENTS);
@@ -45,25 +45,25 @@ fn life_of(number: usize, size: usize) -> (Command, Vec<Command>) {
         4 => is_cancelled = true,
         _ => {}
     }
-    let launch = Launch {
+    let request = JobRequest {
         id: job_id(number),
         event: Some(event.into()),
         delay_s: is_cancelled.then_some(60),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    let launch = Command::Launch(Box::new(launch)).with(vec![Attribute::Tenant(tenant.into())]);
+    let request = Command::Submit(Box::new(request)).with(vec![Attribute::Tenant(tenant.into())]);
     let job = job_id(number);
     match is_cancelled {
-        true => (launch, vec![Command::Cancel { job }]),
+        true => (request, vec![Command::Cancel { job }]),
         false => (
-            launch,
+            request,
             vec![started(number), completed(number, fails.into())],
         ),
     }
 }
 
 fn build(size: usize) -> State {
-    let mut driver = Driver::new(Pool::new(), size as u32);
+    let mut driver = Driver::new(ClusterState::new(), size as u32);
     for event in (0..EVENTS).map(|it| format!("event-{it}")) {
         driver.define(&event, Vec::new());
     }
@@ -71,16 +71,19 @@ fn build(size: usize) -> State {
     let mut recent = driver.now;
     for first in (0..size).step_by(BATCH) {
         let lives = (first..first + BATCH).map(|number| life_of(number, size));
-        let (launches, ends): (Vec<_>, Vec<_>) = lives.unzip();
-        driver.apply(launches);
+        let (submissions, ends): (Vec<_>, Vec<_>) = lives.unzip();
+        driver.apply(submissions);
         if first == size - RECENT_JOBS {
             recent = driver.now;
         }
         driver.apply(ends.concat());
     }
-    assert!(driver.pool.job(&job_id(5)).is_some(), "a job was evicted");
-    let pool = driver.pool;
-    State { pool, recent }
+    assert!(driver.state.job(&job_id(5)).is_some(), "a job was evicted");
+    let pool = driver.state;
+    State {
+        state: pool,
+        recent,
+    }
 }
 
 /// A name, the jobs on its page, and how to fill in a selector given the start of the recent jobs.
@@ -117,7 +120,7 @@ fn time_page(state: &State, (name, expected, fill): &Filter) -> f64 {
     let (begun, mut found, mut after) = (Clock::now(), 0, None);
     loop {
         let page = state
-            .pool
+            .state
             .select_jobs(&selector, after, PAGE_JOBS - found, ROWS_MAX);
         found += black_box(&page.jobs).len();
         after = page.next;

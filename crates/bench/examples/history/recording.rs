@@ -1,9 +1,9 @@
 //! Applies the same jobs to a pool that records usage and to one that does not.
 
 use crate::driver::{BATCH, Driver, completed, job_id, quartiles, started};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::{Command, JobRequest};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, Style};
 use fermata_pool::named_quota::{Length, Quota, QuotaRate};
 use fermata_pool::quota::Cost;
@@ -33,11 +33,11 @@ fn tokens(amount: u64) -> Attribute {
 
 impl Workload {
     fn driver(self, records: bool) -> Driver {
-        let mut pool = Pool::new();
+        let mut state = ClusterState::new();
         if !records {
-            pool.skip_usage_history();
+            state.skip_usage_history();
         }
-        let mut driver = Driver::new(pool, FINISHED_MAX);
+        let mut driver = Driver::new(state, FINISHED_MAX);
         let slots = if self.runs { BATCH as u64 } else { 1 };
         if !self.has_quota {
             let job = LimitKind::Job(JobLimit {
@@ -66,16 +66,16 @@ impl Workload {
         driver
     }
 
-    fn launch(self, number: usize) -> Command {
-        let launch = Command::Launch(Box::new(Launch {
+    fn submit(self, number: usize) -> Command {
+        let request = Command::Submit(Box::new(JobRequest {
             id: job_id(number),
             event: Some(EVENT.into()),
-            ..Launch::default()
+            ..JobRequest::default()
         }));
         let tenant = Attribute::Tenant(format!("tenant-{}", number % TENANTS).into());
         match self.has_quota {
-            true => launch.with(vec![tokens(100), tenant]),
-            false => launch,
+            true => request.with(vec![tokens(100), tenant]),
+            false => request,
         }
     }
 
@@ -84,7 +84,7 @@ impl Workload {
         let mut elapsed = Duration::ZERO;
         for first in (round * ROUND_JOBS..(round + 1) * ROUND_JOBS).step_by(BATCH) {
             let numbers = || first..first + BATCH;
-            elapsed += driver.apply(numbers().map(|it| self.launch(it)).collect());
+            elapsed += driver.apply(numbers().map(|it| self.submit(it)).collect());
             if self.runs {
                 let report = || Vec::from_iter(self.has_quota.then(|| tokens(70)));
                 let complete = |number| completed(number, 0).with(report());
@@ -123,7 +123,7 @@ pub(crate) fn compare() {
         };
         let recorded = drivers
             .each_ref()
-            .map(|it| it.pool.usage_totals(pool).is_some());
+            .map(|it| it.state.usage_totals(pool).is_some());
         assert_eq!(
             recorded,
             [false, true],

@@ -1,4 +1,4 @@
-//! Sends several launches in one request.
+//! Sends several submissions in one request.
 
 use fermata_api::jobs::{Batch, BatchResponse, Launch};
 use fermata_api::routes;
@@ -10,7 +10,7 @@ use crate::ids::{has_generated_id, with_id};
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
-/// Jobs to launch together, from [`Client::submit_batch`].
+/// Jobs to submit together, from [`Client::submit_batch`].
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is sent"]
 pub struct BatchBuilder {
@@ -20,7 +20,7 @@ pub struct BatchBuilder {
 }
 
 impl Client {
-    /// Prepares to launch jobs in order. Those without an `id` get one when they are sent.
+    /// Prepares to submit jobs in order. Those without an `id` get one when they are sent.
     ///
     /// A batch is limited to [`fermata_api::bounds::BATCH_JOBS_MAX`] jobs and
     /// [`fermata_api::bounds::BODY_BYTES_MAX`] bytes. Use [`crate::split_batches`] for more.
@@ -41,7 +41,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Launches the jobs.
+    /// Submits the jobs.
     ///
     /// # Errors
     /// See [`ClientError`]. Errors of individual jobs are in their results.
@@ -54,7 +54,7 @@ impl BatchBuilder {
         sent.map_err(|error| error.of_launch(ids))?.value()
     }
 
-    /// Predicts the outcome of each launch, given the capacity that earlier ones would use.
+    /// Predicts the outcome of each submission, given the capacity that earlier ones would use.
     ///
     /// # Errors
     /// See [`ClientError`]. Errors of individual jobs are in their results.

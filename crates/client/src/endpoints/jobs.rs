@@ -138,7 +138,7 @@ impl ListJobsBuilder {
         self
     }
 
-    /// Selects jobs whose current attempt is on this server.
+    /// Selects jobs whose current attempt is on this worker.
     pub fn server(mut self, server: impl Into<String>) -> Self {
         self.query.server = Some(server.into());
         self
@@ -168,7 +168,7 @@ impl ListJobsBuilder {
         self
     }
 
-    /// Selects jobs that ended at this time or later. For an unfinished job, its launch counts.
+    /// Selects jobs that ended at this time or later. For an unfinished job, its submission counts.
     pub fn since(mut self, since: Timestamp) -> Self {
         self.query.since = Some(since);
         self

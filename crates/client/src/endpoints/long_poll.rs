@@ -45,7 +45,7 @@ pub struct WaitBuilder {
 
 #[derive(Clone, Debug)]
 pub(super) enum Subject {
-    /// A job to launch first.
+    /// A job to submit first.
     Launch(Box<Launch>),
     /// The id of an existing job.
     Job(String),
@@ -68,15 +68,15 @@ impl WaitBuilder {
         self
     }
 
-    /// Waits and returns the job. If this request launches the job, and its retention ends before
-    /// its result is read, the job is returned as it was launched.
+    /// Waits and returns the job. If this request submits the job, and its retention ends before
+    /// its result is read, the job is returned as it was submitted.
     ///
     /// # Errors
     /// For an existing job, codes include `unknown_job`.
     ///
-    /// A launch fails like [`SubmitBuilder::send`](crate::SubmitBuilder::send). It returns
+    /// A submission fails like [`SubmitBuilder::send`](crate::SubmitBuilder::send). It returns
     /// [`ClientError::Unknown`] if no node responds for the client's deadline plus one long poll
-    /// (20 s by default). To keep waiting, repeat the launch with the id from the error.
+    /// (20 s by default). To keep waiting, repeat the submission with the id from the error.
     pub async fn send(self) -> Result<Job, ClientError> {
         let (client, until) = (self.client, self.until);
         let timeout_s = seconds_rounded_up(self.timeout).min(DURATION_S_MAX);
@@ -122,7 +122,7 @@ impl Client {
                 self.wait_on(job, wait, ends).await
             };
             match rest.await {
-                // The launch succeeded, so the error must not claim that nothing happened.
+                // The submission succeeded, so the error must not claim that nothing happened.
                 Err(ClientError::Unavailable { waited, cause }) => Err(ClientError::Unknown {
                     launched: Vec::new(),
                     waited,
@@ -142,7 +142,7 @@ impl Client {
         }
     }
 
-    /// Launches the job without a long poll. The deadline is as long as with one, so that both ways
+    /// Submits the job without a long poll. The deadline is as long as with one, so that both ways
     /// survive the same outages.
     async fn launch_without_waiting(
         &self,
@@ -159,8 +159,8 @@ impl Client {
         }
     }
 
-    /// Waits for a launched job in the shared watch. A rejection gets its retry delay, as it would
-    /// from the launch's own long poll.
+    /// Waits for a submitted job in the shared watch. A rejection gets its retry delay, as it would
+    /// from the submission's own long poll.
     async fn watch_launched(
         &self,
         job: &Job,

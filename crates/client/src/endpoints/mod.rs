@@ -79,7 +79,7 @@ impl Client {
         self.send(&call.combinable()).await?.value()
     }
 
-    /// Sends a launch or a batch as a dry run.
+    /// Sends a submission or a batch as a dry run.
     async fn predict<B: Serialize, T: DeserializeOwned>(&self, body: &B) -> Result<T, ClientError> {
         let query = LaunchQuery {
             dry_run: Some(true),

@@ -55,7 +55,7 @@ impl Client {
         self.page(routes::BACKOFFS, query).await
     }
 
-    /// Takes units from the bucket `rate:KEY` without launching a job (S72). `key` has no prefix.
+    /// Takes units from the bucket `rate:KEY` without submitting a job (S72). `key` has no prefix.
     ///
     /// A take whose response is lost is retried. It may then be charged twice, or be denied although
     /// it was charged, but it never admits too much.

@@ -1,4 +1,4 @@
-//! Server definitions and worker polls.
+//! Workers' definitions and polls.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
-/// Servers.
+/// Workers.
 impl Client {
-    /// Creates or replaces a server. If `revision` is set, it must match the stored one.
+    /// Creates or replaces a worker. If `revision` is set, it must match the stored one.
     ///
     /// # Errors
     /// Codes include `invalid_request` and `revision_conflict`.
@@ -26,7 +26,7 @@ impl Client {
         self.put(routes::path(routes::SERVER, id), server).await
     }
 
-    /// Returns a server.
+    /// Returns a worker.
     ///
     /// # Errors
     /// Codes include `unknown_server`.
@@ -34,7 +34,7 @@ impl Client {
         self.get(routes::path(routes::SERVER, id)).await
     }
 
-    /// Returns a page of servers, by id.
+    /// Returns a page of workers, by id.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -42,7 +42,7 @@ impl Client {
         self.page(routes::SERVERS, query).await
     }
 
-    /// Deletes the server.
+    /// Deletes the worker.
     ///
     /// # Errors
     /// Codes include `unknown_server`, and `in_use` while a job runs on it.
@@ -89,7 +89,7 @@ impl Client {
         Ok((response.value()?, traces))
     }
 
-    /// Disables a server and asks its worker to finish the running jobs and leave.
+    /// Disables a worker and asks it to finish the running jobs and leave.
     ///
     /// # Errors
     /// Codes include `unknown_server`.
@@ -99,7 +99,7 @@ impl Client {
             .await
     }
 
-    /// Reports that a worker is leaving. The server goes offline immediately, and its remaining
+    /// Reports that a worker is leaving. It goes offline immediately, and its remaining
     /// attempts are requeued or lost.
     ///
     /// # Errors

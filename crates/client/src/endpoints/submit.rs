@@ -1,5 +1,5 @@
-//! Builds and sends one launch. Waits, dry runs and permits start from the same builder, so a new
-//! launch field needs only a setter here.
+//! Builds and sends one submission. Waits, dry runs and permits start from the same builder, so a new
+//! submission field needs only a setter here.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::ids::{has_generated_id, with_id};
 use crate::transport::Client;
 use crate::transport::request::{ApiRequest, seconds_rounded_up};
 
-/// A job to launch, from [`Client::submit`].
+/// A job to submit, from [`Client::submit`].
 ///
 /// Set its fields, then call [`send`](Self::send), [`wait`](Self::wait),
 /// [`dry_run`](Self::dry_run) or [`permit`](Self::permit).
@@ -39,22 +39,22 @@ pub struct SubmitBuilder {
     pub(crate) launch: Launch,
 }
 
-/// Launching jobs.
+/// Submitting jobs.
 impl Client {
-    /// Prepares to launch a job of an event.
+    /// Prepares to submit a job of an event.
     pub fn submit(&self, event: impl Into<String>) -> SubmitBuilder {
         let mut builder = self.submit_ad_hoc();
         builder.launch.event = Some(event.into());
         builder
     }
 
-    /// Prepares to launch a job without an event. It gets its own pool unless a limit has a
+    /// Prepares to submit a job without an event. It gets its own pool unless a limit has a
     /// `cap_key` (S9).
     pub fn submit_ad_hoc(&self) -> SubmitBuilder {
         self.submit_launch(Launch::default())
     }
 
-    /// Prepares to send an existing launch, such as one parsed from JSON.
+    /// Prepares to send an existing submission, such as one parsed from JSON.
     pub fn submit_launch(&self, launch: Launch) -> SubmitBuilder {
         SubmitBuilder {
             client: self.clone(),
@@ -64,7 +64,7 @@ impl Client {
 }
 
 impl SubmitBuilder {
-    /// Sets the job's id, which makes it safe to repeat the launch after a crash (S40), for 20
+    /// Sets the job's id, which makes it safe to repeat the submission after a crash (S40), for 20
     /// hours (S220). Defaults to a new UUID.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.launch.id = Some(id.into());
@@ -89,7 +89,7 @@ impl SubmitBuilder {
         self
     }
 
-    /// Adds a server or group. These replace the event's targets (S18).
+    /// Adds a worker or group. These replace the event's targets (S18).
     pub fn target(mut self, target: impl Into<String>) -> Self {
         self.launch.targets.push(target.into());
         self
@@ -101,14 +101,14 @@ impl SubmitBuilder {
         self
     }
 
-    /// Launches the job from a node of a workflow job (S9).
+    /// Submits the job from a node of a workflow job (S9).
     pub fn workflow(mut self, job: impl Into<String>, node: impl Into<String>) -> Self {
         let (job, node) = (job.into(), node.into());
         self.launch.workflow = Some(WorkflowNode { job, node });
         self
     }
 
-    /// Sets who executes the job. Defaults to a server.
+    /// Sets who executes the job. Defaults to a worker.
     pub fn executor(mut self, executor: Executor) -> Self {
         self.launch.executor = Some(executor);
         self
@@ -165,7 +165,7 @@ impl SubmitBuilder {
         self.borrows(job)
     }
 
-    /// While a job of the event with this key is waiting, the launch returns that job, marked as
+    /// While a job of the event with this key is waiting, the submission returns that job, marked as
     /// `deduplicated`, instead of creating one (S101). If that job has another tenant or other
     /// parameters, its `warnings` say so, and they are logged.
     pub fn dedup_key(mut self, key: impl Into<String>) -> Self {
@@ -193,7 +193,7 @@ impl SubmitBuilder {
         self
     }
 
-    /// Returns the launch without sending it, for example for [`Client::submit_batch`].
+    /// Returns the submission without sending it, for example for [`Client::submit_batch`].
     #[must_use]
     pub fn into_launch(self) -> Launch {
         self.launch
@@ -204,7 +204,7 @@ impl SubmitBuilder {
         WaitBuilder::new(self.client, Subject::Launch(Box::new(self.launch)), until)
     }
 
-    /// Launches the job.
+    /// Submits the job.
     ///
     /// # Errors
     /// Codes include `rate_limited`, `concurrency_limited`, `queue_full` and `no_server` if the job
@@ -218,17 +218,17 @@ impl SubmitBuilder {
         response.value().inspect(log_warnings)
     }
 
-    /// Predicts the outcome of the launch without consuming capacity or an id.
+    /// Predicts the outcome of the submission without consuming capacity or an id.
     ///
     /// # Errors
-    /// The error that would reject the launch, such as `event_missing`. A predicted abort is a
+    /// The error that would reject the submission, such as `event_missing`. A predicted abort is a
     /// successful result.
     pub async fn dry_run(self) -> Result<Explanation, ClientError> {
         self.client.predict(&with_id(self.launch)).await
     }
 }
 
-/// A launch that joined a different job looks like a success, although its own work never runs.
+/// A submission that joined a different job looks like a success, although its own work never runs.
 pub(super) fn log_warnings(job: &Job) {
     for warning in &job.warnings {
         warn!(job = job.id, "{warning}");

@@ -53,7 +53,7 @@ pub struct PermitBuilder {
 }
 
 impl SubmitBuilder {
-    /// Turns the launch into a request for a [permit](crate::permit), a job that the caller
+    /// Turns the submission into a request for a [permit](crate::permit), a job that the caller
     /// executes.
     ///
     /// Overrides the executor and disables job retries. An explicit `id` must be unique, or two
@@ -95,7 +95,7 @@ impl PermitBuilder {
         self
     }
 
-    /// Sets the [lease](PermitOptions::lease). Defaults to the launch's, or else 30 s.
+    /// Sets the [lease](PermitOptions::lease). Defaults to the submission's, or else 30 s.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.options.lease = lease;
         self
@@ -107,7 +107,7 @@ impl PermitBuilder {
         self
     }
 
-    /// Launches the job, waits for it to start and confirms it. It waits only if a queue limit or
+    /// Submits the job, waits for it to start and confirms it. It waits only if a queue limit or
     /// `"mode": "wait"` allows that. Needs a Tokio runtime.
     ///
     /// # Errors

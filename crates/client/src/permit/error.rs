@@ -147,7 +147,7 @@ pub(crate) fn ended(job: &Job) -> String {
 }
 
 impl AcquireError {
-    /// Classifies a rejected launch.
+    /// Classifies a rejected submission.
     pub(super) fn refused(problem: Box<ProblemDetails>) -> Self {
         match problem.code {
             ErrorCode::RateLimited

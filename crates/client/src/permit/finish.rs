@@ -158,7 +158,7 @@ impl RequeuedPermit {
     /// Waits for the job's next attempt and returns its permit.
     ///
     /// # Errors
-    /// See [`AcquireError`]. The job is then cancelled. It is not relaunched if its lease expires.
+    /// See [`AcquireError`]. The job is then cancelled. It is not resubmitted if its lease expires.
     pub async fn acquire(self) -> Result<Permit, AcquireError> {
         self.acquire_until(pending()).await
     }

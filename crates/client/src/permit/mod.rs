@@ -1,6 +1,6 @@
 //! Permits: jobs that the caller executes itself (S13, S46).
 //!
-//! [`PermitBuilder::acquire`] launches a job, waits for it to start, confirms it and returns a
+//! [`PermitBuilder::acquire`] submits a job, waits for it to start, confirms it and returns a
 //! [`Permit`], a guard that holds the job's slot. A background task renews the lease three times per
 //! lease period. The job ends when the permit is finished or dropped.
 //!
@@ -40,7 +40,7 @@
 //!   expires. A start that was confirmed meanwhile stays counted, but frees its slot and, with
 //!   `confirm`, its declared costs.
 //! - If the lease expires while waiting, because the process was paused or partitioned, the job is
-//!   relaunched at the back of the queue. This does not apply to a request with its own id.
+//!   resubmitted at the back of the queue. This does not apply to a request with its own id.
 //!
 //! # Caveats
 //!

@@ -33,7 +33,7 @@ pub(super) struct Renewal {
 }
 
 impl Renewal {
-    /// `sent` is when the launch was sent, which starts the lease.
+    /// `sent` is when the submission was sent, which starts the lease.
     pub(super) fn new(client: Client, job: String, lease: Duration, sent: Instant) -> Self {
         let (status, _) = watch::channel(LeaseStatus {
             sent,

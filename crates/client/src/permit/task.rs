@@ -7,7 +7,7 @@
 //! ```
 //!
 //! With `confirm_immediate` (S221), the cluster confirms a start that needed no wait. The lease still counts
-//! from when the launch or the last renewal was sent, and a start that no one will use must be completed.
+//! from when the submission or the last renewal was sent, and a start that no one will use must be completed.
 //!
 //! After a throttle, a new task takes the job over and begins at `wait`.
 
@@ -51,7 +51,7 @@ pub(super) struct PermitTask {
     /// Pinned to the cluster that may have the job.
     client: Client,
     launch: Launch,
-    /// A job to wait for instead of launching one, and when its last renewal was sent.
+    /// A job to wait for instead of submitting one, and when its last renewal was sent.
     requeued: Option<(Job, Instant)>,
     /// Whether the caller chose the id, in which case it must not be replaced.
     has_own_id: bool,
@@ -60,7 +60,7 @@ pub(super) struct PermitTask {
     begun: Instant,
     /// The id of a job that may exist in the cluster.
     pending: Option<String>,
-    /// The launch in flight, if any. A cancellation must wait for it, or it would find no job.
+    /// The submission in flight, if any. A cancellation must wait for it, or it would find no job.
     launching: JoinSet<Result<Job, ClientError>>,
     /// Whether any node has responded.
     has_responded: bool,
@@ -112,7 +112,7 @@ impl PermitTask {
         options: PermitOptions,
     ) -> Self {
         Self {
-            // A relaunch would restart the count of throttles.
+            // A resubmission would restart the count of throttles.
             has_own_id: true,
             has_responded: true,
             pending: Some(job.id.clone()),
@@ -213,7 +213,7 @@ impl PermitTask {
         }
     }
 
-    /// Launches the job, retrying with the same id. Also returns when the first attempt was sent,
+    /// Submits the job, retrying with the same id. Also returns when the first attempt was sent,
     /// because retries do not renew the lease.
     async fn launched(&mut self) -> Result<(Job, Instant), AcquireError> {
         let sent = Instant::now();
@@ -345,7 +345,7 @@ impl PermitTask {
         }
     }
 
-    /// Handles a job that ended while waiting. Relaunches it if this process was unresponsive for
+    /// Handles a job that ended while waiting. Resubmits it if this process was unresponsive for
     /// too long.
     fn relaunch_after(&mut self, job: Job) -> Result<(), AcquireError> {
         let was_absent = matches!(

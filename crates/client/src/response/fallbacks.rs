@@ -107,7 +107,7 @@ pub(super) fn apply(object: &mut Object) -> Result<()> {
 
 fn problem(problem: &mut Object) -> Result<()> {
     if let Some(code) = problem.unknown::<ErrorCode>("code") {
-        // Never a code that callers answer with a retry or relaunch, such as `revision_conflict`.
+        // Never a code that callers answer with a retry or resubmission, such as `revision_conflict`.
         let fallback = match problem.get::<u16>("status") {
             Some(404) => ErrorCode::NotFound,
             Some(429) => ErrorCode::RateLimited,

@@ -1,4 +1,4 @@
-//! Sends the caller's trace context with launches (S61).
+//! Sends the caller's trace context with submissions (S61).
 
 use fermata_api::routes;
 use http::{HeaderValue, Method};
@@ -10,7 +10,7 @@ use super::request::ApiRequest;
 const TRACEPARENT_BYTES_MAX: usize = 512;
 
 impl Client {
-    /// Returns a clone that launches jobs and acquires permits with this W3C `traceparent`. An
+    /// Returns a clone that submits jobs and acquires permits with this W3C `traceparent`. An
     /// invalid value is ignored.
     #[must_use]
     pub fn with_traceparent(&self, traceparent: &str) -> Self {
@@ -21,7 +21,7 @@ impl Client {
         }
     }
 
-    /// Only launches get the header. Lease renewals and long polls would flood the trace.
+    /// Only submissions get the header. Lease renewals and long polls would flood the trace.
     pub(super) fn traceparent_of(&self, call: &ApiRequest) -> Option<&HeaderValue> {
         self.traceparent.as_ref().filter(|_| {
             call.method == Method::POST && call.target.split('?').next() == Some(routes::JOBS)

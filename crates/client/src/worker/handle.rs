@@ -20,7 +20,7 @@ use crate::transport::Client;
 /// Worker configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerOptions {
-    /// The id of a registered server whose jobs the worker executes.
+    /// The ID under which the worker is registered.
     pub server: String,
     /// Identifies this worker process. It must differ from all earlier incarnations.
     pub incarnation: u64,
@@ -72,10 +72,10 @@ pub enum WorkerError {
     /// A newer incarnation of the worker has taken over.
     #[error("a newer incarnation of this worker has taken over: {0}")]
     Superseded(Box<ProblemDetails>),
-    /// The cluster rejected a poll, for example because the server is unknown.
+    /// The cluster rejected a poll, for example because the worker is unknown.
     #[error("the cluster rejected the poll: {0}")]
     Refused(Box<ProblemDetails>),
-    /// The API key was revoked, has expired or does not allow polling for this server.
+    /// The API key was revoked, has expired or does not allow polling for this worker.
     #[error(transparent)]
     Denied(ClientError),
     /// The polls cannot be sent.
@@ -101,7 +101,7 @@ impl WorkerError {
     }
 }
 
-/// A server's worker. Create it with [`Client::worker`] and start it with [`Worker::run`].
+/// A worker. Create it with [`Client::worker`] and start it with [`Worker::run`].
 #[derive(Debug)]
 #[must_use = "a worker does nothing until it is run"]
 pub struct Worker {
@@ -112,7 +112,7 @@ pub struct Worker {
     lease: watch::Sender<Option<LeaseEnd>>,
 }
 
-/// What the worker does about interrupted jobs and an expired server.
+/// What the worker does about interrupted jobs and an expired registration.
 #[derive(Debug)]
 pub(super) struct Recovery {
     pub(super) requeues_interrupted: bool,
@@ -128,7 +128,7 @@ pub struct WorkerHandle {
 }
 
 impl Client {
-    /// Creates a worker for a server; see [`Client::register_worker`]. It sends nothing until it is
+    /// Creates a worker; see [`Client::register_worker`]. It sends nothing until it is
     /// run.
     pub fn worker(&self, options: WorkerOptions) -> Worker {
         Worker {
@@ -153,7 +153,7 @@ impl Worker {
         self
     }
 
-    /// Registers the server again with this definition if it expired during an outage (S77).
+    /// Registers the worker again with this definition if it expired during an outage (S77).
     /// Otherwise the worker fails with `unknown_server`.
     pub fn reregister_as(mut self, server: ServerDefinition) -> Self {
         self.recovery.registration = Some(server);
@@ -169,7 +169,7 @@ impl Worker {
         }
     }
 
-    /// Executes the server's jobs until a [`WorkerHandle`] or the cluster requests a shutdown and
+    /// Executes the worker's jobs until a [`WorkerHandle`] or the cluster requests a shutdown and
     /// all attempts are reported. Needs a Tokio runtime.
     ///
     /// If the cluster is unreachable, a drain keeps trying until its timeout. A stop or kill waits

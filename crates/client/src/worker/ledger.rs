@@ -22,7 +22,7 @@ use crate::size::{json_bytes, take_batch};
 
 /// Maximum jobs whose latest start is remembered.
 const REMEMBERED_JOBS_MAX: usize = POLL_ENTRIES_MAX;
-/// Maximum size of a poll's `holds`: enough for a full server with UUID-length ids.
+/// Maximum size of a poll's `holds`: enough for a full worker with UUID-length ids.
 const HOLDS_BYTES_MAX: usize = 6 * 1024 * 1024;
 /// Maximum size of a poll's confirmations, and of its completions. The rest go in the next poll.
 const REPORTS_BYTES_MAX: usize = 768 * 1024;
@@ -164,7 +164,7 @@ impl Ledger {
     }
 
     /// Forgets all offers after the lease has expired, even those with a confirmation sent. A
-    /// relaunched job may have the same id and attempt number.
+    /// resubmitted job may have the same id and attempt number.
     pub(super) fn forget_offers(&mut self) {
         let Self {
             attempts,

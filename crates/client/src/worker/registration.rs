@@ -1,4 +1,4 @@
-//! Registers a worker's server.
+//! Registers a worker.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +14,11 @@ use crate::transport::Client;
 use crate::transport::request::ApiRequest;
 
 impl Client {
-    /// Creates or updates a server regardless of its revision, retrying while the cluster is
-    /// unreachable. A server that an operator has disabled stays disabled, and a worker key
+    /// Creates or updates a worker regardless of its revision, retrying while the cluster is
+    /// unreachable. A worker that an operator has disabled stays disabled, and a worker key
     /// does not replace groups that an admin set (S108).
     ///
-    /// A server that this creates is deleted after 24 hours offline, unless an operator edits it
+    /// A worker that this creates is deleted after 24 hours offline, unless an operator edits it
     /// (S77). Use [`Client::save_server`] for one that must stay. An admin's event filter applies
     /// too, so the result has the one in effect (S184).
     ///
@@ -49,7 +49,7 @@ impl Client {
                 Err(error) => Err(error),
             };
             match registered {
-                // A concurrent edit may have disabled the server, so read it again.
+                // A concurrent edit may have disabled the worker, so read it again.
                 Err(error) if error.code() == Some(ErrorCode::RevisionConflict) => {}
                 Err(error) if error.is_tls() => return Err(error),
                 Err(error @ (ClientError::Unavailable { .. } | ClientError::Unknown { .. })) => {

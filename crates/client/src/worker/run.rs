@@ -170,7 +170,7 @@ impl Run {
         lock(&self.stop.received).get_or_insert(Stop::DrainEnded);
     }
 
-    /// Returns the W3C `traceparent` of the job's launch, if it had one (S61).
+    /// Returns the W3C `traceparent` of the job's submission, if it had one (S61).
     #[must_use]
     pub fn traceparent(&self) -> Option<&str> {
         self.traceparent.as_deref()
@@ -257,7 +257,7 @@ pub enum Stop {
     Stale,
     /// The worker's lease is about to end (S41).
     LeaseExpired,
-    /// The worker was superseded, its server is unknown, or its API key was rejected.
+    /// The worker was superseded or is unknown, or its API key was rejected.
     Dismissed,
     /// The drain timed out or the worker is stopping. The result is reported.
     DrainEnded,

@@ -19,14 +19,14 @@ use crate::requests::long_timeouts;
 pub(crate) const LONE: usize = 4;
 const BATCHES: usize = 3;
 
-type Launching = JoinHandle<Result<Job, ClientError>>;
+type Submitting = JoinHandle<Result<Job, ClientError>>;
 
 pub(crate) fn job(id: &str, state: &str) -> Value {
     json!({"id": id, "state": state, "priority": 0, "executor": "caller", "attempt": 1,
         "launched_at": "2026-03-02T12:00:00.000Z", "launch_number": 5, "confirm": true})
 }
 
-fn launch(client: &Client, id: &str) -> Launching {
+fn submit(client: &Client, id: &str) -> Submitting {
     tokio::spawn(client.submit("e").id(id).send())
 }
 
@@ -35,10 +35,10 @@ pub(crate) async fn join<T>(task: JoinHandle<T>) -> T {
 }
 
 /// Holds the lone requests, so that further calls are combined.
-pub(crate) async fn occupy(node: &mut FakeNode, client: &Client) -> Vec<(Launching, Request)> {
+pub(crate) async fn occupy(node: &mut FakeNode, client: &Client) -> Vec<(Submitting, Request)> {
     let mut held = Vec::new();
     for _ in 0..LONE {
-        let call = launch(client, "held");
+        let call = submit(client, "held");
         let request = node.next_request().await;
         assert_eq!(request.target, "/v1/jobs");
         held.push((call, request));
@@ -56,7 +56,7 @@ fn ids(batch: &Request) -> Vec<&str> {
     ids.map(|id| id.expect("a launch")).collect()
 }
 
-/// Accepts launches and heartbeats, alone or in a batch. Returns how many there were.
+/// Accepts submissions and heartbeats, alone or in a batch. Returns how many there were.
 pub(crate) fn accept(request: Request, state: &str) -> usize {
     let respond = |body: &Value| match body["id"].as_str() {
         Some(id) => job(id, state),
@@ -74,11 +74,11 @@ pub(crate) fn accept(request: Request, state: &str) -> usize {
 }
 
 #[tokio::test]
-async fn many_launches_use_few_requests_and_connections() {
+async fn many_submissions_use_few_requests_and_connections() {
     const COUNT: usize = 2_000;
     let (mut node, client) = connect().await;
     let calls: Vec<_> = (0..COUNT)
-        .map(|n| launch(&client, &n.to_string()))
+        .map(|n| submit(&client, &n.to_string()))
         .collect();
     let (mut served, mut requests, mut connections) = (0, 0, BTreeSet::new());
     while served < COUNT {
@@ -158,11 +158,11 @@ async fn dropped_call_is_not_sent_and_aborts_no_other() {
     let _held = occupy(&mut node, &client).await;
     let mut batches = Vec::new();
     for _ in 0..BATCHES {
-        launch(&client, "held");
+        submit(&client, "held");
         batches.push(node.next_request().await);
     }
-    let [unsent, sent, kept] = ["unsent", "sent", "kept"].map(|id| launch(&client, id));
-    // A read is not combined, and shows that the launches have been queued.
+    let [unsent, sent, kept] = ["unsent", "sent", "kept"].map(|id| submit(&client, id));
+    // A read is not combined, and shows that the submissions have been queued.
     let reader = client.clone();
     tokio::spawn(async move { reader.get_job("j").await });
     let read = node.next_request().await;
@@ -187,15 +187,15 @@ async fn deadline_tells_sent_calls_from_unsent_ones() {
     };
     let client = Client::connect_with([&node.url], options).expect("a URL");
     let _held = occupy(node, &client).await;
-    let sent = launch(&client, "sent");
+    let sent = submit(&client, "sent");
     let batch = node.next_request().await;
     assert_eq!(ids(&batch), ["sent"]);
-    let unsent = launch(&client, "unsent");
+    let unsent = submit(&client, "unsent");
     tokio::task::yield_now().await;
     advance_clock(DEADLINE).await;
     let error = join(sent).await.expect_err("no response");
     assert!(
-        matches!(&error, ClientError::Unknown { launched, .. } if *launched == ["sent"]),
+        matches!(&error, ClientError::Unknown { launched: submitted, .. } if *submitted == ["sent"]),
         "{error:?}"
     );
     let error = join(unsent).await.expect_err("no connection");
@@ -216,12 +216,12 @@ async fn rejected_batch_is_sent_separately_for_a_minute() {
     for reject in rejections {
         let (mut node, client) = connect().await;
         let held = occupy(&mut node, &client).await;
-        let first = launch(&client, "a");
+        let first = submit(&client, "a");
         let batch = node.next_request().await;
         assert_eq!(ids(&batch), ["a"]);
         reject(batch);
         for call in [Some(first), None] {
-            let call = call.unwrap_or_else(|| launch(&client, "b"));
+            let call = call.unwrap_or_else(|| submit(&client, "b"));
             let request = node.next_request().await;
             assert_eq!(request.target, "/v1/jobs");
             accept(request, "queued");
@@ -233,7 +233,7 @@ async fn rejected_batch_is_sent_separately_for_a_minute() {
         }
         advance_clock(Duration::from_secs(60)).await;
         let _held = occupy(&mut node, &client).await;
-        launch(&client, "c");
+        submit(&client, "c");
         assert_eq!(ids(&node.next_request().await), ["c"]);
     }
 }
@@ -242,10 +242,10 @@ async fn rejected_batch_is_sent_separately_for_a_minute() {
 async fn lost_batch_is_retried_as_a_batch() {
     let (mut node, client) = connect().await;
     let _held = occupy(&mut node, &client).await;
-    let first = launch(&client, "first");
+    let first = submit(&client, "first");
     accept(node.next_request().await, "queued");
     join(first).await.expect("a job");
-    let call = launch(&client, "a");
+    let call = submit(&client, "a");
     node.next_request().await.disconnect();
     let retry = node.next_request().await;
     assert_eq!(ids(&retry), ["a"]);
@@ -300,7 +300,7 @@ async fn runtime_that_shuts_down_strands_no_other() {
         other.spawn(client.submit("e").send());
         held.push(node.next_request().await);
     }
-    let call = launch(&client, "a");
+    let call = submit(&client, "a");
     let request = node.next_request().await;
     other.shutdown_background();
     assert_eq!(request.target, "/v1/jobs");
@@ -309,7 +309,7 @@ async fn runtime_that_shuts_down_strands_no_other() {
 }
 
 #[tokio::test]
-async fn renewals_go_together_and_pass_blocked_launches() {
+async fn renewals_go_together_and_pass_blocked_submissions() {
     const COUNT: usize = 40;
     const INTERVAL: Duration = Duration::from_secs(1_200);
     let mut node = FakeNode::start().await;

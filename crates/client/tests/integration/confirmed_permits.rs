@@ -21,17 +21,17 @@ fn confirmed(state: &str, attempt: u32) -> Value {
 }
 
 fn request(client: &Client) -> PermitBuilder {
-    let launch = client.submit_ad_hoc().id("j").quota("q").cost("tokens", 7);
-    launch.lease(LEASE).permit()
+    let request = client.submit_ad_hoc().id("j").quota("q").cost("tokens", 7);
+    request.lease(LEASE).permit()
 }
 
 async fn granted(node: &mut FakeNode, client: &Client) -> Permit {
-    let (permit, launch) = tokio::join!(
+    let (permit, job_request) = tokio::join!(
         within_deadline("a permit", request(client).acquire()),
         respond(node, "/v1/jobs", 201, confirmed("active", 1))
     );
-    assert_eq!(launch["confirm_immediate"], true);
-    assert_eq!(launch["quota"], "q");
+    assert_eq!(job_request["confirm_immediate"], true);
+    assert_eq!(job_request["quota"], "q");
     permit.expect("a permit")
 }
 
@@ -151,10 +151,10 @@ async fn queue_timeout_is_not_permitted() {
     let mut ended = confirmed("aborted", 0);
     ended["reason"] = "rate_limited".into();
     ended["queue_timeout_s"] = 2.into();
-    let launch = client
+    let request = client
         .submit("e")
         .queue_timeout(Duration::from_millis(1_001));
-    let (result, ()) = tokio::join!(launch.permit().acquire(), async {
+    let (result, ()) = tokio::join!(request.permit().acquire(), async {
         let sent = respond(&mut node, "/v1/jobs", 202, confirmed("queued", 0)).await;
         assert_eq!(sent["queue_timeout_s"], 2);
         respond(&mut node, "wait=start", 200, ended).await;

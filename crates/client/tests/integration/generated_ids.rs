@@ -17,22 +17,22 @@ async fn is_marked(node: &mut FakeNode, target: &str, call: impl Future) -> bool
 }
 
 #[tokio::test]
-async fn launches_and_charges_are_marked_unless_the_caller_chose_an_id() {
+async fn submissions_and_charges_are_marked_unless_the_caller_chose_an_id() {
     let (mut node, client) = connect().await;
     let (node, jobs) = (&mut node, "/v1/jobs");
     // A caller's own UUID is a chosen id too.
     let chosen = client
         .submit("e")
         .id("01945a3e-7c00-7000-8000-0123456789ab");
-    for (launch, is_generated) in [(client.submit("e"), true), (chosen, false)] {
+    for (request, is_generated) in [(client.submit("e"), true), (chosen, false)] {
         assert_eq!(
-            is_marked(node, jobs, launch.clone().send()).await,
+            is_marked(node, jobs, request.clone().send()).await,
             is_generated
         );
-        let waiting = Box::pin(launch.clone().wait(Wait::End).send());
+        let waiting = Box::pin(request.clone().wait(Wait::End).send());
         assert_eq!(is_marked(node, jobs, waiting).await, is_generated);
-        let launches = vec![Launch::default(), launch.into_launch()];
-        for batch in split_batches(launches.clone()).chain([launches]) {
+        let submissions = vec![Launch::default(), request.into_launch()];
+        for batch in split_batches(submissions.clone()).chain([submissions]) {
             assert_eq!(
                 is_marked(node, jobs, client.submit_batch(batch).send()).await,
                 is_generated

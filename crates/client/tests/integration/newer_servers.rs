@@ -246,8 +246,8 @@ async fn unknown_4xx_code_is_a_rejection_with_server_detail() {
         (412, ErrorCode::InvalidRequest),
         (429, ErrorCode::RateLimited),
     ] {
-        let launch = async |client: Client| client.submit_ad_hoc().send().await;
-        let result = respond(status, &body.to_string(), launch).await;
+        let submit = async |client: Client| client.submit_ad_hoc().send().await;
+        let result = respond(status, &body.to_string(), submit).await;
         let problem = result
             .expect_err("an error")
             .into_problem()

@@ -305,7 +305,7 @@ async fn restored_cluster_gets_new_writes_only() {
 }
 
 #[tokio::test]
-async fn restore_loses_held_permits_and_relaunches_pending_ones() {
+async fn restore_loses_held_permits_and_resubmits_pending_ones() {
     let (mut node, client) = connect().await;
     let acquire = || tokio::spawn(client.submit("e").permit().lease(9 * UNIT).acquire());
     let mut active = job(&json!("j"), "active");
@@ -315,12 +315,12 @@ async fn restore_loses_held_permits_and_relaunches_pending_ones() {
     let mut held = held.await.expect("no panic").expect("a permit");
 
     let pending = acquire();
-    let launch = node.next_request().await;
-    let old_id = launch.body["id"].clone();
-    launch.disconnect();
-    let relaunch = replace_cluster(&mut node).await;
-    assert_ne!(relaunch.body["id"], old_id);
-    relaunch.respond_as_other_cluster(201, &active);
+    let request = node.next_request().await;
+    let old_id = request.body["id"].clone();
+    request.disconnect();
+    let resubmit = replace_cluster(&mut node).await;
+    assert_ne!(resubmit.body["id"], old_id);
+    resubmit.respond_as_other_cluster(201, &active);
     let _new = pending.await.expect("no panic").expect("a permit");
 
     advance_clock(3 * UNIT).await;

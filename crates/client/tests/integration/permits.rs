@@ -34,15 +34,15 @@ struct Harness {
 
 impl Harness {
     async fn start(options: PermitOptions) -> Self {
-        Self::start_with(options, launch()).await
+        Self::start_with(options, submit()).await
     }
 
-    async fn start_with(options: PermitOptions, launch: Launch) -> Self {
+    async fn start_with(options: PermitOptions, request: Launch) -> Self {
         let node = FakeNode::start().await;
         let client = client(&node.url, DEADLINE);
         let acquiring = tokio::spawn(
             client
-                .submit_launch(launch)
+                .submit_launch(request)
                 .permit()
                 .options(options)
                 .acquire(),
@@ -58,19 +58,19 @@ impl Harness {
             .await
     }
 
-    /// Responds to the launch with this state, and returns the job's id.
-    async fn launched(&mut self, state: &str) -> String {
-        let launch = self.request_to("/v1/jobs").await;
-        let id = launch.body["id"].as_str().expect("an id").to_owned();
-        assert_eq!(launch.body["executor"], "caller");
-        launch.respond(201, &job(&id, state));
+    /// Responds to the submission with this state, and returns the job's id.
+    async fn submitted(&mut self, state: &str) -> String {
+        let request = self.request_to("/v1/jobs").await;
+        let id = request.body["id"].as_str().expect("an id").to_owned();
+        assert_eq!(request.body["executor"], "caller");
+        request.respond(201, &job(&id, state));
         id
     }
 
     /// Grants the permit immediately.
     async fn granted(options: PermitOptions) -> (FakeNode, Permit, String) {
         let mut harness = Self::start(options).await;
-        let id = harness.launched("starting").await;
+        let id = harness.submitted("starting").await;
         let started = harness.request_to("/started").await;
         assert_eq!(started.body, json!({"attempt": 1}));
         started.respond(200, &response("active", 1, false));
@@ -117,10 +117,10 @@ fn client(url: &str, deadline: Duration) -> Client {
     Client::connect_with([url], options).expect("a URL")
 }
 
-fn launch() -> Launch {
-    let mut launch = Launch::default();
-    launch.event = Some("e".to_owned());
-    launch
+fn submit() -> Launch {
+    let mut request = Launch::default();
+    request.event = Some("e".to_owned());
+    request
 }
 
 fn lease(lease: Duration) -> PermitOptions {
@@ -203,7 +203,7 @@ async fn a_permit_is_confirmed_renewed_and_completed() {
 #[tokio::test]
 async fn a_stale_confirmation_waits_for_the_next_start() {
     let mut harness = Harness::start(lease(LONG)).await;
-    let id = harness.launched("queued").await;
+    let id = harness.submitted("queued").await;
     let long_poll = harness.request_to("wait=start").await;
     assert_eq!(
         long_poll.target,
@@ -269,12 +269,12 @@ async fn undelivered_permit_is_released() {
     let mut node = FakeNode::start().await;
     let client = client(&node.url, DEADLINE);
     let mut acquiring = Box::pin(client.submit("e").permit().options(lease(SHORT)).acquire());
-    let launched = tokio::select! {
+    let submitted = tokio::select! {
         biased;
         _ = &mut acquiring => panic!("not launched yet"),
-        launched = node.next_request() => launched,
+        submitted = node.next_request() => submitted,
     };
-    launched.respond(201, &job("j", "starting"));
+    submitted.respond(201, &job("j", "starting"));
     node.next_request()
         .await
         .respond(200, &response("active", 1, false));
@@ -303,7 +303,7 @@ async fn dropped_completion_is_sent_in_background() {
 #[tokio::test]
 async fn abandoned_wait_cancels_job() {
     let mut harness = Harness::start(lease(LONG)).await;
-    let id = harness.launched("queued").await;
+    let id = harness.submitted("queued").await;
     let _long_poll = harness.request_to("wait=start").await;
     harness.acquiring.abort();
     let cancel = harness.request_to("/cancel").await;
@@ -314,7 +314,7 @@ async fn abandoned_wait_cancels_job() {
         ..lease(LONG)
     };
     let mut harness = Harness::start(options).await;
-    let id = harness.launched("queued").await;
+    let id = harness.submitted("queued").await;
     let _long_poll = harness.request_to("wait=start").await;
     let cancel = harness.request_to("/cancel").await;
     cancel.respond(200, &aborted(&id, "cancelled"));
@@ -342,15 +342,15 @@ async fn until_given_up() -> (FakeNode, oneshot::Sender<()>, Acquiring) {
     (node, give_up, acquiring)
 }
 
-/// A cancellation that overtook the launch would find no job, and the job would keep its slot.
+/// A cancellation that overtook the submission would find no job, and the job would keep its slot.
 #[tokio::test]
-async fn cancellation_waits_for_launch_in_flight() {
+async fn cancellation_waits_for_submission_in_flight() {
     let (mut node, give_up, acquiring) = until_given_up().await;
-    let launched = node.next_request().await;
+    let submitted = node.next_request().await;
     give_up.send(()).expect("the wait is pending");
     let early = tokio::time::timeout(Duration::from_millis(100), node.next_request());
     assert!(early.await.is_err(), "cancelled before the job exists");
-    launched.respond(201, &job("j", "starting"));
+    submitted.respond(201, &job("j", "starting"));
     let cancel = node.next_request().await;
     assert_eq!(cancel.target.rsplit('/').next(), Some("cancel"));
     cancel.respond(200, &aborted("j", "cancelled"));
@@ -361,8 +361,8 @@ async fn cancellation_waits_for_launch_in_flight() {
 #[tokio::test]
 async fn cancelled_wait_returns_after_withdrawal() {
     let (mut node, give_up, acquiring) = until_given_up().await;
-    let launched = node.next_request().await;
-    launched.respond(201, &job("j", "queued"));
+    let submitted = node.next_request().await;
+    submitted.respond(201, &job("j", "queued"));
     let _long_poll = node.next_request().await;
     give_up.send(()).expect("the wait is pending");
     let cancel = node.next_request().await;
@@ -377,7 +377,7 @@ async fn cancelled_wait_returns_after_withdrawal() {
 #[tokio::test]
 async fn wait_abandoned_during_confirmation_completes_job() {
     let mut harness = Harness::start(lease(LONG)).await;
-    let id = harness.launched("starting").await;
+    let id = harness.submitted("starting").await;
     let _confirmation = harness.request_to("/started").await;
     harness.acquiring.abort();
     let cancel = harness.request_to("/cancel").await;
@@ -481,7 +481,7 @@ async fn pending_start_action_does_not_count_as_unreachable() {
         client.submit("e").permit().options(options).acquire().await
     });
     let mut harness = Harness { node, acquiring };
-    harness.launched("starting").await;
+    harness.submitted("starting").await;
     let started = harness.request_to("/started").await;
     started.respond(503, &problem("start_action_pending", 503, None));
     // The retry times out.
@@ -499,7 +499,7 @@ async fn fail_if_queued_cancels_queued_job() {
         ..lease(LONG)
     };
     let mut harness = Harness::start(options).await;
-    let id = harness.launched("queued").await;
+    let id = harness.submitted("queued").await;
     let why = harness.request_to("/why").await;
     why.respond(404, &problem("unknown_job", 404, None));
     let cancel = harness.request_to("/cancel").await;
@@ -513,11 +513,11 @@ async fn fail_if_queued_cancels_queued_job() {
 }
 
 #[tokio::test]
-async fn rejected_launch_fails_without_waiting() {
+async fn rejected_submission_fails_without_waiting() {
     for (code, status) in [("rate_limited", 429), ("queue_full", 429)] {
         let mut harness = Harness::start(lease(LONG)).await;
-        let launch = harness.request_to("/v1/jobs").await;
-        launch.respond(status, &problem(code, status, None));
+        let request = harness.request_to("/v1/jobs").await;
+        request.respond(status, &problem(code, status, None));
         let outcome = harness.outcome().await;
         assert!(
             matches!(outcome, Err(AcquireError::NotPermitted(_))),
@@ -525,8 +525,8 @@ async fn rejected_launch_fails_without_waiting() {
         );
     }
     let mut harness = Harness::start(lease(LONG)).await;
-    let launch = harness.request_to("/v1/jobs").await;
-    launch.respond(409, &problem("id_conflict", 409, None));
+    let request = harness.request_to("/v1/jobs").await;
+    request.respond(409, &problem("id_conflict", 409, None));
     assert!(matches!(
         (&mut harness.acquiring).await.expect("no panic"),
         Err(AcquireError::Refused(_))
@@ -538,12 +538,12 @@ async fn rejected_launch_fails_without_waiting() {
 }
 
 #[tokio::test]
-async fn lease_expiry_while_waiting_relaunches_job() {
+async fn lease_expiry_while_waiting_resubmits_job() {
     let mut harness = Harness::start(lease(LONG)).await;
-    let first = harness.launched("queued").await;
+    let first = harness.submitted("queued").await;
     let long_poll = harness.request_to("wait=start").await;
     long_poll.respond(200, &aborted(&first, "lease_expired"));
-    let second = harness.launched("starting").await;
+    let second = harness.submitted("starting").await;
     assert_ne!(first, second);
     let started = harness.request_to("/started").await;
     assert!(started.target.contains(&second));
@@ -553,7 +553,7 @@ async fn lease_expiry_while_waiting_relaunches_job() {
 
     // A renewal can also detect the expiry.
     let mut harness = Harness::start(lease(SHORT)).await;
-    let first = harness.launched("queued").await;
+    let first = harness.submitted("queued").await;
     let _long_poll = harness.request_to("wait=start").await;
     let ended = problem("final", 409, Some(aborted(&first, "lease_expired")));
     let again = loop {
@@ -570,11 +570,11 @@ async fn lease_expiry_while_waiting_relaunches_job() {
 
 #[tokio::test]
 async fn ended_job_gives_no_permit() {
-    let mut own_id = launch();
+    let mut own_id = submit();
     own_id.id = Some("mine".to_owned());
-    for (launch, reason) in [(launch(), "cancelled"), (own_id, "lease_expired")] {
-        let mut harness = Harness::start_with(lease(LONG), launch).await;
-        let id = harness.launched("queued").await;
+    for (request, reason) in [(submit(), "cancelled"), (own_id, "lease_expired")] {
+        let mut harness = Harness::start_with(lease(LONG), request).await;
+        let id = harness.submitted("queued").await;
         let long_poll = harness.request_to("wait=start").await;
         long_poll.respond(200, &aborted(&id, reason));
         let outcome = harness.outcome().await;
@@ -583,13 +583,13 @@ async fn ended_job_gives_no_permit() {
             "{reason}: {outcome:?}"
         );
     }
-    let mut own_id = launch();
+    let mut own_id = submit();
     own_id.id = Some("mine".to_owned());
     let mut harness = Harness::start_with(lease(LONG), own_id).await;
-    let launch = harness.request_to("/v1/jobs").await;
+    let request = harness.request_to("/v1/jobs").await;
     let mut done = job("mine", "complete");
     done["code"] = json!(0);
-    launch.respond(201, &done);
+    request.respond(201, &done);
     let refused = harness.outcome().await.expect_err("it has ended");
     let text = refused.to_string();
     assert!(text.ends_with("has already ended with code 0"), "{text}");
@@ -750,9 +750,9 @@ async fn unreachable_cluster_fails_or_retries_as_configured() {
     while begun.elapsed() < 4 * short {
         node.next_request().await.disconnect();
     }
-    let launch = node.next_request().await;
-    assert_eq!(launch.body["id"], *id);
-    launch.respond(201, &job(&id, "starting"));
+    let job_request = node.next_request().await;
+    assert_eq!(job_request.body["id"], *id);
+    job_request.respond(201, &job(&id, "starting"));
     let started = node
         .next_matching("a confirmation", |request| {
             request.target.ends_with("/started")

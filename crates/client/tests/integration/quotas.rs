@@ -48,9 +48,9 @@ fn assert_whole(job: &Job) {
 }
 
 #[tokio::test]
-async fn submit_setters_fill_the_launch() {
+async fn submit_setters_fill_the_submission() {
     let (mut node, client) = connect().await;
-    let launch = client
+    let request = client
         .submit("e")
         .id("j")
         .priority(serde_json::from_value(json!(3)).expect("a priority"))
@@ -66,7 +66,7 @@ async fn submit_setters_fill_the_launch() {
         .tenant("acme")
         .inherit_rates(false);
     let (job, sent) = tokio::join!(
-        launch.send(),
+        request.send(),
         respond(&mut node, "/v1/jobs", 201, job("queued", 0))
     );
     let expected = json!({"id": "j", "event": "e", "priority": 3, "params": [1],
@@ -155,20 +155,20 @@ async fn read_wait_list_and_complete_keep_tenant_and_cost() {
 async fn permit_keeps_tenant_cost_and_lease() {
     let (mut node, client) = connect().await;
     let serve = async {
-        let launch = respond(&mut node, "/v1/jobs", 201, job("starting", 1)).await;
+        let request = respond(&mut node, "/v1/jobs", 201, job("starting", 1)).await;
         let active = json!({"state": "active", "attempt": 1, "cancel": false});
         respond(&mut node, "/started", 200, active).await;
         (
-            launch,
+            request,
             respond(&mut node, "/completed", 200, job("complete", 1)).await,
         )
     };
     let work = async {
-        let launch = client
+        let request = client
             .submit("e")
             .tenant("acme")
             .lease(Duration::from_secs(600));
-        let permit = launch.permit().acquire().await.expect("a permit");
+        let permit = request.permit().acquire().await.expect("a permit");
         assert_whole(permit.started_job());
         assert_whole(
             &permit
@@ -179,17 +179,17 @@ async fn permit_keeps_tenant_cost_and_lease() {
                 .expect("a job"),
         );
     };
-    let ((launch, completion), ()) = tokio::join!(serve, Box::pin(work));
-    assert_eq!(launch["tenant"], "acme");
-    assert_eq!(launch["lease_s"], 600);
+    let ((request, completion), ()) = tokio::join!(serve, Box::pin(work));
+    assert_eq!(request["tenant"], "acme");
+    assert_eq!(request["lease_s"], 600);
     assert_eq!(completion["cost"], json!({"rate:t": 5}));
 }
 
 #[tokio::test]
 async fn a_batch_carries_costs_and_tenants() {
     let (mut node, client) = connect().await;
-    let launch = client.submit_ad_hoc().tenant("acme").cost("rate:t", 7);
-    let batch = split_batches([launch.into_launch()])
+    let request = client.submit_ad_hoc().tenant("acme").cost("rate:t", 7);
+    let batch = split_batches([request.into_launch()])
         .next()
         .expect("a batch");
     let id = batch[0].id.clone();

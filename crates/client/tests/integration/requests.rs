@@ -57,14 +57,14 @@ fn read_job(client: &Client) -> JoinHandle<Job> {
     tokio::spawn(async move { client.get_job("j").await.expect("a response") })
 }
 
-fn launch() -> Launch {
-    let mut launch = Launch::default();
-    launch.event = Some("e".to_owned());
-    launch
+fn submit() -> Launch {
+    let mut request = Launch::default();
+    request.event = Some("e".to_owned());
+    request
 }
 
 #[tokio::test]
-async fn lost_launch_response_is_retried_with_same_id() {
+async fn lost_submission_response_is_retried_with_same_id() {
     let mut node = FakeNode::start().await;
     let client = client([&node.url], options());
     let call = tokio::spawn(async move { client.submit("e").send().await });
@@ -104,7 +104,7 @@ async fn dry_run_and_explain_use_documented_routes() {
     assert_eq!(actual.state, JobState::Queued);
 
     let sender = client.clone();
-    let batch = vec![launch(), launch()];
+    let batch = vec![submit(), submit()];
     let call = tokio::spawn(async move { sender.submit_batch(batch).dry_run().await });
     let request = node.next_request().await;
     assert_eq!(request.target, "/v1/jobs?dry_run=true");
@@ -123,7 +123,7 @@ async fn dry_run_and_explain_use_documented_routes() {
 }
 
 #[tokio::test]
-async fn unresolved_launch_returns_unknown_with_its_id() {
+async fn unresolved_submission_returns_unknown_with_its_id() {
     let mut node = FakeNode::start().await;
     let client = client([&node.url], fail_fast());
     let call = tokio::spawn(async move { client.submit("e").send().await });
@@ -142,10 +142,14 @@ async fn unresolved_launch_returns_unknown_with_its_id() {
             }
         }
     };
-    let Err(ClientError::Unknown { launched, .. }) = result else {
+    let Err(ClientError::Unknown {
+        launched: submitted,
+        ..
+    }) = result
+    else {
         panic!("expected an unknown outcome: {result:?}");
     };
-    assert_eq!(launched, [id], "the error names the job");
+    assert_eq!(submitted, [id], "the error names the job");
     assert!(attempts > 2, "retried within the deadline: {attempts}");
 }
 
@@ -393,9 +397,9 @@ async fn long_wait_uses_several_long_polls() {
     assert_eq!(job.state, JobState::Complete);
 }
 
-/// The node that got the launch would return an error; a later read only shows the job.
+/// The node that got the submission would return an error; a later read only shows the job.
 #[tokio::test]
-async fn launch_aborted_while_waiting_is_rejected() {
+async fn submission_aborted_while_waiting_is_rejected() {
     let mut node = FakeNode::start().await;
     let client = client([&node.url], long_timeouts());
     let call = tokio::spawn(async move {
@@ -418,7 +422,7 @@ async fn launch_aborted_while_waiting_is_rejected() {
 }
 
 #[tokio::test]
-async fn outage_after_launch_returns_unknown() {
+async fn outage_after_submission_returns_unknown() {
     let mut node = FakeNode::start().await;
     let client = client([&node.url], fail_fast());
     let call = tokio::spawn(async move {
@@ -446,9 +450,9 @@ async fn outage_after_launch_returns_unknown() {
     );
 }
 
-/// The job may have run, and `unknown_job` would make the caller launch it again.
+/// The job may have run, and `unknown_job` would make the caller submit it again.
 #[tokio::test]
-async fn wait_returns_launched_job_after_retention_ends() {
+async fn wait_returns_submitted_job_after_retention_ends() {
     let mut node = FakeNode::start().await;
     let client = client([&node.url], long_timeouts());
     let call = tokio::spawn(async move {
@@ -561,10 +565,10 @@ fn batches_are_split_by_count_and_size() {
         (900, 15_000, &[556, 344]),
     ] {
         let params = format!("{:?}", "x".repeat(params_bytes - 2));
-        let mut launch = launch();
-        launch.params = Some(Params::from_json(&params).expect("JSON"));
+        let mut request = submit();
+        request.params = Some(Params::from_json(&params).expect("JSON"));
         let mut split = Vec::new();
-        for jobs in split_batches(std::iter::repeat_n(launch, count)) {
+        for jobs in split_batches(std::iter::repeat_n(request, count)) {
             split.push(jobs.len());
             assert!(jobs.iter().all(|job| job.id.is_some()));
             let body = serde_json::to_string(&Batch::from_iter(jobs)).expect("JSON");

@@ -154,9 +154,9 @@ async fn own_read_settles_unknown_jobs_and_timeouts() {
     let timeout = Duration::from_secs(8);
     let slow = client.submit("e").id("slow").wait(Wait::End);
     let slow = tokio::spawn(slow.timeout(timeout).send());
-    let launch = node.next_request().await;
-    assert_eq!(launch.target, "/v1/jobs");
-    accept(launch, "queued");
+    let request = node.next_request().await;
+    assert_eq!(request.target, "/v1/jobs");
+    accept(request, "queued");
     let poll = next_watch(&mut node).await;
     assert_eq!(poll.body["end"], json!(["slow"]));
     advance_clock(timeout).await;
@@ -167,17 +167,17 @@ async fn own_read_settles_unknown_jobs_and_timeouts() {
 }
 
 #[tokio::test]
-async fn watched_launch_that_is_aborted_has_its_retry_delay() {
+async fn watched_submission_that_is_aborted_has_its_retry_delay() {
     let (mut node, client) = connect().await;
     let _held = occupy(&mut node, &client).await;
-    let launching = tokio::spawn(client.submit("e").id("a").wait(Wait::Start).send());
+    let submitting = tokio::spawn(client.submit("e").id("a").wait(Wait::Start).send());
     accept(node.next_request().await, "queued");
     let mut aborted = job("a", "aborted");
     aborted["reason"] = "rate_limited".into();
     let body =
         json!({"jobs": [], "full_jobs": [aborted], "unknown": [], "retry_after_ms": {"a": 7}});
     next_watch(&mut node).await.respond(200, &body);
-    let error = join(launching).await.expect_err("a rejection");
+    let error = join(submitting).await.expect_err("a rejection");
     assert_eq!(error.code(), Some(ErrorCode::RateLimited));
     assert_eq!(error.retry_after(), Some(Duration::from_millis(7)));
 }

@@ -86,7 +86,7 @@ impl Harness {
         let leave = leave.await;
         assert_eq!(leave.target, "/v1/servers/s1/leave");
         assert_eq!(leave.body, json!({"incarnation": 7}));
-        leave.respond(200, &server(true, 1));
+        leave.respond(200, &worker(true, 1));
     }
 
     /// Responds to the poll that reports a drain.
@@ -233,7 +233,7 @@ fn response_with_lease(lease_ms: u64, server_timeout_ms: u64, fields: &Value) ->
     response
 }
 
-fn server(enabled: bool, revision: u64) -> Value {
+fn worker(enabled: bool, revision: u64) -> Value {
     json!({"id": "s1", "groups": [], "enabled": enabled, "revision": revision, "online": false,
         "starting": 0, "active": 0, "weight": 0})
 }
@@ -248,14 +248,20 @@ fn exit(code: i32) -> Ending {
 #[tokio::test]
 async fn confirmed_attempt_runs_once_and_is_reported_until_acknowledged() {
     let mut harness = Harness::start().await;
-    let launches = json!({"launches": [offer("j", 1)]});
-    harness.long_poll().await.respond(200, &response(&launches));
+    let submissions = json!({"launches": [offer("j", 1)]});
+    harness
+        .long_poll()
+        .await
+        .respond(200, &response(&submissions));
     let report = harness.report().await;
     assert_eq!(report.body["started"], json!([attempt("j", 1)]));
     assert_eq!(report.body["holds"], json!([attempt("j", 1)]));
     assert_eq!(report.body["wait_ms"], 0);
     // A duplicate offer before the confirmation has no effect.
-    harness.long_poll().await.respond(200, &response(&launches));
+    harness
+        .long_poll()
+        .await
+        .respond(200, &response(&submissions));
     let long_poll = harness.long_poll().await;
     assert_eq!(long_poll.body["holds"], json!([attempt("j", 1)]));
     assert_eq!(long_poll.body["wait_ms"], 30_000, "the longest wait");
@@ -270,7 +276,7 @@ async fn confirmed_attempt_runs_once_and_is_reported_until_acknowledged() {
     let params = execution.run.assignment.params.as_ref().expect("params");
     assert_eq!(params.as_json(), r#"{"n":1}"#);
 
-    long_poll.respond(200, &response(&launches));
+    long_poll.respond(200, &response(&submissions));
     execution
         .end
         .send(exit(3))
@@ -300,7 +306,7 @@ async fn confirmed_attempt_runs_once_and_is_reported_until_acknowledged() {
     );
 
     // After the acknowledgement, an old offer is still ignored, but the next attempt is not.
-    harness.until_no_holds(&launches).await;
+    harness.until_no_holds(&submissions).await;
     harness
         .long_poll()
         .await
@@ -315,8 +321,11 @@ async fn confirmed_attempt_runs_once_and_is_reported_until_acknowledged() {
 async fn reused_job_id_runs_again() {
     let mut harness = Harness::start().await;
     for index in [10, 20] {
-        let launches = json!({"launches": [offer_of_entry("j", 1, index)]});
-        harness.long_poll().await.respond(200, &response(&launches));
+        let submissions = json!({"launches": [offer_of_entry("j", 1, index)]});
+        harness
+            .long_poll()
+            .await
+            .respond(200, &response(&submissions));
         let report = harness.report().await;
         assert_eq!(report.body["started"], json!([attempt("j", 1)]), "{index}");
         report.respond(
@@ -332,7 +341,7 @@ async fn reused_job_id_runs_again() {
             200,
             &response(&json!({"completed": [accepted("j", 1, "complete")]})),
         );
-        harness.until_no_holds(&launches).await;
+        harness.until_no_holds(&submissions).await;
     }
 }
 
@@ -341,8 +350,8 @@ async fn reused_job_id_runs_again() {
 async fn an_offer_does_not_outlast_the_lease() {
     const LEASE: Duration = Duration::from_secs(100);
     let mut harness = Harness::start().await;
-    let launches = |index| json!({"launches": [offer_of_entry("j", 1, index)]});
-    let short = response_with_lease(100_000, LONG_MS, &launches(10));
+    let submissions = |index| json!({"launches": [offer_of_entry("j", 1, index)]});
+    let short = response_with_lease(100_000, LONG_MS, &submissions(10));
     harness.long_poll().await.respond(200, &short);
     let report = harness.report().await;
     advance_clock(LEASE).await;
@@ -351,7 +360,7 @@ async fn an_offer_does_not_outlast_the_lease() {
     harness
         .long_poll()
         .await
-        .respond(200, &response(&launches(20)));
+        .respond(200, &response(&submissions(20)));
     let active = json!({"started": [accepted("j", 1, "active")]});
     harness.report().await.respond(200, &response(&active));
     let execution = harness.running().await;
@@ -519,9 +528,9 @@ async fn completions_are_split_across_polls() {
     let mut harness = Harness::start().await;
     let long_running = harness.run_one("goes-on").await;
     let jobs: Vec<String> = (0..ENDS).map(|job| format!("j{job:03}")).collect();
-    let launches: Vec<Value> = jobs.iter().map(|job| offer(job, 1)).collect();
-    let launches = response(&json!({"launches": launches}));
-    harness.long_poll().await.respond(200, &launches);
+    let submissions: Vec<Value> = jobs.iter().map(|job| offer(job, 1)).collect();
+    let submissions = response(&json!({"launches": submissions}));
+    harness.long_poll().await.respond(200, &submissions);
     let started: Vec<Value> = jobs.iter().map(|job| accepted(job, 1, "active")).collect();
     let confirmation = harness.report().await;
     confirmation.respond(200, &response(&json!({"started": started})));
@@ -578,9 +587,9 @@ async fn oversized_poll_does_not_stop_jobs() {
     assert_eq!(report.body["completed"], end);
 }
 
-/// An operator may disable the server while its worker registers.
+/// An operator may disable the worker while it registers.
 #[tokio::test]
-async fn registration_keeps_server_disabled() {
+async fn registration_keeps_worker_disabled() {
     let mut node = FakeNode::start().await;
     let client = Client::connect([&node.url]).expect("a URL");
     let mut body = ServerDefinition::default();
@@ -589,14 +598,14 @@ async fn registration_keeps_server_disabled() {
     for (is_enabled, revision, status) in [(true, 4, 412), (false, 5, 200)] {
         node.next_request()
             .await
-            .respond(200, &server(is_enabled, revision));
+            .respond(200, &worker(is_enabled, revision));
         let put = node.next_request().await;
         assert_eq!(
             put.body,
             json!({"groups": [], "max_jobs": 3, "enabled": is_enabled, "revision": revision})
         );
         let response = match status {
-            200 => server(false, 6),
+            200 => worker(false, 6),
             _ => json!({"code": "revision_conflict", "title": "", "status": 412, "detail": ""}),
         };
         put.respond(status, &response);
@@ -608,7 +617,7 @@ async fn registration_keeps_server_disabled() {
 }
 
 #[tokio::test]
-async fn unknown_server_fails_worker() {
+async fn unregistered_worker_fails() {
     let mut harness = Harness::start().await;
     let problem = json!({"code": "unknown_server", "detail": "there is no server s1"});
     harness.long_poll().await.respond(404, &problem);
@@ -639,8 +648,8 @@ async fn lease_counts_from_poll_send_time_and_expiry_kills_jobs() {
     const LATE: Duration = Duration::from_secs(40);
     let short = |fields: &Value| response_with_lease(100_000, LONG_MS, fields);
     let mut harness = Harness::start().await;
-    let launches = json!({"launches": [offer("ends", 1), offer("obeys", 1), offer("hangs", 1)]});
-    harness.long_poll().await.respond(200, &short(&launches));
+    let submissions = json!({"launches": [offer("ends", 1), offer("obeys", 1), offer("hangs", 1)]});
+    harness.long_poll().await.respond(200, &short(&submissions));
     let active = ["ends", "hangs", "obeys"].map(|job| accepted(job, 1, "active"));
     let active = json!({"started": active});
     harness.report().await.respond(200, &short(&active));
@@ -974,11 +983,11 @@ async fn drain_asks_for_no_requeue_on_an_old_format_or_after_an_opt_out() {
 }
 
 #[tokio::test]
-async fn expired_server_is_registered_again_and_a_deleted_one_is_not() {
+async fn expired_worker_is_registered_again_and_a_deleted_one_is_not() {
     let reregisters = |worker: Worker| worker.reregister_as(ServerDefinition::default());
     let mut harness = Harness::configured(None, reregisters).await;
     let unknown = json!({"code": "unknown_server", "detail": "there is no server s1"});
-    // With a timeout of 0, the server has been offline by the time of any rejection.
+    // With a timeout of 0, the worker has been offline by the time of any rejection.
     let renewal = response_with_lease(LONG_MS, 0, &json!({}));
     harness.long_poll().await.respond(200, &renewal);
     // The rejected poll is the only request in flight, so the next two are the registration.
@@ -987,7 +996,7 @@ async fn expired_server_is_registered_again_and_a_deleted_one_is_not() {
     let put = harness.node.next_request().await;
     assert_eq!(put.method, "PUT");
     assert_eq!(put.headers["prefer"], "ephemeral");
-    put.respond(200, &server(true, 1));
+    put.respond(200, &worker(true, 1));
 
     harness
         .long_poll()
@@ -1034,8 +1043,11 @@ async fn executor_that_ignores_urgent_stop_is_dropped() {
 #[tokio::test]
 async fn attempt_confirmed_during_kill_does_not_run() {
     let mut harness = Harness::start().await;
-    let launches = json!({"launches": [offer("j", 1)]});
-    harness.long_poll().await.respond(200, &response(&launches));
+    let submissions = json!({"launches": [offer("j", 1)]});
+    harness
+        .long_poll()
+        .await
+        .respond(200, &response(&submissions));
     let report = harness.report().await;
     harness.handle.kill();
     let active = json!({"started": [accepted("j", 1, "active")]});

@@ -21,7 +21,7 @@ use crate::output::logging::LogArgs;
 use crate::output::printer::{Printer, Tone};
 use crate::process::node::{self, Addresses, Hangup};
 
-const SERVER: &str = "dev";
+const WORKER: &str = "dev";
 /// Time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);
 
@@ -74,14 +74,14 @@ pub(crate) fn run(args: DevArgs, printer: Printer) -> Result<(), CommandError> {
         command.push("cat".into());
     }
     let execution = Execution {
-        server: SERVER.to_owned(),
+        worker: WORKER.to_owned(),
         spawner: Spawner::new(command, GRACE, Watchdog::start()?),
         journal: None,
         echo: None,
         fatal_error: watch::Sender::default(),
     };
-    let mut server = ServerDefinition::default();
-    server.groups = vec!["main".to_owned()];
+    let mut worker_id = ServerDefinition::default();
+    worker_id.groups = vec!["main".to_owned()];
     node::run(
         &settings,
         Hangup::Stop,
@@ -90,9 +90,9 @@ pub(crate) fn run(args: DevArgs, printer: Printer) -> Result<(), CommandError> {
             printer.show(&addresses, |printer| {
                 welcome(&addresses, &data, temporary.is_some(), printer)
             })?;
-            let worker = client.worker(WorkerOptions::new(SERVER));
+            let worker = client.worker(WorkerOptions::new(WORKER));
             let handle = worker.handle();
-            let mut working = pin!(worker::work(&client, worker, server, execution));
+            let mut working = pin!(worker::work(&client, worker, worker_id, execution));
             // The first signal drains the worker. A second stops worker and node immediately.
             let worked = tokio::select! {
                 worked = &mut working => worked,
@@ -109,9 +109,9 @@ pub(crate) fn run(args: DevArgs, printer: Printer) -> Result<(), CommandError> {
 }
 
 fn temporary_directory() -> Result<(PathBuf, Option<TempDir>), CommandError> {
-    let folder = tempfile::Builder::new().prefix("fermata-dev-").tempdir();
-    let folder = folder.map_err(CommandError::cannot("create a temporary directory"))?;
-    Ok((folder.path().to_owned(), Some(folder)))
+    let directory = tempfile::Builder::new().prefix("fermata-dev-").tempdir();
+    let directory = directory.map_err(CommandError::cannot("create a temporary directory"))?;
+    Ok((directory.path().to_owned(), Some(directory)))
 }
 
 fn welcome(addresses: &Addresses, data: &Path, is_temporary: bool, printer: Printer) -> String {
@@ -130,8 +130,8 @@ fn welcome(addresses: &Addresses, data: &Path, is_temporary: bool, printer: Prin
     format!(
         "\
 {title} {url}
-data in {data}{kept}; worker `{SERVER}`, group `main`; press Ctrl-C to stop
-worker `{SERVER}` runs all jobs, except those of events that a `fermata worker --event` has named
+data in {data}{kept}; worker `{WORKER}`, group `main`; press Ctrl-C to stop
+worker `{WORKER}` runs all jobs, except those of events that a `fermata worker --event` has named
 dashboard: {url}/
 
 In another terminal:

@@ -48,7 +48,7 @@ pub(crate) fn run(args: &InspectArgs, printer: Printer) -> Result<(), CommandErr
     let scratch = scratch(args)?;
     panics::report_as_damage(&args.data, Some(scratch.path().into()), printer.format);
     let inspection = async {
-        let found = inspect(&args.data, scratch.path(), |pool| pool.quotas("").count()).await;
+        let found = inspect(&args.data, scratch.path(), |state| state.quotas("").count()).await;
         found.map_err(|error| refused(error, args))
     };
     let (found, quotas) = block_on(inspection)?;
@@ -134,7 +134,7 @@ fn response(found: &Inspection, quotas: usize) -> Value {
             "pools": state.pools,
             "windows": state.windows,
             "overrides": state.overrides,
-            "servers": state.servers,
+            "servers": state.workers,
             "events": state.events,
             "quotas": quotas,
         },
@@ -224,7 +224,7 @@ fn details(found: &Inspection, quotas: usize, args: &InspectArgs, printer: Print
                 "state",
                 Some(cell(format!(
                     "{} pools, {} windows, {} overrides, {} servers, {} events, {quotas} quotas",
-                    state.pools, state.windows, state.overrides, state.servers, state.events
+                    state.pools, state.windows, state.overrides, state.workers, state.events
                 ))),
             ),
             ("checks", Some(cell(checks))),

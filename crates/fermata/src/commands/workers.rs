@@ -96,12 +96,12 @@ pub(crate) fn run(args: &WorkersArgs, printer: Printer) -> Result<(), CommandErr
         match &args.action {
             WorkersAction::List(list) => show_list(&client, list, printer).await,
             WorkersAction::Show { id } => {
-                let server = client.get_server(id).await?;
-                printer.show(&server, |printer| {
+                let worker = client.get_server(id).await?;
+                printer.show(&worker, |printer| {
                     let names = HEADING.map(str::to_lowercase);
                     fields(
                         printer,
-                        names.iter().map(String::as_str).zip(row(&server).map(Some)),
+                        names.iter().map(String::as_str).zip(row(&worker).map(Some)),
                     )
                 })
             }
@@ -118,16 +118,16 @@ pub(crate) fn run(args: &WorkersArgs, printer: Printer) -> Result<(), CommandErr
             WorkersAction::Drain { id, wait, timeout } => {
                 let mut asked = Vec::new();
                 for id in id {
-                    let server = client.drain_server(id).await;
-                    asked.push(server.map_err(|error| CommandError::for_item("worker", id, error)));
+                    let worker = client.drain_server(id).await;
+                    asked.push(worker.map_err(|error| CommandError::for_item("worker", id, error)));
                 }
-                // Report failures before waiting for the other servers.
+                // Report failures before waiting for the other workers.
                 asked.sort_by_key(Result::is_ok);
                 let end = wait.then_some(WaitTimeout {
                     since: Instant::now(),
                     timeout_s: *timeout,
                 });
-                let show = async |server| show_drained(&client, server?, end, printer).await;
+                let show = async |worker| show_drained(&client, worker?, end, printer).await;
                 for_each(asked, printer.format, show).await
             }
             WorkersAction::Disable { id } => set_enabled(&client, id, false, printer).await,
@@ -143,22 +143,22 @@ async fn set_enabled(
 ) -> Result<(), CommandError> {
     let for_item = |id, error| CommandError::for_item("worker", id, error);
     for_each(ids, printer.format, async |id: &String| {
-        let server = loop {
-            let server = client
+        let worker = loop {
+            let worker = client
                 .get_server(id)
                 .await
                 .map_err(|error| for_item(id, error))?;
             // Without `events`, the stored filter stays.
             let mut body = ServerDefinition::default();
-            (body.groups, body.max_jobs) = (server.groups, server.max_jobs);
-            (body.enabled, body.revision) = (is_enabled, Some(server.revision));
+            (body.groups, body.max_jobs) = (worker.groups, worker.max_jobs);
+            (body.enabled, body.revision) = (is_enabled, Some(worker.revision));
             match client.save_server(id, &body).await {
                 // Retry after a concurrent update, such as the worker registering again.
                 Err(error) if error.code() == Some(ErrorCode::RevisionConflict) => {}
-                server => break server.map_err(|error| for_item(id, error))?,
+                worker => break worker.map_err(|error| for_item(id, error))?,
             }
         };
-        printer.show_next(&server, |_| {
+        printer.show_next(&worker, |_| {
             let state = if is_enabled { "enabled" } else { "disabled" };
             format!("{id} {state}\n")
         })
@@ -174,21 +174,21 @@ struct WaitTimeout {
 
 async fn show_drained(
     client: &Client,
-    mut server: Server,
+    mut worker: Server,
     wait_timeout: Option<WaitTimeout>,
     printer: Printer,
 ) -> Result<(), CommandError> {
     let waited = match wait_timeout {
-        Some(wait_timeout) => wait(client, &mut server, wait_timeout).await,
+        Some(wait_timeout) => wait(client, &mut worker, wait_timeout).await,
         None => Ok(()),
     };
     // The drain continues even if the wait failed.
-    printer.show_next(&server, |_| {
-        let id = &server.id;
-        if is_drained(&server) {
+    printer.show_next(&worker, |_| {
+        let id = &worker.id;
+        if is_drained(&worker) {
             format!("{id} drained\n")
         } else {
-            let running = server.starting + server.active;
+            let running = worker.starting + worker.active;
             format!("{id} draining, unfinished jobs: {running}\n")
         }
     })?;
@@ -198,26 +198,26 @@ async fn show_drained(
 /// Waits for the drain, and leaves the last known state in `server`.
 async fn wait(
     client: &Client,
-    server: &mut Server,
+    worker: &mut Server,
     WaitTimeout { since, timeout_s }: WaitTimeout,
 ) -> Result<(), CommandError> {
-    while !is_drained(server) {
+    while !is_drained(worker) {
         if let Some(timeout_s) = timeout_s
             && since.elapsed() >= Duration::from_secs(timeout_s)
         {
             return Err(CommandError::NotDrained {
-                server: Box::new(server.clone()),
+                worker: Box::new(worker.clone()),
                 timeout_s,
             });
         }
         sleep(POLL_INTERVAL).await;
-        *server = client.get_server(&server.id).await?;
+        *worker = client.get_server(&worker.id).await?;
     }
     Ok(())
 }
 
-fn is_drained(server: &Server) -> bool {
-    server.starting + server.active == 0 && !server.online
+fn is_drained(worker: &Server) -> bool {
+    worker.starting + worker.active == 0 && !worker.online
 }
 
 async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result<(), CommandError> {
@@ -230,26 +230,26 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
     })
 }
 
-fn row(server: &Server) -> [Cell; 9] {
-    let online = match server.failing {
-        _ if !server.online => Cell::new(Tone::Bad, "no"),
-        _ if server.draining => Cell::new(Tone::Busy, "draining"),
+fn row(worker: &Server) -> [Cell; 9] {
+    let online = match worker.failing {
+        _ if !worker.online => Cell::new(Tone::Bad, "no"),
+        _ if worker.draining => Cell::new(Tone::Busy, "draining"),
         Some(count) => Cell::new(Tone::Bad, format!("failing ({count} in a row)")),
         None => Cell::new(Tone::Good, "yes"),
     };
-    let capacity = match server.max_jobs {
-        Some(most) => format!("{}/{most}", server.weight),
-        None => server.weight.to_string(),
+    let capacity = match worker.max_jobs {
+        Some(most) => format!("{}/{most}", worker.weight),
+        None => worker.weight.to_string(),
     };
     [
-        cell(&server.id),
+        cell(&worker.id),
         online,
-        enabled(server.enabled),
-        cell(server.groups.join(",")),
-        cell(server.starting),
-        cell(server.active),
+        enabled(worker.enabled),
+        cell(worker.groups.join(",")),
+        cell(worker.starting),
+        cell(worker.active),
         cell(capacity),
-        maybe(server.seen_at),
-        cell(server.events.join(",")),
+        maybe(worker.seen_at),
+        cell(worker.events.join(",")),
     ]
 }

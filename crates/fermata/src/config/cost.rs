@@ -6,7 +6,7 @@ use super::arguments::{pool, unit};
 use super::count::{count, money};
 
 /// Parses `UNIT=N` or `[WINDOW=]N`. Only the cost of a unit may be 0.
-pub(super) fn launch_cost(text: &str) -> Result<(Option<String>, u64), String> {
+pub(super) fn submission_cost(text: &str) -> Result<(Option<String>, u64), String> {
     cost(text, 1)
 }
 
@@ -43,11 +43,11 @@ mod tests {
     #[test]
     fn costs_name_a_unit_or_a_window() {
         let named = |name: &str, amount| Ok((Some(name.to_owned()), amount));
-        assert_eq!(launch_cost("input_tokens=0"), named("input_tokens", 0));
-        assert_eq!(launch_cost("rate:a=b=5"), named("rate:a=b", 5));
-        assert_eq!(launch_cost("0.25usd"), named("microusd", 250_000));
-        assert_eq!(launch_cost("5"), Ok((None, 5)));
-        assert_eq!(launch_cost("tokens=1.5k"), named("tokens", 1_500));
+        assert_eq!(submission_cost("input_tokens=0"), named("input_tokens", 0));
+        assert_eq!(submission_cost("rate:a=b=5"), named("rate:a=b", 5));
+        assert_eq!(submission_cost("0.25usd"), named("microusd", 250_000));
+        assert_eq!(submission_cost("5"), Ok((None, 5)));
+        assert_eq!(submission_cost("tokens=1.5k"), named("tokens", 1_500));
         let long = format!("{}=1", "a".repeat(33));
         for invalid in [
             "0",
@@ -59,7 +59,7 @@ mod tests {
             "tokens=1.5",
             &long,
         ] {
-            assert!(launch_cost(invalid).is_err(), "{invalid}");
+            assert!(submission_cost(invalid).is_err(), "{invalid}");
         }
     }
 }

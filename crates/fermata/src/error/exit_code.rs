@@ -50,8 +50,8 @@ impl CommandError {
             | Self::Item { source: error, .. }
             | Self::RerunGone { source: error }
             | Self::CreditUnknown { source: error, .. }
-            | Self::LaunchUnknown { source: error, .. }
-            | Self::SomeNotLaunched { source: error, .. } => client_exit_code(error),
+            | Self::SubmissionUnknown { source: error, .. }
+            | Self::SomeNotSubmitted { source: error, .. } => client_exit_code(error),
             Self::Worker(error) => worker_exit_code(error),
             // Shell convention.
             Self::Supervisor(SupervisorError::Exec { source, .. })
@@ -129,7 +129,7 @@ fn permit_exit_code(error: &AcquireError) -> u8 {
 
 fn worker_exit_code(error: &WorkerError) -> u8 {
     match error {
-        // Includes a deleted server, since deletion is a deliberate decision.
+        // Includes a deleted worker, since deletion is a deliberate decision.
         WorkerError::Refused(_) | WorkerError::Superseded(_) | WorkerError::Denied(_) => 4,
         WorkerError::Invalid(error) => client_exit_code(error),
         _ => 1,

@@ -73,7 +73,7 @@ pub(crate) enum CommandError {
         source: Box<ClientError>,
     },
     #[error("job {id} may or may not have been submitted; retry with --id {id}")]
-    LaunchUnknown {
+    SubmissionUnknown {
         id: String,
         source: Box<ClientError>,
     },
@@ -81,7 +81,7 @@ pub(crate) enum CommandError {
         "some of the jobs {id}-1 to {id}-{count} may not have been submitted; retry with --id \
          {id}, which creates no duplicates"
     )]
-    SomeNotLaunched {
+    SomeNotSubmitted {
         /// The common prefix of the job ids.
         id: String,
         count: u32,
@@ -101,19 +101,19 @@ pub(crate) enum CommandError {
     TooFewFiles { allowed: usize, needed: usize },
     #[error(transparent)]
     Replica(Box<ReplicaError>),
-    #[error("{} contains no node data: use --bootstrap to create a cluster or --join to join one", folder.display())]
-    NoNodeData { folder: PathBuf },
+    #[error("{} contains no node data: use --bootstrap to create a cluster or --join to join one", directory.display())]
+    NoNodeData { directory: PathBuf },
     #[error(transparent)]
     Http(#[from] ServeError),
     #[error(transparent)]
     Worker(Box<WorkerError>),
     #[error(
         "worker {} is not drained after {timeout_s} s (unfinished jobs: {}, {})",
-        server.id,
-        server.starting + server.active,
-        if server.online { "online" } else { "offline" }
+        worker.id,
+        worker.starting + worker.active,
+        if worker.online { "online" } else { "offline" }
     )]
-    NotDrained { server: Box<Server>, timeout_s: u64 },
+    NotDrained { worker: Box<Server>, timeout_s: u64 },
     #[error(
         "the worker exited before draining (jobs stopped and not requeued: {stopped}, results not \
          reported: {unreported})"
@@ -228,7 +228,7 @@ impl CommandError {
 
     pub(crate) fn replica(error: ReplicaError) -> Self {
         match error {
-            ReplicaError::NothingThere { folder } => Self::NoNodeData { folder },
+            ReplicaError::NothingThere { directory } => Self::NoNodeData { directory },
             other => Self::Replica(Box::new(other)),
         }
     }

@@ -103,7 +103,7 @@ impl CommandError {
         match self {
             Self::Client(source)
             | Self::Item { source, .. }
-            | Self::SomeNotLaunched { source, .. } => Some(source),
+            | Self::SomeNotSubmitted { source, .. } => Some(source),
             Self::Worker(error) => match &**error {
                 WorkerError::Denied(error) => Some(error),
                 _ => None,

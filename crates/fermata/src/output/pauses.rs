@@ -10,7 +10,7 @@ use crate::text::printable;
 pub(crate) const REASON_PAUSE: &str = "pause";
 
 /// For example `paused until it is resumed, by oncall (incident 7)`.
-pub(crate) fn standing(pause: &PauseView) -> String {
+pub(crate) fn job_status(pause: &PauseView) -> String {
     let end = pause
         .until
         .map_or("it is resumed".to_owned(), |at| at.to_string());
@@ -34,7 +34,7 @@ pub(crate) fn subject(pause: &PauseView) -> String {
 }
 
 pub(crate) fn sentence(pause: &PauseView) -> String {
-    format!("{} is {}", subject(pause), standing(pause))
+    format!("{} is {}", subject(pause), job_status(pause))
 }
 
 /// For a table that has no room for the details.

@@ -53,11 +53,11 @@ impl Enclosing {
             .clone()
     }
 
-    /// Gives a launch the enclosing tenant, unless it names one or none.
-    pub(crate) fn pass_tenant_to(&self, launch: &mut Launch) {
-        if launch.tenant.is_none() && !launch.no_tenant {
-            launch.tenant = self.tenant(launch.quota.as_deref());
-            launch.tenant_inherited = launch.tenant.is_some();
+    /// Gives a submission the enclosing tenant, unless it names one or none.
+    pub(crate) fn pass_tenant_to(&self, request: &mut Launch) {
+        if request.tenant.is_none() && !request.no_tenant {
+            request.tenant = self.tenant(request.quota.as_deref());
+            request.tenant_inherited = request.tenant.is_some();
         }
     }
 

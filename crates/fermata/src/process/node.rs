@@ -296,9 +296,11 @@ fn remove_ready_file(path: &Path) -> Result<(), CommandError> {
 
 /// Writes atomically, so that readers never see a partial file.
 fn write_ready_file(path: &Path, addresses: &Addresses) -> Result<(), CommandError> {
-    let folder = path.parent().filter(|folder| folder != &Path::new(""));
+    let directory = path
+        .parent()
+        .filter(|directory| directory != &Path::new(""));
     let write = || {
-        let mut file = tempfile::NamedTempFile::new_in(folder.unwrap_or(Path::new(".")))?;
+        let mut file = tempfile::NamedTempFile::new_in(directory.unwrap_or(Path::new(".")))?;
         serde_json::to_writer(&mut file, addresses)?;
         file.write_all(b"\n")?;
         file.persist(path).map_err(|error| error.error)?;

@@ -53,7 +53,7 @@ fn categories_are_listed_shown_and_deleted() {
 }
 
 #[test]
-fn a_finished_job_shows_in_logs_stats_and_its_server() {
+fn a_finished_job_shows_in_logs_stats_and_its_worker() {
     let cluster = Cluster::start();
     let mut worker = cluster.worker("w", &["--group", "eu"], "echo one; echo two; exit 3");
     cluster.run_line("job submit --id j").assert_exit(0, "");

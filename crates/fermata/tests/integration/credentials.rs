@@ -238,7 +238,7 @@ fn key_creation_without_a_response_says_how_to_start_over() {
 }
 
 #[test]
-fn worker_of_an_event_registers_as_its_keys_server() {
+fn worker_of_an_event_registers_under_the_name_in_its_key() {
     let cluster = start();
     run(&cluster, ADMIN, "event set e").assert_exit(0, "created");
     let key = create(&cluster, "w --role worker --server bound");

@@ -91,10 +91,10 @@ fn workers_take_only_their_events_and_results_are_kept() {
         "invoices"
     );
 
-    let server = cluster.json(&words("job show good"))["server"].take();
-    let server = server.as_str().expect("a server");
-    ok(&cluster, &format!("workers disable {server}"), "");
-    let stored = cluster.json(&["server", "show", server]);
+    let worker = cluster.json(&words("job show good"))["server"].take();
+    let worker = worker.as_str().expect("a server");
+    ok(&cluster, &format!("workers disable {worker}"), "");
+    let stored = cluster.json(&["server", "show", worker]);
     assert_eq!(stored["events"], json!(["stock"]));
     ok(&cluster, "workers list", "  invoices\n");
 

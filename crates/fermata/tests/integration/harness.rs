@@ -378,41 +378,41 @@ impl Cluster {
     }
 
     /// Starts a worker that executes a shell script for each job, and waits until it polls.
-    pub(crate) fn worker(&self, server: &str, options: &[&str], script: &str) -> Process {
-        self.worker_with_argv(server, options, &["sh", "-c", script])
+    pub(crate) fn worker(&self, worker: &str, options: &[&str], script: &str) -> Process {
+        self.worker_with_argv(worker, options, &["sh", "-c", script])
     }
 
     /// Starts a worker with an arbitrary job command.
     pub(crate) fn worker_with_argv(
         &self,
-        server: &str,
+        worker: &str,
         options: &[&str],
         argv: &[&str],
     ) -> Process {
-        self.worker_from(fermata(), server, options, argv)
+        self.worker_from(fermata(), worker, options, argv)
     }
 
     /// Starts a worker from a custom command.
     pub(crate) fn worker_from(
         &self,
         mut command: Command,
-        server: &str,
+        worker: &str,
         options: &[&str],
         argv: &[&str],
     ) -> Process {
         command
             .env("FERMATA_URL", &self.node.url)
-            .args(["worker", "--server", server])
+            .args(["worker", "--server", worker])
             .args(options)
             .arg("--")
             .args(argv);
-        let log = self.path(&format!("worker-{server}-{}.log", next_number()));
+        let log = self.path(&format!("worker-{worker}-{}.log", next_number()));
         let process = Process::start(&mut command, log);
         wait_for("the worker's first poll", || {
-            let servers = self.json(&["server", "list"]);
-            let mut servers = servers["items"].as_array().into_iter().flatten();
-            let is_online = |s: &Value| s["id"] == server && s["online"] == true;
-            servers.any(is_online).then_some(())
+            let workers = self.json(&["server", "list"]);
+            let mut workers = workers["items"].as_array().into_iter().flatten();
+            let is_online = |s: &Value| s["id"] == worker && s["online"] == true;
+            workers.any(is_online).then_some(())
         });
         process
     }

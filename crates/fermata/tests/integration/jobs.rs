@@ -11,7 +11,7 @@ use crate::harness::{Cluster, capture, isolated, run, words};
 const QUEUED: &str = r#"[{"type": "job", "amount": 1}, {"type": "queue", "amount": 9}]"#;
 
 #[test]
-fn repeat_of_a_rejected_launch_asks_only_for_a_new_id() {
+fn repeat_of_a_rejected_submission_asks_only_for_a_new_id() {
     let cluster = Cluster::start();
     let _worker = cluster.worker("w1", &[], "true");
     let limits = r#"[{"type":"rate","key":"k","count":1,"per_seconds":86400,"style":"sliding"}]"#;
@@ -324,7 +324,7 @@ fn error_line_numbers_refer_to_the_input() {
 }
 
 #[test]
-fn pools_and_servers_are_shown_and_changed() {
+fn pools_and_workers_are_shown_and_changed() {
     let cluster = Cluster::start();
     let event = r#"{"id": "e", "limits": [{"type": "job", "rate": 2, "window": 604800, "align": "utc"},
                                           {"type": "queue", "amount": 10}]}"#;
@@ -365,7 +365,7 @@ fn pools_and_servers_are_shown_and_changed() {
     cluster
         .run(&["job", "submit", "e", "--id", "d"])
         .assert_exit(0, "queued");
-    // Restarting a worker does not enable a disabled server.
+    // Restarting a disabled worker does not enable it.
     worker.signal(rustix::process::Signal::TERM);
     worker.assert_exit(0);
     let again = cluster.worker("w1", &[], "true");

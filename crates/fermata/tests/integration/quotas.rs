@@ -133,7 +133,7 @@ fn rate_limited_job_is_printed_with_its_tenant_and_cost() {
 }
 
 #[test]
-fn submit_and_exec_set_the_same_launch_fields() {
+fn submit_and_exec_set_the_same_submission_fields() {
     let flags = "--priority -7 --tenant acme --cost cap:k=5 --no-inherit-rates";
     let cluster = Cluster::start();
     capture(&mut exec(&cluster, flags, "true")).assert_exit(0, "");
@@ -367,8 +367,8 @@ fn inherit_rates_survives_files_edits_and_exports() {
 fn a_permit_is_requeued_by_a_throttle_and_then_settled() {
     let cluster = cluster_with(EVENT);
     let client = Client::connect([&cluster.node.url]).expect("a URL");
-    let launch = client.submit("e").cost("rate:tokens", 400);
-    let request = launch.permit().timeout(Duration::from_secs(30));
+    let job_request = client.submit("e").cost("rate:tokens", 400);
+    let request = job_request.permit().timeout(Duration::from_secs(30));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let outcome = runtime.block_on(async {
         let permit = request.acquire().await.expect("a permit");

@@ -59,8 +59,8 @@ fn draining_worker_finishes_its_jobs_and_takes_no_more() {
     worker.signal(Signal::INT);
     worker.wait_for_log("draining");
     wait_for("the draining state", || {
-        let server = &cluster.json(&["server", "list"])["items"][0];
-        (server["draining"] == true).then_some(())
+        let worker_id = &cluster.json(&["server", "list"])["items"][0];
+        (worker_id["draining"] == true).then_some(())
     });
     submit("k").assert_exit(0, "k");
     let _other = cluster.worker("w2", &[], "true");
@@ -71,9 +71,9 @@ fn draining_worker_finishes_its_jobs_and_takes_no_more() {
     worker.wait_for_log("left the cluster");
     cluster.run(&["job", "watch", "j"]).assert_exit(0, "code 0");
     // The worker deregistered, so the cluster did not have to wait for its lease.
-    let server = &cluster.json(&["server", "list"])["items"][0];
+    let worker_id = &cluster.json(&["server", "list"])["items"][0];
     assert_eq!(
-        (&server["id"], &server["online"]),
+        (&worker_id["id"], &worker_id["online"]),
         (&"w1".into(), &false.into())
     );
 }
@@ -184,7 +184,7 @@ fn worker_exits_while_the_cluster_is_down() {
 }
 
 #[test]
-fn server_drain_stops_a_remote_worker() {
+fn drain_stops_a_remote_worker() {
     let cluster = Cluster::start();
     let (pids, go) = (cluster.path("pids"), cluster.path("go"));
     let script = until_go(&pids, &go);
@@ -212,7 +212,7 @@ fn server_drain_stops_a_remote_worker() {
     worker.assert_exit(0);
     cluster.run(&["job", "watch", "j"]).assert_exit(0, "code 0");
 
-    // A restarted worker gets no jobs until its server is enabled.
+    // A restarted worker gets no jobs until it is enabled.
     let again = cluster.worker("w1", &["--max-jobs", "1"], &script);
     again.wait_for_log("the server is disabled");
     let limits = r#"[{"type": "job", "amount": 9}, {"type": "queue", "amount": 9}]"#;
@@ -301,8 +301,8 @@ fn assert_job_lost_and_worker_recovers(cluster: &Cluster) {
 /// Asserts that the worker reconnects and runs another job.
 fn assert_worker_recovers(cluster: &Cluster) {
     wait_for("the worker to reconnect", || {
-        let server = &cluster.json(&["server", "list"])["items"][0];
-        (server["online"] == true).then_some(())
+        let worker = &cluster.json(&["server", "list"])["items"][0];
+        (worker["online"] == true).then_some(())
     });
     cluster
         .run(&["job", "submit", "--id", "k", "--wait", "end"])

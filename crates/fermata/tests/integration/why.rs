@@ -99,7 +99,7 @@ fn why_names_the_failed_attempt_before_a_retry() {
 }
 
 #[test]
-fn dry_run_predicts_without_launching() {
+fn dry_run_predicts_without_submitting() {
     let cluster = Cluster::start();
     let dry = |id: &str| cluster.run(&[&submit(id, ONE)[..], &["--dry-run"]].concat());
     dry("a").assert_exit(0, "a  would start  on its caller");

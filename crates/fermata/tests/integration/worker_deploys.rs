@@ -181,7 +181,7 @@ fn error_names_the_signal_that_killed_the_command() {
 }
 
 #[test]
-fn server_list_shows_a_failing_worker_until_it_succeeds() {
+fn list_shows_a_failing_worker_until_it_succeeds() {
     let cluster = Cluster::start();
     let _worker = cluster.worker("w1", &[], r#"[ "$FERMATA_JOB" = good ]"#);
     ok(&cluster, "event set e", "");

@@ -10,7 +10,7 @@ use crate::harness::{
     Cluster, Process, fermata, fermata_after, is_alive, kill, run, wait_for, wait_for_line,
 };
 
-/// Launches a job and returns it once it has finished.
+/// Submits a job and returns it once it has finished.
 fn job(cluster: &Cluster, id: &str, more: &[&str]) -> Value {
     let submit = ["job", "submit", "--id", id, "--wait", "end"];
     let outcome = cluster.run(&[&submit[..], more].concat());
@@ -72,8 +72,8 @@ pub(crate) fn worker_raises_its_open_file_limit_but_jobs_keep_theirs() {
     let limited = fermata_after("ulimit -n 100");
     let worker = cluster.worker_from(limited, "w2", &["--max-jobs", "25"], &["true"]);
     worker.wait_for_log("reducing job capacity");
-    let servers = cluster.json(&["server", "list"]);
-    assert_eq!(servers["items"][1]["max_jobs"], 18, "{servers}");
+    let workers = cluster.json(&["server", "list"]);
+    assert_eq!(workers["items"][1]["max_jobs"], 18, "{workers}");
 }
 
 #[test]
@@ -129,14 +129,14 @@ pub(crate) fn exit_codes_follow_shell_conventions() {
         std::fs::set_permissions(&file, Permissions::from_mode(0o755)).expect("permissions");
         file
     });
-    for (server, argv, code) in [
+    for (worker_id, argv, code) in [
         ("missing", &[gone.as_str()][..], 127),
         ("plain", &[plain.as_str()], 126),
         ("killed", &["sh", "-c", "kill -9 $$"], 137),
         ("unread", &["true"], 0),
     ] {
-        let _worker = cluster.worker_with_argv(server, &[], argv);
-        match server {
+        let _worker = cluster.worker_with_argv(worker_id, &[], argv);
+        match worker_id {
             "missing" => std::fs::remove_file(&gone).expect("the file exists"),
             "plain" => {
                 std::fs::set_permissions(&plain, Permissions::from_mode(0o644))
@@ -146,7 +146,11 @@ pub(crate) fn exit_codes_follow_shell_conventions() {
         }
         // A command that does not read its stdin must not block the worker.
         let params = format!("\"{}\"", "x".repeat(16_000));
-        let shown = job(&cluster, server, &["--target", server, "--params", &params]);
+        let shown = job(
+            &cluster,
+            worker_id,
+            &["--target", worker_id, "--params", &params],
+        );
         assert_eq!(shown["code"], code, "{shown}");
     }
     let shown = cluster.json(&["job", "show", "missing"]);
@@ -406,13 +410,13 @@ fn worker_runs_with_unwritable_stderr() {
     let cluster = Cluster::start();
     let pipe = cluster.path("log").display().to_string();
     let full = format!("mkfifo {pipe}; exec 2<> {pipe}; head -c 65536 /dev/zero >&2");
-    for (server, broken_stderr) in [("w1", "exec 2> /dev/full"), ("w2", &*full)] {
+    for (worker_id, broken_stderr) in [("w1", "exec 2> /dev/full"), ("w2", &*full)] {
         let broken_stderr = fermata_after(broken_stderr);
-        let mut worker = cluster.worker_from(broken_stderr, server, &[], &["true"]);
-        job(&cluster, server, &["--target", server]);
-        assert_eq!(cluster.wait_for_state(server, "complete")["code"], 0);
+        let mut worker = cluster.worker_from(broken_stderr, worker_id, &[], &["true"]);
+        job(&cluster, worker_id, &["--target", worker_id]);
+        assert_eq!(cluster.wait_for_state(worker_id, "complete")["code"], 0);
         // Nor may its final messages block its exit.
-        let _newer = cluster.worker(server, &[], "true");
+        let _newer = cluster.worker(worker_id, &[], "true");
         worker.assert_exit(4);
     }
 }

@@ -1,7 +1,7 @@
 //! Parses the JSON of case files into the pool's types.
 
 use fermata_pool::command::{
-    Algo, Category, Event, EventKind, Executor, Launch, Node, Override, Parent, ResolveLimits,
+    Algo, Category, Event, EventKind, Executor, JobRequest, Node, Override, Parent, ResolveLimits,
     Settings,
 };
 use fermata_pool::limits::{
@@ -95,7 +95,7 @@ pub(crate) fn priority(value: &Value) -> Result<Option<i8>, Error> {
     }
 }
 
-pub(crate) fn launch(value: &Value) -> Result<Launch, Error> {
+pub(crate) fn submit(value: &Value) -> Result<JobRequest, Error> {
     let parent = match &value["workflow"] {
         Value::Null => None,
         parent => Some(Parent {
@@ -105,11 +105,11 @@ pub(crate) fn launch(value: &Value) -> Result<Launch, Error> {
     };
     let executor = match value["executor"].as_str() {
         None => None,
-        Some("server") => Some(Executor::Server),
+        Some("server") => Some(Executor::Worker),
         Some("caller") => Some(Executor::Caller),
         Some(other) => return Err(format!("unknown executor {other:?}")),
     };
-    Ok(Launch {
+    Ok(JobRequest {
         id: text(&value["id"])?,
         event: optional_text(&value["event"])?,
         priority: priority(&value["priority"])?,
@@ -141,7 +141,7 @@ pub(crate) fn event(value: &Value) -> Result<Event, Error> {
         Some(other) => return Err(format!("unknown algo {other:?}")),
     };
     let resolve = match value["resolve_limits"].as_str() {
-        None | Some("launch") => ResolveLimits::Launch,
+        None | Some("launch") => ResolveLimits::Submission,
         Some("first_start") => ResolveLimits::FirstStart,
         Some(other) => return Err(format!("unknown resolve_limits {other:?}")),
     };
@@ -215,7 +215,7 @@ pub(crate) fn limits(value: &Value) -> Result<Vec<Limit>, Error> {
     list(value).map(limit).collect()
 }
 
-/// The `limits` of a launch, event or node, followed by its `quota`.
+/// The `limits` of a submission, event or node, followed by its `quota`.
 fn limits_and_quota(value: &Value) -> Result<Vec<Limit>, Error> {
     let mut limits = limits(&value["limits"])?;
     limits.extend(value["quota"].as_str().map(Limit::quota));

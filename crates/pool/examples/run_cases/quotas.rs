@@ -101,7 +101,7 @@ pub(crate) fn take_bucket(value: &Value) -> Result<Command, Error> {
     Ok(Command::Take(Box::new(Take { limit, cost })))
 }
 
-/// The attributes of a launch, completion, event or server.
+/// The attributes of a submission, completion, event or worker.
 pub(crate) fn attributes(value: &Value) -> Result<Vec<Attribute>, Error> {
     let costs = costs(&value["cost"])?;
     let mut attributes = Vec::from_iter((!costs.is_empty()).then_some(Attribute::Costs(costs)));

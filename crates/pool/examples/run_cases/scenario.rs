@@ -9,15 +9,15 @@ mod parse;
 mod quotas;
 
 use fermata_calendar::Zone;
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, Holder, ServerDefinition};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Holder, Term, WorkerDefinition};
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::job::Note;
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use parse::{
-    Error, attempt, category, event, instant, launch, list, object, optional_u32, settings, sizes,
+    Error, attempt, category, event, instant, list, object, optional_u32, settings, sizes, submit,
     text, texts,
 };
 use quotas::{attributes, calendar, put_quota, take_bucket, use_quota};
@@ -88,7 +88,7 @@ pub(crate) fn replay(case: &Value, format: u32) -> Result<Vec<Entry>, Vec<String
 }
 
 struct Scenario {
-    pool: Pool,
+    state: ClusterState,
     zone: Zone,
     term: u64,
     log: Vec<Entry>,
@@ -100,7 +100,7 @@ impl Scenario {
         let given = &case["given"];
         let settings = settings(&given["settings"])?;
         let mut scenario = Scenario {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             zone,
             term: 1,
             log: Vec::new(),
@@ -127,7 +127,7 @@ impl Scenario {
             commands.push(put_event(it)?);
         }
         for it in list(&given["servers"]) {
-            commands.extend(scenario.put_server(it)?);
+            commands.extend(scenario.put_worker(it)?);
         }
         if let Some(refused) = scenario.apply(Instant::EPOCH, commands)? {
             return Err(format!("the setup was rejected: {refused}"));
@@ -136,7 +136,7 @@ impl Scenario {
     }
 
     fn apply(&mut self, at: Instant, commands: Vec<Command>) -> Result<Option<String>, Error> {
-        let at = at.max(self.pool.stamp().at);
+        let at = at.max(self.state.stamp().at);
         let local = self.zone.boundaries_after(at.us());
         let boundaries = Boundaries {
             second: Instant::from_us(local.second_us),
@@ -146,14 +146,14 @@ impl Scenario {
         };
         let stamp = Stamp { at, boundaries };
         let entry = Entry {
-            claim: Claim(self.term),
+            term: Term(self.term),
             stamp,
             commands,
         };
-        let applied = self.pool.apply(self.log.len() as u64 + 1, &entry);
+        let applied = self.state.apply(self.log.len() as u64 + 1, &entry);
         self.log.push(entry);
         let outcomes = applied.outcomes.map_err(|error| format!("{error:?}"))?;
-        self.pool.check_invariants()?;
+        self.state.check_invariants()?;
         Ok(outcomes.iter().find_map(|outcome| match outcome {
             Outcome::Refused(refusal) => Some(refusal.code().to_string()),
             _ => None,
@@ -172,7 +172,7 @@ impl Scenario {
             return Err("a step has more than one action".to_string());
         }
         let commands = match key.as_str() {
-            "launch" => vec![Command::Launch(Box::new(launch(value)?)).with(attributes(value)?)],
+            "launch" => vec![Command::Submit(Box::new(submit(value)?)).with(attributes(value)?)],
             "started" => {
                 let (job, attempt) = attempt(value)?;
                 vec![Command::Started {
@@ -202,8 +202,8 @@ impl Scenario {
                     if_revision: None,
                 }]
             }
-            "put_server" => self.put_server(value)?,
-            "server_lost" => vec![Command::ServerLost(holder(&text(value)?))],
+            "put_server" => self.put_worker(value)?,
+            "server_lost" => vec![Command::WorkerLost(holder(&text(value)?))],
             "reset" => vec![Command::Reset {
                 scope: text(value)?,
             }],
@@ -230,17 +230,17 @@ impl Scenario {
         self.apply(at, commands)
     }
 
-    /// Merges a server definition into the existing one, and sets its online status.
-    fn put_server(&self, value: &Value) -> Result<Vec<Command>, Error> {
+    /// Merges a worker definition into the existing one, and sets its online status.
+    fn put_worker(&self, value: &Value) -> Result<Vec<Command>, Error> {
         let id = text(&value["id"])?;
-        let existing = self.pool.server(&id);
+        let existing = self.state.worker(&id);
         let mut definition = existing.map_or_else(
-            || ServerDefinition {
+            || WorkerDefinition {
                 id: Arc::from(&*id),
                 enabled: true,
-                ..ServerDefinition::default()
+                ..WorkerDefinition::default()
             },
-            |server| server.definition.clone(),
+            |worker| worker.definition.clone(),
         );
         if !value["groups"].is_null() {
             definition.groups = texts(&value["groups"])?;
@@ -253,18 +253,18 @@ impl Scenario {
             .as_bool()
             .or(existing.is_none().then_some(true));
         let mut commands = Vec::new();
-        let put = Command::PutServer {
-            server: definition,
+        let put = Command::PutWorker {
+            worker: definition,
             if_revision: None,
         };
         let put = put.with(attributes(value)?);
         match online {
             None => commands.push(put),
-            Some(true) => commands.extend([put, Command::ServerSeen(holder(&id))]),
+            Some(true) => commands.extend([put, Command::WorkerSeen(holder(&id))]),
             Some(false) => {
                 commands.push(put);
-                // A server that never sent a heartbeat is already offline.
-                commands.extend(existing.map(|_| Command::ServerOffline(holder(&id))));
+                // A worker that never sent a heartbeat is already offline.
+                commands.extend(existing.map(|_| Command::WorkerOffline(holder(&id))));
             }
         }
         Ok(commands)
@@ -289,7 +289,7 @@ impl Scenario {
         if let Some(windows) = expect["windows"].as_object() {
             if is_exhaustive || windows.is_empty() {
                 let open: Vec<&str> = self
-                    .pool
+                    .state
                     .windows("", Instant::EPOCH)
                     .map(|window| window.name)
                     .collect();
@@ -309,7 +309,7 @@ impl Scenario {
         if let Some(queues) = expect["queues"].as_object() {
             if is_exhaustive {
                 let waiting: Vec<&str> = self
-                    .pool
+                    .state
                     .pools("", Instant::EPOCH)
                     .filter(|pool| pool.waiting > 0)
                     .map(|pool| pool.name)
@@ -321,7 +321,7 @@ impl Scenario {
                 );
             }
             for (id, expected) in queues {
-                let actual: Vec<&str> = self.pool.queue(id).collect();
+                let actual: Vec<&str> = self.state.queue(id).collect();
                 check(&format!("queue {id}"), expected, &json!(actual));
             }
         }
@@ -339,40 +339,44 @@ impl Scenario {
             }
         }
         if let Some(expected) = expect.get("backoffs") {
-            let backoffs = self.pool.backoffs("", Instant::EPOCH);
+            let backoffs = self.state.backoffs("", Instant::EPOCH);
             let actual = backoffs.map(|(id, until)| (id, until.to_string()));
             check("backoffs", expected, &actual.collect());
         }
         if let Some(expected) = expect.get("servers") {
-            let actual: Vec<&str> = self.pool.servers("").map(|it| &*it.definition.id).collect();
+            let actual: Vec<&str> = self
+                .state
+                .workers("")
+                .map(|it| &*it.definition.id)
+                .collect();
             check("servers", expected, &json!(actual));
         }
         if let Some(expected) = expect.get("wakes_at") {
-            let actual = self.pool.next_deadline().map(|at| at.to_string());
+            let actual = self.state.next_deadline().map(|at| at.to_string());
             check("wakes_at", expected, &json!(actual));
         }
         differences
     }
 
     fn job(&self, id: &str) -> Value {
-        let at = |kind: &str, attempt: u32, server: Option<Arc<str>>| match server {
-            Some(server) => json!(format!("{kind}#{attempt}@{server}")),
+        let at = |kind: &str, attempt: u32, worker: Option<Arc<str>>| match worker {
+            Some(worker) => json!(format!("{kind}#{attempt}@{worker}")),
             None => json!(format!("{kind}#{attempt}")),
         };
-        match self.pool.standing(id) {
-            None if self.pool.takes_granted(id, &[]).is_some() => json!("complete:0"),
+        match self.state.job_status(id) {
+            None if self.state.takes_granted(id, &[]).is_some() => json!("complete:0"),
             None => Value::Null,
             Some(JobStatus::Delayed) => json!("delayed"),
             Some(JobStatus::Queued) => json!("queued"),
-            Some(JobStatus::Starting { attempt, server }) => at("starting", attempt, server),
-            Some(JobStatus::Active { attempt, server }) => at("active", attempt, server),
+            Some(JobStatus::Starting { attempt, worker }) => at("starting", attempt, worker),
+            Some(JobStatus::Active { attempt, worker }) => at("active", attempt, worker),
             Some(JobStatus::Complete { code }) => json!(format!("complete:{code}")),
             Some(JobStatus::Aborted { reason }) => json!(format!("aborted:{}", reason.code())),
         }
     }
 
     fn window(&self, id: &str) -> Value {
-        self.pool
+        self.state
             .window(id, Instant::EPOCH)
             .map_or(Value::Null, |window| {
                 let count = match window.settings.style {
@@ -388,9 +392,9 @@ impl Scenario {
     }
 
     fn quota(&self, name: &str) -> Value {
-        let usage = self.pool.quota_usage(name, None, self.pool.stamp().at);
+        let usage = self.state.quota_usage(name, None, self.state.stamp().at);
         usage.map_or(Value::Null, |usage| {
-            let tenants = self.pool.quota_tenants(name, "");
+            let tenants = self.state.quota_tenants(name, "");
             json!({
                 "running": usage.running,
                 "queued": usage.queued,
@@ -401,7 +405,7 @@ impl Scenario {
     }
 
     fn warnings(&self, id: &str) -> usize {
-        let meta = self.pool.job(id).map(|view| &view.job.meta);
+        let meta = self.state.job(id).map(|view| &view.job.meta);
         let lines = meta.into_iter().flatten();
         lines
             .filter(|line| matches!(line.note, Note::Differs(_) | Note::DiffersFromQuota(_)))
@@ -441,9 +445,9 @@ fn quota_step(key: &str, value: &Value) -> Result<Command, Error> {
     }
 }
 
-fn holder(server: &str) -> Holder {
+fn holder(worker: &str) -> Holder {
     Holder {
-        server: server.into(),
+        worker: worker.into(),
         incarnation: "first".into(),
     }
 }

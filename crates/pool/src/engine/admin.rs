@@ -1,13 +1,13 @@
 //! Admin commands that change the header, or a definition that waiting jobs depend on.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::attribute::Attribute;
 use crate::model::definitions::{Event, Settings};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::check_revision;
 use crate::model::stats::Stats;
 
-impl Pool {
+impl ClusterState {
     pub(super) fn put_event(
         &mut self,
         event: &Event,
@@ -77,8 +77,8 @@ impl Pool {
         settings.check().map_err(Refusal::Invalid)?;
         check_revision(if_revision, self.header.settings_revision)?;
         // A worker counts on the longer lease until it has acknowledged the shorter one.
-        let told_s = self.header.settings.server_lease_s();
-        if settings.server_lease_s() < told_s {
+        let told_s = self.header.settings.worker_lease_s();
+        if settings.worker_lease_s() < told_s {
             self.fleet
                 .preserve_granted_leases(self.now().plus_s(told_s));
         }

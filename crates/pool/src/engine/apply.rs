@@ -5,7 +5,7 @@
 //! data come from the entry.
 //!
 //! One entry evaluates at most [`MOVES_PER_ENTRY_MAX`](crate::MOVES_PER_ENTRY_MAX) heads and due
-//! jobs. If work remains, [`Pool::next_deadline`] asks for another entry immediately.
+//! jobs. If work remains, [`ClusterState::next_deadline`] asks for another entry immediately.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -16,7 +16,7 @@ use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::engine::jobs::Completion;
 use crate::engine::quotas::edit::legacy::override_steps;
 use crate::engine::scopes::BackoffSender;
-use crate::engine::{Pool, legacy};
+use crate::engine::{ClusterState, legacy};
 use crate::model::attribute::{Attribute, check_attributes, find_attribute};
 use crate::model::batch::PermitBatch;
 use crate::model::command::{Command, Entry};
@@ -27,7 +27,7 @@ use crate::model::outcome::{Applied, JobOutcome, NotLeader, Outcome, Refusal};
 use crate::model::quota_controls::QuotaOverride;
 use crate::schema::tables::Tables;
 
-impl Pool {
+impl ClusterState {
     /// Enables or disables [`Applied::checks`]. The setting is not replicated, and costs nothing
     /// while disabled.
     pub fn record_rate_checks(&mut self, recorded: bool) {
@@ -39,17 +39,17 @@ impl Pool {
         let mut context = ApplyContext::new(index, entry.commands.len());
         context.last_earlier_job = JobNumber(self.header.last.job);
         let takeover = self.takeover_in(entry);
-        let outcomes = if takeover.is_some() || entry.claim == self.header.claim {
+        let outcomes = if takeover.is_some() || entry.term == self.header.term {
             self.advance_time(entry.stamp, &mut context);
             if let Some(attributes) = takeover {
-                self.take_over(entry.claim, attributes, &mut context);
+                self.take_over(entry.term, attributes, &mut context);
             }
             let outcomes = self.execute_all(&entry.commands, &mut context);
             self.end_entry();
             Ok(outcomes)
         } else {
             Err(NotLeader {
-                claim: self.header.claim,
+                term: self.header.term,
             })
         };
         self.parts_mut().into_iter().for_each(Tables::seal);
@@ -122,14 +122,14 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<Vec<Outcome>, Refusal> {
         let mut outcomes = Vec::new();
-        let mut execute = |pool: &mut Pool| {
+        let mut execute = |state: &mut ClusterState| {
             batch.for_each(|command, attributes| {
-                let result = pool.dispatch(command, attributes, "", context);
-                pool.finish_command(result, 1, &mut outcomes, context);
+                let result = state.dispatch(command, attributes, "", context);
+                state.finish_command(result, 1, &mut outcomes, context);
             })
         };
         // A completion may read or correct the totals.
-        let result = if batch.has_launches() {
+        let result = if batch.has_submissions() {
             self.with_deferred_totals(execute)
         } else {
             execute(self)
@@ -138,7 +138,10 @@ impl Pool {
     }
 
     /// Adds the starts of `work` to the totals of the ledger and the history once, at its end. It must not read them.
-    pub(super) fn with_deferred_totals<R>(&mut self, work: impl FnOnce(&mut Pool) -> R) -> R {
+    pub(super) fn with_deferred_totals<R>(
+        &mut self,
+        work: impl FnOnce(&mut ClusterState) -> R,
+    ) -> R {
         self.ledger.defer_totals();
         self.usage.defer_totals();
         let result = work(self);
@@ -151,7 +154,7 @@ impl Pool {
         match self.jobs.get(number).required() {
             Some(job) => Outcome::Job(JobOutcome {
                 job: Arc::clone(&job.id),
-                standing: self.gates().status_of(job),
+                status: self.gates().status_of(job),
                 repeated,
             }),
             None => Outcome::Refused(Refusal::UnknownJob),
@@ -197,8 +200,8 @@ impl Pool {
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let outcome = match command {
-            Command::Launch(launch) => {
-                return self.launch_scoped(launch, attributes, actor, context);
+            Command::Submit(job_request) => {
+                return self.submit_scoped(job_request, attributes, actor, context);
             }
             Command::Started { job, attempt, from } => {
                 return self.started(job, *attempt, from.as_ref(), context);
@@ -251,7 +254,7 @@ impl Pool {
             Command::Notify(notification) => {
                 return self.submit_notification(notification, context);
             }
-            Command::Step(request) => return self.launch_step(request, context),
+            Command::Step(request) => return self.submit_step(request, context),
             Command::Dismiss(job) => return self.dismiss(*job),
             Command::AssignPlan(assignment) => {
                 self.quota_editor().assign_plan(assignment, attributes)
@@ -280,11 +283,11 @@ impl Pool {
                 self.change_limits(changes, actor, context.index);
                 Ok(Outcome::Done)
             }
-            Command::PutEvent { event, if_revision } => self.edit_event(&event.id, |pool| {
-                pool.put_event(event, *if_revision, attributes)
+            Command::PutEvent { event, if_revision } => self.edit_event(&event.id, |state| {
+                state.put_event(event, *if_revision, attributes)
             }),
             Command::DeleteEvent { event, if_revision } => {
-                self.edit_event(event, |pool| pool.delete_event(event, *if_revision))
+                self.edit_event(event, |state| state.delete_event(event, *if_revision))
             }
             Command::ReleaseEvent { event } => self.release_event(event),
             Command::PutCategory {
@@ -317,17 +320,17 @@ impl Pool {
                 settings,
                 if_revision,
             } => self.put_settings(settings, *if_revision),
-            Command::PutServer {
-                server,
+            Command::PutWorker {
+                worker: worker_id,
                 if_revision,
-            } => self.put_server(server, *if_revision, attributes),
-            Command::DeleteServer {
-                server,
+            } => self.put_worker(worker_id, *if_revision, attributes),
+            Command::DeleteWorker {
+                worker: worker_id,
                 if_revision,
-            } => self.delete_server(server, *if_revision, context),
-            Command::ServerSeen(holder) => self.server_seen(holder, context),
-            Command::ServerOffline(holder) => self.server_offline(holder, context),
-            Command::ServerLost(holder) => self.server_lost(holder, context),
+            } => self.delete_worker(worker_id, *if_revision, context),
+            Command::WorkerSeen(holder) => self.worker_seen(holder, context),
+            Command::WorkerOffline(holder) => self.worker_offline(holder, context),
+            Command::WorkerLost(holder) => self.worker_lost(holder, context),
             Command::Reset { scope } => self.reset(scope),
             Command::ResetAll => self.reset_all(attributes),
             Command::ResetQuota(request) => self.quota_editor().reset_quota(request),
@@ -350,13 +353,16 @@ impl Pool {
                 Ok(self.access.end_session(key, *ends_at, self.now()))
             }
             Command::RequireKeys(required) => Ok(self.access.require_keys(*required)),
-            Command::ClaimServer { server, key } => self.claim_server(server, key),
-            Command::ServerTold {
-                worker,
+            Command::ClaimWorker {
+                worker: worker_id,
+                key,
+            } => self.claim_worker(worker_id, key),
+            Command::WorkerTold {
+                holder: worker,
                 settings_revision,
             } => self.acknowledge_settings(worker, *settings_revision),
-            Command::DrainServer { server } => self.drain_server(server, context),
-            Command::ServerDraining(holder) => self.server_draining(holder, attributes, context),
+            Command::DrainWorker { worker: worker_id } => self.drain_worker(worker_id, context),
+            Command::WorkerDraining(holder) => self.worker_draining(holder, attributes, context),
             // The takeover ran before the commands, and Raft applies membership changes.
             Command::Takeover | Command::MembersChanged(_) => Ok(Outcome::Done),
             Command::By { .. } => Err(nested("two actors", "one actor")),

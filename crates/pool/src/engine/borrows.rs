@@ -1,6 +1,6 @@
-//! Lends the parts of the [`Pool`] to the types that do the work.
+//! Lends the parts of the [`ClusterState`] to the types that do the work.
 //!
-//! None of those types knows `Pool`, so its fields say all that it can read or change. Each may call the
+//! None of those types knows `ClusterState`, so its fields say all that it can read or change. Each may call the
 //! types below it in this table.
 //!
 //! | Type | Changes |
@@ -13,7 +13,7 @@
 //! | [`Scheduler`] | Which queued job is looked at next |
 //! | [`Auditor`], [`Authorizer`], [`Resolver`], [`QuotaView`], [`WaitersView`], [`Gates`] | Nothing |
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::access::Authorizer;
 use crate::engine::audit::Auditor;
 use crate::engine::ledger::Bookkeeper;
@@ -25,7 +25,7 @@ use crate::engine::usage::Recorder;
 use crate::parts::gates::Gates;
 use crate::parts::waiters::{Scheduler, WaitersView};
 
-impl Pool {
+impl ClusterState {
     pub(crate) fn gates(&self) -> Gates<'_> {
         Gates {
             header: &self.header,

@@ -1,9 +1,9 @@
 //! The work budget and the output of the entry being applied.
 
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{JobNumber, ServerNumber};
+use crate::model::job::{JobNumber, WorkerNumber};
 use crate::model::outcome::{Move, Outcome, RateCheck};
 use crate::model::trace::TraceContext;
 use alloc::sync::Arc;
@@ -31,7 +31,7 @@ pub(crate) struct ApplyContext {
     pub(crate) moves: Vec<Move>,
     /// Each with the trace context of its job.
     pub(crate) checks: Vec<(RateCheck, Option<TraceContext>)>,
-    /// The spec of the job that the current command created last. All launches of a batch have the same.
+    /// The spec of the job that the current command created last. All submissions of a batch have the same.
     pub(crate) spec: Option<Arc<InternedSpec>>,
 }
 
@@ -49,7 +49,7 @@ impl ApplyContext {
         }
     }
 
-    /// The next start's position in the log, which seeds the `random` choice of a server (S18).
+    /// The next start's position in the log, which seeds the `random` choice of a worker (S18).
     pub(crate) fn seed(&self) -> u64 {
         self.index.wrapping_add(u64::from(self.starts))
     }
@@ -75,27 +75,27 @@ impl PendingOutcome {
     }
 }
 
-impl Pool {
+impl ClusterState {
     /// Reports a change of the job's status.
     pub(super) fn notify(&self, number: JobNumber, context: &mut ApplyContext) {
-        self.notify_with_server(number, None, context);
+        self.notify_with_worker(number, None, context);
     }
 
-    /// Reports a status change, including the server that the job left.
-    pub(super) fn notify_with_server(
+    /// Reports a status change, including the worker that the job left.
+    pub(super) fn notify_with_worker(
         &self,
         number: JobNumber,
-        server: Option<ServerNumber>,
+        worker: Option<WorkerNumber>,
         context: &mut ApplyContext,
     ) {
         let Some(job) = self.jobs.get(number).required() else {
             return;
         };
-        let left = server.and_then(|server| self.fleet.get(server));
+        let left = worker.and_then(|worker| self.fleet.get(worker));
         context.moves.push(Move {
             job: Arc::clone(&job.id),
-            standing: self.gates().status_of(job),
-            left: left.map(|server| Arc::clone(&server.definition.id)),
+            status: self.gates().status_of(job),
+            left: left.map(|worker| Arc::clone(&worker.definition.id)),
         });
     }
 }

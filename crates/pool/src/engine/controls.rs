@@ -2,13 +2,13 @@
 
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::quotas::LimitChange;
 use crate::model::attribute::Attribute;
 use crate::model::id::check_scope_name;
 use crate::model::outcome::{Outcome, Refusal};
 
-impl Pool {
+impl ClusterState {
     /// Discards the window of a pool or bucket, if it has one.
     pub(super) fn reset(&mut self, name: &str) -> Result<Outcome, Refusal> {
         check_scope_name("id", name).map_err(Refusal::Invalid)?;

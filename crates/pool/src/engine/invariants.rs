@@ -3,14 +3,14 @@
 //! Every build compares the parts' totals after each entry. Debug builds also scan small states after
 //! each command, so every test covers all invariants.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::job::ScopeNumber;
 use crate::parts::jobs::Timer;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 
-impl Pool {
+impl ClusterState {
     /// Checks all invariants by scanning the whole state.
     ///
     /// # Errors
@@ -28,7 +28,7 @@ impl Pool {
             return Err("the counts of jobs by state do not add up".into());
         }
         self.check_scopes()?;
-        self.check_server_loads()
+        self.check_worker_loads()
     }
 
     /// Whether every job is delayed, in a queue, running or finished. It takes constant time.
@@ -68,18 +68,18 @@ impl Pool {
         Ok(())
     }
 
-    fn check_server_loads(&self) -> Result<(), String> {
-        for (number, server) in self.fleet.iter() {
+    fn check_worker_loads(&self) -> Result<(), String> {
+        for (number, worker) in self.fleet.iter() {
             let attempts = self
                 .jobs
                 .states()
-                .on_server(number)
+                .on_worker(number)
                 .filter_map(|job| self.jobs.get(job)?.current());
             let load = attempts.fold((0, 0), |(jobs, used), attempt| {
                 (jobs + 1, used + attempt.weight)
             });
-            if load != (server.jobs, server.used) {
-                return Err(format!("{} has wrong load counters", server.definition.id));
+            if load != (worker.jobs, worker.used) {
+                return Err(format!("{} has wrong load counters", worker.definition.id));
             }
         }
         Ok(())

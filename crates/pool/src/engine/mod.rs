@@ -1,4 +1,4 @@
-//! `Pool` and its commands. Every change starts at [`Pool::apply`], and is a sequence of calls to the parts.
+//! `ClusterState` and its commands. Every change starts at [`ClusterState::apply`], and is a sequence of calls to the parts.
 //!
 //! | Module | Job |
 //! |---|---|
@@ -7,8 +7,8 @@
 //! | `triggers` | The jobs that the cluster submits by itself |
 //! | `admin`, `controls`, `pauses` | An admin's edits, resets, overrides and pauses |
 //! | `snapshot`, `restore` | The state as rows |
-//! | `borrows` | Lends the parts to the types of the modules below, which do not know `Pool` |
-//! | `resolver`, `access`, `audit` | What a launch means, what a key may do, and what an admin changed |
+//! | `borrows` | Lends the parts to the types of the modules below, which do not know `ClusterState` |
+//! | `resolver`, `access`, `audit` | What a submission means, what a key may do, and what an admin changed |
 //! | `scopes`, `usage` | Changes windows and queues, and records that |
 //! | `quotas`, `ledger` | Named quotas and their spending. Inline limits need neither |
 //! | `legacy` | Upgrades the state of a released format |
@@ -61,11 +61,11 @@ use alloc::boxed::Box;
 
 /// The replicated state machine, which holds all pools of a cluster.
 #[derive(Debug, Default)]
-pub struct Pool {
+pub struct ClusterState {
     pub(crate) header: Header,
     pub(crate) jobs: Jobs,
     pub(crate) waiters: Waiters,
-    // Boxed, because futures hold a `Pool` by value.
+    // Boxed, because futures hold a `ClusterState` by value.
     pub(crate) access: Box<Access>,
     pub(crate) definitions: Box<Definitions>,
     pub(crate) fleet: Box<Fleet>,
@@ -80,13 +80,13 @@ pub struct Pool {
     pub(crate) is_partial: bool,
 }
 
-impl Pool {
+impl ClusterState {
     /// Creates an empty state.
     #[must_use]
-    pub fn new() -> Pool {
-        let mut pool = Pool::default();
-        pool.header.format = FORMAT_FIRST;
-        pool
+    pub fn new() -> ClusterState {
+        let mut state = ClusterState::default();
+        state.header.format = FORMAT_FIRST;
+        state
     }
 
     /// The rules of the state's format.
@@ -157,9 +157,9 @@ mod tests {
 
     #[test]
     fn each_kind_of_row_belongs_to_one_part() {
-        let pool = Pool::new();
+        let state = ClusterState::new();
         for kind in RowKind::ALL {
-            let owners = pool.parts().into_iter().filter(|part| part.stores(*kind));
+            let owners = state.parts().into_iter().filter(|part| part.stores(*kind));
             assert_eq!(owners.count(), 1, "{kind:?}");
         }
     }

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::quotas::LimitChange;
 use crate::model::audit::ACTOR_BYTES_MAX;
 use crate::model::command::Command;
@@ -11,7 +11,7 @@ use crate::model::pause::{Pause, check_pause, check_pause_scope};
 use crate::model::validation::truncate;
 use crate::parts::windows::OverriddenLimit;
 
-impl Pool {
+impl ClusterState {
     pub(super) fn start_pause(
         &mut self,
         id: &str,

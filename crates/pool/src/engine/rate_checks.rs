@@ -1,6 +1,6 @@
 //! Reports rate decisions to a leader that traces them. They are not part of the state (S44).
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::job::ScopeNumber;
 use crate::model::outcome::{RATE_CHECKS_PER_ENTRY_MAX, RateCheck, RateOutcome};
@@ -10,7 +10,7 @@ use crate::model::trace::TraceContext;
 use crate::parts::gates::Applicant;
 use crate::parts::gates::Blocked;
 
-impl Pool {
+impl ClusterState {
     /// Records a rate decision if recording is enabled (S44). A take from a bucket has no `job`.
     pub(crate) fn record_rate_check(
         &self,

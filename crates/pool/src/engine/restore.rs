@@ -1,6 +1,6 @@
-//! Rebuilds a [`Pool`] and its indexes from snapshot rows, and verifies the digest.
+//! Rebuilds a [`ClusterState`] and its indexes from snapshot rows, and verifies the digest.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::format::FORMAT_FIRST;
 use crate::schema::rows::Row;
 use core::fmt;
@@ -25,10 +25,10 @@ impl fmt::Display for RestoreError {
 
 impl core::error::Error for RestoreError {}
 
-/// Builds a [`Pool`] from snapshot rows in their original order.
+/// Builds a [`ClusterState`] from snapshot rows in their original order.
 #[derive(Debug, Default)]
 pub struct Restore {
-    pool: Pool,
+    state: ClusterState,
     digest: Option<u64>,
 }
 
@@ -38,30 +38,31 @@ impl Restore {
     /// # Errors
     /// The row is inconsistent with earlier rows.
     pub fn push(&mut self, row: Row<'_>) -> Result<(), RestoreError> {
-        let pool = &mut self.pool;
+        let state = &mut self.state;
         if self.digest.is_none() != matches!(row, Row::Header(..)) {
             return Err(RestoreError::Inconsistent(
                 "the header is not the first row",
             ));
         }
-        if row.format() > pool.header.format.max(FORMAT_FIRST) {
+        if row.format() > state.header.format.max(FORMAT_FIRST) {
             return Err(RestoreError::Inconsistent(
                 "a row is newer than the snapshot's format",
             ));
         }
-        pool.jobs
+        state
+            .jobs
             .check_references(&row)
             .map_err(RestoreError::Inconsistent)?;
         if let Row::Job(_, job) = &row
             && job
                 .pool
-                .is_some_and(|number| pool.windows.scope(number).is_none())
+                .is_some_and(|number| state.windows.scope(number).is_none())
         {
             return Err(RestoreError::Inconsistent("a job's pool is missing"));
         }
         if let Row::Header(header, digest) = row {
-            (pool.header, self.digest) = (*header, Some(digest));
-        } else if let Some(part) = row.kind().and_then(|kind| pool.part_with(kind)) {
+            (state.header, self.digest) = (*header, Some(digest));
+        } else if let Some(part) = row.kind().and_then(|kind| state.part_with(kind)) {
             part.load(row);
         }
         Ok(())
@@ -71,29 +72,29 @@ impl Restore {
     ///
     /// # Errors
     /// The rows are inconsistent or do not match the digest.
-    pub fn finish(mut self) -> Result<Pool, RestoreError> {
-        if self.digest != Some(self.pool.digest()) {
+    pub fn finish(mut self) -> Result<ClusterState, RestoreError> {
+        if self.digest != Some(self.state.digest()) {
             return Err(RestoreError::Digest);
         }
-        self.pool.rebuild_indexes();
-        if self.pool.jobs.interner().has_unused() {
+        self.state.rebuild_indexes();
+        if self.state.jobs.interner().has_unused() {
             return Err(RestoreError::Inconsistent("a job spec is unused"));
         }
 
-        Ok(self.pool)
+        Ok(self.state)
     }
 
     /// Finishes a partial copy for a dry run, without verification.
-    pub(crate) fn finish_partial(mut self) -> Pool {
-        self.pool.rebuild_indexes();
-        self.pool.is_partial = true;
-        self.pool.ledger.is_absent = true;
-        self.pool.usage.is_disabled = true;
-        self.pool
+    pub(crate) fn finish_partial(mut self) -> ClusterState {
+        self.state.rebuild_indexes();
+        self.state.is_partial = true;
+        self.state.ledger.is_absent = true;
+        self.state.usage.is_disabled = true;
+        self.state
     }
 }
 
-impl Pool {
+impl ClusterState {
     /// Derives the indexes of a state whose rows have just been loaded.
     pub(super) fn rebuild_indexes(&mut self) {
         self.access.rebuild_indexes();

@@ -3,7 +3,7 @@
 //! A walk is an incremental scan that sees all tables as they were when it began, while later
 //! entries are applied. It covers the header and tables; `engine/restore.rs` rebuilds the indexes.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::schema::header::Header;
 use crate::schema::rows::{Row, RowKind};
 use crate::schema::tables::Tables;
@@ -30,10 +30,10 @@ pub(crate) struct WalkState {
     /// The table being scanned.
     table: usize,
     /// The state that the scan began on, if it has been replaced since.
-    replaced: Option<Box<Pool>>,
+    replaced: Option<Box<ClusterState>>,
 }
 
-impl Pool {
+impl ClusterState {
     /// Starts a point-in-time scan and returns its number of rows.
     ///
     /// # Errors
@@ -91,7 +91,7 @@ impl Pool {
     }
 
     /// Replaces the state. A scan in progress finishes on the old one.
-    pub(super) fn replace_with(&mut self, new: Pool) {
+    pub(super) fn replace_with(&mut self, new: ClusterState) {
         let old = core::mem::replace(self, new);
         self.walk = old.walk.is_some().then(|| WalkState {
             header: None,

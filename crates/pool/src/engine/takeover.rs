@@ -11,16 +11,16 @@
 //! The takeover also records the leader's term. `apply` rejects the entries of any other term, so a
 //! deposed leader can start nothing.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::{Claim, Command, Entry};
+use crate::model::command::{Command, Entry, Term};
 use crate::model::job::RequeueCause;
 use crate::model::refund::{LeaderChange, RefundCause};
 use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
-impl Pool {
+impl ClusterState {
     /// The attributes of the entry's takeover, if it begins with one for a newer term.
     pub(super) fn takeover_in<'a>(&self, entry: &'a Entry) -> Option<&'a [Attribute]> {
         let first = entry.commands.first()?;
@@ -30,23 +30,23 @@ impl Pool {
         } else {
             (first, &[][..])
         };
-        let is_newer = entry.claim > self.header.claim;
+        let is_newer = entry.term > self.header.term;
         (is_newer && *command == Command::Takeover).then_some(attributes)
     }
 
     /// Refunds and requeues the starting jobs, whose executors may never have heard of them.
     ///
-    /// Also restarts the leases seen by the previous leader. That includes offline servers: only the
+    /// Also restarts the leases seen by the previous leader. That includes offline workers: only the
     /// previous leader knew their last heartbeat, so their jobs may still be running.
     pub(super) fn take_over(
         &mut self,
-        term: Claim,
+        term: Term,
         attributes: &[Attribute],
         context: &mut ApplyContext,
     ) {
         let before = self.header.takeovers;
         let now = self.now();
-        self.header.claim = term;
+        self.header.term = term;
         self.header.takeovers += 1;
         if before == 0 {
             self.header.stats.since = now;

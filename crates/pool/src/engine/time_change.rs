@@ -6,7 +6,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
 use crate::model::job::{Job, Note, ScopeNumber, State};
@@ -27,9 +27,9 @@ macro_rules! unshifted_row {
         Row::Header(..)
             | Row::Event(..)
             | Row::Category(..)
-            | Row::Terms(..)
+            | Row::Spec(..)
             | Row::Params(..)
-            | Row::Stretch(..)
+            | Row::ClassSegment(..)
             | Row::Audit(..)
             | Row::AuditValues(..)
             | Row::SharedParams(..)
@@ -39,7 +39,7 @@ macro_rules! unshifted_row {
             | Row::RevokedKey(..)
             | Row::KeysRequired(..)
             | Row::JobOrigin(..)
-            | Row::ServerOwner(..)
+            | Row::WorkerOwner(..)
             | Row::LargeOverride(..)
             | Row::JobOptions(..)
             | Row::Throttles(..)
@@ -79,7 +79,7 @@ macro_rules! unshifted_row {
             | Row::DedicatedEvent(..)
             | Row::PlanInheritance(..)
             | Row::Declarations(..)
-            | Row::IsolatedServer(..)
+            | Row::IsolatedWorker(..)
             | Row::BoundReader(..)
             | Row::HeadAccount(..)
             | Row::BatchPace(..)
@@ -102,7 +102,7 @@ macro_rules! unshifted_row {
             | Row::Follower(..)
             | Row::Refunds(..)
             | Row::LeaderChange(..)
-            | Row::ServerEvents(..)
+            | Row::WorkerEvents(..)
             | Row::EventFilters(..)
             | Row::Promotion(..)
             | Row::Ticket(..)
@@ -111,7 +111,7 @@ macro_rules! unshifted_row {
     };
 }
 
-impl Pool {
+impl ClusterState {
     /// How often the time was set. Timestamps never decrease while this stays the same.
     #[must_use]
     pub fn time_changes(&self) -> u64 {
@@ -158,10 +158,10 @@ impl Pool {
             });
         self.ledger
             .rewind(to.at, |quota| definitions.new_segment(quota, to.at).0);
-        let mut copy = Pool {
+        let mut copy = ClusterState {
             header: self.header.clone(),
             records_rate_checks: self.records_rate_checks,
-            ..Pool::default()
+            ..ClusterState::default()
         };
         copy.header.stamp = to;
         copy.header.stats.since = self.header.stats.since.min(to.at);
@@ -184,15 +184,15 @@ impl Pool {
             Row::Tenant(_, tenant) => self.rewind_tenant(tenant.to_mut(), rewind, to),
             Row::Job(_, job) => rewind_job(job.to_mut(), rewind),
             Row::JobAttributes(_, it) => rewind_attributes(Arc::make_mut(it), rewind),
-            Row::Server(_, server) => {
-                let server = server.to_mut();
-                rewind.shift([&mut server.heard_at, &mut server.told_until]);
+            Row::Worker(_, worker) => {
+                let worker = worker.to_mut();
+                rewind.shift([&mut worker.heard_at, &mut worker.told_until]);
             }
             Row::Run(_, at, _)
             | Row::LargeRun(_, at, _)
             | Row::Backoff(_, at)
             | Row::DormantUntil(_, at)
-            | Row::ServerWait(_, at)
+            | Row::WorkerWait(_, at)
             | Row::ScarceRates(_, at) => rewind.shift([at]),
             Row::SplitOverride(_, split) => {
                 let split = split.to_mut();
@@ -208,7 +208,7 @@ impl Pool {
             Row::Schedule(_, state) => state.to_mut().rewind(rewind),
             Row::Notifications(_, state) => rewind.shift([&mut state.to_mut().not_before]),
             Row::ScheduledRuns(totals) => rewind.shift(&mut totals.not_run_at),
-            Row::ServerExpiry(_, at) => rewind.shift(at),
+            Row::WorkerExpiry(_, at) => rewind.shift(at),
             Row::Receipt(_, receipt) | Row::ChosenReceipt(_, receipt) => {
                 rewind.shift([&mut receipt.at]);
             }

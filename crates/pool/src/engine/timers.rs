@@ -1,15 +1,15 @@
 //! Advances time and handles the deadlines that have passed (S36).
 
 use crate::engine::context::ApplyContext;
-use crate::engine::{Pool, legacy};
+use crate::engine::{ClusterState, legacy};
 use crate::model::job::{JobNumber, RequeueCause};
 use crate::model::outcome::Reason;
 use crate::model::time::{Instant, Stamp};
-use crate::parts::fleet::ServerChange;
+use crate::parts::fleet::WorkerChange;
 use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
-impl Pool {
+impl ClusterState {
     /// Jumps to the timestamp, and starts the jobs that were waiting for it. Deadlines that passed in between
     /// take effect now, not earlier (S36).
     pub(super) fn advance_time(&mut self, stamp: Stamp, context: &mut ApplyContext) {
@@ -21,7 +21,7 @@ impl Pool {
         self.scopes().expire();
         self.job_quotas().advance_time();
         self.evict();
-        self.fleet.expire_servers(&mut self.header);
+        self.fleet.expire_workers(&mut self.header);
         self.time_out_starts(now, context);
         self.enforce_time_limits(now, context);
         legacy::migrate_lanes(self);
@@ -57,7 +57,7 @@ impl Pool {
 
     fn time_out_starts(&mut self, now: Instant, context: &mut ApplyContext) {
         for number in Vec::from_iter(self.jobs.states().due(Timer::Confirmation, now)) {
-            self.avoid_server_of(number);
+            self.avoid_worker_of(number);
             let timeouts = self.jobs.count_start_timeout(number);
             if timeouts.is_none_or(|it| it >= self.header.settings.max_start_attempts) {
                 self.end(number, Err(Reason::StartTimeout), "".into(), context);
@@ -67,14 +67,14 @@ impl Pool {
         }
     }
 
-    /// Takes the server that missed this job's start offline (S55). Its other attempts keep their
+    /// Takes the worker that missed this job's start offline (S55). Its other attempts keep their
     /// own deadlines, because the worker may only be slow.
-    fn avoid_server_of(&mut self, number: JobNumber) {
-        if self.features().avoids_server_after_missed_start()
-            && let Some(server) = self.jobs.get(number).and_then(|job| job.current()?.server)
+    fn avoid_worker_of(&mut self, number: JobNumber) {
+        if self.features().avoids_worker_after_missed_start()
+            && let Some(worker) = self.jobs.get(number).and_then(|job| job.current()?.worker)
         {
             self.fleet
-                .apply(server, ServerChange::Offline, &self.header);
+                .apply(worker, WorkerChange::Offline, &self.header);
         }
     }
 
@@ -85,7 +85,7 @@ impl Pool {
         }
     }
 
-    /// Admits due jobs in launch order (S12).
+    /// Admits due jobs in submission order (S12).
     fn admit_due(&mut self, now: Instant, context: &mut ApplyContext) {
         let due = self.jobs.states().due(Timer::Delay, now);
         let mut numbers = Vec::from_iter(due.take(context.budget));

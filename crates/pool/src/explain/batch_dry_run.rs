@@ -1,12 +1,12 @@
-//! Dry runs of launch batches and resets, on a partial copy of the state.
+//! Dry runs of submission batches and resets, on a partial copy of the state.
 //!
-//! Each launch depends on what the earlier ones consumed, so they are applied in order to a second
-//! [`Pool`]. It holds the affected pools with their running and queued jobs, those jobs' buckets,
-//! and the servers that the launches and queue heads target. Its size is limited to [`ROWS_MAX`].
+//! Each submission depends on what the earlier ones consumed, so they are applied in order to a second
+//! [`ClusterState`]. It holds the affected pools with their running and queued jobs, those jobs' buckets,
+//! and the workers that the submissions and queue heads target. Its size is limited to [`ROWS_MAX`].
 //!
 //! Other pools are not copied. If their jobs compete with the batch, or any job is delayed, times
 //! are lower bounds and later aborts are not predicted. Those jobs are not listed as ahead at
-//! buckets. After a launch that uses `random`, servers are not named and their capacity is an
+//! buckets. After a submission that uses `random`, workers are not named and their capacity is an
 //! estimate.
 
 use alloc::borrow::Cow;
@@ -16,8 +16,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::engine::Pool;
-use crate::engine::resolver::{PendingSpecs, ResolvedLaunch};
+use crate::engine::ClusterState;
+use crate::engine::resolver::{PendingSpecs, ResolvedSubmission};
 use crate::engine::restore::RestoreError;
 use crate::explain::dry_run::DryRunner;
 use crate::explain::partial_copy::WorkingSet;
@@ -36,7 +36,7 @@ use crate::model::time::{Calendar, Instant, Stamp};
 use crate::parts::gates::Applicant;
 use crate::parts::jobs::Timer;
 
-/// Maximum number of jobs and servers to copy. Copying blocks the state machine.
+/// Maximum number of jobs and workers to copy. Copying blocks the state machine.
 pub const ROWS_MAX: usize = 20_000;
 
 /// Maximum number of queues to copy for the dry run of a reset. Each costs as much as many jobs.
@@ -44,62 +44,62 @@ const RESET_QUEUES_MAX: u64 = 1_000;
 
 /// Why a batch dry run failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RehearsalError {
-    /// The batch involves more than [`ROWS_MAX`] jobs and servers.
+pub enum BatchDryRunError {
+    /// The batch involves more than [`ROWS_MAX`] jobs and workers.
     TooLarge,
     /// The copied rows are inconsistent.
     Inconsistent(RestoreError),
 }
 
-impl fmt::Display for RehearsalError {
+impl fmt::Display for BatchDryRunError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            RehearsalError::TooLarge => write!(
+            BatchDryRunError::TooLarge => write!(
                 f,
                 "the batch is too large for a dry run: its pools and targets have more than \
                  {ROWS_MAX} jobs and servers"
             ),
-            RehearsalError::Inconsistent(error) => error.fmt(f),
+            BatchDryRunError::Inconsistent(error) => error.fmt(f),
         }
     }
 }
 
-impl core::error::Error for RehearsalError {}
+impl core::error::Error for BatchDryRunError {}
 
 /// A batch dry run in progress.
 #[expect(missing_debug_implementations, reason = "a calendar is a function")]
-pub struct Rehearsal<'a> {
-    pool: Pool,
+pub struct BatchDryRun<'a> {
+    state: ClusterState,
     at: Instant,
     calendar: Calendar<'a>,
     /// No job outside the copy competes with the batch.
     is_uncontended: bool,
-    /// A launch used `random`, whose choice depends on the future log index (S18).
+    /// A submission used `random`, whose choice depends on the future log index (S18).
     is_random: bool,
 }
 
 impl DryRunner<'_> {
-    /// See `Pool::dry_run_batch`.
+    /// See `ClusterState::dry_run_batch`.
     pub(super) fn dry_run_batch<'c>(
         self,
         batch: &[Submission<'_>],
         at: Instant,
         calendar: Calendar<'c>,
-    ) -> Result<Rehearsal<'c>, RehearsalError> {
-        let at = at.max(self.pool.now());
+    ) -> Result<BatchDryRun<'c>, BatchDryRunError> {
+        let at = at.max(self.state.now());
         let (touched, is_uncontended) = self.working_set(batch)?;
         let mut pool = self
             .copy_of(&touched)
-            .map_err(RehearsalError::Inconsistent)?;
+            .map_err(BatchDryRunError::Inconsistent)?;
         for (receipt, kind) in batch
             .iter()
-            .filter_map(|one| self.pool.receipt_of(&one.launch.id, one.attributes))
+            .filter_map(|one| self.state.receipt_of(&one.request.id, one.attributes))
         {
             pool.receipts.insert(*receipt, kind, None);
         }
         advance_copy(&mut pool, at, calendar);
-        Ok(Rehearsal {
-            pool,
+        Ok(BatchDryRun {
+            state: pool,
             at,
             calendar,
             is_uncontended,
@@ -107,28 +107,28 @@ impl DryRunner<'_> {
         })
     }
 
-    /// See `Pool::dry_run_reset`.
+    /// See `ClusterState::dry_run_reset`.
     pub(super) fn dry_run_reset(
         self,
         request: &QuotaReset,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Result<Option<u64>, Refusal> {
-        let (scope, stored) = self.pool.definitions.quota_named(&request.quota)?;
+        let (scope, stored) = self.state.definitions.quota_named(&request.quota)?;
         request
             .check(
                 &stored.quota,
-                self.pool
+                self.state
                     .definitions
                     .rates_of(&stored.quota, request.tenant.as_deref()),
             )
             .map_err(Refusal::Invalid)?;
-        if self.pool.waiters_view().waiting_under(scope, None) == 0 {
+        if self.state.waiters_view().waiting_under(scope, None) == 0 {
             return Ok(Some(0));
         }
-        let family = self.pool.definitions.family(scope).into_iter();
+        let family = self.state.definitions.family(scope).into_iter();
         if family
-            .map(|pool| self.pool.waiters.waiting_queues(pool))
+            .map(|state| self.state.waiters.waiting_queues(state))
             .sum::<u64>()
             > RESET_QUEUES_MAX
         {
@@ -140,63 +140,63 @@ impl DryRunner<'_> {
             .touch_dependencies(&mut touched)
             .ok()
             .and_then(|()| self.copy_of(&touched).ok());
-        let Some(mut pool) = copy else {
+        let Some(mut state) = copy else {
             return Ok(None);
         };
-        advance_copy(&mut pool, at.max(self.pool.now()), calendar);
-        let waiting = pool.waiters_view().waiting_under(scope, None);
-        pool.apply_extra(Command::ResetQuota(Box::new(request.clone())));
+        advance_copy(&mut state, at.max(self.state.now()), calendar);
+        let waiting = state.waiters_view().waiting_under(scope, None);
+        state.apply_extra(Command::ResetQuota(Box::new(request.clone())));
         // One entry starts only half as many jobs as the copy may hold.
-        let now = pool.now();
-        advance_copy(&mut pool, now, calendar);
+        let now = state.now();
+        advance_copy(&mut state, now, calendar);
         Ok(Some(waiting.saturating_sub(
-            pool.waiters_view().waiting_under(scope, None),
+            state.waiters_view().waiting_under(scope, None),
         )))
     }
 
     /// The rows that a batch needs, and whether no job outside them competes with it.
-    fn working_set(self, batch: &[Submission<'_>]) -> Result<(WorkingSet, bool), RehearsalError> {
+    fn working_set(self, batch: &[Submission<'_>]) -> Result<(WorkingSet, bool), BatchDryRunError> {
         let mut touched = WorkingSet::default();
-        let mut is_uncontended = self.pool.jobs.states().deadlines(Timer::Delay).is_empty();
+        let mut is_uncontended = self.state.jobs.states().deadlines(Timer::Delay).is_empty();
         let mut before = PendingSpecs::new();
         for submission in batch {
-            let launch = submission.launch;
-            touched.events.extend(launch.event.clone());
-            let parent = launch.parent.as_ref().map(|parent| &*parent.job);
-            if let Some(parent) = parent.and_then(|parent| self.pool.jobs.number_of_job(parent)) {
+            let request = submission.request;
+            touched.events.extend(request.event.clone());
+            let parent = request.parent.as_ref().map(|parent| &*parent.job);
+            if let Some(parent) = parent.and_then(|parent| self.state.jobs.number_of_job(parent)) {
                 touched.jobs.insert(parent);
             }
             touched.owner = self
-                .pool
+                .state
                 .resolver()
                 .owner_of_sender(submission.attributes)
                 .map(Box::from);
             let joined = self
-                .pool
+                .state
                 .resolver()
                 .job_to_join(submission, touched.owner.as_deref());
-            let row = self.pool.jobs.row_with_id(&launch.id);
+            let row = self.state.jobs.row_with_id(&request.id);
             let earlier = [
                 row,
-                self.pool.jobs.number_of_job(&launch.id),
+                self.state.jobs.number_of_job(&request.id),
                 joined.ok().flatten(),
             ];
-            let replaced = self.pool.resolver().jobs_to_replace(submission);
+            let replaced = self.state.resolver().jobs_to_replace(submission);
             for known in earlier.into_iter().flatten().chain(replaced) {
                 touched.jobs.insert(known);
-                let pool = self.pool.jobs.get(known).and_then(|job| job.pool);
+                let pool = self.state.jobs.get(known).and_then(|job| job.pool);
                 touched.pools.extend(pool);
             }
-            // The copy will reject this launch too. For a wrong cost, it needs the limits of the
+            // The copy will reject this submission too. For a wrong cost, it needs the limits of the
             // job and of its tenant.
             let resolve =
-                |it: &Submission<'_>| self.pool.resolver().resolve_launch(it, Some(&before));
+                |it: &Submission<'_>| self.state.resolver().resolve_request(it, Some(&before));
             let without_costs = || {
                 let tenant = find_attribute!(submission.attributes, Tenant)
                     .cloned()
                     .map(Attribute::Tenant);
-                resolve(&Submission::new(launch, tenant.as_slice()))
-                    .or_else(|_| resolve(&Submission::new(launch, &[])))
+                resolve(&Submission::new(request, tenant.as_slice()))
+                    .or_else(|_| resolve(&Submission::new(request, &[])))
             };
             let found = resolve(submission);
             let is_valid = found.is_ok();
@@ -206,14 +206,14 @@ impl DryRunner<'_> {
             let interned = &resolved.interned;
             touched.specs.extend(self.stored_spec(&resolved));
             touched.events.extend(interned.spec.event.clone());
-            let pool = self.pool.windows.number(&resolved.pool_name);
+            let pool = self.state.windows.number(&resolved.pool_name);
             is_uncontended &= !self
                 .contention()
                 .has_queued_contenders(pool.unwrap_or_default(), interned);
             touched.pools.extend(pool);
-            let job = self.pool.resolver().applicant_for(submission, &resolved);
+            let job = self.state.resolver().applicant_for(submission, &resolved);
             touched.jobs.extend(
-                self.pool
+                self.state
                     .waiters
                     .managed_head_of(&job.queue)
                     .map(|head| head.rank.job),
@@ -221,9 +221,9 @@ impl DryRunner<'_> {
             self.touch_needs(&job, &mut touched);
             self.touch_buckets(interned, &mut touched);
             self.touch_holders(interned, &mut touched);
-            self.touch_servers(interned, &mut touched)?;
+            self.touch_workers(interned, &mut touched)?;
             if is_valid {
-                before.insert(launch.id.clone(), Arc::clone(&interned.spec));
+                before.insert(request.id.clone(), Arc::clone(&interned.spec));
             }
         }
         self.touch_dependencies(&mut touched)?;
@@ -231,24 +231,24 @@ impl DryRunner<'_> {
     }
 
     /// Adds the jobs of the affected pools, and what all the jobs refer to.
-    fn touch_dependencies(self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
+    fn touch_dependencies(self, touched: &mut WorkingSet) -> Result<(), BatchDryRunError> {
         let relatives = Vec::from_iter(
             touched
                 .pools
                 .iter()
-                .flat_map(|pool| self.pool.definitions.family(*pool)),
+                .flat_map(|pool| self.state.definitions.family(*pool)),
         );
         touched.pools.extend(relatives);
         self.touch_pools(touched)?;
         for number in touched.jobs.clone() {
-            let Some(job) = self.pool.jobs.get(number) else {
+            let Some(job) = self.state.jobs.get(number) else {
                 continue;
             };
-            let interned = self.pool.jobs.interned(job);
-            touched.specs.insert(job.terms);
+            let interned = self.state.jobs.interned(job);
+            touched.specs.insert(job.spec);
             touched.events.extend(interned.spec.event.clone());
             let attempt = job.current();
-            touched.servers.extend(attempt.and_then(|it| it.server));
+            touched.workers.extend(attempt.and_then(|it| it.worker));
             let of_nodes = interned.spec.nodes.iter();
             touched
                 .events
@@ -256,33 +256,33 @@ impl DryRunner<'_> {
             let pool = job.pool.filter(|pool| !touched.pools.contains(pool));
             touched.others.extend(pool);
             self.touch_buckets(&interned, touched);
-            if let Some(job) = self.pool.gates().applicant(number) {
+            if let Some(job) = self.state.gates().applicant(number) {
                 self.touch_needs(&job, touched);
             }
         }
         for event in &touched.events {
             touched
                 .buckets
-                .extend(self.pool.windows.paused_event(event));
-            // Without one, the event's heads would wait for the same servers as those of other events.
+                .extend(self.state.windows.paused_event(event));
+            // Without one, the event's heads would wait for the same workers as those of other events.
             touched
-                .servers
-                .extend(self.pool.fleet.dedicated_to(&Arc::from(&**event)).next());
+                .workers
+                .extend(self.state.fleet.dedicated_to(&Arc::from(&**event)).next());
         }
         Ok(())
     }
 
-    /// Adds the heads that hold the spec's event, buckets or servers (S64).
+    /// Adds the heads that hold the spec's event, buckets or workers (S64).
     fn touch_holders(self, interned: &InternedSpec, touched: &mut WorkingSet) {
-        let managed = self.pool.waiters.managed();
+        let managed = self.state.waiters.managed();
         let event = interned.event.clone().map(Resource::Event);
-        let servers = interned.shared.iter().filter(|it| it.is_servers());
-        let holders = servers.chain(&event).filter_map(|it| managed.holder(it));
+        let workers = interned.shared.iter().filter(|it| it.is_workers());
+        let holders = workers.chain(&event).filter_map(|it| managed.holder(it));
         touched.jobs.extend(holders.map(|holder| holder.job));
-        let (view, now) = (self.pool.waiters_view(), self.pool.now());
+        let (view, now) = (self.state.waiters_view(), self.state.now());
         for key in interned
             .buckets()
-            .filter_map(|(name, _)| self.pool.windows.number(name))
+            .filter_map(|(name, _)| self.state.windows.number(name))
         {
             touched
                 .jobs
@@ -293,25 +293,25 @@ impl DryRunner<'_> {
         }
     }
 
-    /// The existing spec that a launch would share, and so would not add to the memory in use.
-    fn stored_spec(self, launch: &ResolvedLaunch) -> Option<SpecNumber> {
-        let mut spec = Cow::<JobSpec>::Borrowed(&launch.interned.spec);
-        if launch.is_late {
+    /// The existing spec that a submission would share, and so would not add to the memory in use.
+    fn stored_spec(self, request: &ResolvedSubmission) -> Option<SpecNumber> {
+        let mut spec = Cow::<JobSpec>::Borrowed(&request.interned.spec);
+        if request.is_late {
             spec.to_mut().limits.clear();
         }
-        self.pool.jobs.interner().find(&spec)
+        self.state.jobs.interner().find(&spec)
     }
 
     fn touch_needs(self, job: &Applicant, touched: &mut WorkingSet) {
         touched.buckets.extend(
-            self.pool
+            self.state
                 .gates()
                 .needs_of(job)
                 .filter_map(|need| need.scope),
         );
         touched
             .buckets
-            .extend(self.pool.gates().tenant_backoff(job, self.pool.now()));
+            .extend(self.state.gates().tenant_backoff(job, self.state.now()));
         for level in job.levels() {
             touched.buckets.insert(level.pool);
             touched.tenants.extend(
@@ -325,20 +325,20 @@ impl DryRunner<'_> {
 
     fn touch_buckets(self, interned: &InternedSpec, touched: &mut WorkingSet) {
         let buckets = interned.rules.buckets.iter();
-        let numbers = buckets.filter_map(|it| self.pool.windows.number(&it.name));
+        let numbers = buckets.filter_map(|it| self.state.windows.number(&it.name));
         touched.buckets.extend(numbers);
     }
 
-    fn touch_servers(
+    fn touch_workers(
         self,
         interned: &InternedSpec,
         touched: &mut WorkingSet,
-    ) -> Result<(), RehearsalError> {
-        if interned.spec.executor == Executor::Server {
-            let targeted = self.pool.fleet.targeted_by(interned);
-            for server in targeted.take(ROWS_MAX + 1) {
-                touched.servers.insert(server);
-                let reserver = self.pool.waiters.managed().reserver(server);
+    ) -> Result<(), BatchDryRunError> {
+        if interned.spec.executor == Executor::Worker {
+            let targeted = self.state.fleet.targeted_by(interned);
+            for worker in targeted.take(ROWS_MAX + 1) {
+                touched.workers.insert(worker);
+                let reserver = self.state.waiters.managed().reserver(worker);
                 touched.jobs.extend(reserver.map(|it| it.job));
             }
         }
@@ -346,7 +346,7 @@ impl DryRunner<'_> {
     }
 
     /// Adds the running and queued jobs of the affected pools.
-    fn touch_pools(self, touched: &mut WorkingSet) -> Result<(), RehearsalError> {
+    fn touch_pools(self, touched: &mut WorkingSet) -> Result<(), BatchDryRunError> {
         let mut done = BTreeSet::new();
         // A pool's heads can bring in further pools.
         while done.len() < touched.pools.len() {
@@ -361,29 +361,29 @@ impl DryRunner<'_> {
         self,
         pools: Vec<ScopeNumber>,
         touched: &mut WorkingSet,
-    ) -> Result<(), RehearsalError> {
+    ) -> Result<(), BatchDryRunError> {
         for pool in pools {
-            let running = || self.pool.jobs.states().running_in(pool).take(ROWS_MAX + 1);
+            let running = || self.state.jobs.states().running_in(pool).take(ROWS_MAX + 1);
             if self
-                .pool
+                .state
                 .waiters
                 .waiting_in(pool)
                 .saturating_add(running().count())
                 > ROWS_MAX
             {
-                return Err(RehearsalError::TooLarge);
+                return Err(BatchDryRunError::TooLarge);
             }
-            let waiting = || self.pool.waiters.queued_in(pool, &self.pool.jobs);
+            let waiting = || self.state.waiters.queued_in(pool, &self.state.jobs);
             touched.jobs.extend(waiting());
             touched.jobs.extend(running());
-            let managed = waiting().filter(|job| self.pool.waiters.managed().get(*job).is_some());
-            let plain = self.pool.windows.head(pool).map(|head| head.job);
+            let managed = waiting().filter(|job| self.state.waiters.managed().get(*job).is_some());
+            let plain = self.state.windows.head(pool).map(|head| head.job);
             let heads = plain.into_iter().chain(managed);
-            let specs = heads.filter_map(|head| Some(self.pool.jobs.get(head)?.terms));
+            let specs = heads.filter_map(|head| Some(self.state.jobs.get(head)?.spec));
             for spec in specs.collect::<BTreeSet<_>>() {
-                if let Some(interned) = self.pool.jobs.interner().get(spec) {
+                if let Some(interned) = self.state.jobs.interner().get(spec) {
                     self.touch_holders(interned, touched);
-                    self.touch_servers(interned, touched)?;
+                    self.touch_workers(interned, touched)?;
                 }
             }
         }
@@ -392,10 +392,10 @@ impl DryRunner<'_> {
 }
 
 /// Handles the deadlines of a copy that have passed by `at`, as a real entry would.
-fn advance_copy(copy: &mut Pool, at: Instant, calendar: Calendar<'_>) {
+fn advance_copy(copy: &mut ClusterState, at: Instant, calendar: Calendar<'_>) {
     let boundaries = calendar(at);
     let entry = Entry {
-        claim: copy.claim(),
+        term: copy.term(),
         stamp: Stamp { at, boundaries },
         commands: Vec::new(),
     };
@@ -403,29 +403,29 @@ fn advance_copy(copy: &mut Pool, at: Instant, calendar: Calendar<'_>) {
 }
 
 impl WorkingSet {
-    fn check_size(&self) -> Result<(), RehearsalError> {
-        if self.servers.len().saturating_add(self.jobs.len()) > ROWS_MAX {
-            return Err(RehearsalError::TooLarge);
+    fn check_size(&self) -> Result<(), BatchDryRunError> {
+        if self.workers.len().saturating_add(self.jobs.len()) > ROWS_MAX {
+            return Err(BatchDryRunError::TooLarge);
         }
         Ok(())
     }
 }
 
-impl Rehearsal<'_> {
+impl BatchDryRun<'_> {
     /// The copied state, for details that [`Why`] does not include.
     #[must_use]
-    pub fn pool(&self) -> &Pool {
-        &self.pool
+    pub fn pool(&self) -> &ClusterState {
+        &self.state
     }
 
-    /// Predicts the result of the next launch.
+    /// Predicts the result of the next submission.
     ///
     /// # Errors
-    /// Returns the rejection that the launch would get.
+    /// Returns the rejection that the submission would get.
     pub fn predict(&self, submission: &Submission<'_>) -> Result<Why<'_>, Refusal> {
-        let mut why = self.pool.dry_run(submission, self.at, self.calendar)?;
-        match &mut why.standing {
-            JobStatus::Starting { server, .. } if self.is_random => *server = None,
+        let mut why = self.state.dry_run(submission, self.at, self.calendar)?;
+        match &mut why.status {
+            JobStatus::Starting { worker, .. } if self.is_random => *worker = None,
             JobStatus::Starting { .. } | JobStatus::Active { .. } => {}
             _ if self.is_uncontended => {}
             _ => (why.is_exact, why.aborts) = (false, None),
@@ -433,18 +433,18 @@ impl Rehearsal<'_> {
         Ok(why)
     }
 
-    /// Applies a launch to the copy, so that later launches see its effects.
+    /// Applies a submission to the copy, so that later submissions see its effects.
     pub fn submit(&mut self, submission: &Submission<'_>) {
-        let launch = submission.launch;
-        let event = launch.event.as_ref();
-        let event = event.and_then(|event| self.pool.definitions.event(event));
+        let request = submission.request;
+        let event = request.event.as_ref();
+        let event = event.and_then(|event| self.state.definitions.event(event));
         self.is_random |= event.is_some_and(|it| it.event.algo == Algo::Random);
         // The copy has no keys.
         let mut attributes = submission.attributes.to_vec();
         attributes.retain(|attribute| !matches!(attribute, Attribute::Key(_)));
-        let command = Command::Launch(Box::new(launch.clone())).with(attributes);
+        let command = Command::Submit(Box::new(request.clone())).with(attributes);
         // The caller already has the outcome from `predict`.
-        self.pool
-            .apply_extra(command.for_format(self.pool.format()));
+        self.state
+            .apply_extra(command.for_format(self.state.format()));
     }
 }

@@ -50,7 +50,7 @@ impl<'a> Conditions<'a> {
         Stalls::new(self.query)
     }
 
-    /// See `Pool::reasons`.
+    /// See `ClusterState::reasons`.
     pub(super) fn reasons(self, id: &str, tenant: Option<&str>, at: Instant) -> Vec<StatusReason> {
         let at = at.max(self.gates.now());
         let mut reasons = Vec::from_iter(match tenant {
@@ -58,8 +58,8 @@ impl<'a> Conditions<'a> {
             None => self.stalls().first_stall(id, at),
         });
         if tenant.is_none() {
-            self.stalls().add_first_without_server(id, &mut reasons);
-            self.stalls().add_lanes_without_server(id, &mut reasons);
+            self.stalls().add_first_without_worker(id, &mut reasons);
+            self.stalls().add_lanes_without_worker(id, &mut reasons);
         }
         if let Some(quota) = self.gates.definitions.quota_of_pool(id) {
             self.add_quota_reasons(id, quota, tenant, at, &mut reasons);

@@ -1,10 +1,10 @@
-//! Detects queued and delayed jobs that compete for a job's buckets or servers.
+//! Detects queued and delayed jobs that compete for a job's buckets or workers.
 //!
 //! A head waits at one gate (S20) but acquires all its gates when it starts. A job blocked
 //! elsewhere can therefore use a bucket first, which makes a forecast inexact.
 //!
 //! The checks are conservative. They ignore how much capacity remains, and they assume contention
-//! when a scan of delayed jobs or servers reaches its limit.
+//! when a scan of delayed jobs or workers reaches its limit.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -18,8 +18,8 @@ use crate::model::job_spec::Bucket;
 use crate::model::limits::Mode;
 use crate::model::rate::RateOverride;
 use crate::model::scope::Gate;
-use crate::model::server::{Server, is_targeted};
 use crate::model::time::Instant;
+use crate::model::worker::{Worker, is_targeted};
 use crate::parts::gates::{Applicant, Gates};
 use crate::parts::jobs::Timer;
 use crate::parts::waiters::{ManagedHead, Waiters, WaitersView};
@@ -39,7 +39,7 @@ pub(crate) struct Contender<'a> {
     pub(crate) order: u64,
     /// The due time of a delayed job, which is evaluated after all queued jobs.
     pub(crate) due: Option<Instant>,
-    /// With a cost, tenant or quota, neither launch order nor its own forecast says who goes first.
+    /// With a cost, tenant or quota, neither submission order nor its own forecast says who goes first.
     pub(crate) has_options: bool,
 }
 
@@ -65,11 +65,11 @@ impl<'a> Contention<'a> {
         }
     }
 
-    /// Whether queued jobs of other pools need this job's buckets or limited server capacity.
+    /// Whether queued jobs of other pools need this job's buckets or limited worker capacity.
     pub(super) fn has_queued_contenders(self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
         let mut buckets = interned.rules.buckets.iter();
         buckets.any(|bucket| self.bucket_has_contenders(pool, &bucket.name))
-            || self.servers_are_contested(pool, interned)
+            || self.workers_are_contested(pool, interned)
             || self.relatives_have_waiters(pool)
     }
 
@@ -195,10 +195,10 @@ impl<'a> Contention<'a> {
                 || !self.gates.jobs.states().deadlines(Timer::Delay).is_empty())
     }
 
-    /// Whether the job needs a server while another head has reserved one (S94).
+    /// Whether the job needs a worker while another head has reserved one (S94).
     pub(super) fn may_meet_reservation(self, job: &Applicant) -> bool {
         let mut reservations = self.waiters.managed().reservations();
-        job.interned.spec.executor == Executor::Server
+        job.interned.spec.executor == Executor::Worker
             && reservations.any(|(head, _)| head.job != job.number())
     }
 
@@ -210,29 +210,29 @@ impl<'a> Contention<'a> {
         })
     }
 
-    /// Whether other pools compete for the job's servers, and none of those is unlimited.
-    pub(super) fn servers_are_contested(self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
-        let waiting = &self.waiters.demand().servers;
-        interned.spec.executor == Executor::Server
+    /// Whether other pools compete for the job's workers, and none of those is unlimited.
+    pub(super) fn workers_are_contested(self, pool: ScopeNumber, interned: &InternedSpec) -> bool {
+        let waiting = &self.waiters.demand().workers;
+        interned.spec.executor == Executor::Worker
             && !waiting.is_empty()
-            && self.any_server_for(interned, |server| {
-                let mut names = server.target_names();
+            && self.any_worker_for(interned, |worker| {
+                let mut names = worker.target_names();
                 names.any(|name| waiting.get(name).is_some_and(|pools| pools.has_other(pool)))
             })
     }
 
-    /// Whether a targeted server matches, assuming so beyond [`SHOWN_MAX`] servers. False if a
-    /// scanned server has unlimited capacity.
-    fn any_server_for(self, interned: &InternedSpec, predicate: impl Fn(&Server) -> bool) -> bool {
+    /// Whether a targeted worker matches, assuming so beyond [`SHOWN_MAX`] workers. False if a
+    /// scanned worker has unlimited capacity.
+    fn any_worker_for(self, interned: &InternedSpec, predicate: impl Fn(&Worker) -> bool) -> bool {
         let numbers = self.gates.fleet.targeted_by(interned).take(SHOWN_MAX + 1);
-        let servers = numbers.filter_map(|number| self.gates.fleet.get(number));
-        let servers: Vec<&Server> = servers.collect();
-        let is_bounded = !servers.iter().any(|server| server.room() == u32::MAX);
-        is_bounded && (servers.len() > SHOWN_MAX || servers.into_iter().any(predicate))
+        let workers = numbers.filter_map(|number| self.gates.fleet.get(number));
+        let workers: Vec<&Worker> = workers.collect();
+        let is_bounded = !workers.iter().any(|worker| worker.room() == u32::MAX);
+        is_bounded && (workers.len() > SHOWN_MAX || workers.into_iter().any(predicate))
     }
 
     /// Whether a delayed job that is due by `until` competes for the job's slot, buckets or
-    /// servers.
+    /// workers.
     pub(super) fn has_delayed_contenders(
         self,
         contender: Contender<'_>,
@@ -283,7 +283,7 @@ impl<'a> Contention<'a> {
         let wants = self.gates.jobs.interned(other);
         let awaits_slot =
             self.gates.features().has_slot_modes() && wants.slot_mode() == Some(Mode::Wait);
-        let ends = !has_options && !other.put_back && wants.rules.never_waits() && !awaits_slot;
+        let ends = !has_options && !other.requeued && wants.rules.never_waits() && !awaits_slot;
         let takes = |bucket: &Bucket| {
             // A job that cannot wait is aborted if the bucket is exhausted when it is due.
             let opens = self.bucket_opens(forecast, &bucket.name, at);
@@ -299,13 +299,13 @@ impl<'a> Contention<'a> {
         };
         let mut buckets = wants.rules.buckets.iter();
         buckets.any(|bucket| is_named(&bucket.name) && takes(bucket))
-            || self.share_servers(contender.interned, &wants)
+            || self.share_workers(contender.interned, &wants)
     }
 
-    fn share_servers(self, one: &InternedSpec, other: &InternedSpec) -> bool {
-        one.spec.executor == Executor::Server
-            && other.spec.executor == Executor::Server
-            && self.any_server_for(other, |server| is_targeted(server, &one.spec.targets))
+    fn share_workers(self, one: &InternedSpec, other: &InternedSpec) -> bool {
+        one.spec.executor == Executor::Worker
+            && other.spec.executor == Executor::Worker
+            && self.any_worker_for(other, |worker| is_targeted(worker, &one.spec.targets))
     }
 
     fn bucket_opens(self, forecast: &Forecast, bucket: &str, at: Instant) -> Option<Instant> {
@@ -316,7 +316,7 @@ impl<'a> Contention<'a> {
     }
 
     /// Lists up to [`SHOWN_MAX`] heads of other pools that may use the bucket first, by priority and
-    /// launch order (S19). Scans at most [`SCANNED_JOBS_MAX`] jobs ahead, and as many other pools.
+    /// submission order (S19). Scans at most [`SCANNED_JOBS_MAX`] jobs ahead, and as many other pools.
     pub(super) fn ahead_at(
         self,
         contender: Contender<'_>,

@@ -50,13 +50,13 @@ impl<'a> EditPreview<'a> {
         Stalls::new(self.query)
     }
 
-    /// See `Pool::check_quota`.
+    /// See `ClusterState::check_quota`.
     pub(super) fn check_quota(self, quota: &Quota) -> Result<(), Refusal> {
         let edit = QuotaEdit::new(self.gates, quota.clone());
         edit.check_state(self.gates).map(drop)
     }
 
-    /// See `Pool::budget_use_under`.
+    /// See `ClusterState::budget_use_under`.
     pub(super) fn budget_use(
         self,
         (quota, tenant): (&str, Option<&Arc<str>>),
@@ -88,7 +88,7 @@ impl<'a> EditPreview<'a> {
         Some((ledger.count(with_resets), ledger.credit(budget)))
     }
 
-    /// See `Pool::budget_gain`.
+    /// See `ClusterState::budget_gain`.
     pub(super) fn budget_gain(
         self,
         child: &str,
@@ -130,7 +130,7 @@ impl<'a> EditPreview<'a> {
         self.gates.budget_since(quota, tenant, rate, period.start)
     }
 
-    /// See `Pool::oversized_under`.
+    /// See `ClusterState::oversized_under`.
     pub(super) fn oversized_under(
         self,
         quota: &'a Quota,
@@ -157,7 +157,7 @@ impl<'a> EditPreview<'a> {
         jobs
     }
 
-    /// See `Pool::oversized_for`.
+    /// See `ClusterState::oversized_for`.
     pub(super) fn oversized_for(
         self,
         quota: &'a Quota,
@@ -217,7 +217,7 @@ impl<'a> EditPreview<'a> {
         oversized.collect()
     }
 
-    /// See `Pool::starts_after_reset`.
+    /// See `ClusterState::starts_after_reset`.
     pub(super) fn starts_after_reset(self, id: &str, resets_all: bool, at: Instant) -> Option<u64> {
         let (owner, _) = self.gates.quota_of_window(self.gates.windows.number(id)?)?;
         let whole = self

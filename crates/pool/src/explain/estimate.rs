@@ -1,7 +1,7 @@
 //! Estimates when a workload will have started (S105).
 //!
 //! What a rate will supply is known, so that estimate needs no history. How long jobs keep their slots
-//! and servers is not, so there the pace of recent starts is extrapolated. Each node keeps its own
+//! and workers is not, so there the pace of recent starts is extrapolated. Each node keeps its own
 //! record of recent arrivals and starts, which is not replicated.
 
 use alloc::vec::Vec;
@@ -90,9 +90,9 @@ impl<'a> Estimator<'a> {
     ) -> Estimate {
         let traffic = self.waiters.traffic_of(head.pool);
         let Some(from) = self.resumes_at(head, at, calendar) else {
-            // A head without a server or with a paused event starts nothing, but the pool's other lanes may.
+            // A head without a worker or with a paused event starts nothing, but the pool's other lanes may.
             let others_run = head.queue.owner.is_lane()
-                && (self.stalls().server_shortage(head).is_some()
+                && (self.stalls().worker_shortage(head).is_some()
                     || self.gates.event_pause(head, at).is_some());
             let traffic = traffic.filter(|_| others_run);
             return Estimate {
@@ -125,7 +125,7 @@ impl<'a> Estimator<'a> {
                         | Gate::ParentSlot(_)
                         | Gate::ParentTenantSlot(_)
                         | Gate::Event
-                        | Gate::Server
+                        | Gate::Worker
                 ));
         let is_outrun = |pace: f64| work.inflow_per_s >= pace * BUSY_MAX;
         // Work that reserves its worst case returns most of it, so the budget opens before its period ends.
@@ -191,7 +191,7 @@ impl<'a> Estimator<'a> {
 
     /// When no rate, backoff or pause blocks a head any more. `None` if waiting does not help.
     fn resumes_at(self, head: &Applicant, at: Instant, calendar: Calendar<'_>) -> Option<Instant> {
-        if self.stalls().server_shortage(head).is_some() {
+        if self.stalls().worker_shortage(head).is_some() {
             return None;
         }
         let event_pause = self.gates.event_pause(head, at);
@@ -263,10 +263,7 @@ impl<'a> Estimator<'a> {
         let size = count.saturating_sub(reserve);
         let queue = self.waiters.jobs_in(&head.queue).into_iter();
         let costs = queue.flat_map(|jobs| jobs.iter()).map(|order| {
-            let options = self
-                .gates
-                .jobs
-                .launch_options(self.gates.jobs.job_at(order));
+            let options = self.gates.jobs.job_options(self.gates.jobs.job_at(order));
             options.cost_of_rate(&window.name, window.unit().unwrap_or_default())
         });
         // A short queue is repeated, since other queues and new jobs fill the windows too.

@@ -11,7 +11,7 @@ use crate::query::QueryView;
 /// How many of an event's queues are read.
 const QUEUES_MAX: usize = 8;
 
-/// See `Pool::event_reasons`. `scopes` are the IDs of the event's pool and buckets.
+/// See `ClusterState::event_reasons`. `scopes` are the IDs of the event's pool and buckets.
 pub(super) fn event_reasons<'s>(
     query: QueryView<'_>,
     event: &str,
@@ -36,7 +36,7 @@ pub(super) fn event_reasons<'s>(
     for head in heads.filter(|head| head.interned.event.as_ref() == Some(&name)) {
         let pool = query.scope_name(head.pool).unwrap_or_default();
         reasons.extend(stalls.stall_at(pool, head.number(), stalls.gate_of_head(&head), at));
-        reasons.extend(stalls.missing_server(&head, pool));
+        reasons.extend(stalls.missing_worker(&head, pool));
     }
     reasons
 }

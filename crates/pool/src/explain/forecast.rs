@@ -99,7 +99,7 @@ pub(crate) struct Forecast {
     pub(super) backoffs: Vec<(Gate, Instant)>,
     /// Whether the job waits for the closed rate that opens last (S91).
     pub(super) awaits_last: bool,
-    /// Whether a reserved server may keep the job waiting, or come free (S94).
+    /// Whether a reserved worker may keep the job waiting, or come free (S94).
     pub(super) meets_reservation: bool,
     /// The event was deleted, so the next evaluation aborts the job (S10).
     pub(super) event_is_missing: bool,
@@ -168,7 +168,7 @@ impl Forecast {
 
     /// Whether a queued job waits at this gate although it is in `skip` mode (S96, S175).
     fn spares_head(&self, gate: Gate, at: Instant) -> bool {
-        let is_slot = |gate| !matches!(gate, Gate::Rate(_) | Gate::Server);
+        let is_slot = |gate| !matches!(gate, Gate::Rate(_) | Gate::Worker);
         let mut closed = self.gates.iter().filter(|(_, opens)| !opens.is_open(at));
         let mut backoffs = self.backoffs.iter();
         backoffs.any(|(of, until)| *of == gate && at < *until)

@@ -1,4 +1,4 @@
-//! Describes each gate of a job: slot holders, window counts and server capacity.
+//! Describes each gate of a job: slot holders, window counts and worker capacity.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use crate::explain::forecast::Forecast;
 use crate::explain::prediction::{Predictor, Subject};
-use crate::explain::report::{GateView, SHOWN_MAX, ServerRoom, What};
+use crate::explain::report::{GateView, SHOWN_MAX, What, WorkerRoom};
 use crate::model::command::Executor;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
@@ -20,8 +20,8 @@ use crate::model::time::Instant;
 use crate::parts::gates::{Applicant, Need};
 use crate::parts::windows::OverriddenLimit;
 
-/// Bounds the scan for servers to list. A server counts once per matching target.
-const SCANNED_SERVERS_MAX: usize = 4 * SHOWN_MAX;
+/// Bounds the scan for workers to list. A worker counts once per matching target.
+const SCANNED_WORKERS_MAX: usize = 4 * SHOWN_MAX;
 
 /// Bounds the scan for a slot's holders, which skips the permits that have borrowed it.
 const SCANNED_HOLDERS_MAX: usize = 4 * SHOWN_MAX;
@@ -117,8 +117,8 @@ impl<'a> Predictor<'a> {
                 self.describe_bucket(bucket, forecast, subject),
             ));
         }
-        if interned.spec.executor == Executor::Server {
-            gates.push(over_time(Gate::Server, self.describe_servers(interned)));
+        if interned.spec.executor == Executor::Worker {
+            gates.push(over_time(Gate::Worker, self.describe_workers(interned)));
         }
         gates
     }
@@ -189,32 +189,32 @@ impl<'a> Predictor<'a> {
         what
     }
 
-    fn describe_servers(self, interned: &InternedSpec) -> What<'a> {
+    fn describe_workers(self, interned: &InternedSpec) -> What<'a> {
         let weight = interned.rules.weight;
         let targeted = self
             .gates
             .fleet
             .targeted_by(interned)
-            .take(SCANNED_SERVERS_MAX);
-        // Several targets may match the same server.
+            .take(SCANNED_WORKERS_MAX);
+        // Several targets may match the same worker.
         let mut seen = BTreeSet::new();
-        let servers = targeted
+        let workers = targeted
             .filter(|number| seen.insert(*number))
             .take(SHOWN_MAX)
             .filter_map(|number| self.gates.fleet.get(number))
-            .map(|server| {
-                let room = server.room();
-                ServerRoom {
-                    id: &server.definition.id,
-                    online: server.online,
-                    enabled: server.definition.enabled,
+            .map(|worker| {
+                let room = worker.room();
+                WorkerRoom {
+                    id: &worker.definition.id,
+                    online: worker.online,
+                    enabled: worker.definition.enabled,
                     room: (room < u32::MAX).then_some(room),
                     missing: weight.saturating_sub(room),
                 }
             });
-        What::Server {
+        What::Worker {
             weight,
-            servers: servers.collect(),
+            workers: workers.collect(),
         }
     }
 }

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use crate::explain::reason::StatusReason;
 use crate::explain::stall::Stalls;
 use crate::model::id::{QuotaWindow, ScopeId};
-use crate::model::job::ServerNumber;
+use crate::model::job::WorkerNumber;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::parts::fleet::SCANNED_MAX;
@@ -21,13 +21,13 @@ pub struct Holdup {
     pub holder: Arc<str>,
     /// The gate that it holds, as the other job sees it.
     pub gate: Gate,
-    /// The ID of that gate's pool, window, event, whole tenant or server.
+    /// The ID of that gate's pool, window, event, whole tenant or worker.
     pub scope: String,
     /// What the earlier job waits for.
     pub awaits: Option<StatusReason>,
 }
 
-/// See `Pool::holdup`.
+/// See `ClusterState::holdup`.
 pub(super) fn holdup(query: QueryView<'_>, id: &str, at: Instant) -> Option<Holdup> {
     let (gates, view) = (query.gates, query.waiters_view());
     let at = at.max(gates.now());
@@ -39,10 +39,10 @@ pub(super) fn holdup(query: QueryView<'_>, id: &str, at: Instant) -> Option<Hold
     gates.check_buckets(&head.interned, options, at).ok()?;
     let closed = view.check_gates(&head, 0, at).err()?.gate;
     let waiting = |head: &ManagedHead| (head.rank.job, head.status.gate());
-    let ((holder, awaited), scope) = if closed == Gate::Server {
-        let (holder, server) = reserver_of_room(query, &head)?;
-        let server = &gates.fleet.get(server)?.definition.id;
-        (waiting(holder), String::from(&**server))
+    let ((holder, awaited), scope) = if closed == Gate::Worker {
+        let (holder, worker) = reserver_of_room(query, &head)?;
+        let worker = &gates.fleet.get(worker)?.definition.id;
+        (waiting(holder), String::from(&**worker))
     } else {
         let delayed = || {
             let key = view.key_of_delayed_waiter(&head, at)?;
@@ -60,11 +60,11 @@ pub(super) fn holdup(query: QueryView<'_>, id: &str, at: Instant) -> Option<Hold
     })
 }
 
-/// A server that would have room for the job without its reservation, and the head that made that.
+/// A worker that would have room for the job without its reservation, and the head that made that.
 fn reserver_of_room<'a>(
     query: QueryView<'a>,
     job: &Applicant,
-) -> Option<(&'a ManagedHead, ServerNumber)> {
+) -> Option<(&'a ManagedHead, WorkerNumber)> {
     let (fleet, managed) = (query.gates.fleet, query.waiters.managed());
     let mut targeted = fleet.targeted_by(&job.interned).take(SCANNED_MAX);
     targeted.find_map(|number| {

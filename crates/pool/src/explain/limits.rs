@@ -49,7 +49,7 @@ impl<'a> LimitReader<'a> {
         }
     }
 
-    /// See `Pool::limits`.
+    /// See `ClusterState::limits`.
     pub(super) fn limits(
         self,
         quota: &str,

@@ -1,11 +1,11 @@
 //! Read-only predictions: why a job waits, when it will start, and dry runs.
 //!
-//! The public methods of `Pool` are in [`api`], and delegate to the types below. Each type may call those
-//! below it in the table. Only `DryRunner` knows `Pool`.
+//! The public methods of `ClusterState` are in [`api`], and delegate to the types below. Each type may call those
+//! below it in the table. Only `DryRunner` knows `ClusterState`.
 //!
 //! | Type | Computes | Files |
 //! |---|---|---|
-//! | `DryRunner` | The result of a launch, batch or reset | [`dry_run`], [`batch_dry_run`], [`partial_copy`] |
+//! | `DryRunner` | The result of a submission, batch or reset | [`dry_run`], [`batch_dry_run`], [`partial_copy`] |
 //! | `EditPreview` | The effect of editing or resetting a quota | [`edits`] |
 //! | `Predictor` | Why one job waits, and its earliest start | [`prediction`], [`why`], [`gate_views`] |
 //! | `Estimator` | Drain times and likely starts | [`estimate`], [`outlook`] |

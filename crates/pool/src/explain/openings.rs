@@ -85,7 +85,7 @@ impl<'a> Forecaster<'a> {
             let stand_in = need.exceeds_unused_rate().then_some(applicant.pool);
             need.scope.or(stand_in).map(Gate::Rate)
         });
-        let server = (applicant.interned.spec.executor == Executor::Server).then_some(Gate::Server);
+        let worker = (applicant.interned.spec.executor == Executor::Worker).then_some(Gate::Worker);
         let event = self
             .gates
             .gated_event(&applicant.interned)
@@ -99,7 +99,7 @@ impl<'a> Forecaster<'a> {
             )
             .chain(self.gates.tenant_backoff(applicant, at).map(Gate::Rate))
             .chain(of_tenant);
-        let gates = gates.chain(shared).chain(server);
+        let gates = gates.chain(shared).chain(worker);
         let opens = |job: &Applicant, gate, starts| {
             self.gate_opens(evaluated, job, gate, starts, at, calendar)
         };
@@ -211,8 +211,8 @@ impl<'a> Forecaster<'a> {
             Gate::Rate(number) if self.gates.is_quota_window(job, number) => {
                 self.quota_rate_opens(job, number, at, calendar)
             }
-            Gate::Server => {
-                OpenIntervals::always(self.waiters_view().has_server(job).then_some(at))
+            Gate::Worker => {
+                OpenIntervals::always(self.waiters_view().has_worker(job).then_some(at))
             }
             Gate::Rate(number) => match self.gates.cost_at(job, number) {
                 Some(cost) => {
@@ -336,7 +336,7 @@ impl<'a> Forecaster<'a> {
             *ends = (*ends).into_iter().chain(forecast.hold_may_end).min();
         }
         for (blocked, opens) in &mut loosened.gates {
-            if blocked.gate == Gate::Server && forecast.meets_reservation {
+            if blocked.gate == Gate::Worker && forecast.meets_reservation {
                 *opens = OpenIntervals::always(Some(Instant::EPOCH));
             }
             let Gate::Rate(number) = blocked.gate else {

@@ -48,11 +48,11 @@ pub enum Stall {
     Slot,
     /// All slots of the next job's tenant are taken (S84).
     TenantSlot,
-    /// The servers that could run the next job are full.
-    BusyServers,
-    /// No server that could run the next job is available.
-    NoServer,
-    /// The next job's weight exceeds the capacity of every server that it targets.
+    /// The workers that could run the next job are full.
+    BusyWorkers,
+    /// No worker that could run the next job is available.
+    NoWorker,
+    /// The next job's weight exceeds the capacity of every worker that it targets.
     TooHeavy {
         /// The weight.
         weight: u32,
@@ -104,21 +104,21 @@ pub struct Flow {
     pub drain: Option<Drain>,
 }
 
-/// What [`Pool::why`](crate::engine::Pool::why) does not say about a queued job.
+/// What [`ClusterState::why`](crate::engine::Pool::why) does not say about a queued job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JobOutlook<'a> {
     /// The likely start.
     pub starts_at: Option<Instant>,
     /// The ID and tenant of the head of another queue of the pool, if that goes first (S69, S95).
     pub turn: Option<(&'a str, Option<&'a str>)>,
-    /// Whether its weight exceeds the capacity of every server that it targets.
+    /// Whether its weight exceeds the capacity of every worker that it targets.
     pub is_too_heavy: bool,
-    /// The ID of the job, or of the one in front of it, if that waits for a server.
-    pub lacks_server: Option<&'a str>,
+    /// The ID of the job, or of the one in front of it, if that waits for a worker.
+    pub lacks_worker: Option<&'a str>,
 }
 
 impl<'a> Estimator<'a> {
-    /// See `Pool::flow`.
+    /// See `ClusterState::flow`.
     pub(super) fn flow(self, name: &str, at: Instant, calendar: Calendar<'_>) -> Option<Flow> {
         let at = at.max(self.gates.now());
         let number = self.gates.windows.number(name)?;
@@ -234,7 +234,7 @@ impl<'a> Estimator<'a> {
         )
     }
 
-    /// See `Pool::backlog_has_mixed_limits`.
+    /// See `ClusterState::backlog_has_mixed_limits`.
     pub(super) fn backlog_has_mixed_limits(self, pool: &str) -> bool {
         let number = self.gates.windows.number(pool);
         let head = number.and_then(|number| self.slowest_head(number));
@@ -248,7 +248,7 @@ impl<'a> Estimator<'a> {
         })
     }
 
-    /// See `Pool::next_start`.
+    /// See `ClusterState::next_start`.
     pub(super) fn next_start(
         self,
         pool: &str,
@@ -266,7 +266,7 @@ impl<'a> Estimator<'a> {
         forecast.all_open(at)
     }
 
-    /// See `Pool::job_outlook`.
+    /// See `ClusterState::job_outlook`.
     pub(super) fn job_outlook(
         self,
         id: &str,
@@ -278,15 +278,15 @@ impl<'a> Estimator<'a> {
         Some(self.outlook_of(&job, pool, at.max(self.gates.now()), calendar))
     }
 
-    /// See `Pool::launch_outlook`.
-    pub(super) fn launch_outlook(
+    /// See `ClusterState::submission_outlook`.
+    pub(super) fn submission_outlook(
         self,
         resolver: Resolver<'_>,
         submission: &Submission<'_>,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<JobOutlook<'a>> {
-        let resolved = resolver.resolve_launch(submission, None).ok()?;
+        let resolved = resolver.resolve_request(submission, None).ok()?;
         let job = resolver.applicant_for(submission, &resolved);
         Some(self.outlook_of(
             &job,
@@ -306,7 +306,7 @@ impl<'a> Estimator<'a> {
         let head = self.query.waiters_view().first_ahead(job);
         let head = head.and_then(|order| self.gates.applicant(self.gates.jobs.job_at(order)));
         let head = head.as_ref().unwrap_or(job);
-        let shortage = self.stalls().server_shortage(job);
+        let shortage = self.stalls().worker_shortage(job);
         let work = self.backlog().workload_before(job, pool, at);
         let mut drain = self.estimate(head, &work, at, calendar).drain;
         if drain == Drain::Never {
@@ -329,13 +329,13 @@ impl<'a> Estimator<'a> {
             let other = &other.job;
             other.queue != job.queue && view.may_compete(other) && !is_tenant_suspended(other)
         });
-        let lacks_server = view
-            .first_lacking_server(head)
-            .or_else(|| (self.stalls().gate_of_head(head) == Gate::Server).then_some(head.order));
+        let lacks_worker = view
+            .first_lacking_worker(head)
+            .or_else(|| (self.stalls().gate_of_head(head) == Gate::Worker).then_some(head.order));
         JobOutlook {
             starts_at: match drain {
                 Drain::At(time)
-                    if shortage.is_none() && self.stalls().server_shortage(head).is_none() =>
+                    if shortage.is_none() && self.stalls().worker_shortage(head).is_none() =>
                 {
                     Some(time)
                 }
@@ -346,7 +346,7 @@ impl<'a> Estimator<'a> {
                 Some((id, first.job.queue.tenant.as_deref()))
             }),
             is_too_heavy: matches!(shortage, Some(Stall::TooHeavy { .. })),
-            lacks_server: lacks_server
+            lacks_worker: lacks_worker
                 .and_then(|order| Some(&*self.gates.jobs.get(self.gates.jobs.job_at(order))?.id)),
         }
     }

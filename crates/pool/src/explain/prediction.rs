@@ -5,7 +5,7 @@
 //! There is no time if something else must happen first. For a job behind the head,
 //! [`super::backlog`] raises the bound by the costs ahead.
 //!
-//! Predictions assume that only time passes. A launch, completion, requeue, lease expiry, reset or
+//! Predictions assume that only time passes. A submission, completion, requeue, lease expiry, reset or
 //! override can move them in either direction.
 
 use crate::explain::backlog::Backlog;
@@ -124,7 +124,7 @@ impl<'a> Predictor<'a> {
     }
 
     fn fill_times(self, why: &mut Why<'_>, subject: &Subject<'_>, forecast: &Forecast) {
-        match why.standing {
+        match why.status {
             JobStatus::Starting { .. } => {
                 (why.earliest, why.is_exact) = (Some(subject.at), true);
                 return;
@@ -181,7 +181,7 @@ impl<'a> Predictor<'a> {
                 why.is_exact = is_certain(at)
                     && !self
                         .contention()
-                        .servers_are_contested(subject.job.pool, &subject.job.interned);
+                        .workers_are_contested(subject.job.pool, &subject.job.interned);
                 let sooner = match predict(&self.forecaster().optimistic(forecast)) {
                     Some(Prediction::Starts(sooner)) if !why.is_exact => sooner.min(at),
                     _ => at,
@@ -283,7 +283,7 @@ impl<'a> Predictor<'a> {
             Decision::TimeOut(_) if !is_reason_known => Some(Prediction::Waits),
             Decision::TimeOut(reason) => Some(Prediction::Aborted(due, reason)),
             Decision::Abort(reason) => match subject.first_retry_delay_s(reason) {
-                // The job is retried, but time alone provides no server.
+                // The job is retried, but time alone provides no worker.
                 Some(_) => Some(Prediction::Waits),
                 None if !is_reason_known => Some(Prediction::Waits),
                 None => Some(Prediction::Aborted(due, reason)),

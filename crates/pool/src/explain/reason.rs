@@ -16,9 +16,9 @@ pub struct StatusReason {
     pub scope: String,
     /// When it ends, or when a budget runs out.
     pub at: Option<Instant>,
-    /// The ID of the job that lacks a server, if that is the cause.
+    /// The ID of the job that lacks a worker, if that is the cause.
     pub job: Option<Arc<str>>,
-    /// Whether that job also holds up the jobs that target other servers (S170).
+    /// Whether that job also holds up the jobs that target other workers (S170).
     pub holds_up_others: bool,
 }
 

@@ -1,7 +1,7 @@
-//! Explains why a job waits, or what a launch would do.
+//! Explains why a job waits, or what a submission would do.
 //!
 //! Lists are truncated to [`SHOWN_MAX`] items, so the cost does not depend on the number of jobs,
-//! pools or servers. Jobs that compete for the same servers are not listed.
+//! pools or workers. Jobs that compete for the same workers are not listed.
 
 use crate::model::definitions::Override;
 use crate::model::limits::Mode;
@@ -13,14 +13,14 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// Maximum number of jobs or servers listed per gate.
+/// Maximum number of jobs or workers listed per gate.
 pub const SHOWN_MAX: usize = 16;
 
 /// A job's status, its gates and its predicted start.
 #[derive(Clone, Debug)]
 pub struct Why<'a> {
     /// The actual status, or the predicted one in a dry run.
-    pub standing: JobStatus,
+    pub status: JobStatus,
     /// The pool's name, or `None` until the limits are resolved (S8).
     pub pool: Option<String>,
     /// The number of jobs ahead, if queued.
@@ -35,7 +35,7 @@ pub struct Why<'a> {
     /// it.
     pub earliest: Option<Instant>,
     /// Whether `earliest` is exact. It is only a lower bound if another job is ahead in the queue,
-    /// other jobs compete for its buckets or servers, the queue may change during its delay, or its
+    /// other jobs compete for its buckets or workers, the queue may change during its delay, or its
     /// limits are unresolved (S8).
     pub is_exact: bool,
     /// When and why the job will be aborted if only time passes.
@@ -86,23 +86,23 @@ pub enum What<'a> {
         /// be waiting at any gate (S20).
         ahead: Vec<&'a str>,
     },
-    /// Server capacity.
-    Server {
+    /// Worker capacity.
+    Worker {
         /// The job's weight.
         weight: u32,
-        /// Some of the targeted servers.
-        servers: Vec<ServerRoom<'a>>,
+        /// Some of the targeted workers.
+        workers: Vec<WorkerRoom<'a>>,
     },
 }
 
-/// A targeted server and its free capacity.
+/// A targeted worker and its free capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ServerRoom<'a> {
+pub struct WorkerRoom<'a> {
     /// Its id.
     pub id: &'a str,
     /// Whether the worker is sending heartbeats.
     pub online: bool,
-    /// Whether the server is enabled.
+    /// Whether the worker is enabled.
     pub enabled: bool,
     /// Free capacity, or `None` if unlimited. 0 while offline, disabled or draining.
     pub room: Option<u32>,
@@ -111,9 +111,9 @@ pub struct ServerRoom<'a> {
 }
 
 impl Why<'_> {
-    pub(super) fn new(standing: JobStatus, pool: Option<String>) -> Self {
+    pub(super) fn new(status: JobStatus, pool: Option<String>) -> Self {
         Why {
-            standing,
+            status,
             pool,
             position: None,
             behind: None,

@@ -42,7 +42,7 @@ impl<'a> RetryAdvisor<'a> {
         Stalls::new(self.query)
     }
 
-    /// See `Pool::rate_allows_at`.
+    /// See `ClusterState::rate_allows_at`.
     pub(super) fn rate_allows_at(
         self,
         name: &str,
@@ -64,7 +64,7 @@ impl<'a> RetryAdvisor<'a> {
         }
     }
 
-    /// See `Pool::take_opens_at`.
+    /// See `ClusterState::take_opens_at`.
     pub(super) fn take_opens_at(
         self,
         take: &Take,
@@ -91,7 +91,7 @@ impl<'a> RetryAdvisor<'a> {
         opens(take.cost, None, held.unwrap_or(Some(at))?)
     }
 
-    /// See `Pool::quota_use_opens_at`.
+    /// See `ClusterState::quota_use_opens_at`.
     pub(super) fn quota_use_opens_at(
         self,
         request: &QuotaUse,
@@ -105,7 +105,7 @@ impl<'a> RetryAdvisor<'a> {
             .all_open(at)
     }
 
-    /// See `Pool::denies_quota_use`.
+    /// See `ClusterState::denies_quota_use`.
     pub(super) fn denies_quota_use(
         self,
         request: &QuotaUse,
@@ -130,7 +130,7 @@ impl<'a> RetryAdvisor<'a> {
                 > Some(at)
     }
 
-    /// See `Pool::rate_resets_at`.
+    /// See `ClusterState::rate_resets_at`.
     pub(super) fn rate_resets_at(
         self,
         name: &str,
@@ -167,7 +167,7 @@ impl<'a> RetryAdvisor<'a> {
         })
     }
 
-    /// See `Pool::admits_at`.
+    /// See `ClusterState::admits_at`.
     pub(super) fn admits_at(
         self,
         id: &str,
@@ -179,7 +179,7 @@ impl<'a> RetryAdvisor<'a> {
         let job = self.gates.jobs.get(number)?;
         let interned = self.gates.jobs.interned(job);
         let name = self.gates.jobs.pool_name(number, job, &interned);
-        // A relaunch gets a new `job:` pool.
+        // A resubmission gets a new `job:` pool.
         let shared =
             Some(&*name).filter(|name| !matches!(ScopeId::parse(name), Some(ScopeId::Job(_))));
         let pool = shared.and_then(|name| self.gates.windows.number(name));
@@ -189,8 +189,8 @@ impl<'a> RetryAdvisor<'a> {
         {
             return None;
         }
-        let relaunch = self.gates.applicant_in(pool, number, job);
-        let forecast = self.forecaster().forecast(&relaunch, 0, at, calendar);
+        let resubmit = self.gates.applicant_in(pool, number, job);
+        let forecast = self.forecaster().forecast(&resubmit, 0, at, calendar);
         let has_queue = interned.has_queue(self.gates.features());
         // A job that may time out again is not helped by a place in the queue.
         let may_time_out =
@@ -199,7 +199,7 @@ impl<'a> RetryAdvisor<'a> {
             && self
                 .query
                 .waiters_view()
-                .full_quota_queue(&relaunch)
+                .full_quota_queue(&resubmit)
                 .is_none()
         {
             forecast.admits_from(at, has_queue)
@@ -209,10 +209,10 @@ impl<'a> RetryAdvisor<'a> {
         let wants = Contender {
             pool,
             interned: &interned,
-            // Jobs that are due by then precede a new launch.
+            // Jobs that are due by then precede a new submission.
             order: u64::MAX,
             due: None,
-            has_options: relaunch.is_ranked(),
+            has_options: resubmit.is_ranked(),
         };
         admits.filter(|admits| {
             !self

@@ -48,7 +48,7 @@ fn scarcest_by<T>(
 }
 
 impl RetryAdvisor<'_> {
-    /// See `Pool::scarcest`.
+    /// See `ClusterState::scarcest`.
     pub(super) fn scarcest(
         self,
         rates: impl IntoIterator<Item = JobRate>,
@@ -63,7 +63,7 @@ impl RetryAdvisor<'_> {
         scarcest_by(rates, left, recovery)
     }
 
-    /// See `Pool::scarcest_rate`.
+    /// See `ClusterState::scarcest_rate`.
     pub(super) fn scarcest_rate(
         self,
         request: &QuotaUse,
@@ -77,7 +77,7 @@ impl RetryAdvisor<'_> {
         )
     }
 
-    /// See `Pool::scarcest_rates`.
+    /// See `ClusterState::scarcest_rates`.
     pub(super) fn scarcest_rates(
         self,
         batch: &TakeBatch,
@@ -118,7 +118,7 @@ impl RetryAdvisor<'_> {
         })
     }
 
-    /// See `Pool::recovers_in_s`.
+    /// See `ClusterState::recovers_in_s`.
     pub(super) fn recovers_in_s(
         self,
         rate: &JobRate,
@@ -142,7 +142,7 @@ impl RetryAdvisor<'_> {
         )
     }
 
-    /// See `Pool::denial`.
+    /// See `ClusterState::denial`.
     pub(super) fn denial(
         self,
         rates: &[JobRate],

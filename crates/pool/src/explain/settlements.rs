@@ -11,13 +11,13 @@ const SCANNED_MAX: usize = 256;
 const UNREAD_US_MAX: i64 = 60 * SECOND_US;
 
 impl LimitReader<'_> {
-    /// See `Pool::may_open_on_settlement`.
+    /// See `ClusterState::may_open_on_settlement`.
     pub(super) fn may_open_on_settlement(self, window: &str, units: u64, at: Instant) -> bool {
         self.units_after_settlement(window, at.max(self.gates.now()))
             .is_some_and(|left| units <= left)
     }
 
-    /// See `Pool::unsettled_usage`.
+    /// See `ClusterState::unsettled_usage`.
     pub(super) fn unsettled_usage(self, quota: &str) -> u64 {
         let names = self
             .gates
@@ -56,7 +56,7 @@ impl LimitReader<'_> {
             .subtree(pool)
             .flat_map(|pool| self.gates.jobs.states().running_in(pool));
         let is_counted = |job: &_| {
-            tenant.is_none() || self.gates.jobs.launch_options(*job).tenant.as_ref() == tenant
+            tenant.is_none() || self.gates.jobs.job_options(*job).tenant.as_ref() == tenant
         };
         let jobs = running.by_ref().take(SCANNED_MAX).filter(is_counted);
         let charged = jobs

@@ -19,7 +19,7 @@ use crate::parts::waiters::Waiters;
 use crate::parts::windows::OverriddenLimit;
 use crate::query::QueryView;
 
-/// How many sets of targets without a server the status of one pool names.
+/// How many sets of targets without a worker the status of one pool names.
 const TARGET_SETS_MAX: usize = 4;
 
 /// Names what holds up the next job of a pool, bucket or tenant.
@@ -39,7 +39,7 @@ impl<'a> Stalls<'a> {
         }
     }
 
-    /// See `Pool::stall`.
+    /// See `ClusterState::stall`.
     pub(super) fn stall(self, name: &str, at: Instant) -> Option<Stall> {
         match self.first_stall(name, at.max(self.gates.now()))?.cause {
             Cause::Stalled(stall) => Some(stall),
@@ -144,7 +144,7 @@ impl<'a> Stalls<'a> {
             Gate::TenantSlot => stalled(Stall::TenantSlot, &tenant_in(head.pool)?),
             Gate::ParentTenantSlot(pool) => stalled(Stall::TenantSlot, &tenant_in(pool)?),
             Gate::Event => self.event_stall(&head, at),
-            Gate::Server => self.server_stall(&head, name),
+            Gate::Worker => self.worker_stall(&head, name),
             Gate::Rate(scope) => self
                 .suspension(scope, at)
                 .or_else(|| self.slowdown_stall(&head, scope, at))
@@ -165,8 +165,8 @@ impl<'a> Stalls<'a> {
         Some(Cause::Stalled(stall).of(&scope, until))
     }
 
-    fn server_stall(self, head: &Applicant, scope: &str) -> Option<StatusReason> {
-        let stall = self.server_shortage(head).unwrap_or(Stall::BusyServers);
+    fn worker_stall(self, head: &Applicant, scope: &str) -> Option<StatusReason> {
+        let stall = self.worker_shortage(head).unwrap_or(Stall::BusyWorkers);
         Some(StatusReason {
             job: Some(Arc::clone(&self.gates.jobs.get(head.number())?.id)),
             holds_up_others: self.query.waiters_view().holds_up_other_lanes(head),
@@ -174,31 +174,31 @@ impl<'a> Stalls<'a> {
         })
     }
 
-    /// The reason of a job that no server could run. It waits at one gate at a time, so a pause or a rate would
+    /// The reason of a job that no worker could run. It waits at one gate at a time, so a pause or a rate would
     /// hide this.
-    pub(super) fn missing_server(self, head: &Applicant, scope: &str) -> Option<StatusReason> {
-        self.server_shortage(head)?;
-        self.server_stall(head, scope)
+    pub(super) fn missing_worker(self, head: &Applicant, scope: &str) -> Option<StatusReason> {
+        self.worker_shortage(head)?;
+        self.worker_stall(head, scope)
     }
 
-    /// See `Pool::server_reason`.
-    pub(super) fn server_reason(self, job: &str) -> Option<StatusReason> {
+    /// See `ClusterState::worker_reason`.
+    pub(super) fn worker_reason(self, job: &str) -> Option<StatusReason> {
         let job = self.gates.applicant(self.gates.jobs.number_of_job(job)?)?;
-        self.server_stall(&job, self.query.scope_name(job.pool)?)
+        self.worker_stall(&job, self.query.scope_name(job.pool)?)
     }
 
-    pub(super) fn add_first_without_server(self, name: &str, reasons: &mut Vec<StatusReason>) {
+    pub(super) fn add_first_without_worker(self, name: &str, reasons: &mut Vec<StatusReason>) {
         let first = || {
             let (job, _) =
                 (self.query.waiters_view()).first_head(self.gates.windows.number(name)?)?;
-            self.missing_server(&self.gates.applicant(job)?, name)
+            self.missing_worker(&self.gates.applicant(job)?, name)
         };
         reasons.extend(first().filter(|reason| !reasons.contains(reason)));
     }
 
-    /// Adds the heads of a pool with several lanes that lack a server, one for each set of targets. The pool's
-    /// other work goes on, so nothing else would show them. Full servers count only if nothing is worse.
-    pub(super) fn add_lanes_without_server(self, name: &str, reasons: &mut Vec<StatusReason>) {
+    /// Adds the heads of a pool with several lanes that lack a worker, one for each set of targets. The pool's
+    /// other work goes on, so nothing else would show them. Full workers count only if nothing is worse.
+    pub(super) fn add_lanes_without_worker(self, name: &str, reasons: &mut Vec<StatusReason>) {
         let pool = self.gates.windows.number(name).into_iter();
         let heads = pool.flat_map(|pool| self.waiters.managed().heads_in(pool).take(SCANNED_MAX));
         let heads = Vec::from_iter(heads.filter(|head| head.job.queue.owner.is_lane()));
@@ -218,19 +218,19 @@ impl<'a> Stalls<'a> {
         for head in &heads {
             if named.len() < TARGET_SETS_MAX
                 && !named.contains(&head.targets)
-                && let Some(reason) = self.missing_server(&head.job, name)
+                && let Some(reason) = self.missing_worker(&head.job, name)
             {
                 named.push(Arc::clone(&head.targets));
                 reasons.push(reason);
             }
         }
-        let waiting = heads.iter().find(|head| head.status.gate() == Gate::Server);
+        let waiting = heads.iter().find(|head| head.status.gate() == Gate::Worker);
         if let Some(head) = waiting.filter(|_| named.is_empty()) {
-            reasons.extend(self.server_stall(&head.job, name));
+            reasons.extend(self.worker_stall(&head.job, name));
         }
     }
 
-    /// See `Pool::oversized_job`.
+    /// See `ClusterState::oversized_job`.
     pub(super) fn oversized_job(self, pool: &str) -> Option<&'a str> {
         Some(
             &self
@@ -340,9 +340,9 @@ impl<'a> Stalls<'a> {
         Some(Cause::Stalled(stall).of(&rate.window, None))
     }
 
-    /// Why no server would take a job even if all were idle.
-    pub(super) fn server_shortage(self, job: &Applicant) -> Option<Stall> {
-        if job.interned.spec.executor != Executor::Server
+    /// Why no worker would take a job even if all were idle.
+    pub(super) fn worker_shortage(self, job: &Applicant) -> Option<Stall> {
+        if job.interned.spec.executor != Executor::Worker
             || self.gates.fleet.could_run(&job.interned)
         {
             return None;
@@ -357,7 +357,7 @@ impl<'a> Stalls<'a> {
         Some(if is_matched && !fits {
             Stall::TooHeavy { weight }
         } else {
-            Stall::NoServer
+            Stall::NoWorker
         })
     }
 }

@@ -11,7 +11,7 @@ use crate::model::time::{Calendar, Instant};
 use crate::parts::gates::Applicant;
 
 impl<'a> Predictor<'a> {
-    /// See `Pool::why`.
+    /// See `ClusterState::why`.
     pub(super) fn why(self, id: &str, at: Instant, calendar: Calendar<'_>) -> Option<Why<'a>> {
         let at = at.max(self.gates.now());
         let number = self.gates.jobs.number_of_job(id)?;
@@ -24,8 +24,8 @@ impl<'a> Predictor<'a> {
             is_fixed.then(|| name.clone().into_owned()),
         );
         let due = match &job.state {
-            // A server may have room at any time.
-            State::Delayed { .. } if self.gates.jobs.awaits_other_server(number) => Some(at),
+            // A worker may have room at any time.
+            State::Delayed { .. } if self.gates.jobs.awaits_other_worker(number) => Some(at),
             State::Delayed { due } => Some(*due),
             State::Queued => None,
             State::Starting(_) | State::Active(_) | State::Ended(_) => return Some(why),
@@ -46,7 +46,7 @@ impl<'a> Predictor<'a> {
             deadline: self.gates.jobs.queue_deadline(number),
         };
         self.fill_prediction(&mut why, &subject);
-        why.is_exact &= !self.gates.may_await_other_server(number);
+        why.is_exact &= !self.gates.may_await_other_worker(number);
         Some(why)
     }
 
@@ -58,7 +58,7 @@ impl<'a> Predictor<'a> {
             None => queue.and_then(|jobs| jobs.first()),
         };
         let in_own_lane = first.filter(|first| *first < applicant.order);
-        let in_other_lane = self.query.waiters_view().first_lacking_server(applicant);
+        let in_other_lane = self.query.waiters_view().first_lacking_worker(applicant);
         let ahead = queue.map_or(0, |jobs| jobs.rank(applicant.order));
         why.position = waits.then(|| ahead as u64 + u64::from(in_other_lane.is_some()));
         why.behind = (in_other_lane.or(in_own_lane))

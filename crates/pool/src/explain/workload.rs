@@ -100,7 +100,7 @@ impl Backlog<'_> {
         work
     }
 
-    /// Whether a lane waits for a server, a bucket or an event that the job does not need.
+    /// Whether a lane waits for a worker, a bucket or an event that the job does not need.
     fn is_stuck_elsewhere(self, lane: &QueueKey, job: &Applicant) -> bool {
         self.waiters.managed_head_of(lane).is_some_and(|head| {
             let is_foreign = |scope| self.gates.shared_rates_of(job).all(|own| own != scope);
@@ -108,7 +108,7 @@ impl Backlog<'_> {
             matches!(head.status.gate(), Gate::Rate(it) if has_bucket(it) && is_foreign(it))
                 || (head.status.gate() == Gate::Event
                     && head.job.interned.event != job.interned.event)
-                || self.stalls().server_shortage(&head.job).is_some()
+                || self.stalls().worker_shortage(&head.job).is_some()
         })
     }
 
@@ -131,7 +131,7 @@ impl Backlog<'_> {
                 .map_or(0.0, |jobs| jobs.len() as f64)
         });
         work.add_inflow(self.arrivals_per_s(job.pool, at));
-        // What other pools launch later delays only what this one launches later.
+        // What other pools submit later delays only what this one submissions later.
         let inflow_at = (work.inflow_per_s > 0.0 || until == u64::MAX).then_some(at);
         self.add_other_pools(job, &mut work, until, inflow_at);
         work
@@ -302,7 +302,7 @@ impl Backlog<'_> {
         work
     }
 
-    /// The first head of a pool, unless it waits for a slot or server and so uses little of a rate.
+    /// The first head of a pool, unless it waits for a slot or worker and so uses little of a rate.
     fn head_at_rate(self, pool: ScopeNumber) -> Option<Applicant> {
         let (head, Gate::Rate(_) | Gate::Due) = self.query.waiters_view().first_head(pool)? else {
             return None;

@@ -33,9 +33,9 @@ pub enum Role {
     /// Only reads.
     #[default]
     Viewer,
-    /// Launches jobs, and cancels or executes its own.
+    /// Submits jobs, and cancels or executes its own.
     Submitter,
-    /// Registers servers and executes their jobs.
+    /// Registers workers and executes their jobs.
     Worker,
     /// Has no restrictions.
     Admin,
@@ -50,16 +50,16 @@ pub struct ApiKey {
     pub hash: KeyHash,
     /// The role.
     pub role: Role,
-    /// Keys with the same owner share their jobs and servers.
+    /// Keys with the same owner share their jobs and workers.
     pub owner: Arc<str>,
-    /// Whether a submitter may set limits on a launch. It makes a viewer a [billing key](ApiKey::is_billing).
+    /// Whether a submitter may set limits on a submission. It makes a viewer a [billing key](ApiKey::is_billing).
     pub limits: bool,
     /// The events that a submitter is bound to.
     pub events: Vec<Box<str>>,
     /// The capacity and rate keys that a submitter is bound to.
     pub capacity_keys: Vec<Box<str>>,
-    /// The server that a worker is bound to.
-    pub server: Option<Box<str>>,
+    /// The worker ID that a worker key is bound to.
+    pub worker: Option<Box<str>>,
     /// When the key stops working.
     pub expires_at: Option<Instant>,
 }
@@ -73,12 +73,12 @@ pub struct StoredKey {
     pub created_at: Instant,
 }
 
-/// Who launched a job, and in which trace.
+/// Who submitted a job, and in which trace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobOrigin {
-    /// The owner of the launching key.
+    /// The owner of the submitting key.
     pub owner: Option<Arc<str>>,
-    /// The trace context of the launch (S61).
+    /// The trace context of the submission (S61).
     pub trace: Option<TraceContext>,
 }
 
@@ -89,7 +89,7 @@ impl ApiKey {
         self.expires_at.is_some_and(|expires_at| expires_at <= at)
     }
 
-    /// Whether the key may set limits on a launch.
+    /// Whether the key may set limits on a submission.
     #[must_use]
     pub fn may_set_limits(&self) -> bool {
         (self.limits && !self.is_billing()) || self.role == Role::Admin
@@ -115,8 +115,8 @@ impl ApiKey {
         check_id("owner", &self.owner)?;
         check_names("events", &self.events, check_id)?;
         check_names("capacity_keys", &self.capacity_keys, check_key)?;
-        if let Some(server) = &self.server {
-            check_id("server", server)?;
+        if let Some(worker_id) = &self.worker {
+            check_id("server", worker_id)?;
         }
         restrictions.check()?;
         // An option that the role ignores would look like a restriction without being one.
@@ -140,7 +140,7 @@ impl ApiKey {
                 !self.capacity_keys.is_empty() && !self.is_billing(),
                 bound,
             ),
-            ("server", self.server.is_some(), worker),
+            ("server", self.worker.is_some(), worker),
             ("targets", restrictions.targets.is_some(), submitter),
             ("groups", restrictions.groups.is_some(), worker),
             ("tenants", restrictions.tenants.is_some(), submitter),

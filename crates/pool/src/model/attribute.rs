@@ -27,11 +27,11 @@ use crate::model::named_quota::{PlanInheritance, Quota, QuotaOptions};
 use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
-use crate::model::server::{EventFilters, check_event_filter};
 use crate::model::slowdown::VendorRefusal;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use crate::model::vendor::{VendorReading, WINDOW_UNKNOWN};
+use crate::model::worker::{EventFilters, check_event_filter};
 use crate::model::workflow::{Graph, StepId};
 
 /// An optional field. Stored by position: only append variants.
@@ -39,13 +39,13 @@ use crate::model::workflow::{Graph, StepId};
 pub enum Attribute {
     /// The id of the API key that sent a command (S59).
     Key(Arc<str>),
-    /// The trace context of a launch (S61).
+    /// The trace context of a submission (S61).
     Trace(TraceContext),
-    /// The estimated costs of a launch (S62), or the actual costs of a completion (S65).
+    /// The estimated costs of a submission (S62), or the actual costs of a completion (S65).
     Costs(Vec<Cost>),
-    /// The tenant of a launch (S69).
+    /// The tenant of a submission (S69).
     Tenant(Arc<str>),
-    /// A launch or event drops the `rate` limits that it would inherit (S7, S73).
+    /// A submission or event drops the `rate` limits that it would inherit (S7, S73).
     NoInheritedRates,
     /// A completed attempt was throttled (S67).
     Throttle(Throttle),
@@ -53,31 +53,31 @@ pub enum Attribute {
     Count(u64),
     /// The executor stopped a completed attempt for its own reasons, and asks to requeue it (S75).
     Interrupted,
-    /// A worker defines its own server, which may therefore expire (S77).
+    /// A worker registers itself, and may therefore expire (S77).
     SelfRegistered,
     /// Each start of a caller's job is confirmed at once (S87).
     Confirm,
-    /// How many seconds the job of a launch or event may wait (S88).
+    /// How many seconds the job of a submission or event may wait (S88).
     QueueTimeout(u64),
     /// When a job's queue timeout ends. Only stored jobs have it.
     QueueDeadline(Instant),
-    /// The id of a launch or take comes from an idempotency key (S111).
+    /// The id of a submission or take comes from an idempotency key (S111).
     DerivedId,
     /// The restrictions of a new API key (S106).
     Restrictions(Arc<Restrictions>),
-    /// The longest backoff that a throttle of the launched job can cause, in seconds (S106).
+    /// The longest backoff that a throttle of the submitted job can cause, in seconds (S106).
     BackoffMax(u64),
-    /// A launch joins a waiting job of its event and owner that has this key (S101).
+    /// A submission joins a waiting job of its event and owner that has this key (S101).
     DedupKey(Arc<str>),
-    /// The job that a launch joined. Only the row that such a launch leaves has it.
+    /// The job that a submission joined. Only the row that such a submission leaves has it.
     DuplicateOf(JobNumber),
-    /// The job that a launch reruns (S100).
+    /// The job that a submission reruns (S100).
     RetryOf(JobLink),
     /// The rerun of a job. Only stored jobs have it.
     RetriedAs(JobLink),
     /// How many identical takes a take stands for. Its stored job has the number granted (S114).
     Takes(u32),
-    /// The id of the active permit, job or run whose slots a launch uses (S115, S209).
+    /// The id of the active permit, job or run whose slots a submission uses (S115, S209).
     Borrows(Arc<str>),
     /// The lease of a take while it waits, in seconds (S116).
     Lease(u32),
@@ -103,7 +103,7 @@ pub enum Attribute {
     Replaces,
     /// The vendor refused the call of a completed attempt (S158).
     Refused(VendorRefusal),
-    /// The most that a launch's attempt can cost, by unit (S160, S161).
+    /// The most that a submission's attempt can cost, by unit (S160, S161).
     CostsMax(Arc<[Cost]>),
     /// The ID under which the usage of a completion or charge counts once (S162).
     UsageId(Box<str>),
@@ -115,17 +115,17 @@ pub enum Attribute {
     KeepBudgets,
     /// How many jobs of an event may run at once, in all pools (S182).
     Max(u32),
-    /// The only events whose jobs a server runs (S184).
+    /// The only events whose jobs a worker runs (S184).
     Events(Vec<Box<str>>),
-    /// A launch replaces the jobs that have its `dedup_key`, instead of joining one (S186).
+    /// A submission replaces the jobs that have its `dedup_key`, instead of joining one (S186).
     Replace,
     /// The job that replaced this one. Only stored jobs have it.
     ReplacedBy(JobLink),
     /// A completed attempt must be the job's last. The job then keeps this (S188).
     NoRetry,
-    /// A replacement is due at most this many seconds after the first launch that it replaces (S190).
+    /// A replacement is due at most this many seconds after the first submission that it replaces (S190).
     DelayMax(u64),
-    /// When the first of the waiting jobs that this one succeeds was launched. Only stored jobs have it.
+    /// When the first of the waiting jobs that this one succeeds was submitted. Only stored jobs have it.
     WaitingSince(Instant),
     /// A rerun is rejected if a replacement has superseded its job (S192).
     UnlessSuperseded,
@@ -142,11 +142,11 @@ pub enum Attribute {
     Owner(Option<Box<str>>),
     /// The tenant of those jobs.
     EventTenant(Option<Box<str>>),
-    /// The due time of a scheduled job, or of the one that a launch reruns (S199).
+    /// The due time of a scheduled job, or of the one that a submission reruns (S199).
     ScheduledAt(Instant),
     /// A job reports the failures of other events, or reruns one that does (S203).
     Notification,
-    /// Takes the place of `Events`, with the lists of a server's admin and its worker (S205).
+    /// Takes the place of `Events`, with the lists of an admin and of the worker (S205).
     EventFilters(Box<EventFilters>),
     /// The cluster submits a workflow's steps in this order. Each run keeps a copy (S206).
     Graph(Arc<Graph>),
@@ -160,9 +160,9 @@ pub enum Attribute {
     NodePools,
     /// A step is in its event's pool. Only stored jobs have it (S219).
     EventPool,
-    /// The sender chose the ID of a launch or charge. A waiting job that such a launch joins gets this too (S220).
+    /// The sender chose the ID of a submission or charge. A waiting job that such a submission joins gets this too (S220).
     ChosenId,
-    /// Limits `Confirm` to a start in the launch's own entry (S221).
+    /// Limits `Confirm` to a start in the submission's own entry (S221).
     OnlyImmediate,
     /// What the plans of a quota take from its per-tenant limits (S226).
     Inheritance(Vec<PlanInheritance>),
@@ -180,11 +180,11 @@ pub enum DefinitionId {
 /// The commands that take attributes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {
-    Launch,
+    Submit,
     Completion,
     Event,
     Override,
-    Server,
+    Worker,
     QuotaUse,
     TakeBatch,
     Backoff,
@@ -202,41 +202,41 @@ impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::{
-            Assignment, Backoff, Cancel, Completion, Drain, Event, Launch, NewKey, Override,
-            Promotion, Quota, QuotaUse, ResetAll, Server, TakeBatch, Takeover,
+            Assignment, Backoff, Cancel, Completion, Drain, Event, NewKey, Override, Promotion,
+            Quota, QuotaUse, ResetAll, Submit, TakeBatch, Takeover, Worker,
         };
         match self {
             Self::Key(_) => (
                 "key",
                 ATTRIBUTES,
                 &[
-                    Launch, QuotaUse, TakeBatch, Completion, Server, Backoff, Promotion,
+                    Submit, QuotaUse, TakeBatch, Completion, Worker, Backoff, Promotion,
                 ],
             ),
-            Self::Trace(_) => ("trace", ATTRIBUTES, &[Launch]),
-            Self::Costs(_) => ("cost", ATTRIBUTES, &[Launch, Completion]),
-            Self::Tenant(_) => ("tenant", ATTRIBUTES, &[Launch]),
-            Self::NoInheritedRates => ("inherit_rates", ATTRIBUTES, &[Launch, Event]),
+            Self::Trace(_) => ("trace", ATTRIBUTES, &[Submit]),
+            Self::Costs(_) => ("cost", ATTRIBUTES, &[Submit, Completion]),
+            Self::Tenant(_) => ("tenant", ATTRIBUTES, &[Submit]),
+            Self::NoInheritedRates => ("inherit_rates", ATTRIBUTES, &[Submit, Event]),
             Self::Throttle(_) => ("throttled", ATTRIBUTES, &[Completion]),
             Self::Count(_) => ("count", ATTRIBUTES, &[Override]),
             Self::Interrupted => ("requeue", WORKER_CHURN, &[Completion]),
-            Self::SelfRegistered => ("registration", WORKER_CHURN, &[Server]),
-            Self::Confirm => ("confirm", NAMED_QUOTAS, &[Launch]),
-            Self::QueueTimeout(_) => ("queue_timeout_s", NAMED_QUOTAS, &[Launch, Event]),
+            Self::SelfRegistered => ("registration", WORKER_CHURN, &[Worker]),
+            Self::Confirm => ("confirm", NAMED_QUOTAS, &[Submit]),
+            Self::QueueTimeout(_) => ("queue_timeout_s", NAMED_QUOTAS, &[Submit, Event]),
             Self::DerivedId => (
                 "idempotency key",
                 SEPARATE_SENDERS,
-                &[Launch, QuotaUse, TakeBatch],
+                &[Submit, QuotaUse, TakeBatch],
             ),
             Self::Restrictions(_) => ("restrictions", SHARED_CLUSTERS, &[NewKey]),
-            Self::BackoffMax(_) => ("backoff_max_s", SHARED_CLUSTERS, &[Launch]),
-            Self::DedupKey(_) => ("dedup_key", FAILED_JOBS, &[Launch]),
+            Self::BackoffMax(_) => ("backoff_max_s", SHARED_CLUSTERS, &[Submit]),
+            Self::DedupKey(_) => ("dedup_key", FAILED_JOBS, &[Submit]),
             Self::DuplicateOf(_) => ("duplicate", FAILED_JOBS, &[]),
-            Self::RetryOf(_) => ("retry_of", FAILED_JOBS, &[Launch]),
+            Self::RetryOf(_) => ("retry_of", FAILED_JOBS, &[Submit]),
             Self::RetriedAs(_) => ("retried_as", FAILED_JOBS, &[]),
             Self::Takes(_) => ("count", NAMED_QUOTAS, &[QuotaUse]),
             Self::QueueDeadline(_) => ("queue deadline", NAMED_QUOTAS, &[]),
-            Self::Borrows(_) => ("borrows", BORROWED_SLOTS, &[Launch]),
+            Self::Borrows(_) => ("borrows", BORROWED_SLOTS, &[Submit]),
             Self::Lease(_) => ("lease of a take", ABANDONED_WORK, &[QuotaUse]),
             Self::Dismissed => ("dismissed", QUOTA_CONTROLS, &[]),
             Self::PeriodStarts(_) => ("period starts", QUOTA_CONTROLS, &[Quota, Assignment]),
@@ -250,42 +250,42 @@ impl Attribute {
             }
             Self::Vendor(_) => ("vendor", QUOTA_OPTIONS, &[Completion]),
             Self::TenantOnly => ("throttled.tenant", QUOTA_OPTIONS, &[Completion]),
-            Self::NamesHolder => ("borrows from the holder", PARENT_LIMITS, &[Launch]),
+            Self::NamesHolder => ("borrows from the holder", PARENT_LIMITS, &[Submit]),
             Self::Units(_) => ("units", LEDGER, &[Quota]),
             Self::BillingDay(_) => ("starts_on", LEDGER, &[Assignment]),
             Self::Replaces => ("replace", LEDGER, &[Assignment]),
             Self::Refused(_) => ("refused", VENDOR_CALLS, &[Completion]),
-            Self::CostsMax(_) => ("cost_max", VENDOR_CALLS, &[Launch]),
+            Self::CostsMax(_) => ("cost_max", VENDOR_CALLS, &[Submit]),
             Self::UsageId(_) => ("usage_id", VENDOR_CALLS, &[Completion, QuotaUse]),
             Self::IfKnown => ("if_known", VENDOR_CALLS, &[QuotaUse]),
             Self::Force => ("force", ABANDONED_WORK, &[Cancel]),
             Self::Leader(_) => ("leader", REFUND_RECORDS, &[Takeover]),
             Self::KeepBudgets => ("keep_budgets", KEPT_BUDGETS, &[ResetAll]),
             Self::Max(_) => ("max", EVENT_CONTROLS, &[Event]),
-            Self::Events(_) => ("events", EVENT_CONTROLS, &[Server]),
-            Self::Replace => ("replace", EVENT_CONTROLS, &[Launch]),
+            Self::Events(_) => ("events", EVENT_CONTROLS, &[Worker]),
+            Self::Replace => ("replace", EVENT_CONTROLS, &[Submit]),
             Self::ReplacedBy(_) => ("replaced_by", EVENT_CONTROLS, &[]),
             Self::NoRetry => ("retry", EVENT_CONTROLS, &[Completion]),
-            Self::DelayMax(_) => ("delay_max_s", INHERITED_PLACES, &[Launch]),
+            Self::DelayMax(_) => ("delay_max_s", INHERITED_PLACES, &[Submit]),
             Self::WaitingSince(_) => ("waiting since", INHERITED_PLACES, &[]),
-            Self::UnlessSuperseded => ("unless superseded", INHERITED_PLACES, &[Launch]),
-            Self::BorrowsAttempt(_) => ("borrows_attempt", NESTED_WORK, &[Launch]),
+            Self::UnlessSuperseded => ("unless superseded", INHERITED_PLACES, &[Submit]),
+            Self::BorrowsAttempt(_) => ("borrows_attempt", NESTED_WORK, &[Submit]),
             Self::Schedule(_) => ("schedule", TRIGGERS, &[Event]),
             Self::TimeZone(_) => ("time_zone", TRIGGERS, &[Event]),
             Self::Notify(_) => ("notify", TRIGGERS, &[Event]),
             Self::Owner(_) => ("owner", TRIGGERS, &[Event]),
             Self::EventTenant(_) => ("tenant", TRIGGERS, &[Event]),
-            Self::ScheduledAt(_) => ("scheduled_at", TRIGGERS, &[Launch]),
-            Self::Notification => ("notification", TRIGGERS, &[Launch]),
-            Self::EventFilters(_) => ("event filters", WORKER_SAFEGUARDS, &[Server]),
+            Self::ScheduledAt(_) => ("scheduled_at", TRIGGERS, &[Submit]),
+            Self::Notification => ("notification", TRIGGERS, &[Submit]),
+            Self::EventFilters(_) => ("event filters", WORKER_SAFEGUARDS, &[Worker]),
             Self::Graph(_) => ("run", CLUSTER_WORKFLOWS, &[Event]),
             Self::Step(_) => ("step", CLUSTER_WORKFLOWS, &[]),
             Self::InheritedTargets => ("inherited targets", KEPT_RESULTS, &[]),
             Self::RequeueIfLost => ("requeue", KILLED_DRAINS, &[Drain]),
             Self::NodePools => ("node_pools", STEPS_IN_EVENT_POOLS, &[Event]),
             Self::EventPool => ("event pool", STEPS_IN_EVENT_POOLS, &[]),
-            Self::ChosenId => ("chosen id", CHOSEN_IDS, &[Launch, QuotaUse]),
-            Self::OnlyImmediate => ("confirm_immediate", IMMEDIATE_CONFIRMATIONS, &[Launch]),
+            Self::ChosenId => ("chosen id", CHOSEN_IDS, &[Submit, QuotaUse]),
+            Self::OnlyImmediate => ("confirm_immediate", IMMEDIATE_CONFIRMATIONS, &[Submit]),
             Self::Inheritance(_) => ("plans", DECLARED_LIMITS, &[Quota]),
             Self::ReadsBound => ("read", BOUND_READS, &[NewKey]),
         }
@@ -345,11 +345,11 @@ pub(crate) fn check_attributes(
     attributes: &[Attribute],
 ) -> Result<(), InvalidField> {
     let target = match command {
-        Command::Launch(_) => Some(Target::Launch),
+        Command::Submit(_) => Some(Target::Submit),
         Command::Completed { .. } => Some(Target::Completion),
         Command::PutEvent { .. } => Some(Target::Event),
         Command::PutOverride { .. } => Some(Target::Override),
-        Command::PutServer { .. } => Some(Target::Server),
+        Command::PutWorker { .. } => Some(Target::Worker),
         Command::UseQuota(_) => Some(Target::QuotaUse),
         Command::TakeBatch(_) => Some(Target::TakeBatch),
         Command::BackOff { .. } => Some(Target::Backoff),
@@ -360,7 +360,7 @@ pub(crate) fn check_attributes(
         Command::Takeover => Some(Target::Takeover),
         Command::ResetAll => Some(Target::ResetAll),
         Command::Promote { .. } => Some(Target::Promotion),
-        Command::ServerDraining(_) => Some(Target::Drain),
+        Command::WorkerDraining(_) => Some(Target::Drain),
         _ => None,
     };
     for (position, attribute) in attributes.iter().enumerate() {

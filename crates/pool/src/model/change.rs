@@ -2,7 +2,7 @@
 
 use alloc::sync::Arc;
 
-use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::job::{ScopeNumber, WorkerNumber};
 
 #[derive(Debug)]
 pub(crate) enum Change {
@@ -16,9 +16,9 @@ pub(crate) enum Change {
     SlotFreed(ScopeNumber, Option<Arc<str>>),
     /// A job of this event stopped running.
     EventSlotFreed(Arc<str>),
-    /// An event's pause began or ended, or it gained its first dedicated server or lost its last.
+    /// An event's pause began or ended, or it gained its first dedicated worker or lost its last.
     Event(Arc<str>),
-    Server(ServerNumber),
-    /// A server may have become unable to run some jobs.
-    ServerWithdrawn,
+    Worker(WorkerNumber),
+    /// A worker may have become unable to run some jobs.
+    WorkerWithdrawn,
 }

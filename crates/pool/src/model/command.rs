@@ -17,31 +17,31 @@ use crate::model::attribute::Attribute;
 use crate::model::batch::{PermitBatch, TakeBatch};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::declaration::Declaration;
-use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
+use crate::model::definitions::{Category, Event, Override, Settings, WorkerDefinition};
 use crate::model::job::JobNumber;
 use crate::model::ledger::{Denials, QuotaCredit};
 use crate::model::limits::Limit;
 use crate::model::named_quota::{Assignment, Quota, QuotaUse};
-use crate::model::quota::{LaunchOptions, Report, Take};
+use crate::model::quota::{JobOptions, Report, Take};
 use crate::model::quota_controls::{QuotaLimits, QuotaOverride, QuotaReset};
 use crate::model::rerun::BulkStep;
 use crate::model::time::{Instant, Stamp};
 use crate::model::time_change::TimeChange;
 use crate::model::trace::TraceContext;
 use crate::model::triggers::{Firing, Notification};
-use crate::model::workflow::StepLaunch;
+use crate::model::workflow::StepRequest;
 
 /// The term of the leader that proposed an entry (S39).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Claim(pub u64);
+pub struct Term(pub u64);
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The proposer's term. The entry is ignored unless it matches the state's.
-    pub claim: Claim,
+    pub term: Term,
     /// The leader's timestamp.
     pub stamp: Stamp,
     /// The commands, in order. An empty entry only advances time.
@@ -56,8 +56,8 @@ pub const COMMANDS_PER_ENTRY_MAX: usize = 1_000;
 pub enum Command {
     /// Starts a leader's term. The first command of its first entry (S39).
     Takeover,
-    /// Launches a job.
-    Launch(Box<Launch>),
+    /// Submits a job.
+    Submit(Box<JobRequest>),
     /// Confirms an attempt. The executor may run it only if this succeeds (S14).
     Started {
         /// The job.
@@ -120,27 +120,27 @@ pub enum Command {
         /// The required current revision; 0 means never set.
         if_revision: Option<u64>,
     },
-    /// Creates or replaces a server.
-    PutServer {
+    /// Creates or replaces a worker.
+    PutWorker {
         /// The definition.
-        server: ServerDefinition,
+        worker: WorkerDefinition,
         /// The required current revision; 0 means create only.
         if_revision: Option<u64>,
     },
-    /// Deletes a server that has no active jobs, and requeues its starting jobs.
-    DeleteServer {
-        /// The server.
-        server: Box<str>,
+    /// Deletes a worker that has no active jobs, and requeues its starting jobs.
+    DeleteWorker {
+        /// The worker.
+        worker: Box<str>,
         /// The required current revision.
         if_revision: Option<u64>,
     },
-    /// Marks a server online. Proposed for a new incarnation, and for the first heartbeat under
+    /// Marks a worker online. Proposed for a new incarnation, and for the first heartbeat under
     /// each leader (S41, S42).
-    ServerSeen(Holder),
-    /// Marks a server offline after `server_timeout`, and requeues its starting jobs (S42).
-    ServerOffline(Holder),
-    /// Aborts the active jobs of a server whose lease expired (S42).
-    ServerLost(Holder),
+    WorkerSeen(Holder),
+    /// Marks a worker offline after `server_timeout`, and requeues its starting jobs (S42).
+    WorkerOffline(Holder),
+    /// Aborts the active jobs of a worker whose lease expired (S42).
+    WorkerLost(Holder),
     /// Ends an active attempt as `server_lost`, because its worker no longer reports it.
     AttemptMissing {
         /// The job.
@@ -190,14 +190,14 @@ pub enum Command {
     },
     /// Adds a Raft membership change to the audit log.
     MembersChanged(MemberChange),
-    /// Disables a server and requeues its starting jobs. The worker finishes its active jobs and
+    /// Disables a worker and requeues its starting jobs. It finishes its active jobs and
     /// exits.
-    DrainServer {
-        /// The server.
-        server: Box<str>,
+    DrainWorker {
+        /// The worker.
+        worker: Box<str>,
     },
     /// Stops assigning jobs to this worker incarnation, and requeues its starting jobs.
-    ServerDraining(Holder),
+    WorkerDraining(Holder),
     /// Ends an undelivered attempt with [`CODE_NOT_BEGUN`], because a required start action failed.
     StartActionFailed {
         /// The job.
@@ -214,9 +214,9 @@ pub enum Command {
     },
     /// Records that a worker received the current settings, and so no longer relies on an earlier,
     /// longer lease (S41).
-    ServerTold {
+    WorkerTold {
         /// The worker.
-        worker: Holder,
+        holder: Holder,
         /// The required current revision of the settings.
         settings_revision: u64,
     },
@@ -225,10 +225,10 @@ pub enum Command {
         /// The budget.
         bytes: u64,
     },
-    /// Format 2's launch with [`Attribute::Key`] or [`Attribute::Trace`].
-    LaunchWith {
+    /// Format 2's submission with [`Attribute::Key`] or [`Attribute::Trace`].
+    SubmitWith {
         /// The request.
-        launch: Box<Launch>,
+        request: Box<JobRequest>,
         /// The id of the sender's API key.
         key: Option<Arc<str>>,
         /// The sender's trace context.
@@ -243,19 +243,19 @@ pub enum Command {
     },
     /// Sets whether nodes without a bootstrap key require keys (S58). Since format 2.
     RequireKeys(bool),
-    /// Gives a server to the owner of a key (S59). Since format 2.
-    ClaimServer {
-        /// The server.
-        server: Box<str>,
+    /// Gives a worker to the owner of a key (S59). Since format 2.
+    ClaimWorker {
+        /// The worker.
+        worker: Box<str>,
         /// The key's id.
         key: Arc<str>,
     },
-    /// Format 2's launch with other attributes.
-    LaunchWithOptions {
+    /// Format 2's submission with other attributes.
+    SubmitWithOptions {
         /// The request.
-        launch: Box<Launch>,
+        request: Box<JobRequest>,
         /// Its options.
-        options: Box<LaunchOptions>,
+        options: Box<JobOptions>,
         /// The id of the sender's API key.
         key: Option<Arc<str>>,
         /// The sender's trace context.
@@ -372,7 +372,7 @@ pub enum Command {
     CountDenials(Vec<Denials>),
     /// Several takes from a quota, with an outcome for each (S167). Since format 5.
     TakeBatch(Box<TakeBatch>),
-    /// Several launches of permits or completions, with an outcome for each (S168). Since format 5.
+    /// Several submissions of permits or completions, with an outcome for each (S168). Since format 5.
     PermitBatch(Box<PermitBatch>),
     /// Starts or extends a pause (S183). Since format 6.
     Pause {
@@ -395,12 +395,12 @@ pub enum Command {
         /// Its new priority. The default is that of the first of those jobs.
         priority: Option<i8>,
     },
-    /// Advances a schedule, and launches the job of its latest due time (S199). Since format 7.
+    /// Advances a schedule, and submits the job of its latest due time (S199). Since format 7.
     Fire(Box<Firing>),
-    /// Launches a job that reports failures (S203). Since format 7.
+    /// Submits a job that reports failures (S203). Since format 7.
     Notify(Box<Notification>),
-    /// Launches a step of a run (S207). Since format 7.
-    Step(Box<StepLaunch>),
+    /// Submits a step of a run (S207). Since format 7.
+    Step(Box<StepRequest>),
     /// Makes a running attempt its job's last, ahead of its completion (S217). Since format 8.
     DeclineRetry {
         /// The job.
@@ -455,8 +455,8 @@ pub const PARAMS_BYTES_MAX: usize = 65_536;
 /// Identifies a worker process. Each restart is a new incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Holder {
-    /// The server's id.
-    pub server: Box<str>,
+    /// The worker's id.
+    pub worker: Box<str>,
     /// An id that the worker chooses at startup.
     pub incarnation: Box<str>,
 }
@@ -466,16 +466,16 @@ pub struct Holder {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum Executor {
-    /// A server.
+    /// A worker.
     #[default]
-    Server,
-    /// The client that launched the job.
+    Worker,
+    /// The client that submitted the job.
     Caller,
-    /// The cluster, which submits the steps of a workflow (S207). No launch may name it. Since format 7.
+    /// The cluster, which submits the steps of a workflow (S207). No submission may name it. Since format 7.
     Cluster,
 }
 
-/// The node of a workflow job that a job is launched from (S9).
+/// The node of a workflow job that a job is submitted from (S9).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Parent {
     /// The workflow job.
@@ -484,10 +484,10 @@ pub struct Parent {
     pub node: Box<str>,
 }
 
-/// A launch request before defaults are applied. Requests that reuse an id are compared in this
+/// A submission request before defaults are applied. Requests that reuse an id are compared in this
 /// form (S40).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Launch {
+pub struct JobRequest {
     /// The job's id.
     pub id: Box<str>,
     /// The event, if any.
@@ -506,9 +506,9 @@ pub struct Launch {
     pub targets: Option<Vec<Box<str>>>,
     /// Seconds to wait before admission.
     pub delay_s: Option<u64>,
-    /// The workflow node that it is launched from.
+    /// The workflow node that it is submitted from.
     pub parent: Option<Parent>,
-    /// Defaults to [`Executor::Server`].
+    /// Defaults to [`Executor::Worker`].
     pub executor: Option<Executor>,
     /// The caller lease in seconds. Defaults to the cluster setting (S46).
     pub lease_s: Option<u64>,

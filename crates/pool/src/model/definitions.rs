@@ -1,4 +1,4 @@
-//! What operators configure: events, categories, servers, settings and overrides.
+//! What operators configure: events, categories, workers, settings and overrides.
 
 use crate::model::limits::Limit;
 use crate::model::time::Instant;
@@ -7,17 +7,17 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of targets per event or launch.
+/// Maximum number of targets per event or submission.
 pub const TARGETS_MAX: usize = 32;
 
-/// Maximum number of groups per server.
+/// Maximum number of groups per worker.
 pub const GROUPS_MAX: usize = 16;
 
 /// Maximum number of nodes per workflow.
 pub const NODES_MAX: usize = 256;
 
-/// Maximum number of servers.
-pub const SERVERS_MAX: usize = 20_000;
+/// Maximum number of workers.
+pub const WORKERS_MAX: usize = 20_000;
 
 /// Maximum number of events.
 pub const EVENTS_MAX: usize = 100_000;
@@ -51,11 +51,11 @@ pub enum EventKind {
     /// An ordinary event.
     #[default]
     Event,
-    /// A workflow. The caller executes its jobs and launches child jobs from them.
+    /// A workflow. The caller executes its jobs and submits child jobs from them.
     Workflow,
 }
 
-/// The algorithm that selects among eligible servers (S18).
+/// The algorithm that selects among eligible workers (S18).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -78,9 +78,9 @@ pub enum Algo {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum ResolveLimits {
-    /// At the launch.
+    /// At the submission.
     #[default]
-    Launch,
+    Submission,
     /// When the job first falls due.
     FirstStart,
 }
@@ -130,15 +130,15 @@ pub struct Event {
     pub title: Box<str>,
     /// Whether this is a workflow.
     pub kind: EventKind,
-    /// A disabled event rejects launches. Waiting jobs are unaffected (S10).
+    /// A disabled event rejects submissions. Waiting jobs are unaffected (S10).
     pub enabled: bool,
     /// Its category, if any.
     pub category: Option<Box<str>>,
     /// Second in precedence (S7).
     pub limits: Vec<Limit>,
-    /// Server ids and groups. Empty means any server.
+    /// Worker ids and groups. Empty means any worker.
     pub targets: Vec<Box<str>>,
-    /// How a server is picked.
+    /// How a worker is picked.
     pub algo: Algo,
     /// The default priority, from −100 to 100.
     pub priority: i8,
@@ -160,7 +160,7 @@ pub struct Node {
     pub id: Box<str>,
     /// A display name of at most [`TITLE_BYTES_MAX`] bytes.
     pub title: Box<str>,
-    /// The default event for jobs launched from this node.
+    /// The default event for jobs submitted from this node.
     pub event: Option<Box<str>>,
     /// Third in precedence (S7).
     pub limits: Vec<Limit>,
@@ -177,16 +177,16 @@ pub struct Category {
     pub limits: Vec<Limit>,
 }
 
-/// The configuration of a server.
+/// The configuration of a worker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServerDefinition {
+pub struct WorkerDefinition {
     /// Its id.
     pub id: Arc<str>,
     /// Group names that jobs can target.
     pub groups: Vec<Box<str>>,
     /// Capacity in weight units, from 1 to 100,000. `None` means unlimited.
     pub max_jobs: Option<u32>,
-    /// A disabled server receives no new jobs.
+    /// A disabled worker receives no new jobs.
     pub enabled: bool,
 }
 
@@ -201,9 +201,9 @@ pub struct Settings {
     pub start_timeout_s: u32,
     /// Maximum number of start timeouts per job (S15).
     pub max_start_attempts: u32,
-    /// Time without a heartbeat before a server is offline (S42).
+    /// Time without a heartbeat before a worker is offline (S42).
     pub server_timeout_s: u32,
-    /// Additional time before an offline server's active jobs are aborted (S42).
+    /// Additional time before an offline worker's active jobs are aborted (S42).
     pub job_timeout_s: u32,
     /// The default caller lease (S46).
     pub lease_s: u32,
@@ -239,8 +239,8 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Time without a heartbeat before a server's active jobs are aborted (S42).
-    pub(crate) fn server_lease_s(&self) -> u64 {
+    /// Time without a heartbeat before a worker's active jobs are aborted (S42).
+    pub(crate) fn worker_lease_s(&self) -> u64 {
         u64::from(self.server_timeout_s) + u64::from(self.job_timeout_s)
     }
 }

@@ -11,7 +11,7 @@ use crate::model::limits::InvalidField;
 
 pub use crate::model::scope_id::{KEY_BYTES_MAX, QuotaWindow, ScopeId, is_unit};
 
-/// Maximum length of an event, category, node, job or server id, in bytes.
+/// Maximum length of an event, category, node, job or worker id, in bytes.
 pub const ID_BYTES_MAX: usize = 64;
 
 /// Checks that `id` matches `[A-Za-z0-9._:-]{1,64}` (S11).

@@ -11,7 +11,7 @@ use crate::model::memory::spec_bytes;
 use crate::model::rate::{Rate, saturate};
 use crate::model::resource::Resource;
 use crate::model::retention::RetentionGroup;
-use crate::model::server::{dedicated_targets, event_targets};
+use crate::model::worker::{dedicated_targets, event_targets};
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -27,7 +27,7 @@ pub(crate) struct InternedSpec {
     pub(crate) pool_rate: Option<Rate>,
     /// The full rate of each bucket in `rules`.
     bucket_rates: Vec<Rate>,
-    /// The buckets, then the servers unless the caller executes the job.
+    /// The buckets, then the workers unless the caller executes the job.
     pub(crate) shared: Vec<Resource>,
     /// `cap:KEY` or `event:ID`, or `None` if each job has its own pool. A workflow child without a
     /// key uses its node's pool instead (S9).
@@ -47,7 +47,7 @@ pub(crate) struct InternedSpec {
     /// Its event, in a form that indexes can share.
     pub(crate) event: Option<Arc<str>>,
     pub(crate) targets: Arc<[Box<str>]>,
-    /// Its targets if they are to match the servers that are dedicated to its event too (S184).
+    /// Its targets if they are to match the workers that are dedicated to its event too (S184).
     pub(crate) event_targets: Arc<[Box<str>]>,
     /// Its targets while its event is dedicated (S218).
     pub(crate) dedicated_targets: Arc<[Box<str>]>,
@@ -76,8 +76,8 @@ impl InternedSpec {
         let buckets = rules.buckets.iter();
         let buckets = buckets.map(|bucket| Resource::bucket(&bucket.name));
         let targets = Arc::from(&*spec.targets);
-        let servers = (spec.executor == Executor::Server)
-            .then(|| Resource::Servers(Arc::clone(&targets), rules.weight));
+        let workers = (spec.executor == Executor::Worker)
+            .then(|| Resource::Workers(Arc::clone(&targets), rules.weight));
         let for_event = |convert: fn(&str, &[Box<str>]) -> Vec<_>| match &spec.event {
             Some(event) => convert(event, &spec.targets).into(),
             None => Arc::clone(&targets),
@@ -89,7 +89,7 @@ impl InternedSpec {
             targets,
             bytes: spec_bytes(&spec),
             group: RetentionGroup::of(&spec),
-            shared: buckets.chain(servers).collect(),
+            shared: buckets.chain(workers).collect(),
             has_job_limit,
             queue,
             // A quota's rates replace the job's own.
@@ -107,7 +107,7 @@ impl InternedSpec {
     pub(crate) fn of_take(quota: &str) -> InternedSpec {
         let limit = SourcedLimit {
             limit: Limit::of_quota(quota, true),
-            source: Source::Launch,
+            source: Source::Submission,
         };
         InternedSpec::of(Arc::new(JobSpec {
             limits: Vec::from([limit]),
@@ -118,7 +118,7 @@ impl InternedSpec {
 
     /// The `queue` limit. Before format 6, it counts only beside a limit that could block the job (S4).
     pub(crate) fn queue_limit(&self, features: Features) -> Option<u32> {
-        if features.waits_for_servers() {
+        if features.waits_for_workers() {
             self.queue.filter(|amount| *amount > 0)
         } else {
             self.rules.queue
@@ -133,15 +133,15 @@ impl InternedSpec {
         has_default_queue || self.names_quota || self.queue_limit(features).is_some()
     }
 
-    /// Whether its jobs wait for a server even without a queue, as they do in Warp (S174).
-    pub(crate) fn waits_for_server(&self, features: Features) -> bool {
+    /// Whether its jobs wait for a worker even without a queue, as they do in Warp (S174).
+    pub(crate) fn waits_for_worker(&self, features: Features) -> bool {
         let is_warp_limit = self.rules.mode.is_some() || !self.rules.buckets.is_empty();
-        features.waits_for_servers() && is_warp_limit
+        features.waits_for_workers() && is_warp_limit
     }
 
-    /// Whether its jobs need more than one place on a server.
+    /// Whether its jobs need more than one place on a worker.
     pub(crate) fn is_heavy(&self) -> bool {
-        self.rules.weight > 1 && self.spec.executor == Executor::Server
+        self.rules.weight > 1 && self.spec.executor == Executor::Worker
     }
 
     /// What its jobs do when no slot is free, if its `job` limit says so (S175).
@@ -182,9 +182,9 @@ impl InternedSpec {
 /// even without a gate, because a backlog could not change lanes at once when the event is paused.
 fn hash_gates(spec: &JobSpec, rules: &Rules, has_pool_rate: bool) -> u64 {
     let buckets = BTreeSet::from_iter(rules.buckets.iter().map(|bucket| &bucket.name));
-    let servers = (spec.executor == Executor::Server)
+    let workers = (spec.executor == Executor::Worker)
         .then(|| (BTreeSet::from_iter(&spec.targets), rules.weight));
-    hash_of(&(&spec.event, has_pool_rate, buckets, servers))
+    hash_of(&(&spec.event, has_pool_rate, buckets, workers))
 }
 
 /// The name of the pool of a job with this parent and id (S9).

@@ -23,7 +23,7 @@ pub use crate::model::queue_order::Promotion;
 
 // Released names.
 
-/// A job's sequence number in launch order (S19). Never reused.
+/// A job's sequence number in submission order (S19). Never reused.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -53,11 +53,11 @@ pub struct SpecNumber(pub u64);
 )]
 pub struct ScopeNumber(pub u64);
 
-/// Identifies a server for as long as it is defined.
+/// Identifies a worker for as long as it is defined.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct ServerNumber(pub u32);
+pub struct WorkerNumber(pub u32);
 
 /// Identifies a waiter class while it has members.
 #[derive(
@@ -72,19 +72,19 @@ pub const META_LINES_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Params(#[serde(with = "serde_bytes")] pub Box<[u8]>);
 
-/// A launched job.
+/// A submitted job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     /// The job id, shared with its notifications.
     pub id: Arc<str>,
     /// The interned job spec.
-    pub terms: SpecNumber,
+    pub spec: SpecNumber,
     /// The job's pool. `None` until its limits are resolved (S8), and after it ends.
     pub pool: Option<ScopeNumber>,
     /// Higher goes first.
     pub priority: i8,
     /// Whether the job was requeued, which exempts it from queue limits and `skip` (S15).
-    pub put_back: bool,
+    pub requeued: bool,
     /// The number of the latest attempt.
     pub attempt: u32,
     /// Start timeouts since the last retry (S15).
@@ -93,11 +93,11 @@ pub struct Job {
     pub retries: u32,
     /// The request fingerprint, for idempotency (S40).
     pub fingerprint: u64,
-    /// When it was launched.
+    /// When it was submitted.
     pub launched_at: Instant,
     /// The lifecycle state.
     pub state: State,
-    /// The workflow node that launched the job.
+    /// The workflow node that submitted the job.
     pub parent: Option<Box<Parent>>,
     /// The lease of a caller.
     pub lease: Option<Box<Lease>>,
@@ -123,10 +123,10 @@ impl Job {
     pub(crate) fn new(id: &str, spec: SpecNumber, fingerprint: u64, now: Instant) -> Job {
         Job {
             id: id.into(),
-            terms: spec,
+            spec,
             pool: None,
             priority: 0,
-            put_back: false,
+            requeued: false,
             attempt: 0,
             timeouts: 0,
             retries: 0,
@@ -228,9 +228,9 @@ pub struct Attempt {
     pub index: u64,
     /// The zero-based position among that entry's starts.
     pub ordinal: u32,
-    /// The server, or `None` if the caller executes the job.
-    pub server: Option<ServerNumber>,
-    /// The weight reserved on the server.
+    /// The worker, or `None` if the caller executes the job.
+    pub worker: Option<WorkerNumber>,
+    /// The weight reserved on the worker.
     pub weight: u32,
     /// The confirmation deadline while starting, or the time limit while active.
     pub deadline: Option<Instant>,
@@ -322,8 +322,8 @@ pub struct LastAttempt {
     pub index: u64,
     /// The zero-based position among that entry's starts.
     pub ordinal: u32,
-    /// The server, or `None` if the caller executes the job.
-    pub server: Option<Arc<str>>,
+    /// The worker, or `None` if the caller executes the job.
+    pub worker: Option<Arc<str>>,
     /// When it was confirmed, if it was.
     pub confirmed_at: Option<Instant>,
 }
@@ -335,7 +335,7 @@ pub struct Lease {
     pub lease_s: u32,
     /// The takeover under which the caller was last seen, counted from 1.
     pub seen_under: u64,
-    /// The last replicated renewal: the launch, the first renewal under a leader, or a takeover.
+    /// The last replicated renewal: the submission, the first renewal under a leader, or a takeover.
     /// The leader may know a later one (S41).
     pub heard_at: Instant,
 }
@@ -343,8 +343,8 @@ pub struct Lease {
 /// What a job with `resolve_limits: "first_start"` keeps until it falls due (S8).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unresolved {
-    /// The launch's own limits.
-    pub launch: Vec<Limit>,
+    /// The submission's own limits.
+    pub request: Vec<Limit>,
     /// The parent node's limits, from the parent's snapshot.
     pub node: Vec<Limit>,
 }
@@ -361,7 +361,7 @@ pub struct MetaLine {
 /// An event in a job's meta log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Note {
-    /// Launched with a delay.
+    /// Submitted with a delay.
     Delayed,
     /// Queued at a blocking gate.
     Queued(Reason),
@@ -371,8 +371,8 @@ pub enum Note {
     Started {
         /// The attempt number.
         attempt: u32,
-        /// The server, or `None` if the caller executes the job.
-        server: Option<Arc<str>>,
+        /// The worker, or `None` if the caller executes the job.
+        worker: Option<Arc<str>>,
     },
     /// Its executor confirmed the attempt.
     Confirmed {
@@ -380,7 +380,7 @@ pub enum Note {
         attempt: u32,
     },
     /// The attempt ended and the job was requeued.
-    PutBack {
+    Requeued {
         /// The attempt number.
         attempt: u32,
         /// What ended the attempt.
@@ -445,8 +445,8 @@ pub enum Note {
     Replaced(Arc<str>),
     /// The executor asked for no further attempt (S188). Since format 6.
     RetryDeclined,
-    /// Its last attempt waits for a server on which it has not failed (S204). Since format 7.
-    AwaitsOtherServer,
+    /// Its last attempt waits for a worker on which it has not failed (S204). Since format 7.
+    AwaitsOtherWorker,
     /// The step waits until its workflow is resumed (S209). Since format 7.
     WorkflowPaused,
 }
@@ -486,15 +486,15 @@ pub const INTERRUPTIONS_MAX: u32 = 10;
 /// The exit code of an interrupted attempt that reported 0 and cannot be requeued: `EX_TEMPFAIL`.
 pub const CODE_INTERRUPTED: i32 = 75;
 
-/// How many servers a retry avoids (S76).
-pub const FAILED_SERVERS_MAX: usize = 8;
+/// How many workers a retry avoids (S76).
+pub const FAILED_WORKERS_MAX: usize = 8;
 
 /// What a job's earlier attempts mean for its next ones. Stored since format 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastAttempts {
     /// How many were interrupted and requeued (S75).
     pub interruptions: u32,
-    /// The distinct servers on which they failed, the most recent last (S76).
+    /// The distinct workers on which they failed, the most recent last (S76).
     pub failed_on: Vec<Arc<str>>,
 }
 
@@ -505,10 +505,10 @@ pub enum RequeueCause {
     StartTimeout,
     /// A new leader took over (S39).
     Takeover,
-    /// The server went offline or its worker restarted (S42).
-    ServerOffline,
-    /// The server is draining.
-    ServerDraining,
+    /// The worker went offline or restarted (S42).
+    WorkerOffline,
+    /// The worker is draining.
+    WorkerDraining,
     /// The attempt was throttled (S67). Since format 2.
     Throttled,
     /// Its executor interrupted the attempt (S75). Since format 3.
@@ -531,7 +531,7 @@ pub struct Difference {
 /// The line's time, if it records that the job entered its queue.
 pub(crate) fn queued_at(line: &MetaLine) -> Option<Instant> {
     match line.note {
-        Note::Queued(_) | Note::QueuedBehind | Note::PutBack { .. } => Some(line.at),
+        Note::Queued(_) | Note::QueuedBehind | Note::Requeued { .. } => Some(line.at),
         _ => None,
     }
 }

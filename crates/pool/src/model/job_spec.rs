@@ -11,7 +11,7 @@ use crate::model::limits::{
 };
 use crate::model::outcome::Reason;
 use crate::model::rate::{Rate, saturate};
-use crate::model::server::named_targets;
+use crate::model::worker::named_targets;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 /// Where a limit was declared, in order of precedence (S7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Source {
-    /// On the launch request.
-    Launch,
+    /// On the submission request.
+    Submission,
     /// On the event.
     Event,
     /// On the workflow node.
@@ -42,16 +42,16 @@ pub struct SourcedLimit {
     pub source: Source,
 }
 
-/// A job spec: an immutable copy of the definition that a job was launched with.
+/// A job spec: an immutable copy of the definition that a job was submitted with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct JobSpec {
     /// Its event, if any.
     pub event: Option<Box<str>>,
     /// Its limits, with their sources.
     pub limits: Vec<SourcedLimit>,
-    /// Server ids and groups, or wildcards (S229). Empty means any server that is not isolated.
+    /// Worker ids and groups, or wildcards (S229). Empty means any worker that is not isolated.
     pub targets: Vec<Box<str>>,
-    /// How a server is picked.
+    /// How a worker is picked.
     pub algo: Algo,
     /// Who executes it.
     pub executor: Executor,
@@ -62,7 +62,7 @@ pub struct JobSpec {
 }
 
 impl JobSpec {
-    /// The servers and groups that its launch, event or workflow named.
+    /// The workers and groups that its submission, event or workflow named.
     #[must_use]
     pub fn named_targets(&self) -> &[Box<str>] {
         named_targets(&self.targets)
@@ -106,7 +106,7 @@ pub struct Rules {
     pub mode: Option<Mode>,
     /// The key of a shared pool.
     pub cap_key: Option<Box<str>>,
-    /// Capacity units on a server.
+    /// Capacity units on a worker.
     pub weight: u32,
     /// The maximum queue length, or `None` for no queue.
     pub queue: Option<u32>,
@@ -240,7 +240,7 @@ pub(crate) fn next_retry(
         Ok(code) => code != 0,
         Err(reason) => matches!(
             reason,
-            Reason::ServerLost | Reason::NoServer | Reason::LeaseExpired | Reason::TimeLimit
+            Reason::WorkerLost | Reason::NoWorker | Reason::LeaseExpired | Reason::TimeLimit
         ),
     };
     if !again || retries >= amount {

@@ -27,7 +27,7 @@ pub const SLIDING_RATE_MAX: u64 = 100_000;
 /// Maximum window length in seconds: seven days.
 pub const WINDOW_S_MAX: u64 = 604_800;
 
-/// Maximum job weight or server capacity.
+/// Maximum job weight or worker capacity.
 pub const WEIGHT_MAX: u64 = 100_000;
 
 /// Maximum duration in seconds: 366 days.
@@ -196,7 +196,7 @@ pub struct JobLimit {
     pub burst: Option<u64>,
     /// If unset, the queue limit decides whether a blocked job waits.
     pub mode: Option<Mode>,
-    /// Capacity units used on the server. Defaults to 1.
+    /// Capacity units used on the worker. Defaults to 1.
     pub weight: Option<u64>,
 }
 
@@ -242,7 +242,7 @@ pub struct RetryLimit {
     pub backoff: Option<u64>,
 }
 
-/// The `quota` of a launch, event or workflow node (S79).
+/// The `quota` of a submission, event or workflow node (S79).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QuotaLimit {
     /// The quota.

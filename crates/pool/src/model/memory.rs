@@ -7,7 +7,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::definitions::{Node, StartAction};
 use crate::model::job::{Job, State};
 use crate::model::job_spec::{JobSpec, Rules};
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::tenant::TenantRow;
 use crate::model::window::history::History;
 use crate::model::workflow::{Graph, Run};
@@ -20,7 +20,7 @@ pub const BUDGET_BYTES_MIN: u64 = 1 << 20;
 pub const BUDGET_BYTES_MAX: u64 = 1 << 40;
 
 /// How long the budget spares a finished job, so that its caller can read the result, or safely
-/// repeat the launch after a failover.
+/// repeat the submission after a failover.
 pub(crate) const GRACE_S: u64 = 60;
 /// The grace period applies only while finished jobs take at most this much.
 pub(crate) const GRACE_BYTES_MAX: u64 = 32 << 20;
@@ -34,7 +34,7 @@ pub(crate) const HEADROOM_WAITERS_MAX: usize = 500;
 const JOB_BYTES: usize = 640;
 /// A pool with its queue and indexes.
 const POOL_BYTES: usize = 1_024;
-/// The meta log lines of one retry. Reserved at launch, since a retry cannot be rejected.
+/// The meta log lines of one retry. Reserved at submission, since a retry cannot be rejected.
 const RETRY_BYTES: usize = 512;
 /// This many retries fill the meta log.
 const RETRIES_LOGGED_MAX: u32 = 16;
@@ -54,7 +54,7 @@ pub(crate) const LANE_BYTES: u64 = 2_048;
 const AWAITED_TARGET_BYTES: usize = 2_304;
 const AWAITED_BUCKET_BYTES: usize = 1_024;
 
-/// A step in a run's record and graph, with its result. Reserved at launch, like a retry.
+/// A step in a run's record and graph, with its result. Reserved at submission, like a retry.
 const STEP_BYTES: usize = 512;
 
 /// A receipt with its index entries.
@@ -184,7 +184,7 @@ pub(crate) fn job_bytes(job: &Job, spec: &JobSpec, rules: &Rules) -> u64 {
         let has_own_pool =
             rules.cap_key.is_none() && (spec.event.is_none() || job.parent.is_some());
         let unresolved = job.unresolved.as_ref();
-        let limits = unresolved.map_or(0, |it| it.launch.len() + it.node.len());
+        let limits = unresolved.map_or(0, |it| it.request.len() + it.node.len());
         (
             rules.retry.map_or(0, |retry| retry.amount),
             usize::from(has_own_pool) * POOL_BYTES + limits * ITEM_BYTES,
@@ -193,7 +193,7 @@ pub(crate) fn job_bytes(job: &Job, spec: &JobSpec, rules: &Rules) -> u64 {
     (JOB_BYTES + retries.min(RETRIES_LOGGED_MAX) as usize * RETRY_BYTES + extra) as u64
 }
 
-pub(crate) fn options_bytes(job: &Job, options: &LaunchOptions) -> u64 {
+pub(crate) fn options_bytes(job: &Job, options: &JobOptions) -> u64 {
     let is_unfinished = !matches!(job.state, State::Ended(_));
     ((1 + options.costs.len()) * OPTION_BYTES + usize::from(is_unfinished) * QUEUE_BYTES) as u64
 }

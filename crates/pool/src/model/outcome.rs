@@ -4,7 +4,7 @@
 //! changes are also reported as notifications for long polls and streams; a consumer that misses
 //! one can query the state.
 
-use crate::model::command::Claim;
+use crate::model::command::Term;
 use crate::model::limits::{InvalidField, Style};
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
@@ -28,7 +28,7 @@ pub struct Applied {
     /// All job status changes, in order.
     pub moves: Vec<Move>,
     /// Rate decisions in order, up to [`RATE_CHECKS_PER_ENTRY_MAX`]. Empty unless enabled with
-    /// [`Pool::record_rate_checks`](crate::Pool::record_rate_checks).
+    /// [`ClusterState::record_rate_checks`](crate::Pool::record_rate_checks).
     pub checks: Vec<RateCheck>,
     /// The trace context of the job of each check.
     pub traces: Vec<Option<TraceContext>>,
@@ -79,7 +79,7 @@ impl RateOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotLeader {
     /// The current term.
-    pub claim: Claim,
+    pub term: Term,
 }
 
 /// The result of one command.
@@ -104,7 +104,7 @@ pub struct JobOutcome {
     /// The job.
     pub job: Arc<str>,
     /// The job's status after scheduling.
-    pub standing: JobStatus,
+    pub status: JobStatus,
     /// Whether the command was a duplicate of an earlier one (S40).
     pub repeated: bool,
 }
@@ -115,8 +115,8 @@ pub struct Move {
     /// The job.
     pub job: Arc<str>,
     /// The new status.
-    pub standing: JobStatus,
-    /// The server that the job left, if an attempt ended.
+    pub status: JobStatus,
+    /// The worker that the job left, if an attempt ended.
     pub left: Option<Arc<str>>,
 }
 
@@ -131,15 +131,15 @@ pub enum JobStatus {
     Starting {
         /// The attempt number, from 1.
         attempt: u32,
-        /// The server, or `None` if the caller executes the job.
-        server: Option<Arc<str>>,
+        /// The worker, or `None` if the caller executes the job.
+        worker: Option<Arc<str>>,
     },
     /// Confirmed by the executor.
     Active {
         /// The attempt number, from 1.
         attempt: u32,
-        /// The server, or `None` if the caller executes the job.
-        server: Option<Arc<str>>,
+        /// The worker, or `None` if the caller executes the job.
+        worker: Option<Arc<str>>,
     },
     /// Finished with an exit code.
     Complete {
@@ -170,10 +170,10 @@ pub enum Reason {
     ConcurrencyLimited,
     /// The queue was full.
     QueueFull,
-    /// No eligible server had capacity.
-    NoServer,
-    /// The server's lease expired.
-    ServerLost,
+    /// No eligible worker had capacity.
+    NoWorker,
+    /// The worker's lease expired.
+    WorkerLost,
     /// Too many starts were not confirmed in time.
     StartTimeout,
     /// The caller's lease expired.
@@ -192,8 +192,8 @@ impl Reason {
         Reason::RateLimited,
         Reason::ConcurrencyLimited,
         Reason::QueueFull,
-        Reason::NoServer,
-        Reason::ServerLost,
+        Reason::NoWorker,
+        Reason::WorkerLost,
         Reason::StartTimeout,
         Reason::LeaseExpired,
         Reason::Cancelled,
@@ -208,8 +208,8 @@ impl Reason {
             Reason::RateLimited => "rate_limited",
             Reason::ConcurrencyLimited => "concurrency_limited",
             Reason::QueueFull => "queue_full",
-            Reason::NoServer => "no_server",
-            Reason::ServerLost => "server_lost",
+            Reason::NoWorker => "no_server",
+            Reason::WorkerLost => "server_lost",
             Reason::StartTimeout => "start_timeout",
             Reason::LeaseExpired => "lease_expired",
             Reason::Cancelled => "cancelled",
@@ -261,10 +261,10 @@ pub enum Refusal {
         /// The limit.
         most: u64,
     },
-    /// No such server.
-    UnknownServer {
-        /// The server id.
-        server: Box<str>,
+    /// No such worker.
+    UnknownWorker {
+        /// The worker id.
+        worker: Box<str>,
     },
     /// A newer incarnation replaced this worker (S42).
     Superseded,
@@ -278,7 +278,7 @@ pub enum Refusal {
         /// The current revision, or 0 if the definition does not exist.
         revision: u64,
     },
-    /// The category, server or quota is in use and cannot be deleted.
+    /// The category, worker or quota is in use and cannot be deleted.
     InUse {
         /// An event or job that uses it.
         by: Box<str>,
@@ -340,9 +340,9 @@ impl Refusal {
         ))
     }
 
-    pub(crate) fn unknown_server(server: &str) -> Self {
-        Refusal::UnknownServer {
-            server: server.into(),
+    pub(crate) fn unknown_worker(worker: &str) -> Self {
+        Refusal::UnknownWorker {
+            worker: worker.into(),
         }
     }
 
@@ -362,7 +362,7 @@ impl Refusal {
             Refusal::UnknownNode { .. } => "unknown_node",
             Refusal::ClusterFull => "cluster_full",
             Refusal::TooMany { .. } | Refusal::TenantsFull { .. } => "too_many",
-            Refusal::UnknownServer { .. } => "unknown_server",
+            Refusal::UnknownWorker { .. } => "unknown_server",
             Refusal::Superseded => "superseded",
             Refusal::UnknownCategory { .. } => "unknown_category",
             Refusal::RevisionConflict { .. } => "revision_conflict",

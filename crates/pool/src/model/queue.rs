@@ -7,7 +7,7 @@ use core::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::job::{JobNumber, ScopeNumber, ServerNumber, SpecNumber};
+use crate::model::job::{JobNumber, ScopeNumber, SpecNumber, WorkerNumber};
 use crate::model::queue_order::{Age, order, priority_of, ticket_of};
 use crate::model::scope::Gate;
 
@@ -45,7 +45,7 @@ pub enum QueueOwner {
 pub struct Lane {
     /// Which of its quota's gates the work passes freely. 0 if none, as for most jobs.
     pub(crate) class: u64,
-    /// Its event, buckets and servers, and whether it has an inline rate.
+    /// Its event, buckets and workers, and whether it has an inline rate.
     pub(crate) gates: u64,
 }
 
@@ -134,15 +134,15 @@ pub struct ManagedQueue {
     pub head: JobNumber,
     /// The gate that blocked the head, or [`Gate::Due`].
     pub gate: Gate,
-    /// The queue's round-robin position at each priority. Without one, the launch order applies.
+    /// The queue's round-robin position at each priority. Without one, the submission order applies.
     pub turns: Vec<(i8, Turn)>,
 }
 
-/// A queue's round-robin position: behind all jobs launched, and all queues served, before it was
+/// A queue's round-robin position: behind all jobs submitted, and all queues served, before it was
 /// assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
-    /// The last job launched.
+    /// The last job submitted.
     pub after: JobNumber,
     /// The turn's number in the cluster, from 1.
     pub sequence: u64,
@@ -154,7 +154,7 @@ pub struct Turn {
 pub struct HeadGates {
     /// The most recent is last.
     pub(crate) cleared: Vec<GateId>,
-    /// Slots and rates. A kept server gate is a reservation.
+    /// Slots and rates. A kept worker gate is a reservation.
     pub(crate) kept: Vec<Gate>,
     pub(crate) reservation: Option<Reservation>,
 }
@@ -163,7 +163,7 @@ pub struct HeadGates {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GateId {
     Slot,
-    Server,
+    Worker,
     Rate(Box<str>),
     ParentSlot(ScopeNumber),
     /// Since format 6, like the rest.
@@ -172,10 +172,10 @@ pub(crate) enum GateId {
     Event,
 }
 
-/// A reserved server, as it was when it was reserved.
+/// A reserved worker, as it was when it was reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reservation {
-    pub(crate) server: ServerNumber,
+    pub(crate) worker: WorkerNumber,
     pub(crate) used: u32,
     pub(crate) max_jobs: Option<u32>,
 }
@@ -187,7 +187,7 @@ pub struct Tagged {
     pub(crate) tag: u64,
 }
 
-/// A position in the order of all queue heads: by priority, then by launch or round-robin order.
+/// A position in the order of all queue heads: by priority, then by submission or round-robin order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Place {
     /// The queue order of the job, or of the one that its turn follows.

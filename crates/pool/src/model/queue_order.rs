@@ -1,4 +1,4 @@
-//! Queue order: priority, then launch order (S19).
+//! Queue order: priority, then submission order (S19).
 //!
 //! Both are packed into one integer, the job's *order*, which also ranks heads across pools. A
 //! queue is a sorted set of these integers.
@@ -16,14 +16,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::job::JobNumber;
 
-/// Bits for the job number: enough for 100,000 launches per second for 89 years.
+/// Bits for the job number: enough for 100,000 submissions per second for 89 years.
 const NUMBER_BITS: u32 = 48;
 const PRIORITY_SHIFT: u32 = 56;
 
 /// Beyond this many promoted jobs in one lane, the older one goes first.
 const LEVEL_MAX: u8 = 127;
 
-/// The launch number with which a job competes with other lanes, and its ticket to break ties. A promotion
+/// The job number with which a job competes with other lanes, and its ticket to break ties. A promotion
 /// lowers that number, which among a cluster's first jobs takes it below 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Age {
@@ -43,7 +43,7 @@ impl Age {
         Age { number, ticket }
     }
 
-    /// Its place in launch order. Ages below 0 share the first place, where the lower age wins.
+    /// Its place in submission order. Ages below 0 share the first place, where the lower age wins.
     pub(crate) fn number(self) -> JobNumber {
         JobNumber(self.number.max(0).cast_unsigned())
     }

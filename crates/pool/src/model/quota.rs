@@ -14,7 +14,7 @@ use crate::model::limits::{COUNT_MAX, InvalidField, RateLimit, validate_rate, wi
 
 pub use crate::model::rate::Rate;
 
-/// Maximum number of costs per launch or report.
+/// Maximum number of costs per submission or report.
 pub const COSTS_MAX: usize = 16;
 
 /// The longest backoff in format 2, in seconds (S66).
@@ -47,14 +47,14 @@ pub struct Cost {
     pub amount: u64,
 }
 
-/// The fields that format 2 adds to a launch.
+/// The fields that format 2 adds to a submission.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LaunchOptions {
+pub struct JobOptions {
     /// The costs. Other windows are charged 1 (S62).
     pub costs: Vec<Cost>,
     /// The tenant (S69).
     pub tenant: Option<Arc<str>>,
-    /// Whether only the launch's own `rate` limits apply (S73).
+    /// Whether only the submission's own `rate` limits apply (S73).
     pub drops_inherited_rates: bool,
 }
 
@@ -104,9 +104,9 @@ impl Cost {
     }
 }
 
-impl LaunchOptions {
-    /// The options of a launch that uses none.
-    pub const NONE: LaunchOptions = LaunchOptions {
+impl JobOptions {
+    /// The options of a submission that uses none.
+    pub const NONE: JobOptions = JobOptions {
         costs: Vec::new(),
         tenant: None,
         drops_inherited_rates: false,

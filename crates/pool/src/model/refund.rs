@@ -30,10 +30,10 @@ pub enum RefundCause {
     Takeover,
     /// It was not confirmed in time.
     StartTimeout,
-    /// Its server went offline.
-    ServerOffline,
-    /// Its server is draining.
-    ServerDraining,
+    /// Its worker went offline.
+    WorkerOffline,
+    /// Its worker is draining.
+    WorkerDraining,
     /// The attempt was ended, for example because the job was cancelled or its lease expired.
     Ended,
 }
@@ -43,8 +43,8 @@ impl RefundCause {
     pub const ALL: &[RefundCause] = &[
         Self::Takeover,
         Self::StartTimeout,
-        Self::ServerOffline,
-        Self::ServerDraining,
+        Self::WorkerOffline,
+        Self::WorkerDraining,
         Self::Ended,
     ];
 
@@ -54,8 +54,8 @@ impl RefundCause {
         match self {
             Self::Takeover => "takeover",
             Self::StartTimeout => "start_timeout",
-            Self::ServerOffline => "server_offline",
-            Self::ServerDraining => "server_draining",
+            Self::WorkerOffline => "server_offline",
+            Self::WorkerDraining => "server_draining",
             Self::Ended => "ended",
         }
     }
@@ -66,8 +66,8 @@ impl From<RequeueCause> for RefundCause {
         match cause {
             RequeueCause::Takeover => Self::Takeover,
             RequeueCause::StartTimeout => Self::StartTimeout,
-            RequeueCause::ServerOffline => Self::ServerOffline,
-            RequeueCause::ServerDraining => Self::ServerDraining,
+            RequeueCause::WorkerOffline => Self::WorkerOffline,
+            RequeueCause::WorkerDraining => Self::WorkerDraining,
             RequeueCause::Throttled | RequeueCause::Interrupted => Self::Ended,
         }
     }

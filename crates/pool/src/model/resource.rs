@@ -16,15 +16,15 @@ pub(crate) enum Resource {
     Window(ScopeNumber),
     /// A `rate` bucket or a tenant's rate. It is named, since it may have no scope yet.
     Bucket(Arc<str>, CountClass),
-    /// The servers of these targets that have this much free capacity.
-    Servers(Arc<[Box<str>]>, u32),
+    /// The workers of these targets that have this much free capacity.
+    Workers(Arc<[Box<str>]>, u32),
     /// Takes need no slot, so they wait here in its place. Only a pause blocks them (S86).
     Takes(ScopeNumber),
     /// A tenant's slots in the quota of a pool.
     TenantSlots(ScopeNumber, Arc<str>),
-    /// Any server, for a tenant's jobs under an inline `job` limit. It replaces `Servers` while they
-    /// are in several lanes, so that the first to lack a server keeps the others waiting (S170).
-    Workers(ScopeNumber, Option<Arc<str>>),
+    /// Any worker, for a tenant's jobs under an inline `job` limit. It replaces `Workers` while they
+    /// are in several lanes, so that the first to lack a worker keeps the others waiting (S170).
+    WorkerGate(ScopeNumber, Option<Arc<str>>),
     /// The slots of an event that has a `max` or a pause (S182).
     Event(Arc<str>),
     /// Needed by the heads that move with their flow's position (S171). Nobody holds it.
@@ -77,8 +77,8 @@ impl Resource {
         }
     }
 
-    /// Whether it stands for a server gate.
-    pub(crate) fn is_servers(&self) -> bool {
-        matches!(self, Self::Servers(..) | Self::Workers(..))
+    /// Whether it stands for a worker gate.
+    pub(crate) fn is_workers(&self) -> bool {
+        matches!(self, Self::Workers(..) | Self::WorkerGate(..))
     }
 }

@@ -21,7 +21,7 @@ const UNFINISHED_MAX: u64 = 10_000_000;
 pub struct Restrictions {
     /// Whether the key sees only its owner's jobs and what it is bound to.
     pub reads_own: bool,
-    /// The servers and groups on which a submitter's jobs may run.
+    /// The workers and groups on which a submitter's jobs may run.
     pub targets: Option<Vec<Box<str>>>,
     /// The groups that a worker may join.
     pub groups: Option<Vec<Box<str>>>,
@@ -35,7 +35,7 @@ pub struct Restrictions {
     pub backoff_max_s: Option<u64>,
 }
 
-/// Who chose a server's groups (S108). Stored by position: only append variants.
+/// Who chose a worker's groups (S108). Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupSource {
     /// An admin key, so worker keys cannot change them.

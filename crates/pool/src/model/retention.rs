@@ -46,8 +46,8 @@ impl JobResult {
             {
                 Self::Rejected
             }
-            // Nobody is told when a delayed job finds no server.
-            Err(Reason::NoServer)
+            // Nobody is told when a delayed job finds no worker.
+            Err(Reason::NoWorker)
                 if !was_admitted() && !has_note(job, |it| *it == Note::Delayed) =>
             {
                 Self::Rejected

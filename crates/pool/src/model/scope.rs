@@ -71,7 +71,7 @@ pub struct Head {
 pub enum Waits {
     /// Individually, at this gate.
     Alone(Gate),
-    /// In a waiter class. The head's segment records the bucket or server gate.
+    /// In a waiter class. The head's segment records the bucket or worker gate.
     InKind(ClassNumber),
 }
 
@@ -84,8 +84,8 @@ pub enum Gate {
     Slot,
     /// The rate of its pool, or of a bucket.
     Rate(ScopeNumber),
-    /// A server with enough capacity.
-    Server,
+    /// A worker with enough capacity.
+    Worker,
     /// A slot of its tenant in a quota (S84). Since format 3.
     TenantSlot,
     /// A slot of the ancestor with this pool (S131). Since format 4.
@@ -97,7 +97,7 @@ pub enum Gate {
 }
 
 impl Gate {
-    /// Whether the gate is shared with other pools, as buckets and servers are.
+    /// Whether the gate is shared with other pools, as buckets and workers are.
     pub(crate) fn is_shared_by(self, pool: ScopeNumber) -> bool {
         match self {
             Gate::Due
@@ -107,7 +107,7 @@ impl Gate {
             | Gate::ParentTenantSlot(_)
             | Gate::Event => false,
             Gate::Rate(scope) => scope != pool,
-            Gate::Server => true,
+            Gate::Worker => true,
         }
     }
 

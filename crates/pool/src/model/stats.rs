@@ -8,8 +8,8 @@ use crate::model::time::Instant;
 pub struct Stats {
     /// When counting began.
     pub since: Instant,
-    /// Jobs launched.
-    pub launched: u64,
+    /// Jobs submitted.
+    pub submitted: u64,
     /// Attempts started.
     pub started: u64,
     /// Attempts confirmed.
@@ -23,7 +23,7 @@ pub struct Stats {
     /// Jobs queued by an exhausted rate.
     pub queued_by_rate: u64,
     /// Attempts requeued.
-    pub put_back: u64,
+    pub requeued: u64,
     /// Starts charged to a rate.
     pub acquired: u64,
     /// Jobs aborted by an exhausted rate.

@@ -1,36 +1,36 @@
-//! A launch with its attributes: the only form of a launch that the engine knows.
+//! A submission with its attributes: the only form of a submission that the engine knows.
 
 use alloc::format;
 
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::{Executor, Launch};
+use crate::model::command::{Executor, JobRequest};
 use crate::model::id::{check_id, check_key};
 use crate::model::limits::{DURATION_S_MAX, InvalidField, within};
-use crate::model::quota::{LaunchOptions, check_units};
+use crate::model::quota::{JobOptions, check_units};
 
-/// A launch with its attributes.
+/// A submission with its attributes.
 #[derive(Clone, Debug)]
 pub struct Submission<'a> {
     /// The request.
-    pub launch: &'a Launch,
+    pub request: &'a JobRequest,
     /// All its attributes.
     pub attributes: &'a [Attribute],
     /// The attributes that the scheduler reads.
-    pub(crate) options: LaunchOptions,
+    pub(crate) options: JobOptions,
 }
 
 impl<'a> Submission<'a> {
-    /// Combines a launch and its attributes.
+    /// Combines a submission and its attributes.
     #[must_use]
-    pub fn new(launch: &'a Launch, attributes: &'a [Attribute]) -> Self {
+    pub fn new(request: &'a JobRequest, attributes: &'a [Attribute]) -> Self {
         let costs = find_attribute!(attributes, Costs);
-        let options = LaunchOptions {
+        let options = JobOptions {
             costs: costs.cloned().unwrap_or_default(),
             tenant: find_attribute!(attributes, Tenant).cloned(),
             drops_inherited_rates: attributes.contains(&Attribute::NoInheritedRates),
         };
         Self {
-            launch,
+            request,
             attributes,
             options,
         }
@@ -38,7 +38,7 @@ impl<'a> Submission<'a> {
 
     /// The costs, tenant and choice of inherited rates.
     #[must_use]
-    pub fn options(&self) -> &LaunchOptions {
+    pub fn options(&self) -> &JobOptions {
         &self.options
     }
 
@@ -66,7 +66,7 @@ impl<'a> Submission<'a> {
         if let Some(key) = find_attribute!(self.attributes, DedupKey) {
             self.check_dedup_key(key)?;
         } else if self.replaces() {
-            let allowed = "false unless the launch has a `dedup_key`";
+            let allowed = "false unless the submission has a `dedup_key`";
             return Err(InvalidField::new("replace", true, allowed));
         }
         if let Some(max_s) = find_attribute!(self.attributes, DelayMax) {
@@ -75,7 +75,7 @@ impl<'a> Submission<'a> {
         if let Some(lender) = find_attribute!(self.attributes, Borrows) {
             check_id("borrows", lender)?;
         } else if let Some(attempt) = find_attribute!(self.attributes, BorrowsAttempt) {
-            let allowed = "no value unless the launch has `borrows`";
+            let allowed = "no value unless the submission has `borrows`";
             return Err(InvalidField::new("borrows_attempt", attempt, allowed));
         }
         if let Some(costs) = find_attribute!(self.attributes, CostsMax) {
@@ -85,12 +85,12 @@ impl<'a> Submission<'a> {
     }
 
     fn check_delay_max(&self, max_s: u64) -> Result<(), InvalidField> {
-        let Some(delay_s) = self.launch.delay_s.filter(|_| self.replaces()) else {
-            let allowed = "no value unless the launch has `replace` and a `delay_s`";
+        let Some(delay_s) = self.request.delay_s.filter(|_| self.replaces()) else {
+            let allowed = "no value unless the submission has `replace` and a `delay_s`";
             return Err(InvalidField::new("delay_max_s", max_s, allowed));
         };
         if max_s < delay_s {
-            let allowed = format!("at least {delay_s}, the launch's `delay_s`");
+            let allowed = format!("at least {delay_s}, the submission's `delay_s`");
             return Err(InvalidField::new("delay_max_s", max_s, allowed));
         }
         within("delay_max_s", max_s, 0, DURATION_S_MAX)
@@ -98,11 +98,11 @@ impl<'a> Submission<'a> {
 
     fn check_dedup_key(&self, key: &str) -> Result<(), InvalidField> {
         check_key("dedup_key", key)?;
-        if self.launch.event.is_none() {
-            let allowed = "no value unless the launch names an event";
+        if self.request.event.is_none() {
+            let allowed = "no value unless the submission names an event";
             return Err(InvalidField::new("dedup_key", "a key", allowed));
         }
-        self.check_shareable(self.launch.executor == Some(Executor::Caller))
+        self.check_shareable(self.request.executor == Some(Executor::Caller))
     }
 
     /// Two callers that joined one job would both execute it (S101).

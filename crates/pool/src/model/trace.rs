@@ -1,4 +1,4 @@
-//! The W3C trace context that a job was launched in (S61).
+//! The W3C trace context that a job was submitted in (S61).
 
 use core::fmt;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ const KNOWN_FLAGS: u8 = 0b11;
 pub struct TraceContext {
     /// The trace.
     pub trace_id: [u8; 16],
-    /// The span that launched the job.
+    /// The span that submitted the job.
     pub span_id: [u8; 8],
     /// The trace flags. The lowest bit means sampled.
     pub flags: u8,

@@ -1,10 +1,10 @@
 //! Validation that needs no state (S6, S11).
 
-use crate::model::command::{Executor, Launch, PARAMS_BYTES_MAX};
+use crate::model::command::{Executor, JobRequest, PARAMS_BYTES_MAX};
 use crate::model::definitions::{
     ACTION_TIMEOUT_S_MAX, Category, Event, EventKind, GROUPS_MAX, HEADER_BYTES_MAX, HEADERS_MAX,
-    NODES_MAX, Override, ServerDefinition, Settings, StartAction, TARGETS_MAX, TITLE_BYTES_MAX,
-    URL_BYTES_MAX,
+    NODES_MAX, Override, Settings, StartAction, TARGETS_MAX, TITLE_BYTES_MAX, URL_BYTES_MAX,
+    WorkerDefinition,
 };
 use crate::model::id::{check_id, check_scope_name, is_bucket_name};
 use crate::model::limits::{
@@ -32,7 +32,7 @@ pub(crate) fn check_title(field: &str, title: &str) -> Result<(), InvalidField> 
     ))
 }
 
-/// Only launches, events and workflow nodes name quotas (S79).
+/// Only submissions, events and workflow nodes name quotas (S79).
 fn validate_inherited(path: &str, limits: &[Limit]) -> Result<(), InvalidField> {
     if limits
         .iter()
@@ -143,7 +143,7 @@ impl Category {
     }
 }
 
-impl ServerDefinition {
+impl WorkerDefinition {
     /// Validates the definition (S3, S11).
     ///
     /// # Errors
@@ -278,7 +278,7 @@ pub(crate) fn check_params(params: Option<&[u8]>, bytes_max: u32) -> Result<(), 
     }
 }
 
-impl Launch {
+impl JobRequest {
     /// Validates everything that does not depend on the state (S6, S11).
     ///
     /// # Errors

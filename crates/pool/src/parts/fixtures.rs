@@ -1,4 +1,4 @@
-//! What the tests of several parts need. None of them uses `Pool`.
+//! What the tests of several parts need. None of them uses `ClusterState`.
 
 use crate::model::command::Executor;
 use crate::model::format::FORMAT_LATEST;
@@ -50,7 +50,7 @@ pub(super) fn new_job(
         kind,
     }));
     let spec = JobSpec {
-        limits: by_precedence(&[(Source::Launch, &limits)]),
+        limits: by_precedence(&[(Source::Submission, &limits)]),
         executor: Executor::Caller,
         ..JobSpec::default()
     };

@@ -1,7 +1,7 @@
 //! The parts of the state machine. Each owns its tables and keeps its own indexes up to date, except
 //! `gates`, which only reads the others.
 //!
-//! No part knows `Pool`. A part that needs the time, the format or a sequence number is given the
+//! No part knows `ClusterState`. A part that needs the time, the format or a sequence number is given the
 //! header, and it returns whatever another part must hear of. `ARCHITECTURE.md` shows who calls whom.
 
 pub(super) mod access;

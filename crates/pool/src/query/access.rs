@@ -1,12 +1,12 @@
 //! Views of API keys, sessions and the audit log.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::access::{ApiKey, KeyHash, Restrictions, StoredKey};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::session::Session;
 use alloc::sync::Arc;
 
-impl Pool {
+impl ClusterState {
     /// A key by its id. It may have expired.
     #[must_use]
     pub fn key(&self, id: &str) -> Option<&StoredKey> {
@@ -30,17 +30,17 @@ impl Pool {
         self.access.reads_bound(key)
     }
 
-    /// Whether a worker with this key must claim the server before it polls (S108, S229).
+    /// Whether this key must claim the worker before it polls (S108, S229).
     #[must_use]
-    pub fn must_claim(&self, key: &ApiKey, server: &str) -> bool {
+    pub fn must_claim(&self, key: &ApiKey, worker: &str) -> bool {
         let is_isolated = self.features().isolates_workers() && self.access.is_isolated_worker(key);
-        self.server_owner(server) != Some(&key.owner) || self.is_isolated(server) != is_isolated
+        self.worker_owner(worker) != Some(&key.owner) || self.is_isolated(worker) != is_isolated
     }
 
-    /// Whether a server gets only its owner's jobs, and those that target it (S229).
+    /// Whether a worker gets only its owner's jobs, and those that target it (S229).
     #[must_use]
-    pub fn is_isolated(&self, server: &str) -> bool {
-        let number = self.fleet.capacity().number(server);
+    pub fn is_isolated(&self, worker: &str) -> bool {
+        let number = self.fleet.capacity().number(worker);
         number.is_some_and(|number| self.fleet.isolated_owner(number).is_some())
     }
 

@@ -3,22 +3,22 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
-use crate::model::command::Launch;
-use crate::model::definitions::ServerDefinition;
+use crate::model::command::JobRequest;
+use crate::model::definitions::WorkerDefinition;
 use crate::model::job::JobNumber;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
 use crate::model::quota::Cost;
 use crate::model::submission::Submission;
 
-impl Pool {
-    /// Checks that a submitter key may make these launches, in order.
+impl ClusterState {
+    /// Checks that a submitter key may make these submissions, in order.
     ///
     /// # Errors
-    /// The position and field of the first launch that it may not make.
+    /// The position and field of the first submission that it may not make.
     pub fn authorize_submissions(
         &self,
         key: &ApiKey,
@@ -27,13 +27,13 @@ impl Pool {
         self.authorizer().authorize_submissions(key, submissions)
     }
 
-    /// Gives launches, in order, the tenant, priority and targets that their key implies.
-    pub fn restrict_launches(
+    /// Gives submissions, in order, the tenant, priority and targets that their key implies.
+    pub fn restrict_requests(
         &self,
         key: &ApiKey,
-        batch: &mut [(&mut Launch, &mut Vec<Attribute>)],
+        batch: &mut [(&mut JobRequest, &mut Vec<Attribute>)],
     ) {
-        self.authorizer().restrict_launches(key, batch);
+        self.authorizer().restrict_requests(key, batch);
     }
 
     /// Checks that a key may add a job after `earlier` others that are not in the state.
@@ -53,7 +53,7 @@ impl Pool {
         self.authorizer().authorize_costs(key, costs)
     }
 
-    /// Whether a key may act as the launcher of a job. A job without an owner belongs to every key
+    /// Whether a key may act as the submitter of a job. A job without an owner belongs to every key
     /// whose bindings cover it, unless the cluster submitted it.
     #[must_use]
     pub fn owns_job(&self, key: &ApiKey, job: JobNumber) -> bool {
@@ -66,19 +66,19 @@ impl Pool {
         self.authorizer().scoped_id(key, id)
     }
 
-    /// Whether a job exists and was launched without an API key.
+    /// Whether a job exists and was submitted without an API key.
     #[must_use]
     pub fn is_anonymous_job(&self, id: &str) -> bool {
         let job = self.jobs.holder_of_id(id, &self.header);
         job.is_some_and(|job| self.jobs.job_owner(job).is_none())
     }
 
-    /// Checks that a worker key may act for a server, which need not exist.
+    /// Checks that a worker key may act for a worker, which need not exist.
     ///
     /// # Errors
-    /// The key is bound to another server, or another owner's worker uses this one.
-    pub fn authorize_server(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
-        self.authorizer().authorize_server(key, server)
+    /// The key is bound to another worker, or another owner uses this ID.
+    pub fn authorize_worker(&self, key: &ApiKey, worker: &str) -> Result<(), InvalidField> {
+        self.authorizer().authorize_worker(key, worker)
     }
 
     /// Checks that a worker key may store this definition.
@@ -88,16 +88,16 @@ impl Pool {
     pub fn authorize_definition(
         &self,
         key: &ApiKey,
-        definition: &ServerDefinition,
+        definition: &WorkerDefinition,
     ) -> Result<(), InvalidField> {
         self.authorizer().authorize_definition(key, definition)
     }
 
-    /// Checks that a worker key may receive the jobs of a server's id and current groups.
+    /// Checks that a worker key may receive the jobs of a worker's id and current groups.
     ///
     /// # Errors
-    /// Another key has put the server in a group that this one may not join, or lists its id.
-    pub fn authorize_membership(&self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
-        self.authorizer().authorize_membership(key, server)
+    /// Another key has put the worker in a group that this one may not join, or lists its id.
+    pub fn authorize_membership(&self, key: &ApiKey, worker: &str) -> Result<(), InvalidField> {
+        self.authorizer().authorize_membership(key, worker)
     }
 }

@@ -1,21 +1,21 @@
 //! Cluster-wide values: the leader term, time, format and counters.
 
-use crate::engine::{Pool, ledger};
-use crate::model::command::Claim;
+use crate::engine::{ClusterState, ledger};
+use crate::model::command::Term;
 use crate::model::refund::{LeaderChange, RefundCause};
 use crate::model::stats::Stats;
 use crate::model::time::{Instant, Stamp};
 use crate::query::QueryView;
 
-impl Pool {
+impl ClusterState {
     /// The current leader term. Entries from other terms are ignored (S39).
     #[must_use]
-    pub fn claim(&self) -> Claim {
-        self.header.claim
+    pub fn term(&self) -> Term {
+        self.header.term
     }
 
     /// The number of takeovers, as used by
-    /// [`Server::seen_under`](crate::server::Server::seen_under).
+    /// [`Worker::seen_under`](crate::server::Server::seen_under).
     #[must_use]
     pub fn takeovers(&self) -> u64 {
         self.header.takeovers
@@ -27,7 +27,7 @@ impl Pool {
         self.header.stamp
     }
 
-    /// When the leader must next propose an entry: for a delay, timeout, override or server
+    /// When the leader must next propose an entry: for a delay, timeout, override or worker
     /// expiry, awaited rate or time limit. Returns the state's current time if work is left over.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
@@ -78,7 +78,7 @@ impl Pool {
 }
 
 impl QueryView<'_> {
-    /// See `Pool::next_deadline`.
+    /// See `ClusterState::next_deadline`.
     pub(crate) fn next_deadline(self) -> Option<Instant> {
         if self.waiters.has_leftover_heads()
             || self.gates.jobs.needs_room(self.gates.header)

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::quotas::edit::preparation_for;
 use crate::model::calendar::Period;
 use crate::model::command::Command;
@@ -13,7 +13,7 @@ use crate::model::pause::Pause;
 use crate::model::time::Instant;
 use crate::model::vendor::VendorLimit;
 
-impl Pool {
+impl ClusterState {
     /// The id of the API key that set the end of a backoff (S106).
     #[must_use]
     pub fn backoff_key(&self, name: &str) -> Option<&str> {
@@ -60,7 +60,7 @@ impl Pool {
         self.quota_view().tenant_memory(quota)
     }
 
-    /// [`Pool::tenant_memory`] of the quota that is closest to its limit.
+    /// [`ClusterState::tenant_memory`] of the quota that is closest to its limit.
     #[must_use]
     pub fn largest_tenant_memory(&self) -> Option<TenantMemory> {
         let quotas = self.windows.quotas_with_tenants().filter(|quota| {

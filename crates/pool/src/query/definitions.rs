@@ -1,12 +1,12 @@
-//! Views of events, categories, servers and settings.
+//! Views of events, categories, workers and settings.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::attribute::Attribute;
 use crate::model::calendar::ZoneCalendar;
 use crate::model::definitions::{Category, Event, Settings};
 use crate::model::named_quota::{Quota, QuotaRate};
-use crate::model::server::Server;
 use crate::model::time::Instant;
+use crate::model::worker::Worker;
 use alloc::boxed::Box;
 
 /// A definition and its revision.
@@ -18,7 +18,7 @@ pub struct Stored<'a, T> {
     pub revision: u64,
 }
 
-impl Pool {
+impl ClusterState {
     /// The current settings.
     #[must_use]
     pub fn settings(&self) -> &Settings {
@@ -70,14 +70,14 @@ impl Pool {
         })
     }
 
-    /// A server by its id.
+    /// A worker by its id.
     #[must_use]
-    pub fn server(&self, id: &str) -> Option<&Server> {
+    pub fn worker(&self, id: &str) -> Option<&Worker> {
         self.fleet.get(self.fleet.capacity().number(id)?)
     }
 
-    /// Lists servers after the cursor, in id order.
-    pub fn servers(&self, after: &str) -> impl Iterator<Item = &Server> {
+    /// Lists workers after the cursor, in id order.
+    pub fn workers(&self, after: &str) -> impl Iterator<Item = &Worker> {
         self.fleet
             .capacity()
             .after(after)
@@ -113,27 +113,27 @@ impl Pool {
         self.definitions.calendars()
     }
 
-    /// The owner of the key that last claimed a server.
+    /// The owner of the key that last claimed a worker.
     #[must_use]
-    pub fn server_owner(&self, server: &str) -> Option<&str> {
-        self.fleet.server_owner(server)
+    pub fn worker_owner(&self, worker: &str) -> Option<&str> {
+        self.fleet.worker_owner(worker)
     }
 
-    /// The groups of a server, if an admin key set them.
+    /// The groups of a worker, if an admin key set them.
     #[must_use]
-    pub fn admin_groups(&self, server: &str) -> Option<&[Box<str>]> {
-        self.fleet.admin_groups(server)
+    pub fn admin_groups(&self, worker: &str) -> Option<&[Box<str>]> {
+        self.fleet.admin_groups(worker)
     }
 
-    /// Whether only workers have stored this server.
+    /// Whether only the worker itself has stored its definition.
     #[must_use]
-    pub fn is_self_registered(&self, server: &str) -> bool {
-        self.fleet.is_self_registered(server)
+    pub fn is_self_registered(&self, worker: &str) -> bool {
+        self.fleet.is_self_registered(worker)
     }
 
-    /// When a server will be deleted unless its worker returns (S77).
+    /// When a worker will be deleted unless it returns (S77).
     #[must_use]
-    pub fn server_expires_at(&self, server: &str) -> Option<Instant> {
-        self.fleet.server_expires_at(server)
+    pub fn worker_expires_at(&self, worker: &str) -> Option<Instant> {
+        self.fleet.worker_expires_at(worker)
     }
 }

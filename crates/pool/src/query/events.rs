@@ -1,20 +1,20 @@
-//! The gate, the results and the dedicated servers of events (S182, S184, S185).
+//! The gate, the results and the dedicated workers of events (S182, S184, S185).
 
 use alloc::boxed::Box;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::attribute::Attribute;
 use crate::model::definitions::Event;
 use crate::model::event_results::{EventResults, ResultJobs};
 use crate::model::job::{JobNumber, State};
-use crate::model::server::{EventFilters, is_targeted, wildcards_of};
 use crate::model::time::Instant;
+use crate::model::worker::{EventFilters, is_targeted, wildcards_of};
 use crate::query::JobView;
 
 /// How many lanes a job's position counts besides its own.
 const LANES_COUNTED_MAX: usize = 16;
 
-impl Pool {
+impl ClusterState {
     /// The number of an event's queued jobs. Only its first 1,000 queues count.
     #[must_use]
     pub fn event_queued(&self, event: &str) -> u64 {
@@ -72,34 +72,34 @@ impl Pool {
         self.jobs.is_open_failure(view.number, view.job)
     }
 
-    /// Whether a server that may run a job of this event with these targets is online and enabled.
+    /// Whether a worker that may run a job of this event with these targets is online and enabled.
     #[must_use]
-    pub fn has_server_for(&self, event: &str, targets: &[Box<str>]) -> bool {
+    pub fn has_worker_for(&self, event: &str, targets: &[Box<str>]) -> bool {
         let owner = self.definitions.event_triggers(event).owner;
         let wildcards = owner.filter(|_| targets.is_empty()).map(wildcards_of);
         self.fleet
-            .has_server_for(event, wildcards.as_deref().unwrap_or(targets))
+            .has_worker_for(event, wildcards.as_deref().unwrap_or(targets))
     }
 
-    /// Whether servers without an event filter get the event's jobs only through targets (S218).
+    /// Whether workers without an event filter get the event's jobs only through targets (S218).
     #[must_use]
     pub fn is_dedicated(&self, event: &str) -> bool {
         self.fleet.is_dedicated(event)
     }
 
-    /// Whether a server's active jobs are requeued if its worker is lost (S217).
+    /// Whether a worker's active jobs are requeued if it is lost (S217).
     #[must_use]
-    pub fn requeues_if_lost(&self, server: &str) -> bool {
-        let number = self.fleet.capacity().number(server);
+    pub fn requeues_if_lost(&self, worker: &str) -> bool {
+        let number = self.fleet.capacity().number(worker);
         number.is_some_and(|number| self.fleet.requeues_if_lost(number))
     }
 
-    /// Whether an attempt is active on this server, and has not declined a retry yet (S217).
+    /// Whether an attempt is active on this worker, and has not declined a retry yet (S217).
     #[must_use]
-    pub fn may_decline_retry(&self, server: &str, job: &str, attempt: u32) -> bool {
+    pub fn may_decline_retry(&self, worker: &str, job: &str, attempt: u32) -> bool {
         self.job(job).is_some_and(|view| {
             matches!(view.job.state, State::Active(_))
-                && (view.server, view.job.attempt) == (Some(server), attempt)
+                && (view.worker, view.job.attempt) == (Some(worker), attempt)
                 && !self
                     .jobs
                     .attributes(view.number)
@@ -107,39 +107,39 @@ impl Pool {
         })
     }
 
-    /// An enabled server without an event filter that could get the event's jobs.
+    /// An enabled worker without an event filter that could get the event's jobs.
     #[must_use]
-    pub fn unfiltered_server_for(&self, event: &Event) -> Option<&str> {
+    pub fn unfiltered_worker_for(&self, event: &Event) -> Option<&str> {
         if event.targets.is_empty() && self.is_dedicated(&event.id) {
             return None;
         }
-        let (_, server) = self.fleet.iter().find(|(number, server)| {
-            server.definition.enabled
-                && is_targeted(server, &event.targets)
+        let (_, worker) = self.fleet.iter().find(|(number, worker)| {
+            worker.definition.enabled
+                && is_targeted(worker, &event.targets)
                 && self.fleet.events_of(*number).is_empty()
                 && !(event.targets.is_empty() && self.fleet.isolated_owner(*number).is_some())
         })?;
-        Some(&server.definition.id)
+        Some(&worker.definition.id)
     }
 
-    /// The only events whose jobs a server runs. Empty if it runs any.
+    /// The only events whose jobs a worker runs. Empty if it runs any.
     #[must_use]
-    pub fn server_events(&self, id: &str) -> &[Box<str>] {
+    pub fn worker_events(&self, id: &str) -> &[Box<str>] {
         let number = self.fleet.capacity().number(id);
         number.map_or(&[], |number| self.fleet.events_of(number))
     }
 
-    /// The lists from which [`Self::server_events`] follows, unless it is empty or from an earlier format.
+    /// The lists from which [`Self::worker_events`] follows, unless it is empty or from an earlier format.
     #[must_use]
-    pub fn server_event_filters(&self, id: &str) -> Option<&EventFilters> {
+    pub fn worker_event_filters(&self, id: &str) -> Option<&EventFilters> {
         self.fleet.filters_of(self.fleet.capacity().number(id)?)
     }
 
-    /// Until when a job waits for a server on which it has not failed, if it does so now (S204).
+    /// Until when a job waits for a worker on which it has not failed, if it does so now (S204).
     #[must_use]
-    pub fn awaits_other_server_until(&self, job: &str) -> Option<Instant> {
+    pub fn awaits_other_worker_until(&self, job: &str) -> Option<Instant> {
         let number = self.jobs.number_of_job(job)?;
-        let until = self.jobs.server_wait(number);
-        until.filter(|_| self.jobs.awaits_other_server(number))
+        let until = self.jobs.worker_wait(number);
+        until.filter(|_| self.jobs.awaits_other_worker(number))
     }
 }

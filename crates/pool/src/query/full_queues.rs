@@ -4,11 +4,11 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::job::{ScopeNumber, SpecNumber};
 use crate::model::reached_limit::Allowance;
 
-/// Bounds the time of a read, which each rejected launch makes.
+/// Bounds the time of a read, which each rejected submission makes.
 const ROWS_MAX: usize = 256;
 
 /// The jobs that count toward the queue limit of a pool.
@@ -24,7 +24,7 @@ pub struct QueueShares<'a> {
     pub descendant: Option<(&'a str, u64)>,
 }
 
-impl Pool {
+impl ClusterState {
     /// The ID of this pool or of an ancestor, if its queue has no room for another job like the first that waits.
     #[must_use]
     pub fn full_queue(&self, pool: &str) -> Option<&str> {

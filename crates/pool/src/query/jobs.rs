@@ -3,13 +3,13 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::attribute::Attribute;
 use crate::model::job::{Job, JobNumber, State};
 use crate::model::job_spec::JobSpec;
 use crate::model::memory::MemoryUsage;
 use crate::model::outcome::JobStatus;
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
@@ -19,16 +19,16 @@ use crate::query::QueryView;
 /// A job with its related rows.
 #[derive(Clone, Copy, Debug)]
 pub struct JobView<'a> {
-    /// The sequence number in launch order.
+    /// The sequence number in submission order.
     pub number: JobNumber,
     /// The job.
     pub job: &'a Job,
     /// The job spec.
-    pub terms: &'a JobSpec,
-    /// The raw JSON parameters from the launch or the event.
+    pub spec: &'a JobSpec,
+    /// The raw JSON parameters from the submission or the event.
     pub params: Option<&'a [u8]>,
-    /// The server of the current attempt.
-    pub server: Option<&'a str>,
+    /// The worker of the current attempt.
+    pub worker: Option<&'a str>,
 }
 
 /// A job state without its data.
@@ -46,7 +46,7 @@ pub enum StateKind {
 /// A page of jobs.
 #[derive(Debug)]
 pub struct JobsPage<'a> {
-    /// In launch order.
+    /// In submission order.
     pub jobs: Vec<JobView<'a>>,
     /// The cursor for the next page, if there is one.
     pub next: Option<JobNumber>,
@@ -77,7 +77,7 @@ pub struct JobCounts {
     pub finished: u64,
 }
 
-impl Pool {
+impl ClusterState {
     /// Counts jobs by state.
     #[must_use]
     pub fn job_counts(&self) -> JobCounts {
@@ -108,7 +108,7 @@ impl Pool {
 
     /// The status of a job.
     #[must_use]
-    pub fn standing(&self, id: &str) -> Option<JobStatus> {
+    pub fn job_status(&self, id: &str) -> Option<JobStatus> {
         let job = self.jobs.get(self.jobs.number_of_job(id)?)?;
         Some(self.gates().status_of(job))
     }
@@ -125,7 +125,7 @@ impl Pool {
         self.position_of(&self.job(id)?)
     }
 
-    /// Like [`Pool::position`], for a job that was already looked up.
+    /// Like [`ClusterState::position`], for a job that was already looked up.
     #[must_use]
     pub fn position_of(&self, view: &JobView<'_>) -> Option<u64> {
         let job = Some(view.job).filter(|job| matches!(job.state, State::Queued))?;
@@ -137,12 +137,12 @@ impl Pool {
         )
     }
 
-    /// The attempts that a server holds, `starting` and `active`, in launch order.
-    pub fn held_by(&self, server: &str) -> impl Iterator<Item = JobView<'_>> {
-        let number = self.fleet.capacity().number(server);
+    /// The attempts that a worker holds, `starting` and `active`, in submission order.
+    pub fn held_by(&self, worker: &str) -> impl Iterator<Item = JobView<'_>> {
+        let number = self.fleet.capacity().number(worker);
         let held = number
             .into_iter()
-            .flat_map(|server| self.jobs.states().on_server(server));
+            .flat_map(|worker| self.jobs.states().on_worker(worker));
         held.filter_map(|job| self.query_view().job_view(job))
     }
 
@@ -152,7 +152,7 @@ impl Pool {
         starting.filter_map(|(_, number)| self.query_view().job_view(*number))
     }
 
-    /// All caller leases, in launch order.
+    /// All caller leases, in submission order.
     pub fn leases(&self) -> impl Iterator<Item = LeaseView<'_>> {
         self.jobs.states().leased().filter_map(|number| {
             let job = self.jobs.get(number)?;
@@ -166,25 +166,25 @@ impl Pool {
         })
     }
 
-    /// The owner of the key that launched a job.
+    /// The owner of the key that submitted a job.
     #[must_use]
     pub fn job_owner(&self, job: JobNumber) -> Option<&str> {
         self.jobs.job_owner(job)
     }
 
-    /// The costs and tenant that a job was launched with.
+    /// The costs and tenant that a job was submitted with.
     #[must_use]
-    pub fn launch_options(&self, job: JobNumber) -> &LaunchOptions {
-        self.jobs.launch_options(job)
+    pub fn job_options(&self, job: JobNumber) -> &JobOptions {
+        self.jobs.job_options(job)
     }
 
-    /// The attributes of a job, except those in [`Pool::launch_options`].
+    /// The attributes of a job, except those in [`ClusterState::job_options`].
     #[must_use]
     pub fn job_attributes(&self, job: JobNumber) -> &[Attribute] {
         self.jobs.attributes(job)
     }
 
-    /// The trace context of a job's launch (S61).
+    /// The trace context of a job's submission (S61).
     #[must_use]
     pub fn trace_context(&self, job: &str) -> Option<TraceContext> {
         self.jobs.trace_context(self.jobs.number_of_job(job)?)
@@ -208,7 +208,7 @@ impl Pool {
         self.jobs.conflicts_with_job(submission, &self.header)
     }
 
-    /// The earlier launch or take that a request with this id would repeat or conflict with.
+    /// The earlier submission or take that a request with this id would repeat or conflict with.
     #[must_use]
     pub fn holder_of_id(&self, id: &str) -> Option<JobNumber> {
         self.jobs.holder_of_id(id, &self.header)
@@ -236,27 +236,27 @@ impl Pool {
 impl<'a> QueryView<'a> {
     pub(super) fn job_view(self, number: JobNumber) -> Option<JobView<'a>> {
         let job = self.gates.jobs.get(number)?;
-        let spec = self.gates.jobs.spec(job.terms)?;
+        let spec = self.gates.jobs.spec(job.spec)?;
         let params = self.gates.jobs.params_of(number);
-        let server = job
+        let worker = job
             .current()
-            .and_then(|attempt| self.gates.fleet.get(attempt.server?));
-        let server = server.map(|server| &*server.definition.id);
+            .and_then(|attempt| self.gates.fleet.get(attempt.worker?));
+        let worker = worker.map(|worker| &*worker.definition.id);
         Some(JobView {
             number,
             job,
-            terms: spec,
+            spec,
             params,
-            server,
+            worker,
         })
     }
 
-    /// See `Pool::job`.
+    /// See `ClusterState::job`.
     pub(crate) fn job(self, id: &str) -> Option<JobView<'a>> {
         self.job_view(self.gates.jobs.number_of_job(id)?)
     }
 
-    /// See `Pool::pool_name`.
+    /// See `ClusterState::pool_name`.
     pub(super) fn pool_name(self, view: &JobView<'_>) -> Option<String> {
         if view.job.unresolved.is_some() {
             return None;

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::job::ScopeNumber;
 use crate::model::ledger::FormerCalendar;
 use crate::model::named_quota::Quota;
@@ -13,7 +13,7 @@ use crate::query::QueryView;
 /// How many accounts without usage in a current period one step of a listing skips in each book.
 const SKIPPED_MAX: usize = 16;
 
-impl Pool {
+impl ClusterState {
     /// The zone and billing day of the budget that governs a quota, which may be an ancestor's (S153).
     #[must_use]
     pub fn governing_calendar(&self, quota: &str) -> Option<(&str, u8)> {
@@ -47,13 +47,13 @@ impl Pool {
 }
 
 impl QueryView<'_> {
-    /// See `Pool::billing_day`.
+    /// See `ClusterState::billing_day`.
     pub(super) fn billing_day(self, quota: &str, tenant: &Arc<str>) -> Option<u8> {
         let pool = self.gates.definitions.pool_of_quota(quota)?;
         self.gates.definitions.billing_day(pool, tenant)
     }
 
-    /// See `Pool::recent_denials`.
+    /// See `ClusterState::recent_denials`.
     pub(crate) fn recent_denials(self, quota: &str, at: Instant) -> u64 {
         let pools = self.gates.definitions.pool_of_quota(quota).into_iter();
         let pools = pools.flat_map(|pool| self.gates.definitions.subtree(pool));

@@ -1,11 +1,11 @@
 //! Measurements for monitoring. None of them scans the backlog.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::id::ScopeId;
 use crate::model::job::{Note, queued_at};
 use crate::model::time::Instant;
 
-impl Pool {
+impl ClusterState {
     /// How long an attempt was queued before it started, in microseconds. `None` if the job's meta
     /// log does not have that start.
     #[must_use]
@@ -44,7 +44,7 @@ impl Pool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::command::{Claim, Command, Entry, Executor, Launch};
+    use crate::model::command::{Command, Entry, Executor, JobRequest, Term};
     use crate::model::limits::{JobLimit, Limit, LimitKind, QueueLimit};
     use crate::model::time::Stamp;
     use alloc::boxed::Box;
@@ -54,16 +54,16 @@ mod tests {
         Instant::from_ms((1_780_000_000 + second) * 1_000)
     }
 
-    fn apply(pool: &mut Pool, second: i64, command: Command) {
+    fn apply(state: &mut ClusterState, second: i64, command: Command) {
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(at(second)),
             commands: vec![command],
         };
-        pool.apply(1, &entry).outcomes.unwrap();
+        state.apply(1, &entry).outcomes.unwrap();
     }
 
-    fn launch(id: &str, priority: i8, delay_s: Option<u64>) -> Command {
+    fn submit(id: &str, priority: i8, delay_s: Option<u64>) -> Command {
         let mutex = JobLimit {
             amount: 1,
             cap_key: Some("k".into()),
@@ -73,7 +73,7 @@ mod tests {
             LimitKind::Job(mutex),
             LimitKind::Queue(QueueLimit { amount: 9 }),
         ];
-        Command::Launch(Box::new(Launch {
+        Command::Submit(Box::new(JobRequest {
             id: id.into(),
             priority: Some(priority),
             delay_s,
@@ -84,29 +84,29 @@ mod tests {
                     kind,
                 })
                 .into(),
-            ..Launch::default()
+            ..JobRequest::default()
         }))
     }
 
     #[test]
     fn waits_count_from_entering_the_queue() {
         let cancel = |job: &str| Command::Cancel { job: job.into() };
-        let mut pool = Pool::new();
-        apply(&mut pool, 0, Command::Takeover);
-        apply(&mut pool, 0, launch("first", 0, None));
-        apply(&mut pool, 0, launch("delayed", 9, Some(2)));
-        assert_eq!(pool.queue_wait_us("first", 1), Some(0));
-        assert_eq!(pool.oldest_queued_at(), None);
+        let mut state = ClusterState::new();
+        apply(&mut state, 0, Command::Takeover);
+        apply(&mut state, 0, submit("first", 0, None));
+        apply(&mut state, 0, submit("delayed", 9, Some(2)));
+        assert_eq!(state.queue_wait_us("first", 1), Some(0));
+        assert_eq!(state.oldest_queued_at(), None);
 
-        apply(&mut pool, 1, launch("oldest", -9, None));
-        apply(&mut pool, 2, launch("last", 0, None));
-        assert_eq!(pool.oldest_queued_at(), Some(at(1)));
-        apply(&mut pool, 3, cancel("oldest"));
-        apply(&mut pool, 5, cancel("first"));
-        assert_eq!(pool.queue_wait_us("delayed", 1), Some(3_000_000));
-        assert_eq!(pool.queue_wait_us("last", 1), None);
-        assert_eq!(pool.oldest_queued_at(), Some(at(2)));
-        apply(&mut pool, 5, cancel("last"));
-        assert_eq!(pool.oldest_queued_at(), None);
+        apply(&mut state, 1, submit("oldest", -9, None));
+        apply(&mut state, 2, submit("last", 0, None));
+        assert_eq!(state.oldest_queued_at(), Some(at(1)));
+        apply(&mut state, 3, cancel("oldest"));
+        apply(&mut state, 5, cancel("first"));
+        assert_eq!(state.queue_wait_us("delayed", 1), Some(3_000_000));
+        assert_eq!(state.queue_wait_us("last", 1), None);
+        assert_eq!(state.oldest_queued_at(), Some(at(2)));
+        apply(&mut state, 5, cancel("last"));
+        assert_eq!(state.oldest_queued_at(), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::definitions::Override;
 use crate::model::id::is_bucket_name;
 use crate::model::interned_spec::InternedSpec;
@@ -38,7 +38,7 @@ pub struct PoolView<'a> {
     pub window: Option<WindowView<'a>>,
 }
 
-/// The current state of a rate window (S30). Counts saturate; [`Pool::window_usage`] has them in
+/// The current state of a rate window (S30). Counts saturate; [`ClusterState::window_usage`] has them in
 /// full.
 #[derive(Clone, Debug)]
 pub struct WindowView<'a> {
@@ -60,7 +60,7 @@ pub struct WindowView<'a> {
     pub settings_differ: bool,
 }
 
-impl Pool {
+impl ClusterState {
     /// The name of a pool or bucket.
     #[must_use]
     pub fn scope_name(&self, number: ScopeNumber) -> Option<&str> {
@@ -88,7 +88,7 @@ impl Pool {
         })
     }
 
-    /// The ids of the jobs that wait in a pool, by priority and launch order.
+    /// The ids of the jobs that wait in a pool, by priority and submission order.
     pub fn queue(&self, name: &str) -> impl Iterator<Item = &str> {
         let number = self.windows.number(name);
         let queued = number
@@ -101,7 +101,7 @@ impl Pool {
 }
 
 impl<'a> QueryView<'a> {
-    /// See `Pool::scope_name`.
+    /// See `ClusterState::scope_name`.
     pub(crate) fn scope_name(self, number: ScopeNumber) -> Option<&'a str> {
         self.gates.windows.scope(number).map(|scope| &*scope.name)
     }

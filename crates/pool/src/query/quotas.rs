@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::attribute::find_attribute;
 use crate::model::declaration::Declarations;
 use crate::model::definitions::Override;
@@ -64,7 +64,7 @@ fn stored(it: &StoredQuota) -> Stored<'_, Quota> {
     }
 }
 
-impl Pool {
+impl ClusterState {
     /// What code has declared of a quota (S227).
     #[must_use]
     pub fn declarations(&self, quota: &str) -> Declarations {
@@ -167,7 +167,7 @@ impl Pool {
         self.query_view().override_of_rate(id)
     }
 
-    /// Who set [`Pool::override_of_max`] on a quota's pool, if that is known.
+    /// Who set [`ClusterState::override_of_max`] on a quota's pool, if that is known.
     #[must_use]
     pub fn max_override_author(&self, id: &str) -> Option<&str> {
         let author = self.windows.max_override_author(self.windows.number(id)?)?;
@@ -246,7 +246,7 @@ impl Pool {
 }
 
 impl<'a> QueryView<'a> {
-    /// See `Pool::quota`.
+    /// See `ClusterState::quota`.
     pub(crate) fn quota(self, name: &str) -> Option<Stored<'a, Quota>> {
         self.gates
             .definitions
@@ -255,7 +255,7 @@ impl<'a> QueryView<'a> {
             .map(|(_, it)| stored(it))
     }
 
-    /// See `Pool::quota_usage`.
+    /// See `ClusterState::quota_usage`.
     pub(crate) fn quota_usage(
         self,
         name: &str,
@@ -356,21 +356,21 @@ impl<'a> QueryView<'a> {
             .min()
     }
 
-    /// See `Pool::override_of_max`.
+    /// See `ClusterState::override_of_max`.
     pub(crate) fn override_of_max(self, id: &str) -> Option<&'a Override> {
         let scope = self.gates.windows.number(id)?;
         let r#override = self.gates.windows.override_at(scope, OverriddenLimit::Max);
         r#override.filter(|it| it.amount.is_some())
     }
 
-    /// See `Pool::override_of_rate`.
+    /// See `ClusterState::override_of_rate`.
     pub(crate) fn override_of_rate(self, id: &str) -> Option<&'a Override> {
         let scope = self.gates.windows.number(id)?;
         let r#override = self.gates.windows.override_at(scope, OverriddenLimit::Rate);
         r#override.filter(|it| it.count.is_some() || it.window_s.is_some())
     }
 
-    /// See `Pool::quota_lineage`.
+    /// See `ClusterState::quota_lineage`.
     pub(crate) fn quota_lineage(self, name: &str) -> impl Iterator<Item = &'a Quota> + use<'a> {
         let pool = self.gates.definitions.pool_of_quota(name).into_iter();
         pool.flat_map(|pool| self.gates.definitions.quotas_above(pool))

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::definitions::Override;
 use crate::model::limits::Style;
 use crate::model::named_quota::{QuotaRate, QuotaUse, pool_of};
@@ -112,8 +112,8 @@ impl RateState {
     }
 }
 
-impl Pool {
-    /// The counts of the window that [`Pool::window`] returns.
+impl ClusterState {
+    /// The counts of the window that [`ClusterState::window`] returns.
     #[must_use]
     pub fn window_usage(&self, name: &str, at: Instant) -> Option<WindowUsage> {
         self.query_view().window_usage(name, at)
@@ -158,13 +158,13 @@ impl Pool {
         )
     }
 
-    /// The windows that a launch's job has or would have. Empty if the launch would be rejected.
+    /// The windows that a submission's job has or would have. Empty if the submission would be rejected.
     #[must_use]
     pub fn submission_rates(&self, submission: &Submission<'_>, at: Instant) -> Vec<JobRate> {
-        if let Some(known) = self.job(&submission.launch.id) {
+        if let Some(known) = self.job(&submission.request.id) {
             return self.job_rates(&known, at);
         }
-        let Ok(resolved) = self.resolver().resolve_launch(submission, None) else {
+        let Ok(resolved) = self.resolver().resolve_request(submission, None) else {
             return Vec::new();
         };
         let job = self.resolver().applicant_for(submission, &resolved);
@@ -205,7 +205,7 @@ impl Pool {
 }
 
 impl QueryView<'_> {
-    /// See `Pool::window_usage`.
+    /// See `ClusterState::window_usage`.
     pub(crate) fn window_usage(self, name: &str, at: Instant) -> Option<WindowUsage> {
         self.usage_with_job_count(name, None, at)
     }
@@ -231,7 +231,7 @@ impl QueryView<'_> {
         })
     }
 
-    /// See `Pool::pool_rate`.
+    /// See `ClusterState::pool_rate`.
     pub(crate) fn pool_rate(self, name: &str) -> Option<Rate> {
         match self.gates.definitions.quota_of_pool(name) {
             Some(quota) => quota.rates.first().map(QuotaRate::settings),
@@ -239,12 +239,12 @@ impl QueryView<'_> {
         }
     }
 
-    /// See `Pool::rate_under_override`.
+    /// See `ClusterState::rate_under_override`.
     pub(crate) fn rate_under_override(self, name: &str, declared: Rate) -> Rate {
         declared.under(self.gates.windows.named_rate_override(name))
     }
 
-    /// See `Pool::inline_rate`.
+    /// See `ClusterState::inline_rate`.
     fn inline_rate(
         self,
         id: &str,

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::id::ScopeId;
 use crate::model::job::{Difference, ScopeNumber, SpecNumber};
 use crate::model::limits::Style;
@@ -63,7 +63,7 @@ impl<'a> ScopeView<'a> {
     }
 }
 
-impl Pool {
+impl ClusterState {
     /// Looks up a pool or bucket.
     #[must_use]
     pub fn scope_view(&self, name: &str, at: Instant) -> Option<ScopeView<'_>> {
@@ -96,7 +96,7 @@ impl Pool {
         (events.into_iter().take(events_max).collect(), has_more)
     }
 
-    /// The starting and active jobs of a pool, in launch order.
+    /// The starting and active jobs of a pool, in submission order.
     pub fn running_jobs(&self, name: &str) -> impl Iterator<Item = JobView<'_>> {
         let number = self.windows.number(name);
         let running = number
@@ -150,7 +150,7 @@ impl<'a> QueryView<'a> {
         let members = self.gates.jobs.members();
         let head = self.waiters_view().first_head(number);
         let head = head.and_then(|(job, _)| self.gates.jobs.get(job));
-        let spec = head.map(|job| job.terms);
+        let spec = head.map(|job| job.spec);
         if let Some(spec) = spec.or_else(|| members.newest_spec(number))
             && let Some(interned) = self.gates.jobs.interner().get(spec)
         {

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::failure::JobError;
 use crate::model::id::ScopeId;
@@ -19,7 +19,7 @@ use crate::parts::jobs::{
 use crate::query::QueryView;
 use crate::query::jobs::{JobView, JobsPage, StateKind};
 
-/// Selects the jobs that match all given fields. All are indexed, except the server, error, dismissal and which
+/// Selects the jobs that match all given fields. All are indexed, except the worker, error, dismissal and which
 /// unfinished state a job is in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobSelector {
@@ -29,11 +29,11 @@ pub struct JobSelector {
     pub pool: Option<Box<str>>,
     /// The event.
     pub event: Option<Box<str>>,
-    /// The server of the current or last attempt.
-    pub server: Option<Box<str>>,
+    /// The worker of the current or last attempt.
+    pub worker: Option<Box<str>>,
     /// The tenant.
     pub tenant: Option<Box<str>>,
-    /// The owner of the launching key.
+    /// The owner of the submitting key.
     pub owner: Option<Box<str>>,
     /// How the job ended.
     pub result: Option<JobResult>,
@@ -43,7 +43,7 @@ pub struct JobSelector {
     pub is_unfinished: bool,
     /// Whether it was rerun.
     pub retried: Option<bool>,
-    /// The earliest end, or the earliest launch of an unfinished job.
+    /// The earliest end, or the earliest submission of an unfinished job.
     pub since: Option<Instant>,
     /// That time must be before this one.
     pub until: Option<Instant>,
@@ -120,8 +120,8 @@ fn recent_since(at: Instant) -> Instant {
     at.plus_us(-(RECENT_FAILURES_S as i64) * SECOND_US)
 }
 
-impl Pool {
-    /// Lists up to `jobs_max` jobs after the cursor in launch order, reading at most `rows_max`.
+impl ClusterState {
+    /// Lists up to `jobs_max` jobs after the cursor in submission order, reading at most `rows_max`.
     #[must_use]
     pub fn select_jobs(
         &self,
@@ -135,7 +135,7 @@ impl Pool {
             .select(selector, cursor, Direction::Ascending, jobs_max, rows_max)
     }
 
-    /// Like [`Pool::select_jobs`], newest first.
+    /// Like [`ClusterState::select_jobs`], newest first.
     #[must_use]
     pub fn select_jobs_before(
         &self,
@@ -149,7 +149,7 @@ impl Pool {
             .select(selector, cursor, Direction::Descending, jobs_max, rows_max)
     }
 
-    /// The number of the latest launch.
+    /// The number of the latest submission.
     #[must_use]
     pub fn last_job_number(&self) -> JobNumber {
         JobNumber(self.header.last.job)
@@ -265,12 +265,12 @@ impl<'a> QueryView<'a> {
 
     /// Whether a job matches every field of the selector except the pool.
     fn matches(self, view: &JobView<'_>, selector: &JobSelector) -> bool {
-        let (server, reason) = match &view.job.state {
+        let (worker, reason) = match &view.job.state {
             State::Ended(end) => {
-                let server = end.last.as_ref().and_then(|last| last.server.as_deref());
-                (server, end.result.err())
+                let worker = end.last.as_ref().and_then(|last| last.worker.as_deref());
+                (worker, end.result.err())
             }
-            _ => (view.server, None),
+            _ => (view.worker, None),
         };
         let asked = |asked: &Option<Box<str>>, is: Option<&str>| {
             asked.as_deref().is_none_or(|asked| Some(asked) == is)
@@ -288,15 +288,11 @@ impl<'a> QueryView<'a> {
             && selector.reason.is_none_or(|it| Some(it) == reason)
             && selector.since.is_none_or(|since| since <= at)
             && selector.until.is_none_or(|until| at < until)
-            && asked(&selector.event, view.terms.event.as_deref())
-            && asked(&selector.server, server)
+            && asked(&selector.event, view.spec.event.as_deref())
+            && asked(&selector.worker, worker)
             && asked(
                 &selector.tenant,
-                self.gates
-                    .jobs
-                    .launch_options(view.number)
-                    .tenant
-                    .as_deref(),
+                self.gates.jobs.job_options(view.number).tenant.as_deref(),
             )
             && (selector.owner.is_none()
                 || asked(&selector.owner, self.gates.jobs.job_owner(view.number)))
@@ -314,13 +310,13 @@ impl<'a> QueryView<'a> {
             })
     }
 
-    /// See `Pool::recent_failures`.
+    /// See `ClusterState::recent_failures`.
     fn recent_failures(self, pool: &str, at: Instant) -> u64 {
         let failures = self.gates.jobs.open_failures().pools.get(pool);
         failures.map_or(0, |it| failures_since(it, recent_since(at)))
     }
 
-    /// See `Pool::recent_failures_under`.
+    /// See `ClusterState::recent_failures_under`.
     pub(crate) fn recent_failures_under(self, pool: &str, at: Instant) -> u64 {
         self.pools_under(pool)
             .map(|pool| self.recent_failures(pool, at))

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::calendar::Period;
 use crate::model::id::QuotaWindow;
 use crate::model::ledger::Gap;
@@ -94,7 +94,7 @@ pub struct UsageHistory {
     pub tenant_months: BTreeMap<Arc<str>, Range<Instant>>,
 }
 
-/// The options of [`Pool::usage_history`].
+/// The options of [`ClusterState::usage_history`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryOptions {
     /// When the days of the range begin. With them, the range is not widened to whole days.
@@ -150,7 +150,7 @@ impl UsageHistory {
     }
 }
 
-impl Pool {
+impl ClusterState {
     /// The periods of a pool or bucket that overlap a range, up to the one that contains `now`.
     /// `None` if it has no history.
     #[must_use]
@@ -269,7 +269,7 @@ impl QueryView<'_> {
         unit.unwrap_or(UNIT_DEFAULT).into()
     }
 
-    /// See `Pool::runs_out_at`.
+    /// See `ClusterState::runs_out_at`.
     pub(crate) fn runs_out_at(
         self,
         quota: &str,

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::Range;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::ledger::{Book, DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::named_quota::{UNIT_DEFAULT, pool_of};
 use crate::model::series::Counts;
@@ -27,7 +27,7 @@ pub struct Spending {
     pub incomplete: BTreeSet<Gap>,
 }
 
-impl Pool {
+impl ClusterState {
     /// The range is widened to whole days, or to `month_starts` where days are no longer kept.
     #[must_use]
     pub fn spending(
@@ -130,7 +130,7 @@ impl Pool {
             })
     }
 
-    /// Up to `most` of [`Pool::quota_tenants`] and of the tenants that have only spending, in name order.
+    /// Up to `most` of [`ClusterState::quota_tenants`] and of the tenants that have only spending, in name order.
     #[must_use]
     pub fn known_tenants(&self, quota: &str, after: &Arc<str>, most: usize) -> Vec<Arc<str>> {
         let mut names = BTreeSet::from_iter(self.quota_tenants(quota, after).take(most));

@@ -2,7 +2,7 @@
 
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::job::ScopeNumber;
 use crate::model::scope::Gate;
 use crate::query::QueryView;
@@ -20,7 +20,7 @@ pub struct TenantView<'a> {
     pub gate: Gate,
 }
 
-impl Pool {
+impl ClusterState {
     /// The number of tenants that have queued work in a pool. A `job:` pool has none.
     #[must_use]
     pub fn tenant_count(&self, pool: &str) -> u64 {

@@ -1,6 +1,6 @@
 //! The schedules and notifications of events (S198–S203).
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::job::State;
 use crate::model::time::Instant;
 use crate::model::triggers::{EventTriggers, NotificationState, RunTotals, ScheduleState};
@@ -9,7 +9,7 @@ use crate::model::workflow::Run;
 /// How long after its first contact with a leader a worker has reported the results that it kept.
 const REPORT_DELAY_S: u64 = 3;
 
-impl Pool {
+impl ClusterState {
     /// The schedule and notification target of an event.
     #[must_use]
     pub fn event_triggers(&self, event: &str) -> EventTriggers<'_> {
@@ -41,20 +41,20 @@ impl Pool {
         let Some((_, job)) = state.and_then(|state| state.job) else {
             return false;
         };
-        let server = |job| {
+        let worker = |job| {
             let State::Active(attempt) = &self.jobs.get(job)?.state else {
                 return None;
             };
-            self.fleet.get(attempt.server?)
+            self.fleet.get(attempt.worker?)
         };
         let steps = self
             .jobs
             .run(job)
             .into_iter()
             .flat_map(Run::unfinished_jobs);
-        steps.chain([job]).filter_map(server).any(|server| {
-            server.seen_under < self.header.takeovers
-                || now < server.heard_at.plus_s(REPORT_DELAY_S)
+        steps.chain([job]).filter_map(worker).any(|worker| {
+            worker.seen_under < self.header.takeovers
+                || now < worker.heard_at.plus_s(REPORT_DELAY_S)
         })
     }
 

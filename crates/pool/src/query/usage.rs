@@ -1,6 +1,6 @@
 //! Finds the events and jobs that use a pool or bucket.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::definitions::Event;
 use crate::model::id::{QuotaWindow, ScopeId};
 use crate::model::job::{ScopeNumber, SpecNumber};
@@ -8,11 +8,11 @@ use crate::model::job_spec::Rules;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A position for [`Pool::count_bucket_jobs`].
+/// A position for [`ClusterState::count_bucket_jobs`].
 #[derive(Clone, Copy, Debug)]
 pub struct UsageCursor((ScopeNumber, SpecNumber));
 
-impl Pool {
+impl ClusterState {
     /// The pools and buckets that an event's limits name, and whether each has a rate. The event's
     /// own pool is first. Inherited limits and those of its workflow nodes count too.
     #[must_use]

@@ -8,7 +8,7 @@ use core::cmp::Reverse;
 use core::ops::Range;
 
 use super::series::{HistoryOptions, Resolution, TenantFilter, UsageHistory};
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::id::ScopeId;
 use crate::model::ledger::{AccountKind, DAYS_KEPT_US, Gap, MONTHS_KEPT_US};
 use crate::model::series::{Counts, Step, UNIT_UNNAMED};
@@ -95,9 +95,9 @@ impl UsageScan {
     }
 }
 
-impl Pool {
-    /// Begins [`Pool::usage_history`]. Go on with [`Pool::continue_usage`] until it returns false, then
-    /// call [`UsageScan::rank`] and [`Pool::finish_usage`].
+impl ClusterState {
+    /// Begins [`ClusterState::usage_history`]. Go on with [`ClusterState::continue_usage`] until it returns false, then
+    /// call [`UsageScan::rank`] and [`ClusterState::finish_usage`].
     #[must_use]
     pub fn begin_usage(
         &self,

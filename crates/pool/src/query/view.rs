@@ -1,6 +1,6 @@
 //! The read-only view that the queries share with `explain`.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::quotas::QuotaView;
 use crate::parts::gates::Gates;
 use crate::parts::usage::Usage;
@@ -8,7 +8,7 @@ use crate::parts::waiters::{Waiters, WaitersView};
 
 /// Holds the queries that `explain` needs, and the private helpers of all queries.
 ///
-/// Each method is in the file of its subject, below the public methods of [`Pool`] that call it.
+/// Each method is in the file of its subject, below the public methods of [`ClusterState`] that call it.
 #[derive(Clone, Copy)]
 pub(crate) struct QueryView<'a> {
     pub(crate) gates: Gates<'a>,
@@ -16,7 +16,7 @@ pub(crate) struct QueryView<'a> {
     pub(crate) usage: &'a Usage,
 }
 
-impl Pool {
+impl ClusterState {
     pub(crate) fn query_view(&self) -> QueryView<'_> {
         QueryView {
             gates: self.gates(),

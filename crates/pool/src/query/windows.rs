@@ -2,7 +2,7 @@
 
 use alloc::borrow::Cow;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::job::ScopeNumber;
 use crate::model::rate::saturate;
 use crate::model::time::Instant;
@@ -26,14 +26,14 @@ fn view_of<'a>(name: &'a str, window: &OpenWindow<'_>, at: Instant) -> Option<Wi
     })
 }
 
-impl Pool {
+impl ClusterState {
     /// A scope's open window as of `at`, or the state's timestamp if that is later.
     #[must_use]
     pub fn window(&self, name: &str, at: Instant) -> Option<WindowView<'_>> {
         self.query_view().window(name, at)
     }
 
-    /// [`Pool::window`] for long listings: the state need not keep a copy of a tenant's window ID.
+    /// [`ClusterState::window`] for long listings: the state need not keep a copy of a tenant's window ID.
     #[must_use]
     pub fn window_with_id<'a>(&'a self, id: &'a str, at: Instant) -> Option<WindowView<'a>> {
         let at = at.max(self.now());
@@ -97,7 +97,7 @@ impl<'a> QueryView<'a> {
         })
     }
 
-    /// See `Pool::window`.
+    /// See `ClusterState::window`.
     pub(crate) fn window(self, name: &str, at: Instant) -> Option<WindowView<'a>> {
         if let Some(number) = self.gates.windows.number(name) {
             return self.window_view(number, at);

@@ -2,14 +2,14 @@
 
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::attribute::find_attribute;
 use crate::model::definitions::Node;
 use crate::model::job::JobNumber;
 use crate::model::pause::Pause;
 use crate::model::workflow::{Graph, Run, StepId};
 
-impl Pool {
+impl ClusterState {
     /// `None` unless the event is a workflow with `run: cluster`.
     #[must_use]
     pub fn event_graph(&self, event: &str) -> Option<&Graph> {
@@ -42,7 +42,7 @@ impl Pool {
         self.gates().pause_of_run(run)
     }
 
-    /// The steps for which a [`crate::workflow::StepLaunch`] would take effect.
+    /// The steps for which a [`crate::workflow::StepRequest`] would take effect.
     pub fn due_steps(&self) -> impl Iterator<Item = StepId> {
         let has_room = self.jobs.check_cluster_room(&self.header).is_ok();
         let runs = (self.unpaused_workflows()).flat_map(|it| self.jobs.runs_with_due_steps(it));
@@ -66,7 +66,7 @@ impl Pool {
     #[must_use]
     pub fn step_params(&self, id: StepId) -> [Option<&[u8]>; 3] {
         let of_event = || {
-            let spec = self.jobs.spec(self.jobs.get(id.run)?.terms)?;
+            let spec = self.jobs.spec(self.jobs.get(id.run)?.spec)?;
             let event = spec.nodes.get(id.position())?.event.as_ref()?;
             self.definitions.event(event)?.event.params.as_deref()
         };

@@ -1,6 +1,6 @@
 //! The header of the state, and the rows that hold a definition with its revision.
 
-use crate::model::command::Claim;
+use crate::model::command::Term;
 use crate::model::definitions::{Category, Event, Settings};
 use crate::model::format::Features;
 use crate::model::job::ScopeNumber;
@@ -20,14 +20,14 @@ pub struct Header {
     /// The format version of the state and its rules. Starts at 1 and never decreases.
     pub format: u32,
     /// The current leader term (S39).
-    pub claim: Claim,
+    pub term: Term,
     /// The number of takeovers.
     pub takeovers: u64,
     /// The latest timestamp.
     pub stamp: Stamp,
     /// The sequence counters.
     pub last: LastNumbers,
-    /// The last pick of `round_robin` for launches without an event (S18).
+    /// The last pick of `round_robin` for submissions without an event (S18).
     pub last_pick: Option<Arc<str>>,
     /// Unfinished jobs.
     pub unfinished: u64,
@@ -44,9 +44,9 @@ pub struct Header {
 #[expect(missing_docs, reason = "named after their tables")]
 pub struct LastNumbers {
     pub job: u64,
-    pub terms: u64,
+    pub spec: u64,
     pub scope: u64,
-    pub server: u32,
+    pub worker: u32,
     pub window: u64,
     pub kind: u64,
     pub audit: u64,

@@ -23,7 +23,7 @@ use crate::model::format::{
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ResultJobs,
-    ScopeNumber, ServerNumber, SpecNumber,
+    ScopeNumber, SpecNumber, WorkerNumber,
 };
 use crate::model::job_spec::JobSpec;
 use crate::model::ledger::{
@@ -37,7 +37,7 @@ use crate::model::pace::Pace;
 use crate::model::queue::{
     FlowKey, FlowState, HeadGates, LaneMigration, ManagedQueue, QueueKey, Tagged,
 };
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::receipt::{Grants, Receipt};
 use crate::model::refund::{LeaderChange, RefundCause};
 use crate::model::rerun::{JobLink, ReplacedKey};
@@ -45,13 +45,13 @@ use crate::model::scope::{Gate, Pause, Scope, SplitOverride};
 use crate::model::series::{
     Counts, Point, PointKey, Series, SeriesNumber, Step, TrackedTenant, UsageDay,
 };
-use crate::model::server::{EventFilters, Server};
 use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
 use crate::model::slowdown::Slowdown;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::triggers::{NotificationState, RunTotals, ScheduleState};
+use crate::model::worker::{EventFilters, Worker};
 use crate::model::workflow::Run;
 use crate::schema::header::{Header, StoredCategory, StoredEvent, StoredQuota};
 
@@ -102,10 +102,10 @@ rows! {
     Event(Cow<'a, StoredEvent>) since FORMAT_FIRST;
     /// A category.
     Category(Cow<'a, StoredCategory>) since FORMAT_FIRST;
-    /// A server.
-    Server(ServerNumber, Cow<'a, Server>) since FORMAT_FIRST;
+    /// A worker.
+    Worker(WorkerNumber, Cow<'a, Worker>) since FORMAT_FIRST;
     /// An interned job spec.
-    Terms(SpecNumber, Cow<'a, JobSpec>) since FORMAT_FIRST;
+    Spec(SpecNumber, Cow<'a, JobSpec>) since FORMAT_FIRST;
     /// A pool or bucket.
     Scope(ScopeNumber, Cow<'a, Scope>) since FORMAT_FIRST;
     /// A job.
@@ -115,7 +115,7 @@ rows! {
     /// Sliding window history: window number, time and units charged.
     Run(u64, Instant, u32) since FORMAT_FIRST;
     /// A waiter class segment: class, order of the first head, and gate.
-    Stretch(ClassNumber, u64, Gate) since FORMAT_FIRST;
+    ClassSegment(ClassNumber, u64, Gate) since FORMAT_FIRST;
     /// An audit record and its number.
     Audit(u64, Cow<'a, AuditRecord>) since FORMAT_FIRST;
     /// The before and after values of the audit record with this number.
@@ -132,10 +132,10 @@ rows! {
     RevokedKey(u64, KeyHash) since API_KEYS;
     /// Whether nodes without a bootstrap key require keys. Without this row, they do not.
     KeysRequired(bool) since API_KEYS;
-    /// The owner of a job, and its trace context if it was launched on format 2.
+    /// The owner of a job, and its trace context if it was submitted on format 2.
     JobOrigin(JobNumber, JobOrigin) since API_KEYS;
-    /// The owner of a server.
-    ServerOwner(ServerNumber, Arc<str>) since API_KEYS;
+    /// The owner of a worker.
+    WorkerOwner(WorkerNumber, Arc<str>) since API_KEYS;
     /// The units of a [`Row::Run`] that exceed 32 bits.
     LargeRun(u64, Instant, u64) since QUOTAS;
     /// The 64-bit count that replaces the 32-bit one of a scope's override (S68).
@@ -143,7 +143,7 @@ rows! {
     /// The end of a backoff. One that has ended may await its sweep (S66).
     Backoff(ScopeNumber, Instant) since QUOTAS;
     /// The costs and tenant of a job.
-    JobOptions(JobNumber, Arc<LaunchOptions>) since QUOTAS;
+    JobOptions(JobNumber, Arc<JobOptions>) since QUOTAS;
     /// How often a job was requeued because the vendor refused it (S67).
     Throttles(JobNumber, u32) since QUOTAS;
     /// A queue whose head is managed.
@@ -158,8 +158,8 @@ rows! {
     DefinitionAttributes(DefinitionId, Arc<[Attribute]>) since ATTRIBUTES;
     /// The earlier attempts of an unfinished job (S75, S76).
     PastAttempts(JobNumber, Cow<'a, PastAttempts>) since WORKER_CHURN;
-    /// A server that no admin configured, and when it expires if it is idle (S77).
-    ServerExpiry(ServerNumber, Option<Instant>) since WORKER_CHURN;
+    /// A worker that no admin configured, and when it expires if it is idle (S77).
+    WorkerExpiry(WorkerNumber, Option<Instant>) since WORKER_CHURN;
     /// A quota, by its pool (S78).
     Quota(ScopeNumber, Cow<'a, StoredQuota>) since NAMED_QUOTAS;
     /// A calendar that a quota uses (S83).
@@ -180,8 +180,8 @@ rows! {
     KeyRestrictions(Arc<str>, Arc<Restrictions>) since SHARED_CLUSTERS;
     /// The API key that set the end of a backoff (S106).
     BackoffKey(ScopeNumber, Arc<str>) since SHARED_CLUSTERS;
-    /// Who chose the groups of a server (S108).
-    GroupSource(ServerNumber, GroupSource) since SHARED_CLUSTERS;
+    /// Who chose the groups of a worker (S108).
+    GroupSource(WorkerNumber, GroupSource) since SHARED_CLUSTERS;
     /// The part of a pool's usage history that still changes (S102).
     Series(SeriesNumber, Cow<'a, Box<Series>>) since USAGE_HISTORY;
     /// A closed minute or hour of a series (S102).
@@ -269,8 +269,8 @@ rows! {
     LeaderChange(u64, LeaderChange) since REFUND_RECORDS;
     /// The pause of a pool, bucket, tenant or event (S183).
     Pause(ScopeNumber, Cow<'a, Pause>) since PAUSES;
-    /// The only events whose jobs a server runs (S184).
-    ServerEvents(ServerNumber, Arc<[Box<str>]>) since EVENT_CONTROLS;
+    /// The only events whose jobs a worker runs (S184).
+    WorkerEvents(WorkerNumber, Arc<[Box<str>]>) since EVENT_CONTROLS;
     /// The last results of an event (S185).
     EventResults(Arc<str>, Cow<'a, EventResults>) since EVENT_CONTROLS;
     /// The place of an unfinished job that was promoted (S187).
@@ -287,10 +287,10 @@ rows! {
     Notifications(Arc<str>, Cow<'a, NotificationState>) since TRIGGERS;
     /// What became of all due times since the counters were reset (S199).
     ScheduledRuns(RunTotals) since TRIGGERS;
-    /// Until when the last attempt of an unfinished job may wait for another server (S204).
-    ServerWait(JobNumber, Instant) since WORKER_SAFEGUARDS;
-    /// The two lists from which a server's event filter follows (S205).
-    EventFilters(ServerNumber, Cow<'a, EventFilters>) since WORKER_SAFEGUARDS;
+    /// Until when the last attempt of an unfinished job may wait for another worker (S204).
+    WorkerWait(JobNumber, Instant) since WORKER_SAFEGUARDS;
+    /// The two lists from which a worker's event filter follows (S205).
+    EventFilters(WorkerNumber, Cow<'a, EventFilters>) since WORKER_SAFEGUARDS;
     /// The steps of a job of a workflow that the cluster runs (S207).
     WorkflowRun(JobNumber, Cow<'a, Run>) since CLUSTER_WORKFLOWS;
     /// The jobs of an event's last results (S212).
@@ -299,9 +299,9 @@ rows! {
     KeptJob(JobNumber, u32) since KEPT_RESULTS;
     /// When the months began that a reset of all tenants covers, by its book and sequence number (S150).
     ResetMonths((u32, u64), MonthStarts) since TENANT_MONTHS;
-    /// A draining server whose active jobs are requeued if its worker is lost (S217).
-    RequeueIfLost(ServerNumber) since KILLED_DRAINS;
-    /// An event whose jobs go to servers without an event filter only through targets (S218).
+    /// A draining worker whose active jobs are requeued if it is lost (S217).
+    RequeueIfLost(WorkerNumber) since KILLED_DRAINS;
+    /// An event whose jobs go to workers without an event filter only through targets (S218).
     DedicatedEvent(Arc<str>) since DEDICATED_EVENTS;
     /// The receipt of a charge whose sender chose its ID (S220).
     ChosenReceipt(u64, Receipt) since CHOSEN_IDS;
@@ -309,8 +309,8 @@ rows! {
     PlanInheritance(ScopeNumber, Vec<PlanInheritance>) since DECLARED_LIMITS;
     /// What code has declared of a quota (S227).
     Declarations(ScopeNumber, Declarations) since DECLARED_LIMITS;
-    /// A server whose worker is isolated, with its owner (S229).
-    IsolatedServer(ServerNumber, Arc<str>) since ISOLATED_WORKERS;
+    /// An isolated worker, with its owner (S229).
+    IsolatedWorker(WorkerNumber, Arc<str>) since ISOLATED_WORKERS;
     /// A key that reads only its bindings and its owner's jobs (S230).
     BoundReader(Arc<str>) since BOUND_READS;
 }

@@ -1,12 +1,12 @@
 //! The audit log is bounded, replicated, and has one record per successful operator command.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::audit::{
     ACTOR_BYTES_MAX, AUDIT_RECORDS_MAX, Action, AuditRecord, Field, VALUES_BYTES_MAX, Value,
 };
 use fermata_pool::command::{
-    Category, Claim, Command, Entry, Event, Header, Launch, MemberChange, OnFailure, Override,
-    ServerDefinition, Settings, StartAction,
+    Category, Command, Entry, Event, Header, JobRequest, MemberChange, OnFailure, Override,
+    Settings, StartAction, Term, WorkerDefinition,
 };
 use fermata_pool::format::{AUDIT_VALUES, FORMAT_LATEST};
 use fermata_pool::outcome::Outcome;
@@ -16,14 +16,14 @@ use std::ops::RangeInclusive;
 
 /// Applies commands, each in an entry of its own.
 struct Log {
-    pool: Pool,
+    state: ClusterState,
     index: u64,
 }
 
 impl Log {
     fn new() -> Self {
         let mut log = Self {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             index: 0,
         };
         log.apply(Command::Takeover);
@@ -33,11 +33,11 @@ impl Log {
     fn apply(&mut self, command: Command) -> Outcome {
         self.index += 1;
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(Instant::from_ms(1_780_000_000_000 + self.index as i64)),
             commands: vec![command],
         };
-        let outcomes = self.pool.apply(self.index, &entry).outcomes;
+        let outcomes = self.state.apply(self.index, &entry).outcomes;
         outcomes.expect("the current term").remove(0)
     }
 
@@ -49,7 +49,7 @@ impl Log {
     }
 
     fn newest(&self) -> AuditRecord {
-        let record = self.pool.audit(None).next();
+        let record = self.state.audit(None).next();
         record.expect("a record").1.clone()
     }
 }
@@ -83,9 +83,9 @@ fn put_start_action() -> Command {
     }
 }
 
-fn put_server(max_jobs: u32) -> Command {
-    Command::PutServer {
-        server: ServerDefinition {
+fn put_worker(max_jobs: u32) -> Command {
+    Command::PutWorker {
+        worker: WorkerDefinition {
             id: "s".into(),
             groups: Vec::new(),
             max_jobs: Some(max_jobs),
@@ -105,7 +105,7 @@ type Change = (Command, Action, &'static str, Option<u64>, &'static str);
 fn every_change() -> Vec<Change> {
     [
         definition_changes(),
-        server_and_window_changes(),
+        worker_and_window_changes(),
         member_changes(),
     ]
     .concat()
@@ -187,27 +187,27 @@ fn definition_changes() -> Vec<Change> {
     ]
 }
 
-fn server_and_window_changes() -> Vec<Change> {
+fn worker_and_window_changes() -> Vec<Change> {
     let sizes = Override {
         amount: Some(0),
         note: "vendor is down".into(),
         ..Override::default()
     };
     vec![
-        (put_server(1), Action::PutServer, "s", Some(6), "new"),
+        (put_worker(1), Action::PutWorker, "s", Some(6), "new"),
         (
-            put_server(2),
-            Action::PutServer,
+            put_worker(2),
+            Action::PutWorker,
             "s",
             Some(7),
             "changed: max_jobs",
         ),
         (
-            Command::DeleteServer {
-                server: "s".into(),
+            Command::DeleteWorker {
+                worker: "s".into(),
                 if_revision: None,
             },
-            Action::DeleteServer,
+            Action::DeleteWorker,
             "s",
             None,
             "",
@@ -282,10 +282,10 @@ fn each_operator_change_adds_one_record() {
             !matches!(outcome, Outcome::Refused(_)),
             "{action:?}: {outcome:?}"
         );
-        assert_eq!(log.pool.audit(None).count(), number, "{action:?}");
+        assert_eq!(log.state.audit(None).count(), number, "{action:?}");
         let record = log.newest();
         let expected = AuditRecord {
-            at: log.pool.stamp().at,
+            at: log.state.stamp().at,
             index: log.index,
             actor: "mary@192.0.2.7".into(),
             action,
@@ -300,9 +300,9 @@ fn each_operator_change_adds_one_record() {
 #[test]
 fn no_op_commands_add_no_record() {
     let mut log = Log::new();
-    log.apply(put_server(1));
+    log.apply(put_worker(1));
     assert_eq!(log.newest().actor, "".into(), "no actor was given");
-    log.apply_as("worker", put_server(1));
+    log.apply_as("worker", put_worker(1));
     log.apply_as(
         "mary",
         Command::DeleteEvent {
@@ -312,9 +312,9 @@ fn no_op_commands_add_no_record() {
     );
     log.apply_as(
         "mary",
-        Command::Launch(Box::new(Launch {
+        Command::Submit(Box::new(JobRequest {
             id: "j".into(),
-            ..Launch::default()
+            ..JobRequest::default()
         })),
     );
     let nested = Command::By {
@@ -322,7 +322,7 @@ fn no_op_commands_add_no_record() {
         command: Box::new(Command::ResetAll),
     };
     assert!(matches!(log.apply_as("john", nested), Outcome::Refused(_)));
-    assert_eq!(log.pool.audit(None).count(), 1);
+    assert_eq!(log.state.audit(None).count(), 1);
     log.apply_as(&"é".repeat(ACTOR_BYTES_MAX), Command::ResetAll);
     assert_eq!(log.newest().actor, "é".repeat(ACTOR_BYTES_MAX / 2).into());
 }
@@ -333,11 +333,11 @@ fn oldest_records_are_evicted() {
     for _ in 0..AUDIT_RECORDS_MAX + 3 {
         log.apply(Command::ResetStats);
     }
-    assert_eq!(log.pool.audit(None).count(), AUDIT_RECORDS_MAX);
+    assert_eq!(log.state.audit(None).count(), AUDIT_RECORDS_MAX);
     let max = AUDIT_RECORDS_MAX as u64;
-    let page: Vec<u64> = log.pool.audit(Some(7)).map(|(number, _)| number).collect();
+    let page: Vec<u64> = log.state.audit(Some(7)).map(|(number, _)| number).collect();
     assert_eq!(page, [6, 5, 4], "newest first, below the cursor");
-    let newest = log.pool.audit(None).next().map(|(number, _)| number);
+    let newest = log.state.audit(None).next().map(|(number, _)| number);
     assert_eq!(newest, Some(max + 3));
 }
 
@@ -347,12 +347,12 @@ fn snapshot_holds_the_records_from_its_start() {
     for (command, ..) in every_change() {
         log.apply_as("mary", command);
     }
-    let before: Vec<AuditRecord> = log.pool.audit(None).map(|(_, it)| it.clone()).collect();
-    log.pool.begin_walk().expect("no snapshot in progress");
+    let before: Vec<AuditRecord> = log.state.audit(None).map(|(_, it)| it.clone()).collect();
+    log.state.begin_walk().expect("no snapshot in progress");
     log.apply_as("john", Command::ResetAll);
     let mut restore = Restore::default();
     let mut rows = 0;
-    while log.pool.walk(1, &mut |row: &Row<'_>| {
+    while log.state.walk(1, &mut |row: &Row<'_>| {
         restore.push(row.clone()).expect("rows in order");
         rows += 1;
     }) {}
@@ -372,8 +372,8 @@ fn on_format(format: u32) -> Log {
 }
 
 fn newest_values(log: &Log) -> Vec<(Field, Value, Value)> {
-    let (number, _) = log.pool.audit(None).next().expect("a record");
-    let values = log.pool.audit_values(number).expect("values").clone();
+    let (number, _) = log.state.audit(None).next().expect("a record");
+    let values = log.state.audit_values(number).expect("values").clone();
     values
         .fields
         .into_iter()
@@ -395,7 +395,7 @@ fn values_replace_text_when_the_format_rises() {
         log.apply(put_event("a", true));
         log.apply(Command::RaiseFormat { to: format });
         assert_eq!(&*log.newest().change, "new");
-        assert_eq!(log.pool.audit_values(1), None);
+        assert_eq!(log.state.audit_values(1), None);
         log.apply(put_event("b", true));
         assert_eq!(&*log.newest().change, "");
         let title = |text: &str| Value::Text(text.into());
@@ -454,8 +454,8 @@ fn values_are_dropped_with_their_record() {
         for _ in 0..=AUDIT_RECORDS_MAX {
             log.apply(Command::ResetStats);
         }
-        assert!(log.pool.audit_values(1).is_none());
-        assert!(log.pool.audit_values(2).is_some());
+        assert!(log.state.audit_values(1).is_none());
+        assert!(log.state.audit_values(2).is_some());
     }
 }
 
@@ -468,8 +468,8 @@ fn value_rows_do_not_restore_into_format_1() {
         }
         let (mut restore, mut mislabelled) = (Restore::default(), Restore::default());
         let mut rejected = 0;
-        log.pool.begin_walk().expect("no snapshot in progress");
-        while log.pool.walk(1, &mut |row| {
+        log.state.begin_walk().expect("no snapshot in progress");
+        while log.state.walk(1, &mut |row| {
             restore.push(row.clone()).expect("rows in order");
             let mut row = row.clone();
             if let Row::Header(header, _) = &mut row {
@@ -480,8 +480,11 @@ fn value_rows_do_not_restore_into_format_1() {
         }) {}
         assert_eq!(rejected, every_change().len());
         let restored = restore.finish().expect("a matching digest");
-        for (number, _) in log.pool.audit(None) {
-            assert_eq!(restored.audit_values(number), log.pool.audit_values(number));
+        for (number, _) in log.state.audit(None) {
+            assert_eq!(
+                restored.audit_values(number),
+                log.state.audit_values(number)
+            );
         }
     }
 }

@@ -2,8 +2,8 @@
 //! sliding window (S27). Values at a limit work; values beyond it are rejected with the field's
 //! name.
 
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, Executor, Launch, Settings};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Executor, JobRequest, Settings, Term};
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::snapshot::Row;
@@ -14,7 +14,7 @@ const WEEK_S: u64 = 604_800;
 const BEGIN_MS: i64 = 2_943 * 604_800_000;
 
 struct Scenario {
-    pool: Pool,
+    state: ClusterState,
     index: u64,
     now: Instant,
 }
@@ -22,7 +22,7 @@ struct Scenario {
 impl Scenario {
     fn begin() -> Scenario {
         let mut scenario = Scenario {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             index: 0,
             now: Instant::from_ms(BEGIN_MS),
         };
@@ -33,12 +33,12 @@ impl Scenario {
     fn apply(&mut self, command: Command) -> Outcome {
         self.index += 1;
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(self.now),
             commands: vec![command],
         };
         let mut outcomes = self
-            .pool
+            .state
             .apply(self.index, &entry)
             .outcomes
             .unwrap_or_default();
@@ -46,14 +46,14 @@ impl Scenario {
         outcomes.remove(0)
     }
 
-    /// Launches a caller-executed job, which needs no server.
-    fn launch(&mut self, id: &str, priority: i8, limits: Vec<Limit>) -> Outcome {
-        self.apply(Command::Launch(Box::new(Launch {
+    /// Submits a caller-executed job, which needs no worker.
+    fn submit(&mut self, id: &str, priority: i8, limits: Vec<Limit>) -> Outcome {
+        self.apply(Command::Submit(Box::new(JobRequest {
             id: id.into(),
             priority: Some(priority),
             limits,
             executor: Some(Executor::Caller),
-            ..Launch::default()
+            ..JobRequest::default()
         })))
     }
 
@@ -80,8 +80,8 @@ impl Scenario {
 
     fn runs(&mut self) -> usize {
         let mut runs = 0;
-        assert!(self.pool.begin_walk().is_ok());
-        while self.pool.walk(10_000, &mut |row| {
+        assert!(self.state.begin_walk().is_ok());
+        while self.state.walk(10_000, &mut |row| {
             runs += usize::from(matches!(row, Row::Run(..)));
         }) {}
         runs
@@ -107,11 +107,11 @@ fn bucket(key: &str, count: u64, per_seconds: u64, style: Style) -> Vec<Limit> {
 }
 
 fn starts(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Job(job) if matches!(job.standing, JobStatus::Starting { .. }))
+    matches!(outcome, Outcome::Job(job) if matches!(job.status, JobStatus::Starting { .. }))
 }
 
 fn waits(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Job(job) if job.standing == JobStatus::Queued)
+    matches!(outcome, Outcome::Job(job) if job.status == JobStatus::Queued)
 }
 
 /// The field named in a validation error.
@@ -147,15 +147,15 @@ fn distinct_unicode_keys_get_distinct_scopes() {
             cap_key: Some(key.as_str().into()),
             ..JobLimit::default()
         })));
-        let outcome = scenario.launch(&format!("job-{number}"), 0, limits);
+        let outcome = scenario.submit(&format!("job-{number}"), 0, limits);
         assert!(starts(&outcome), "{key:?}: {outcome:?}");
     }
     let mut names: Vec<String> = keys.iter().map(|key| format!("cap:{key}")).collect();
     names.sort_unstable();
-    let pools = scenario.pool.pools("", scenario.now).map(|pool| pool.name);
+    let pools = scenario.state.pools("", scenario.now).map(|pool| pool.name);
     assert!(pools.eq(names.iter().map(String::as_str)));
     for key in &keys {
-        let window = scenario.pool.window(&format!("rate:{key}"), scenario.now);
+        let window = scenario.state.window(&format!("rate:{key}"), scenario.now);
         assert_eq!(window.map(|window| window.count), Some(1), "{key:?}");
     }
 }
@@ -174,7 +174,7 @@ fn invalid_keys_are_rejected() {
     ];
     let mut scenario = Scenario::begin();
     for key in &invalid {
-        let outcome = scenario.launch("job", 0, bucket(key, 1, 60, Style::Fixed));
+        let outcome = scenario.submit("job", 0, bucket(key, 1, 60, Style::Fixed));
         let field = invalid_field(&outcome).unwrap_or_default();
         assert!(field.ends_with("key"), "{key:?}: {outcome:?}");
     }
@@ -192,17 +192,17 @@ fn full_priority_range_sorts_correctly() {
         limits.extend(limit(LimitKind::Queue(QueueLimit { amount: 1_000 })));
         limits
     };
-    assert!(starts(&scenario.launch("runs", 0, limits())));
+    assert!(starts(&scenario.submit("runs", 0, limits())));
     // 89 is coprime with 201, so this visits each priority once, out of order.
     for step in 0..201_i32 {
         let priority = i8::try_from(step * 89 % 201 - 100).unwrap_or_default();
-        let outcome = scenario.launch(&format!("p{priority}"), priority, limits());
+        let outcome = scenario.submit(&format!("p{priority}"), priority, limits());
         assert!(waits(&outcome), "{priority}: {outcome:?}");
     }
     let expected = (-100..=100).rev().map(|priority| format!("p{priority}"));
-    assert!(scenario.pool.queue("cap:one").eq(expected));
+    assert!(scenario.state.queue("cap:one").eq(expected));
     for priority in [-101, 101, i8::MIN, i8::MAX] {
-        let outcome = scenario.launch("beyond", priority, limits());
+        let outcome = scenario.submit("beyond", priority, limits());
         assert_eq!(invalid_field(&outcome), Some("priority"), "{priority}");
     }
 }
@@ -229,17 +229,17 @@ fn extreme_rates_and_windows_open_on_time() {
         let mut scenario = Scenario::begin();
         for job in 0..at_once {
             let outcome =
-                scenario.launch(&format!("j{job}"), 0, bucket("k", count, seconds, style));
+                scenario.submit(&format!("j{job}"), 0, bucket("k", count, seconds, style));
             assert!(starts(&outcome), "{label}: {outcome:?}");
             scenario.finish(&format!("j{job}"));
         }
         if next_us == 0 {
             continue;
         }
-        let late = scenario.launch("late", 0, bucket("k", count, seconds, style));
+        let late = scenario.submit("late", 0, bucket("k", count, seconds, style));
         assert!(waits(&late), "{label}: {late:?}");
         let opens = scenario.now.plus_us(next_us);
-        let why = scenario.pool.why("late", scenario.now, &Boundaries::utc);
+        let why = scenario.state.why("late", scenario.now, &Boundaries::utc);
         assert_eq!(why.and_then(|why| why.earliest), Some(opens), "{label}");
         for (at, has_started) in [(opens.plus_us(-1), false), (opens, true)] {
             scenario.now = at;
@@ -247,8 +247,8 @@ fn extreme_rates_and_windows_open_on_time() {
                 scope: "cap:none".into(),
             });
             let starting = scenario
-                .pool
-                .standing("late")
+                .state
+                .job_status("late")
                 .is_some_and(|it| it != JobStatus::Queued);
             assert_eq!(starting, has_started, "{label} at {at}");
         }
@@ -282,7 +282,7 @@ fn out_of_range_rates_and_windows_are_rejected() {
     ];
     let mut scenario = Scenario::begin();
     for (limits, field) in cases {
-        let outcome = scenario.launch("job", 0, limits.clone());
+        let outcome = scenario.submit("job", 0, limits.clone());
         let actual = invalid_field(&outcome).unwrap_or_default();
         assert!(actual.ends_with(field), "{limits:?}: {outcome:?}");
     }
@@ -299,7 +299,7 @@ fn a_sliding_week_of_100_000_starts_is_exact_and_bounded() {
     for job in 0..STARTS {
         scenario.now = begin.plus_us(job as i64 * APART_US);
         let id = format!("j{job}");
-        assert!(starts(&scenario.launch(&id, 0, limits())), "{id}");
+        assert!(starts(&scenario.submit(&id, 0, limits())), "{id}");
         scenario.finish(&id);
     }
     // The window opens exactly one week after its first start.
@@ -307,13 +307,13 @@ fn a_sliding_week_of_100_000_starts_is_exact_and_bounded() {
     scenario.now = second_week.plus_us(-1);
     let count = |scenario: &Scenario| {
         scenario
-            .pool
+            .state
             .window("rate:week", scenario.now)
             .map(|it| it.count)
     };
     assert_eq!(count(&scenario), Some(100_000));
-    assert!(waits(&scenario.launch("j100000", 0, limits())));
-    assert_eq!(scenario.pool.next_deadline(), Some(second_week));
+    assert!(waits(&scenario.submit("j100000", 0, limits())));
+    assert_eq!(scenario.state.next_deadline(), Some(second_week));
     scenario.now = second_week;
     assert!(starts(&scenario.apply(Command::CallerSeen {
         job: "j100000".into()
@@ -324,11 +324,11 @@ fn a_sliding_week_of_100_000_starts_is_exact_and_bounded() {
     for job in STARTS + 1..STARTS + STARTS / 2 {
         scenario.now = begin.plus_us(job as i64 * APART_US);
         let id = format!("j{job}");
-        assert!(starts(&scenario.launch(&id, 0, limits())), "{id}");
+        assert!(starts(&scenario.submit(&id, 0, limits())), "{id}");
         scenario.finish(&id);
         if job % 10_000 == 0 {
             assert_eq!(count(&scenario), Some(100_000), "after {id}");
-            assert!(waits(&scenario.launch(
+            assert!(waits(&scenario.submit(
                 &format!("above-{job}"),
                 0,
                 limits()
@@ -348,12 +348,12 @@ fn lowering_finished_max_evicts_in_batches() {
     let mut scenario = Scenario::begin();
     for number in 0..JOBS {
         let id = format!("j{number}");
-        scenario.launch(&id, 0, Vec::new());
+        scenario.submit(&id, 0, Vec::new());
         scenario.apply(Command::Cancel {
             job: id.as_str().into(),
         });
     }
-    let finished = |scenario: &Scenario| scenario.pool.job_counts().finished;
+    let finished = |scenario: &Scenario| scenario.state.job_counts().finished;
     assert_eq!(finished(&scenario), JOBS);
     let settings = Settings {
         finished_max: 1,
@@ -369,11 +369,11 @@ fn lowering_finished_max_evicts_in_batches() {
         "10,000 are evicted by the command and 10,000 at the end of its entry"
     );
     assert_eq!(
-        scenario.pool.next_deadline(),
+        scenario.state.next_deadline(),
         Some(scenario.now),
         "eviction continues in the next entry"
     );
     scenario.apply(Command::ResetStats);
     assert_eq!(finished(&scenario), 1);
-    assert_eq!(scenario.pool.next_deadline(), None);
+    assert_eq!(scenario.state.next_deadline(), None);
 }

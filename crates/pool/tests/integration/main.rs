@@ -23,9 +23,9 @@ mod replay;
 #[path = "../../examples/run_cases/scenario.rs"]
 mod scenario;
 mod senders;
-mod server_expiry;
 mod usage_history;
 mod waiter_classes;
+mod worker_expiry;
 
 use std::process::Command;
 

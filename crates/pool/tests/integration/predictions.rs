@@ -1,12 +1,12 @@
-//! Predictions when heads at different gates compete for a bucket or server. Either may get it
+//! Predictions when heads at different gates compete for a bucket or worker. Either may get it
 //! first, so times are inexact and there is no retry time.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Submission;
 use fermata_pool::command::{
-    Algo, Claim, Command, Entry, Event, EventKind, Executor, Holder, Launch, Node, Override,
-    Parent, ResolveLimits, ServerDefinition,
+    Algo, Command, Entry, Event, EventKind, Executor, Holder, JobRequest, Node, Override, Parent,
+    ResolveLimits, Term, WorkerDefinition,
 };
 use fermata_pool::limits::{
     JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit, Style,
@@ -16,7 +16,7 @@ use fermata_pool::time::{Boundaries, Instant, SECOND_US, Stamp};
 use fermata_pool::why::{What, Why};
 
 struct Cluster {
-    pool: Pool,
+    state: ClusterState,
     index: u64,
     begin: Instant,
     now: Instant,
@@ -60,12 +60,12 @@ fn queue(amount: u64) -> Limit {
     limit(LimitKind::Queue(QueueLimit { amount }))
 }
 
-fn launch(id: &str, limits: Vec<Limit>) -> Launch {
-    Launch {
+fn submit(id: &str, limits: Vec<Limit>) -> JobRequest {
+    JobRequest {
         id: id.into(),
         limits,
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     }
 }
 
@@ -73,7 +73,7 @@ impl Cluster {
     fn new() -> Cluster {
         let begin = Instant::from_us(1_772_452_800 * SECOND_US);
         let mut cluster = Cluster {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             index: 0,
             begin,
             now: begin,
@@ -88,12 +88,12 @@ impl Cluster {
             boundaries: Boundaries::utc(self.now),
         };
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp,
             commands,
         };
         self.index += 1;
-        let applied = self.pool.apply(self.index, &entry);
+        let applied = self.state.apply(self.index, &entry);
         applied.outcomes.expect("the current term");
     }
 
@@ -111,18 +111,18 @@ impl Cluster {
         }]);
     }
 
-    fn launch(&mut self, id: &str, limits: Vec<Limit>) {
-        let launch = launch(id, limits);
-        self.apply(vec![Command::Launch(Box::new(launch))]);
+    fn submit(&mut self, id: &str, limits: Vec<Limit>) {
+        let request = submit(id, limits);
+        self.apply(vec![Command::Submit(Box::new(request))]);
     }
 
-    fn launch_later(&mut self, id: &str, delay_s: u64, priority: i8, limits: Vec<Limit>) {
-        let later = Launch {
+    fn submit_later(&mut self, id: &str, delay_s: u64, priority: i8, limits: Vec<Limit>) {
+        let later = JobRequest {
             delay_s: Some(delay_s),
             priority: Some(priority),
-            ..launch(id, limits)
+            ..submit(id, limits)
         };
-        self.apply(vec![Command::Launch(Box::new(later))]);
+        self.apply(vec![Command::Submit(Box::new(later))]);
     }
 
     /// A time relative to the start of the test.
@@ -133,7 +133,7 @@ impl Cluster {
     /// Advances time, with a tick at every deadline.
     fn advance_to(&mut self, second: i64) {
         let until = self.second(second);
-        while let Some(next) = self.pool.next_deadline().filter(|next| *next <= until) {
+        while let Some(next) = self.state.next_deadline().filter(|next| *next <= until) {
             self.now = next.max(self.now);
             self.apply(Vec::new());
         }
@@ -142,19 +142,19 @@ impl Cluster {
     }
 
     fn why(&self, id: &str) -> Why<'_> {
-        let why = self.pool.why(id, self.now, &Boundaries::utc);
+        let why = self.state.why(id, self.now, &Boundaries::utc);
         why.expect("a known job")
     }
 
-    fn dry_run(&self, launch: &Launch) -> Why<'_> {
+    fn dry_run(&self, request: &JobRequest) -> Why<'_> {
         let would = self
-            .pool
-            .dry_run(&Submission::new(launch, &[]), self.now, &Boundaries::utc);
+            .state
+            .dry_run(&Submission::new(request, &[]), self.now, &Boundaries::utc);
         would.expect("a valid launch")
     }
 
     fn is_running(&self, id: &str) -> bool {
-        matches!(self.pool.standing(id), Some(JobStatus::Starting { .. }))
+        matches!(self.state.job_status(id), Some(JobStatus::Starting { .. }))
     }
 }
 
@@ -170,11 +170,11 @@ fn ahead<'a>(why: &'a Why<'_>, bucket: &str) -> &'a [&'a str] {
 #[test]
 fn head_at_another_bucket_makes_prediction_inexact() {
     let mut cluster = Cluster::new();
-    cluster.launch("x", vec![bucket("p", 3, Mode::Wait)]);
-    cluster.launch("y", vec![bucket("q", 5, Mode::Wait)]);
+    cluster.submit("x", vec![bucket("p", 3, Mode::Wait)]);
+    cluster.submit("y", vec![bucket("q", 5, Mode::Wait)]);
     let both = [bucket("p", 3, Mode::Wait), bucket("q", 5, Mode::Wait)];
-    cluster.launch("a", [vec![shared("a", None)], both.to_vec()].concat());
-    cluster.launch("b", vec![shared("b", None), bucket("q", 5, Mode::Wait)]);
+    cluster.submit("a", [vec![shared("a", None)], both.to_vec()].concat());
+    cluster.submit("b", vec![shared("b", None), bucket("q", 5, Mode::Wait)]);
     let why = cluster.why("b");
     assert_eq!(
         (why.earliest, why.is_exact),
@@ -195,17 +195,17 @@ fn head_at_its_pool_rate_makes_prediction_inexact() {
     let mut cluster = Cluster::new();
     let own = |key, per_seconds| vec![shared(key, Some(per_seconds)), queue(9)];
     let and_bucket = |key, s| [own(key, s), vec![bucket("k", 6, Mode::Skip)]].concat();
-    cluster.launch("a0", own("a", 3));
-    cluster.launch("b0", own("b", 5));
-    cluster.launch("a1", and_bucket("a", 3));
-    cluster.launch("b1", and_bucket("b", 5));
+    cluster.submit("a0", own("a", 3));
+    cluster.submit("b0", own("b", 5));
+    cluster.submit("a1", and_bucket("a", 3));
+    cluster.submit("b1", and_bucket("b", 5));
     let why = cluster.why("b1");
     assert!(!why.is_exact && why.aborts.is_none(), "{why:?}");
     assert_eq!(ahead(&why, "rate:k"), ["a1"]);
     cluster.advance_to(5);
     let reason = Reason::RateLimited;
     assert_eq!(
-        cluster.pool.standing("b1"),
+        cluster.state.job_status("b1"),
         Some(JobStatus::Aborted { reason })
     );
 }
@@ -214,13 +214,13 @@ fn head_at_its_pool_rate_makes_prediction_inexact() {
 fn possible_head_abort_lowers_earliest_start() {
     let mut cluster = Cluster::new();
     let own = |key, per_seconds| vec![shared(key, Some(per_seconds)), queue(9)];
-    cluster.launch("k1", vec![bucket("k1", 8, Mode::Wait)]);
-    cluster.launch("f0", own("f", 3));
-    cluster.launch("g0", own("g", 2));
+    cluster.submit("k1", vec![bucket("k1", 8, Mode::Wait)]);
+    cluster.submit("f0", own("f", 3));
+    cluster.submit("g0", own("g", 2));
     let skips = [bucket("k2", 30, Mode::Skip), bucket("k1", 8, Mode::Wait)];
-    cluster.launch("f1", [own("f", 3), skips.to_vec()].concat());
-    cluster.launch("f2", own("f", 3));
-    cluster.launch(
+    cluster.submit("f1", [own("f", 3), skips.to_vec()].concat());
+    cluster.submit("f2", own("f", 3));
+    cluster.submit(
         "g1",
         [own("g", 2), vec![bucket("k2", 30, Mode::Skip)]].concat(),
     );
@@ -234,16 +234,16 @@ fn possible_head_abort_lowers_earliest_start() {
 fn contended_bucket_gives_no_retry_time() {
     let mut cluster = Cluster::new();
     let own = vec![shared("a", Some(3)), queue(9)];
-    cluster.launch("a0", own.clone());
-    cluster.launch("k0", vec![bucket("k", 5, Mode::Wait)]);
-    cluster.launch("a1", [own, vec![bucket("k", 5, Mode::Wait)]].concat());
-    cluster.launch("c", vec![bucket("k", 5, Mode::Skip)]);
+    cluster.submit("a0", own.clone());
+    cluster.submit("k0", vec![bucket("k", 5, Mode::Wait)]);
+    cluster.submit("a1", [own, vec![bucket("k", 5, Mode::Wait)]].concat());
+    cluster.submit("c", vec![bucket("k", 5, Mode::Skip)]);
     assert!(matches!(
-        cluster.pool.standing("c"),
+        cluster.state.job_status("c"),
         Some(JobStatus::Aborted { .. })
     ));
     assert_eq!(
-        cluster.pool.admits_at("c", cluster.now, &Boundaries::utc),
+        cluster.state.admits_at("c", cluster.now, &Boundaries::utc),
         None
     );
 }
@@ -264,7 +264,7 @@ fn retry_time_is_when_a_slot_blocks_before_a_skip_bucket() {
         weight: None,
     }));
     let limits = vec![one, queue(9), bucket("k", 5, Mode::Skip)];
-    cluster.launch("a0", limits.clone());
+    cluster.submit("a0", limits.clone());
     let expires_at = cluster.second(2);
     cluster.put_override(
         "cap:a",
@@ -276,18 +276,18 @@ fn retry_time_is_when_a_slot_blocks_before_a_skip_bucket() {
             note: "".into(),
         },
     );
-    cluster.launch("a1", limits.clone());
+    cluster.submit("a1", limits.clone());
     let reason = Reason::RateLimited;
     assert_eq!(
-        cluster.pool.standing("a1"),
+        cluster.state.job_status("a1"),
         Some(JobStatus::Aborted { reason })
     );
     // The bucket opens at second 5, but the slot blocks first from second 2.
-    let admits = cluster.pool.admits_at("a1", cluster.now, &Boundaries::utc);
+    let admits = cluster.state.admits_at("a1", cluster.now, &Boundaries::utc);
     assert_eq!(admits, Some(expires_at));
     cluster.advance_to(2);
-    cluster.launch("a2", limits);
-    assert_eq!(cluster.pool.standing("a2"), Some(JobStatus::Queued));
+    cluster.submit("a2", limits);
+    assert_eq!(cluster.state.job_status("a2"), Some(JobStatus::Queued));
 }
 
 #[test]
@@ -303,9 +303,9 @@ fn delayed_job_without_queue_room_is_predicted_to_abort() {
         (4, 0, with_queue(2), waits),
     ] {
         let mut cluster = Cluster::new();
-        cluster.launch("p0", own.clone());
-        cluster.launch("p1", with_queue(1));
-        cluster.launch_later("later", delay_s, priority, limits);
+        cluster.submit("p0", own.clone());
+        cluster.submit("p1", with_queue(1));
+        cluster.submit_later("later", delay_s, priority, limits);
         let why = cluster.why("later");
         let at = cluster.second(4);
         let predicted = match &expected {
@@ -314,12 +314,12 @@ fn delayed_job_without_queue_room_is_predicted_to_abort() {
         };
         assert_eq!((why.earliest, why.aborts), predicted, "{expected:?}");
         cluster.advance_to(4);
-        assert_eq!(cluster.pool.standing("later"), Some(expected));
+        assert_eq!(cluster.state.job_status("later"), Some(expected));
     }
     let mut cluster = Cluster::new();
-    cluster.launch("p0", own.clone());
-    cluster.launch("p1", with_queue(1));
-    cluster.launch_later("after", 11, 0, own);
+    cluster.submit("p0", own.clone());
+    cluster.submit("p1", with_queue(1));
+    cluster.submit_later("after", 11, 0, own);
     // By then the head has started, and it is unknown whether another job waits.
     assert_eq!(cluster.why("after").aborts, None);
 }
@@ -335,9 +335,9 @@ fn retry_due_after_the_queue_timeout_is_evaluated_once() {
         let mut cluster = Cluster::new();
         cluster.apply(vec![Command::RaiseFormat { to: 3 }]);
         let limits = vec![shared("p", Some(per_seconds)), queue(5), retry.clone()];
-        let launched = Command::Launch(Box::new(launch("retried", limits.clone())));
+        let submitted = Command::Submit(Box::new(submit("retried", limits.clone())));
         cluster.apply(vec![Command::With {
-            command: Box::new(launched),
+            command: Box::new(submitted),
             attributes: vec![Attribute::QueueTimeout(5)],
         }]);
         cluster.apply(vec![Command::StartActionFailed {
@@ -345,7 +345,7 @@ fn retry_due_after_the_queue_timeout_is_evaluated_once() {
             attempt: 1,
             description: "".into(),
         }]);
-        cluster.launch("other", limits);
+        cluster.submit("other", limits);
         cluster.apply(vec![Command::Started {
             job: "other".into(),
             attempt: 1,
@@ -358,10 +358,13 @@ fn retry_due_after_the_queue_timeout_is_evaluated_once() {
         };
         assert_eq!((why.earliest, why.aborts), expected);
         cluster.advance_to(29);
-        assert_eq!(cluster.pool.standing("retried"), Some(JobStatus::Delayed));
+        assert_eq!(
+            cluster.state.job_status("retried"),
+            Some(JobStatus::Delayed)
+        );
         cluster.advance_to(30);
         let reason = Reason::RateLimited;
-        let is_aborted = cluster.pool.standing("retried") == Some(JobStatus::Aborted { reason });
+        let is_aborted = cluster.state.job_status("retried") == Some(JobStatus::Aborted { reason });
         assert_eq!(
             (cluster.is_running("retried"), is_aborted),
             (starts, !starts)
@@ -380,14 +383,14 @@ fn dry_run_matches_why_for_unresolved_limits() {
         ..Event::default()
     };
     cluster.put_event(event);
-    let later = Launch {
+    let later = JobRequest {
         event: Some("e".into()),
         delay_s: Some(5),
-        ..launch("later", Vec::new())
+        ..submit("later", Vec::new())
     };
     let dry = cluster.dry_run(&later);
     let dry = (dry.pool, dry.earliest, dry.is_exact, dry.gates.len());
-    cluster.apply(vec![Command::Launch(Box::new(later))]);
+    cluster.apply(vec![Command::Submit(Box::new(later))]);
     let why = cluster.why("later");
     assert_eq!(dry, (why.pool, why.earliest, why.is_exact, why.gates.len()));
     assert_eq!(dry.1, Some(cluster.second(5)));
@@ -398,13 +401,13 @@ fn dry_run_matches_why_for_unresolved_limits() {
 fn dry_run_is_consistent_before_a_pending_tick() {
     let mut cluster = Cluster::new();
     let own = vec![shared("p", Some(3)), queue(1)];
-    cluster.launch("p0", own.clone());
-    cluster.launch("p1", own);
-    let no_queue = launch("n", vec![shared("p", Some(3))]);
-    let before = cluster.dry_run(&no_queue).standing;
+    cluster.submit("p0", own.clone());
+    cluster.submit("p1", own);
+    let no_queue = submit("n", vec![shared("p", Some(3))]);
+    let before = cluster.dry_run(&no_queue).status;
     cluster.now = cluster.second(3);
     // The rate is open but the head has not started yet, so the result is unchanged.
-    assert_eq!(cluster.dry_run(&no_queue).standing, before);
+    assert_eq!(cluster.dry_run(&no_queue).status, before);
     let mut held = Cluster::new();
     let sizes = Override {
         count: Some(0),
@@ -412,10 +415,10 @@ fn dry_run_is_consistent_before_a_pending_tick() {
         ..Override::default()
     };
     held.put_override("rate:k", sizes);
-    let k = launch("n", vec![bucket("k", 5, Mode::Skip)]);
+    let k = submit("n", vec![bucket("k", 5, Mode::Skip)]);
     held.now = held.second(3);
     assert!(matches!(
-        held.dry_run(&k).standing,
+        held.dry_run(&k).status,
         JobStatus::Starting { .. }
     ));
 }
@@ -424,35 +427,35 @@ fn dry_run_is_consistent_before_a_pending_tick() {
 fn competing_delayed_job_makes_prediction_inexact() {
     let mut cluster = Cluster::new();
     let own = vec![shared("a", Some(10)), queue(9)];
-    cluster.launch("a0", own.clone());
-    cluster.launch("a1", own.clone());
+    cluster.submit("a0", own.clone());
+    cluster.submit("a1", own.clone());
     let exact = |cluster: &Cluster, id| (cluster.why(id).earliest, cluster.why(id).is_exact);
     assert_eq!(exact(&cluster, "a1"), (Some(cluster.second(10)), true));
     // An unrelated job in another pool has no effect.
-    cluster.launch_later("other", 3, 0, vec![shared("b", Some(5))]);
+    cluster.submit_later("other", 3, 0, vec![shared("b", Some(5))]);
     assert_eq!(exact(&cluster, "a1"), (Some(cluster.second(10)), true));
     // Nor does one that will wait behind it.
-    cluster.launch_later("behind", 3, 0, own.clone());
+    cluster.submit_later("behind", 3, 0, own.clone());
     assert_eq!(exact(&cluster, "a1"), (Some(cluster.second(10)), true));
-    cluster.launch_later("first", 9, 5, own);
+    cluster.submit_later("first", 9, 5, own);
     assert_eq!(exact(&cluster, "a1"), (Some(cluster.second(10)), false));
     cluster.advance_to(10);
     assert!(cluster.is_running("first") && !cluster.is_running("a1"));
 
-    cluster.launch("k0", vec![bucket("k", 10, Mode::Skip)]);
+    cluster.submit("k0", vec![bucket("k", 10, Mode::Skip)]);
     let skip = vec![bucket("k", 10, Mode::Skip)];
-    cluster.launch("k1", skip.clone());
-    let admits = |cluster: &Cluster| cluster.pool.admits_at("k1", cluster.now, &Boundaries::utc);
+    cluster.submit("k1", skip.clone());
+    let admits = |cluster: &Cluster| cluster.state.admits_at("k1", cluster.now, &Boundaries::utc);
     assert_eq!(admits(&cluster), Some(cluster.second(20)));
     // Due exactly when the bucket opens.
-    cluster.launch_later("k2", 10, 0, skip.clone());
+    cluster.submit_later("k2", 10, 0, skip.clone());
     assert_eq!(admits(&cluster), None);
     cluster.advance_to(20);
     assert!(cluster.is_running("k2"));
-    cluster.launch("k3", skip);
+    cluster.submit("k3", skip);
     let reason = Reason::RateLimited;
     assert_eq!(
-        cluster.pool.standing("k3"),
+        cluster.state.job_status("k3"),
         Some(JobStatus::Aborted { reason })
     );
 }
@@ -461,59 +464,59 @@ fn competing_delayed_job_makes_prediction_inexact() {
 fn delayed_job_scan_is_bounded() {
     let mut cluster = Cluster::new();
     let own = vec![shared("a", Some(100)), queue(9)];
-    cluster.launch("a0", own.clone());
-    cluster.launch("a1", own);
+    cluster.submit("a0", own.clone());
+    cluster.submit("a1", own);
     for number in 0..64 {
-        cluster.launch_later(&format!("d{number}"), 9, 0, Vec::new());
+        cluster.submit_later(&format!("d{number}"), 9, 0, Vec::new());
     }
     assert!(cluster.why("a1").is_exact);
-    cluster.launch_later("d64", 9, 0, Vec::new());
+    cluster.submit_later("d64", 9, 0, Vec::new());
     assert!(!cluster.why("a1").is_exact, "unscanned jobs may compete");
 }
 
-/// An online server with the given capacity.
-fn server(id: &str, groups: &[&str], max_jobs: Option<u32>) -> Vec<Command> {
-    let definition = ServerDefinition {
+/// An online worker with the given capacity.
+fn worker(id: &str, groups: &[&str], max_jobs: Option<u32>) -> Vec<Command> {
+    let definition = WorkerDefinition {
         id: id.into(),
         groups: groups.iter().map(|group| (*group).into()).collect(),
         max_jobs,
         enabled: true,
     };
     let holder = Holder {
-        server: id.into(),
+        worker: id.into(),
         incarnation: "1".into(),
     };
     vec![
-        Command::PutServer {
-            server: definition,
+        Command::PutWorker {
+            worker: definition,
             if_revision: None,
         },
-        Command::ServerSeen(holder),
+        Command::WorkerSeen(holder),
     ]
 }
 
-fn on_server(id: &str, targets: &[&str], limits: Vec<Limit>) -> Launch {
-    Launch {
-        executor: Some(Executor::Server),
+fn on_worker(id: &str, targets: &[&str], limits: Vec<Limit>) -> JobRequest {
+    JobRequest {
+        executor: Some(Executor::Worker),
         targets: Some(targets.iter().map(|target| (*target).into()).collect()),
-        ..launch(id, limits)
+        ..submit(id, limits)
     }
 }
 
 #[test]
-fn only_jobs_with_shared_servers_compete() {
+fn only_jobs_with_shared_workers_compete() {
     let mut cluster = Cluster::new();
-    cluster.apply(server("one", &["left", "all"], Some(9)));
-    cluster.apply(server("two", &["right", "all"], Some(9)));
+    cluster.apply(worker("one", &["left", "all"], Some(9)));
+    cluster.apply(worker("two", &["right", "all"], Some(9)));
     let own = || vec![shared("a", Some(10)), queue(9)];
-    let launches = [
-        on_server("a0", &["left"], own()),
-        on_server("a1", &["left"], own()),
-        on_server("nowhere", &["none"], vec![queue(9)]),
-        on_server("right", &["right"], vec![shared("b", Some(99)), queue(9)]),
-        on_server("right2", &["right"], vec![shared("b", Some(99)), queue(9)]),
+    let submissions = [
+        on_worker("a0", &["left"], own()),
+        on_worker("a1", &["left"], own()),
+        on_worker("nowhere", &["none"], vec![queue(9)]),
+        on_worker("right", &["right"], vec![shared("b", Some(99)), queue(9)]),
+        on_worker("right2", &["right"], vec![shared("b", Some(99)), queue(9)]),
     ];
-    cluster.apply(launches.map(|it| Command::Launch(Box::new(it))).to_vec());
+    cluster.apply(submissions.map(|it| Command::Submit(Box::new(it))).to_vec());
     assert!(cluster.why("a1").is_exact, "{:?}", cluster.why("a1"));
     for targets in [&["one"][..], &["none", "all"], &[]] {
         let name = format!("of {targets:?}");
@@ -521,8 +524,8 @@ fn only_jobs_with_shared_servers_compete() {
         let ids = [format!("{}0", targets.len()), format!("{}1", targets.len())];
         let others = ids
             .clone()
-            .map(|id| on_server(&id, targets, limits.clone()));
-        cluster.apply(others.map(|it| Command::Launch(Box::new(it))).to_vec());
+            .map(|id| on_worker(&id, targets, limits.clone()));
+        cluster.apply(others.map(|it| Command::Submit(Box::new(it))).to_vec());
         assert!(!cluster.why("a1").is_exact, "{targets:?}");
         let cancel = |job: &String| Command::Cancel {
             job: job.as_str().into(),
@@ -533,17 +536,17 @@ fn only_jobs_with_shared_servers_compete() {
 }
 
 #[test]
-fn servers_are_listed_once_with_remaining_capacity() {
+fn workers_are_listed_once_with_remaining_capacity() {
     let mut cluster = Cluster::new();
-    cluster.apply(server("big", &["left", "all"], None));
-    cluster.apply(server("small", &["all"], Some(3)));
+    cluster.apply(worker("big", &["left", "all"], None));
+    cluster.apply(worker("small", &["all"], Some(3)));
     let targets = ["left", "all", "big", "small"];
     let limits = vec![shared("a", Some(10)), queue(9)];
-    let launches = ["a0", "a1"].map(|id| on_server(id, &targets, limits.clone()));
-    cluster.apply(launches.map(|it| Command::Launch(Box::new(it))).to_vec());
+    let submissions = ["a0", "a1"].map(|id| on_worker(id, &targets, limits.clone()));
+    cluster.apply(submissions.map(|it| Command::Submit(Box::new(it))).to_vec());
     let why = cluster.why("a1");
     let rooms = why.gates.iter().find_map(|gate| match &gate.what {
-        What::Server { servers, .. } => Some(servers.iter().map(|it| (it.id, it.room)).collect()),
+        What::Worker { workers, .. } => Some(workers.iter().map(|it| (it.id, it.room)).collect()),
         _ => None,
     });
     let rooms: Vec<_> = rooms.expect("a job that needs a server");
@@ -551,10 +554,10 @@ fn servers_are_listed_once_with_remaining_capacity() {
 }
 
 #[test]
-fn dry_run_names_no_server_for_random_selection() {
+fn dry_run_names_no_worker_for_random_selection() {
     let mut cluster = Cluster::new();
-    cluster.apply(server("one", &[], Some(3)));
-    cluster.apply(server("two", &[], Some(3)));
+    cluster.apply(worker("one", &[], Some(3)));
+    cluster.apply(worker("two", &[], Some(3)));
     for (algo, named) in [(Algo::FewestJobs, Some("one")), (Algo::Random, None)] {
         let event = Event {
             id: "e".into(),
@@ -563,16 +566,16 @@ fn dry_run_names_no_server_for_random_selection() {
             ..Event::default()
         };
         cluster.put_event(event);
-        let plain = Launch {
+        let plain = JobRequest {
             event: Some("e".into()),
             executor: None,
-            ..launch("j", Vec::new())
+            ..submit("j", Vec::new())
         };
         let attempt = 1;
-        let server = named.map(Into::into);
+        let worker = named.map(Into::into);
         assert_eq!(
-            cluster.dry_run(&plain).standing,
-            JobStatus::Starting { attempt, server }
+            cluster.dry_run(&plain).status,
+            JobStatus::Starting { attempt, worker }
         );
     }
 }
@@ -598,12 +601,12 @@ fn override_expiry_reevaluates_the_head() {
             ..Event::default()
         };
         cluster.put_event(event);
-        let of_event = |id: &str| Launch {
+        let of_event = |id: &str| JobRequest {
             event: Some("e".into()),
-            ..launch(id, Vec::new())
+            ..submit(id, Vec::new())
         };
-        let launches = ["k0", "k1"].map(|id| Command::Launch(Box::new(of_event(id))));
-        cluster.apply(launches.to_vec());
+        let submissions = ["k0", "k1"].map(|id| Command::Submit(Box::new(of_event(id))));
+        cluster.apply(submissions.to_vec());
         let sizes = Override {
             window_s: Some(50),
             expires_at: Some(cluster.second(5)),
@@ -623,7 +626,7 @@ fn override_expiry_reevaluates_the_head() {
         let aborts = cluster.why("k1").aborts;
         assert_eq!(aborts, Some((cluster.second(5), reason)), "{scope}");
         cluster.advance_to(5);
-        let actual = cluster.pool.standing("k1");
+        let actual = cluster.state.job_status("k1");
         assert_eq!(actual, Some(JobStatus::Aborted { reason }), "{scope}");
     }
 }
@@ -646,16 +649,16 @@ fn override_expiry_wakes_a_head_that_may_abort() {
         ..Event::default()
     };
     cluster.put_event(event);
-    cluster.launch("runs", of_pool(1));
-    let head = Launch {
+    cluster.submit("runs", of_pool(1));
+    let head = JobRequest {
         event: Some("e".into()),
-        ..launch("head", Vec::new())
+        ..submit("head", Vec::new())
     };
-    cluster.apply(vec![Command::Launch(Box::new(head))]);
+    cluster.apply(vec![Command::Submit(Box::new(head))]);
     for id in ["takes", "waits"] {
-        cluster.launch(id, vec![bucket("b", 100, Mode::Wait)]);
+        cluster.submit(id, vec![bucket("b", 100, Mode::Wait)]);
     }
-    cluster.launch_later("later", 10, 0, of_pool(2));
+    cluster.submit_later("later", 10, 0, of_pool(2));
     let sizes = Override {
         window_s: Some(50),
         expires_at: Some(cluster.second(5)),
@@ -671,7 +674,7 @@ fn override_expiry_wakes_a_head_that_may_abort() {
             if_revision: None,
         },
     ]);
-    assert_eq!(cluster.pool.standing("head"), Some(JobStatus::Queued));
+    assert_eq!(cluster.state.job_status("head"), Some(JobStatus::Queued));
     assert_eq!(cluster.why("later").aborts, None);
     cluster.advance_to(10);
     assert!(cluster.is_running("later"));
@@ -691,42 +694,42 @@ fn batch_dry_run_places_workflow_nodes() {
         }],
         ..Event::default()
     };
-    cluster.apply(server("s", &[], None));
+    cluster.apply(worker("s", &[], None));
     cluster.put_event(workflow);
-    let parent = Launch {
+    let parent = JobRequest {
         event: Some("w".into()),
-        ..launch("p", Vec::new())
+        ..submit("p", Vec::new())
     };
-    let node = Launch {
+    let node = JobRequest {
         parent: Some(Parent {
             job: "p".into(),
             node: "n".into(),
         }),
-        ..on_server("c", &[], Vec::new())
+        ..on_worker("c", &[], Vec::new())
     };
     let batch = [&parent, &node];
-    let rehearsal = cluster.pool.dry_run_batch(
+    let dry_run = cluster.state.dry_run_batch(
         &batch.map(|it| Submission::new(it, &[])),
         cluster.now,
         &Boundaries::utc,
     );
-    let mut rehearsal = rehearsal.expect("a small batch");
-    rehearsal.submit(&Submission::new(&parent, &[]));
-    let standing = rehearsal
+    let mut dry_run = dry_run.expect("a small batch");
+    dry_run.submit(&Submission::new(&parent, &[]));
+    let status = dry_run
         .predict(&Submission::new(&node, &[]))
-        .map(|why| why.standing);
-    let (attempt, server) = (1, Some("s".into()));
-    assert_eq!(standing, Ok(JobStatus::Starting { attempt, server }));
+        .map(|why| why.status);
+    let (attempt, worker) = (1, Some("s".into()));
+    assert_eq!(status, Ok(JobStatus::Starting { attempt, worker }));
 }
 
 /// Found by `random_mixed_gates` with the seed 13877587466833855502.
 #[test]
 fn start_under_an_override_may_change_window_settings() {
     let mut cluster = Cluster::new();
-    cluster.launch("first", vec![bucket("k", 8, Mode::Wait)]);
+    cluster.submit("first", vec![bucket("k", 8, Mode::Wait)]);
     let in_time = |key| vec![shared(key, Some(1)), bucket("k", 2, Mode::Wait)];
     for key in ["a", "b"] {
-        cluster.launch(&format!("{key}0"), vec![shared(key, Some(1))]);
+        cluster.submit(&format!("{key}0"), vec![shared(key, Some(1))]);
     }
     let sizes = Override {
         count: Some(2),
@@ -736,7 +739,7 @@ fn start_under_an_override_may_change_window_settings() {
     cluster.put_override("rate:k", sizes);
     for key in ["a", "b"] {
         let limits = [in_time(key), vec![queue(9)]].concat();
-        cluster.launch(&format!("{key}1"), limits);
+        cluster.submit(&format!("{key}1"), limits);
     }
     let predicted = cluster.why("b1");
     assert!(!predicted.is_exact);
@@ -756,7 +759,7 @@ fn batch_dry_run_does_not_advance_time() {
         duration: 0,
         backoff: None,
     }));
-    // No server takes the job, so it is retried in the next entry.
+    // No worker takes the job, so it is retried in the next entry.
     let event = Event {
         id: "e".into(),
         enabled: true,
@@ -764,27 +767,27 @@ fn batch_dry_run_does_not_advance_time() {
         ..Event::default()
     };
     cluster.put_event(event);
-    let of_event = |id: &str, limits| Launch {
+    let of_event = |id: &str, limits| JobRequest {
         event: Some("e".into()),
-        ..on_server(id, &[], limits)
+        ..on_worker(id, &[], limits)
     };
     let first = of_event("first", Vec::new());
     let second = of_event("second", vec![bucket("k", 1, Mode::Wait), queue(1)]);
     let batch = [&first, &second];
-    let rehearsal = cluster.pool.dry_run_batch(
+    let dry_run = cluster.state.dry_run_batch(
         &batch.map(|it| Submission::new(it, &[])),
         cluster.now,
         &Boundaries::utc,
     );
-    let mut rehearsal = rehearsal.expect("a small batch");
-    rehearsal.submit(&Submission::new(&first, &[]));
-    let predicted = rehearsal
+    let mut dry_run = dry_run.expect("a small batch");
+    dry_run.submit(&Submission::new(&first, &[]));
+    let predicted = dry_run
         .predict(&Submission::new(&second, &[]))
-        .map(|why| why.standing);
-    let launches = batch.map(|launch| Command::Launch(Box::new(launch.clone())));
-    cluster.apply(launches.to_vec());
+        .map(|why| why.status);
+    let submissions = batch.map(|request| Command::Submit(Box::new(request.clone())));
+    cluster.apply(submissions.to_vec());
     assert_eq!(predicted, Ok(JobStatus::Queued));
-    assert_eq!(cluster.pool.standing("second"), Some(JobStatus::Queued));
+    assert_eq!(cluster.state.job_status("second"), Some(JobStatus::Queued));
 }
 
 /// Found by `random_mixed_gates` with the seed 7493512119800753917.
@@ -794,21 +797,21 @@ fn competition_for_the_head_makes_abort_reason_unknown() {
         let mut cluster = Cluster::new();
         let own = shared("a", None);
         let waits = vec![own.clone(), queue(9), bucket("k", 10, Mode::Wait)];
-        let head = on_server("head", &[], waits);
-        cluster.apply(vec![Command::Launch(Box::new(head))]);
-        cluster.launch_later("behind", 5, 0, vec![own]);
+        let head = on_worker("head", &[], waits);
+        cluster.apply(vec![Command::Submit(Box::new(head))]);
+        cluster.submit_later("behind", 5, 0, vec![own]);
         if taken {
-            cluster.launch_later("taker", 3, 0, vec![bucket("k", 10, Mode::Wait)]);
+            cluster.submit_later("taker", 3, 0, vec![bucket("k", 10, Mode::Wait)]);
         }
         let predicted = cluster.why("behind").aborts;
         cluster.advance_to(5);
         (
             predicted.map(|(_, reason)| reason),
-            cluster.pool.standing("behind"),
+            cluster.state.job_status("behind"),
         )
     };
     let aborted = |reason| Some(JobStatus::Aborted { reason });
-    let no_server = Reason::NoServer;
-    assert_eq!(reason(false), (Some(no_server), aborted(no_server)));
+    let no_worker = Reason::NoWorker;
+    assert_eq!(reason(false), (Some(no_worker), aborted(no_worker)));
     assert_eq!(reason(true), (None, aborted(Reason::RateLimited)));
 }

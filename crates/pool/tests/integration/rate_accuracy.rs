@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, Executor, Launch, Settings};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Executor, JobRequest, Settings, Term};
 use fermata_pool::limits::{Limit, LimitKind, Mode, RateLimit, Style};
 use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::time::{Instant, Stamp};
@@ -15,10 +15,10 @@ const KEY: &str = "mail";
 
 /// A pool with one bucket, and jobs that end as soon as they have started.
 struct Scenario {
-    pool: Pool,
+    state: ClusterState,
     index: u64,
     now: Instant,
-    launched: u64,
+    submitted: u64,
     limits: Vec<Limit>,
     random: u64,
 }
@@ -38,10 +38,10 @@ impl Scenario {
             kind: LimitKind::Rate(rate),
         };
         let mut scenario = Scenario {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             index: 0,
             now: Instant::from_ms(BEGIN_MS),
-            launched: 0,
+            submitted: 0,
             limits: vec![limit],
             random: 1,
         };
@@ -61,34 +61,34 @@ impl Scenario {
     fn apply(&mut self, commands: Vec<Command>) -> Vec<Outcome> {
         self.index += 1;
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(self.now),
             commands,
         };
-        let applied = self.pool.apply(self.index, &entry);
+        let applied = self.state.apply(self.index, &entry);
         applied.outcomes.unwrap_or_default()
     }
 
-    /// Launches jobs together, completes those that started, and returns their number.
-    fn launch(&mut self, jobs: u64) -> u64 {
-        let first = self.launched;
-        self.launched += jobs;
-        let launches = (first..self.launched).map(|number| {
-            Command::Launch(Box::new(Launch {
+    /// Submits jobs together, completes those that started, and returns their number.
+    fn submit(&mut self, jobs: u64) -> u64 {
+        let first = self.submitted;
+        self.submitted += jobs;
+        let submissions = (first..self.submitted).map(|number| {
+            Command::Submit(Box::new(JobRequest {
                 id: format!("j{number}").into(),
                 limits: self.limits.clone(),
                 executor: Some(Executor::Caller),
-                ..Launch::default()
+                ..JobRequest::default()
             }))
         });
-        let outcomes = self.apply(launches.collect());
+        let outcomes = self.apply(submissions.collect());
         let mut started = 0;
         let mut ends = Vec::new();
         for outcome in outcomes {
             let Outcome::Job(job) = outcome else {
                 panic!("{outcome:?}");
             };
-            if matches!(job.standing, JobStatus::Starting { .. }) {
+            if matches!(job.status, JobStatus::Starting { .. }) {
                 started += 1;
                 ends.push(Command::Started {
                     job: (*job.job).into(),
@@ -141,7 +141,7 @@ fn f21_sliding_rate_holds_in_every_rolling_window() {
         };
         scenario.now = scenario.now.plus_us(gap.max(0));
         let jobs = 1 + scenario.below(4);
-        let started = scenario.launch(jobs.unsigned_abs());
+        let started = scenario.submit(jobs.unsigned_abs());
         while starts
             .front()
             .is_some_and(|at| scenario.now.since_us(*at) >= WINDOW_US)
@@ -165,7 +165,7 @@ fn f21_token_bucket_does_not_drift() {
     const STARTS: u64 = 1_000_000;
     let mut scenario = Scenario::begin(3_000, 7, Style::TokenBucket, Some(BURST));
     let begin = scenario.now;
-    let mut taken = scenario.launch(BURST + 1);
+    let mut taken = scenario.submit(BURST + 1);
     assert_eq!(taken, BURST, "a new bucket holds exactly its burst");
     while taken < STARTS {
         // Keep the bucket from filling, which would correctly discard tokens.
@@ -173,7 +173,7 @@ fn f21_token_bucket_does_not_drift() {
         scenario.now = scenario.now.plus_us(gap);
         let refilled = scenario.now.since_us(begin) * RATE / WINDOW_US;
         let available = BURST + refilled.unsigned_abs() - taken;
-        taken += scenario.launch(available + 1);
+        taken += scenario.submit(available + 1);
         assert_eq!(taken, BURST + refilled.unsigned_abs());
     }
 }

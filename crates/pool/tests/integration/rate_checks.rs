@@ -1,7 +1,7 @@
 //! Rate check reporting is opt-in and bounded (S44).
 
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Executor, JobRequest, Term};
 use fermata_pool::limits::{Limit, LimitKind, RateLimit};
 use fermata_pool::outcome::{Applied, RATE_CHECKS_PER_ENTRY_MAX, RateOutcome};
 use fermata_pool::time::{Instant, Stamp};
@@ -9,7 +9,7 @@ use fermata_pool::time::{Instant, Stamp};
 /// Rate limits per job.
 const RATES: usize = 16;
 
-fn launch(number: usize) -> Command {
+fn submit(number: usize) -> Command {
     let limits = (0..RATES).map(|key| Limit {
         enabled: true,
         kind: LimitKind::Rate(RateLimit {
@@ -21,27 +21,27 @@ fn launch(number: usize) -> Command {
             mode: None,
         }),
     });
-    Command::Launch(Box::new(Launch {
+    Command::Submit(Box::new(JobRequest {
         id: format!("j{number}").into(),
         executor: Some(Executor::Caller),
         limits: limits.collect(),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
-/// Applies the launches to a new pool in one entry.
-fn apply(launches: usize, recorded: bool) -> (Pool, Applied) {
-    let mut pool = Pool::new();
-    pool.record_rate_checks(recorded);
+/// Applies the submissions to a new pool in one entry.
+fn apply(submissions: usize, recorded: bool) -> (ClusterState, Applied) {
+    let mut state = ClusterState::new();
+    state.record_rate_checks(recorded);
     let mut commands = vec![Command::Takeover];
-    commands.extend((0..launches).map(launch));
+    commands.extend((0..submissions).map(submit));
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_000)),
         commands,
     };
-    let applied = pool.apply(1, &entry);
-    (pool, applied)
+    let applied = state.apply(1, &entry);
+    (state, applied)
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn recording_is_opt_in_and_leaves_state_unchanged() {
 
 #[test]
 fn checks_per_entry_are_bounded() {
-    let launches = 1 + RATE_CHECKS_PER_ENTRY_MAX / RATES;
-    let (pool, reported) = apply(launches, true);
+    let submissions = 1 + RATE_CHECKS_PER_ENTRY_MAX / RATES;
+    let (state, reported) = apply(submissions, true);
     assert_eq!(reported.checks.len(), RATE_CHECKS_PER_ENTRY_MAX);
-    assert_eq!(pool.stats().acquired, (launches * RATES) as u64);
+    assert_eq!(state.stats().acquired, (submissions * RATES) as u64);
 }

@@ -2,7 +2,7 @@
 
 use crate::cases::{CaseLog, replay_all};
 use crate::quotas::harness::{Cluster, FORMATS, Formats, LATEST, bucket, costs, event, job, slots};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, Entry, Override};
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::limits::{COUNT_MAX, JobLimit, Style};
@@ -26,7 +26,7 @@ fn logs() -> Vec<(String, Vec<Entry>)> {
     logs.map(|log| (log.label, log.entries)).collect()
 }
 
-/// A log that uses the attributes of launches, completions, events and overrides, which the cases
+/// A log that uses the attributes of submissions, completions, events and overrides, which the cases
 /// cannot express. It does so twice, on the formats `first` and then `second`.
 fn attribute_log(first: Formats, second: Formats) -> CaseLog {
     let mut cluster = Cluster::recording(first);
@@ -44,8 +44,8 @@ fn attribute_log(first: Formats, second: Formats) -> CaseLog {
             inherit_rates: false,
         }));
         for (number, tenant) in [(0, "x"), (1, "x"), (2, "y")] {
-            let launch = job(&format!("{round}{number}")).of(round).tenant(tenant);
-            commands.push(launch.cost(&window, 30).traced_launch());
+            let request = job(&format!("{round}{number}")).of(round).tenant(tenant);
+            commands.push(request.cost(&window, 30).traced_submission());
         }
         commands.push(Command::PutLargeOverride {
             scope: window.as_str().into(),
@@ -89,27 +89,27 @@ fn walk_while_applying(
     log: &[Entry],
     snapshot_at: usize,
     rows_max: usize,
-) -> (Pool, Vec<Row<'static>>) {
-    let mut pool = Pool::new();
+) -> (ClusterState, Vec<Row<'static>>) {
+    let mut state = ClusterState::new();
     let mut rows = Vec::new();
     let mut walking = false;
     for (at, entry) in log.iter().enumerate() {
         if at == snapshot_at {
-            pool.begin_walk().expect("no snapshot in progress");
+            state.begin_walk().expect("no snapshot in progress");
             walking = true;
         }
         if walking {
-            walking = pool.walk(rows_max, &mut |row| rows.push(round_trip(row)));
+            walking = state.walk(rows_max, &mut |row| rows.push(round_trip(row)));
         }
-        pool.apply(at as u64 + 1, entry);
+        state.apply(at as u64 + 1, entry);
     }
     while walking {
-        walking = pool.walk(rows_max, &mut |row| rows.push(round_trip(row)));
+        walking = state.walk(rows_max, &mut |row| rows.push(round_trip(row)));
     }
-    (pool, rows)
+    (state, rows)
 }
 
-fn restore(rows: &[Row<'static>]) -> Result<Pool, RestoreError> {
+fn restore(rows: &[Row<'static>]) -> Result<ClusterState, RestoreError> {
     let mut restore = Restore::default();
     rows.iter().try_for_each(|row| restore.push(row.clone()))?;
     restore.finish()
@@ -151,7 +151,7 @@ fn outcomes_are_the_same_after_a_restore() {
         let snapshot_at = log.len() / 2;
         let (_, rows) = walk_while_applying(&log, snapshot_at, 100);
         let mut restored = restore(&rows).expect("a complete snapshot");
-        let mut live = Pool::new();
+        let mut live = ClusterState::new();
         for (at, entry) in log.iter().enumerate() {
             let applied = live.apply(at as u64 + 1, entry);
             if at >= snapshot_at {
@@ -195,16 +195,16 @@ fn check_damaged_snapshots(log: &[Entry]) {
 
 #[test]
 fn snapshot_walk_is_exclusive_and_cancellable() {
-    let mut pool = Pool::new();
-    assert!(pool.begin_walk().is_ok());
-    assert!(pool.begin_walk().is_err());
-    pool.end_walk();
-    assert!(pool.begin_walk().is_ok());
+    let mut state = ClusterState::new();
+    assert!(state.begin_walk().is_ok());
+    assert!(state.begin_walk().is_err());
+    state.end_walk();
+    assert!(state.begin_walk().is_ok());
     let mut rows = 0;
-    while pool.walk(1, &mut |_| rows += 1) {}
+    while state.walk(1, &mut |_| rows += 1) {}
     assert_eq!(rows, 1, "an empty state has only its header");
-    assert!(!pool.walk(1, &mut |_| rows += 1));
-    assert!(pool.begin_walk().is_ok());
+    assert!(!state.walk(1, &mut |_| rows += 1));
+    assert!(state.begin_walk().is_ok());
 }
 
 /// Holds the path of the logs that a child process applies.
@@ -213,17 +213,17 @@ const LOGS_VARIABLE: &str = "FERMATA_REPLAY_LOGS";
 /// One line per log, with the state digest and the hash of the snapshot bytes.
 fn checksums(logs: &[(String, Vec<Entry>)]) -> Vec<String> {
     let line = |(name, log): &(String, Vec<Entry>)| {
-        let mut pool = Pool::new();
+        let mut state = ClusterState::new();
         for (at, entry) in log.iter().enumerate() {
-            pool.apply(at as u64 + 1, entry);
+            state.apply(at as u64 + 1, entry);
         }
         let mut bytes = DefaultHasher::new();
-        pool.begin_walk().expect("no snapshot in progress");
-        while pool.walk(100, &mut |row| {
+        state.begin_walk().expect("no snapshot in progress");
+        while state.walk(100, &mut |row| {
             let row = serde_json::to_vec(row).expect("rows can be written");
             bytes.write(&row);
         }) {}
-        let (digest, snapshot) = (pool.digest(), bytes.finish());
+        let (digest, snapshot) = (state.digest(), bytes.finish());
         format!("{LINE_PREFIX}{name} {digest:016x} {snapshot:016x}")
     };
     logs.iter().map(line).collect()

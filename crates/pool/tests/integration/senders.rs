@@ -1,10 +1,10 @@
 //! What one sender cannot do to another's audit records, idempotency keys and sessions (S110–S112).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, BOOTSTRAP, Role};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::audit::{AUDIT_RECORDS_MAX, Action};
-use fermata_pool::command::{Claim, Command, Entry, Executor, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Entry, Executor, JobRequest, Term, WorkerDefinition};
 use fermata_pool::outcome::Outcome;
 use fermata_pool::session::{ENDED_SESSIONS_MAX, Session};
 use fermata_pool::time::{Instant, Stamp};
@@ -12,26 +12,27 @@ use fermata_pool::time::{Instant, Stamp};
 const NOW: Instant = Instant::from_ms(1_780_000_000_000);
 const ID: &str = "key-0123456789abcdef0123456789abcdef";
 
-fn apply_at(pool: &mut Pool, at: Instant, command: Command) -> Outcome {
+fn apply_at(state: &mut ClusterState, at: Instant, command: Command) -> Outcome {
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(at),
-        commands: vec![command.for_format(pool.format())],
+        commands: vec![command.for_format(state.format())],
     };
-    pool.apply(1, &entry)
+    state
+        .apply(1, &entry)
         .outcomes
         .expect("the current term")
         .remove(0)
 }
 
-fn apply(pool: &mut Pool, command: Command) -> Outcome {
-    apply_at(pool, NOW, command)
+fn apply(state: &mut ClusterState, command: Command) -> Outcome {
+    apply_at(state, NOW, command)
 }
 
-fn pool_on(format: u32) -> Pool {
-    let mut pool = Pool::new();
-    apply(&mut pool, Command::Takeover);
-    apply(&mut pool, Command::RaiseFormat { to: format });
+fn pool_on(format: u32) -> ClusterState {
+    let mut state = ClusterState::new();
+    apply(&mut state, Command::Takeover);
+    apply(&mut state, Command::RaiseFormat { to: format });
     let keys = [
         ("a", "a", Role::Submitter),
         ("a2", "a", Role::Submitter),
@@ -47,11 +48,11 @@ fn pool_on(format: u32) -> Pool {
             ..ApiKey::default()
         };
         assert_eq!(
-            apply(&mut pool, Command::CreateKey(key.into())),
+            apply(&mut state, Command::CreateKey(key.into())),
             Outcome::Done
         );
     }
-    pool
+    state
 }
 
 fn by(actor: &str, command: Command) -> Command {
@@ -63,45 +64,51 @@ fn by(actor: &str, command: Command) -> Command {
 
 #[test]
 fn audit_records_displace_only_their_own_kind() {
-    let mut pool = pool_on(3);
-    let of = |pool: &Pool, action| pool.audit(None).filter(|it| it.1.action == action).count();
+    let mut state = pool_on(3);
+    let of =
+        |state: &ClusterState, action| state.audit(None).filter(|it| it.1.action == action).count();
     for max_jobs in (1..=2).cycle().take(AUDIT_RECORDS_MAX + 200) {
-        let server = ServerDefinition {
+        let worker = WorkerDefinition {
             id: "s".into(),
             max_jobs: Some(max_jobs),
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         };
-        let command = Command::PutServer {
-            server,
+        let command = Command::PutWorker {
+            worker,
             if_revision: None,
         };
-        apply(&mut pool, by("w@192.0.2.7", command));
+        apply(&mut state, by("w@192.0.2.7", command));
     }
-    assert_eq!(of(&pool, Action::CreateKey), 4);
-    assert_eq!(of(&pool, Action::PutServer), AUDIT_RECORDS_MAX);
-    assert!(pool.audit_values(204).is_none() && pool.audit_values(205).is_some());
+    assert_eq!(of(&state, Action::CreateKey), 4);
+    assert_eq!(of(&state, Action::PutWorker), AUDIT_RECORDS_MAX);
+    assert!(state.audit_values(204).is_none() && state.audit_values(205).is_some());
     for _ in 0..=AUDIT_RECORDS_MAX {
-        apply(&mut pool, by("bootstrap@192.0.2.7", Command::ResetAll));
+        apply(&mut state, by("bootstrap@192.0.2.7", Command::ResetAll));
     }
-    assert_eq!(of(&pool, Action::CreateKey), 0);
-    assert_eq!(of(&pool, Action::ResetAll), AUDIT_RECORDS_MAX);
-    assert_eq!(of(&pool, Action::PutServer), AUDIT_RECORDS_MAX);
+    assert_eq!(of(&state, Action::CreateKey), 0);
+    assert_eq!(of(&state, Action::ResetAll), AUDIT_RECORDS_MAX);
+    assert_eq!(of(&state, Action::PutWorker), AUDIT_RECORDS_MAX);
 }
 
-/// Returns the job's id and whether the launch was a repeat, or `None` if it was rejected.
-fn launch(pool: &mut Pool, key: &str, id: &str, is_derived: bool) -> Option<(String, bool)> {
-    let launch = Launch {
+/// Returns the job's id and whether the submission was a repeat, or `None` if it was rejected.
+fn submit(
+    state: &mut ClusterState,
+    key: &str,
+    id: &str,
+    is_derived: bool,
+) -> Option<(String, bool)> {
+    let request = JobRequest {
         id: id.into(),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let key = (!key.is_empty()).then(|| Attribute::Key(key.into()));
     let attributes = key
         .into_iter()
         .chain(is_derived.then_some(Attribute::DerivedId));
     match apply(
-        pool,
-        Command::Launch(Box::new(launch)).with(attributes.collect()),
+        state,
+        Command::Submit(Box::new(request)).with(attributes.collect()),
     ) {
         Outcome::Job(it) => Some((it.job.to_string(), it.repeated)),
         _ => None,
@@ -109,41 +116,41 @@ fn launch(pool: &mut Pool, key: &str, id: &str, is_derived: bool) -> Option<(Str
 }
 
 #[test]
-fn each_owner_launches_a_derived_id_once() {
-    let mut pool = pool_on(3);
-    assert_eq!(launch(&mut pool, "b", ID, true), Some((ID.into(), false)));
+fn each_owner_submits_a_derived_id_once() {
+    let mut state = pool_on(3);
+    assert_eq!(submit(&mut state, "b", ID, true), Some((ID.into(), false)));
     let of_a = format!("{ID}-e88ee67f59b63aff");
-    assert_eq!(launch(&mut pool, "b", &of_a, false), None, "reserved");
-    assert_eq!(launch(&mut pool, "a", ID, false), None, "explicit");
+    assert_eq!(submit(&mut state, "b", &of_a, false), None, "reserved");
+    assert_eq!(submit(&mut state, "a", ID, false), None, "explicit");
     // Frozen: a different id would turn a retry into a second job.
     assert_eq!(
-        launch(&mut pool, "a", ID, true),
+        submit(&mut state, "a", ID, true),
         Some((of_a.clone(), false))
     );
     assert_eq!(
-        launch(&mut pool, "a2", ID, true),
+        submit(&mut state, "a2", ID, true),
         Some((of_a.clone(), true))
     );
-    assert_eq!(launch(&mut pool, "b", ID, true), Some((ID.into(), true)));
-    let (of_admin, is_repeat) = launch(&mut pool, BOOTSTRAP, ID, true).unwrap();
+    assert_eq!(submit(&mut state, "b", ID, true), Some((ID.into(), true)));
+    let (of_admin, is_repeat) = submit(&mut state, BOOTSTRAP, ID, true).unwrap();
     assert!(!is_repeat && of_admin != of_a && of_admin != ID);
 }
 
 #[test]
-fn retry_finds_a_launch_from_format_2_or_without_a_key() {
+fn retry_finds_a_submission_from_format_2_or_without_a_key() {
     // The first attempt is applied before the raise, after it, or after its own retry.
     for (key, position) in [("a", 0), ("a", 1), ("a", 2), ("", 0), ("", 1), ("", 2)] {
-        let mut pool = pool_on(2);
+        let mut state = pool_on(2);
         let mut steps = vec!["raise", "retry"];
         steps.insert(position, "first");
         for step in steps {
             match step {
-                "first" => assert!(launch(&mut pool, key, ID, false).is_some()),
-                "retry" => assert!(launch(&mut pool, "a", ID, true).is_some()),
-                _ => drop(apply(&mut pool, Command::RaiseFormat { to: 3 })),
+                "first" => assert!(submit(&mut state, key, ID, false).is_some()),
+                "retry" => assert!(submit(&mut state, "a", ID, true).is_some()),
+                _ => drop(apply(&mut state, Command::RaiseFormat { to: 3 })),
             }
         }
-        assert_eq!(pool.stats().launched, 1, "{key:?} at {position}");
+        assert_eq!(state.stats().submitted, 1, "{key:?} at {position}");
     }
 }
 
@@ -154,8 +161,8 @@ fn end(key: &str, seconds: u64) -> Command {
     }
 }
 
-fn has_ended(pool: &Pool, key: &str, seconds: u64, generation: u64) -> bool {
-    pool.has_session_ended(key, Session::new(NOW.plus_s(seconds), generation))
+fn has_ended(state: &ClusterState, key: &str, seconds: u64, generation: u64) -> bool {
+    state.has_session_ended(key, Session::new(NOW.plus_s(seconds), generation))
 }
 
 #[test]
@@ -164,31 +171,31 @@ fn too_many_logouts_end_only_that_keys_sessions_and_revive_none() {
         apply(&mut pool_on(2), end("a", 9)),
         Outcome::Refused(_)
     ));
-    let mut pool = pool_on(3);
-    apply(&mut pool, end(BOOTSTRAP, 9));
+    let mut state = pool_on(3);
+    apply(&mut state, end(BOOTSTRAP, 9));
     let most = ENDED_SESSIONS_MAX as u64;
     for seconds in (1..=most).chain(1..=most) {
-        apply(&mut pool, end("a", seconds));
+        apply(&mut state, end("a", seconds));
     }
-    assert!(has_ended(&pool, "a", 1, 0) && !has_ended(&pool, "a", 999, 0));
-    apply(&mut pool, end("a", most + 1));
-    assert!(has_ended(&pool, "a", 1, 0) && has_ended(&pool, "a", 999, 0));
-    assert!(!has_ended(&pool, "a", 999, pool.session_generation("a")));
-    assert!(has_ended(&pool, BOOTSTRAP, 9, 0) && !has_ended(&pool, BOOTSTRAP, 8, 0));
-    assert!(!has_ended(&pool, "a2", 1, 0));
+    assert!(has_ended(&state, "a", 1, 0) && !has_ended(&state, "a", 999, 0));
+    apply(&mut state, end("a", most + 1));
+    assert!(has_ended(&state, "a", 1, 0) && has_ended(&state, "a", 999, 0));
+    assert!(!has_ended(&state, "a", 999, state.session_generation("a")));
+    assert!(has_ended(&state, BOOTSTRAP, 9, 0) && !has_ended(&state, BOOTSTRAP, 8, 0));
+    assert!(!has_ended(&state, "a2", 1, 0));
 }
 
 #[test]
 fn logouts_are_forgotten_after_expiry_or_revocation() {
-    let mut pool = pool_on(3);
-    let empty = pool.ended_sessions_digest();
+    let mut state = pool_on(3);
+    let empty = state.ended_sessions_digest();
     for seconds in 0..2 * ENDED_SESSIONS_MAX as u64 {
-        apply_at(&mut pool, NOW.plus_s(seconds), end("a", seconds + 10));
+        apply_at(&mut state, NOW.plus_s(seconds), end("a", seconds + 10));
     }
-    assert_eq!(pool.session_generation("a"), 0);
-    assert_ne!(pool.ended_sessions_digest(), empty);
+    assert_eq!(state.session_generation("a"), 0);
+    assert_ne!(state.ended_sessions_digest(), empty);
     for command in [Command::RevokeKey { key: "a".into() }, end("a", 9_999)] {
-        apply_at(&mut pool, NOW.plus_s(999), command);
+        apply_at(&mut state, NOW.plus_s(999), command);
     }
-    assert_eq!(pool.ended_sessions_digest(), empty);
+    assert_eq!(state.ended_sessions_digest(), empty);
 }

@@ -1,8 +1,8 @@
-//! Counts scheduler visits while 100,000 heads wait for one bucket and a scarce server. Heads that
+//! Counts scheduler visits while 100,000 heads wait for one bucket and a scarce worker. Heads that
 //! cannot move must not be visited (S20).
 
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, Holder, Launch, ServerDefinition};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Holder, JobRequest, Term, WorkerDefinition};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::outcome::{Applied, JobStatus};
 use fermata_pool::time::{Boundaries, Instant, SECOND_US, Stamp};
@@ -14,7 +14,7 @@ const VISITS_PER_CLASS_MAX: u64 = 3;
 
 /// A pool and its log position.
 struct Cluster {
-    pool: Pool,
+    state: ClusterState,
     index: u64,
     now: Instant,
 }
@@ -28,7 +28,7 @@ struct Work {
 impl Cluster {
     fn new() -> Cluster {
         let mut cluster = Cluster {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             index: 0,
             now: Instant::from_us(1_772_452_800 * SECOND_US),
         };
@@ -50,68 +50,68 @@ impl Cluster {
             boundaries,
         };
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp,
             commands,
         };
         self.index += 1;
-        self.pool.apply(self.index, &entry)
+        self.state.apply(self.index, &entry)
     }
 
     /// Applies an entry and asserts that it leaves no work over.
     fn apply_fully(&mut self, commands: Vec<Command>) -> Work {
-        let before = self.pool.heads_visited();
+        let before = self.state.heads_visited();
         let applied = self.apply(commands);
         applied.outcomes.expect("the current term");
-        let due = self.pool.next_deadline();
+        let due = self.state.next_deadline();
         assert!(due.is_none_or(|due| due > self.now), "heads are left over");
         let moves = applied.moves.into_iter();
-        let starting = |standing: &JobStatus| matches!(standing, JobStatus::Starting { .. });
+        let starting = |status: &JobStatus| matches!(status, JobStatus::Starting { .. });
         Work {
-            visits: self.pool.heads_visited() - before,
+            visits: self.state.heads_visited() - before,
             started: moves
-                .filter(|it| starting(&it.standing))
+                .filter(|it| starting(&it.status))
                 .map(|it| it.job)
                 .collect(),
         }
     }
 
-    fn add_server(&mut self, id: &str, max_jobs: u32) {
-        let server = ServerDefinition {
+    fn add_worker(&mut self, id: &str, max_jobs: u32) {
+        let worker = WorkerDefinition {
             id: id.into(),
             groups: Vec::new(),
             max_jobs: Some(max_jobs),
             enabled: true,
         };
         let holder = Holder {
-            server: id.into(),
+            worker: id.into(),
             incarnation: "i".into(),
         };
         self.apply(vec![
-            Command::PutServer {
-                server,
+            Command::PutWorker {
+                worker,
                 if_revision: None,
             },
-            Command::ServerSeen(holder),
+            Command::WorkerSeen(holder),
         ]);
     }
 
     /// Adds heads in separate pools, cycling through the weights.
     fn add_heads(&mut self, count: u64, weights: u64, buckets: &[(&str, u64)]) {
-        let launches = (0..count).map(|number| {
+        let submissions = (0..count).map(|number| {
             let mut limits = vec![job_limit(number, 1 + number % weights), queue()];
             limits.extend(buckets.iter().map(|(key, count)| bucket(key, *count)));
-            let launch = Launch {
+            let request = JobRequest {
                 id: format!("j{number}").into(),
                 limits,
-                // Interleave the classes, and make queue order differ from launch order.
+                // Interleave the classes, and make queue order differ from submission order.
                 priority: Some(i8::try_from(number * 7 % 13).expect("less than 13")),
-                ..Launch::default()
+                ..JobRequest::default()
             };
-            Command::Launch(Box::new(launch))
+            Command::Submit(Box::new(request))
         });
-        let launches: Vec<Command> = launches.collect();
-        for batch in launches.chunks(1_000) {
+        let submissions: Vec<Command> = submissions.collect();
+        for batch in submissions.chunks(1_000) {
             self.apply(batch.to_vec());
         }
     }
@@ -183,7 +183,7 @@ fn run(cluster: &mut Cluster, classes: u64, rounds: u64, running: Vec<Arc<str>>)
             done.extend(cluster.complete(&job));
         }
         if round % 3 == 0 || running.is_empty() {
-            cluster.now = cluster.pool.next_deadline().unwrap_or(cluster.now);
+            cluster.now = cluster.state.next_deadline().unwrap_or(cluster.now);
             done.push(cluster.apply_fully(Vec::new()));
         }
         for work in done {
@@ -197,11 +197,11 @@ fn run(cluster: &mut Cluster, classes: u64, rounds: u64, running: Vec<Arc<str>>)
     (visits_max, starts)
 }
 
-/// The jobs running on a server.
-fn running(cluster: &Cluster, server: &str) -> Vec<Arc<str>> {
+/// The jobs running on a worker.
+fn running(cluster: &Cluster, worker: &str) -> Vec<Arc<str>> {
     cluster
-        .pool
-        .held_by(server)
+        .state
+        .held_by(worker)
         .map(|view| view.job.id.clone())
         .collect()
 }
@@ -209,34 +209,37 @@ fn running(cluster: &Cluster, server: &str) -> Vec<Arc<str>> {
 #[test]
 fn completion_visits_classes_not_heads() {
     let mut cluster = Cluster::new();
-    cluster.add_server("s", 10);
+    cluster.add_worker("s", 10);
     cluster.add_heads(100_000, 10, &[("b", 4)]);
-    assert!(cluster.pool.job_counts().queued > 99_000);
+    assert!(cluster.state.job_counts().queued > 99_000);
     let running = running(&cluster, "s");
     let (visits_max, starts) = run(&mut cluster, 10, 1_200, running);
     println!("at most {visits_max} visits, {starts} starts");
     assert!(starts > 1_000, "{starts} starts");
     // Throttling is counted as if each head had been evaluated.
-    assert!(cluster.pool.stats().throttled > 1_000_000);
-    cluster.pool.check_invariants().expect("a consistent state");
+    assert!(cluster.state.stats().throttled > 1_000_000);
+    cluster
+        .state
+        .check_invariants()
+        .expect("a consistent state");
 }
 
 /// Classes are merged in queue order.
 #[test]
 fn why_lists_heads_ahead_in_queue_order() {
     let mut cluster = Cluster::new();
-    cluster.add_server("s", 10);
+    cluster.add_worker("s", 10);
     cluster.add_heads(2_000, 10, &[("b", 4)]);
     let last = (0..2_000).rev().find(|number| number * 7 % 13 == 0);
     let last = format!("j{}", last.expect("a job with the lowest priority"));
-    let why = cluster.pool.why(&last, cluster.now, &Boundaries::utc);
+    let why = cluster.state.why(&last, cluster.now, &Boundaries::utc);
     let why = why.expect("a queued job");
     let ahead = why.gates.iter().find_map(|gate| match &gate.what {
         What::Rate { ahead, .. } => Some(ahead.clone()),
         _ => None,
     });
     let waits =
-        |number: &u64| cluster.pool.standing(&format!("j{number}")) == Some(JobStatus::Queued);
+        |number: &u64| cluster.state.job_status(&format!("j{number}")) == Some(JobStatus::Queued);
     let first = (0..2_000)
         .filter(|number| number * 7 % 13 == 12)
         .filter(waits);
@@ -250,7 +253,7 @@ fn why_lists_heads_ahead_in_queue_order() {
 #[test]
 fn visits_per_class_are_bounded() {
     let mut cluster = Cluster::new();
-    cluster.add_server("s", 1_000);
+    cluster.add_worker("s", 1_000);
     cluster.add_heads(20_000, 1_000, &[("b", 3)]);
     let running = running(&cluster, "s");
     let (visits_max, starts) = run(&mut cluster, 1_000, 150, running);
@@ -259,26 +262,29 @@ fn visits_per_class_are_bounded() {
 }
 
 #[test]
-fn classes_span_two_buckets_and_two_servers() {
+fn classes_span_two_buckets_and_two_workers() {
     let mut cluster = Cluster::new();
-    cluster.add_server("s", 10);
-    cluster.add_server("t", 7);
+    cluster.add_worker("s", 10);
+    cluster.add_worker("t", 7);
     cluster.add_heads(20_000, 10, &[("b", 3), ("c", 2)]);
     let running = [running(&cluster, "s"), running(&cluster, "t")].concat();
     let (visits_max, starts) = run(&mut cluster, 10, 1_000, running);
     println!("at most {visits_max} visits, {starts} starts");
     assert!(starts > 300, "{starts} starts");
-    cluster.pool.check_invariants().expect("a consistent state");
+    cluster
+        .state
+        .check_invariants()
+        .expect("a consistent state");
 }
 
 #[test]
-fn new_server_wakes_heads_only_up_to_its_capacity() {
+fn new_worker_wakes_heads_only_up_to_its_capacity() {
     let mut cluster = Cluster::new();
     cluster.add_heads(50_000, 10, &[]);
-    cluster.add_server("s", 50);
+    cluster.add_worker("s", 50);
     let started = running(&cluster, "s").len() as u64;
     assert!(started > 5, "{started} started");
-    let visits = cluster.pool.heads_visited();
+    let visits = cluster.state.heads_visited();
     assert!(
         visits <= started + 1,
         "{visits} visits for {started} starts"

@@ -196,7 +196,7 @@ async fn has_quorum(core: &Core) -> bool {
 
 /// An error if the cluster's format is newer than `format_max`.
 fn format_error(core: &Core, format_max: u32) -> Option<String> {
-    let format = core.state.read(fermata_pool::Pool::format);
+    let format = core.state.read(fermata_pool::ClusterState::format);
     let most = format_max;
     (format > most).then(|| ReplicaError::TooNew { format, most }.to_string())
 }

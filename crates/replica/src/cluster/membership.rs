@@ -338,8 +338,8 @@ pub(crate) fn best_successor(core: &Core) -> Option<NodeId> {
 /// An error if `node` was removed earlier, as far back as the audit log reaches.
 pub(super) fn id_reuse_error(core: &Core, node: NodeId) -> Option<String> {
     let name = node.to_string();
-    let was_removed = core.state.read(|pool| {
-        let mut changes = pool.audit(None);
+    let was_removed = core.state.read(|state| {
+        let mut changes = state.audit(None);
         changes.any(|(_, it)| it.action == Action::RemoveMember && *it.target == *name)
     });
     was_removed.then(|| {

@@ -31,7 +31,7 @@ pub(super) const FRESH_US_MAX: i64 = 500_000;
 /// The status that this node reports to peers.
 pub(crate) fn local_status(core: &Core) -> PeerStatus {
     let metrics = core.raft.metrics().borrow_watched().clone();
-    let (applied, digest) = core.state.read_applied(fermata_pool::Pool::digest);
+    let (applied, digest) = core.state.read_applied(fermata_pool::ClusterState::digest);
     PeerStatus {
         wall_us: core.time.wall_us(),
         term: metrics.current_term,
@@ -93,14 +93,14 @@ async fn poll(core: Arc<Core>, node: NodeId) {
     let Some(member) = core.member(node) else {
         return;
     };
-    if let Ok((standing, round_trip)) = core.network.standing(node, &member.to_node()).await {
+    if let Ok((status, round_trip)) = core.network.peer_status(node, &member.to_node()).await {
         let after_us = core.time.monotonic_us();
         let half_us = to_us(round_trip) / 2;
-        core.record_clock(node, standing.wall_us, after_us - half_us);
-        if let Some(applied) = standing.applied {
-            divergence::compare(&core, node, applied, standing.digest).await;
+        core.record_clock(node, status.wall_us, after_us - half_us);
+        if let Some(applied) = status.applied {
+            divergence::compare(&core, node, applied, status.digest).await;
         }
-        let report = Report::of(standing, core.time.wall_us() - half_us);
+        let report = Report::of(status, core.time.wall_us() - half_us);
         core.record_report(node, report, after_us);
     }
 }
@@ -198,9 +198,14 @@ impl Status {
                 lag: known.then(|| last.saturating_sub(held.map_or(0, |index| index + 1))),
             }
         });
-        let (applied, (digest, format, stamp_us, step_s)) = core.state.read_applied(|pool| {
-            let step_s = pool.settings().max_clock_step_s;
-            (pool.digest(), pool.format(), pool.stamp().at.us(), step_s)
+        let (applied, (digest, format, stamp_us, step_s)) = core.state.read_applied(|state| {
+            let step_s = state.settings().max_clock_step_s;
+            (
+                state.digest(),
+                state.format(),
+                state.stamp().at.us(),
+                step_s,
+            )
         });
         Status {
             cluster: format!("{:032x}", core.cluster),

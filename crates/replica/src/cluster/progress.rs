@@ -95,15 +95,15 @@ pub(super) async fn quorum_last_index(core: &Core) -> Option<u64> {
     let mut pending = FuturesUnordered::new();
     for (&node, at) in members.nodes() {
         if node != core.node {
-            pending.push(async move { (node, core.network.standing(node, at).await) });
+            pending.push(async move { (node, core.network.peer_status(node, at).await) });
         }
     }
     while let Some((node, response)) = pending.next().await {
-        let Ok((standing, _)) = response else {
+        let Ok((status, _)) = response else {
             continue;
         };
         responded.insert(node);
-        last = last.max(standing.last_log).max(standing.applied);
+        last = last.max(status.last_log).max(status.applied);
         if responded.contains(&leader) && is_quorum(members.membership(), &responded) {
             return last;
         }

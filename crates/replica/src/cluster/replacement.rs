@@ -29,7 +29,7 @@ pub(super) async fn remove_predecessors(
             .dialer
             .open(&at.peer, Some(joiner.node), Purpose::Membership);
         dialed.await.map_err(|_| MembershipError::Unknown)?;
-        if core.network.standing(node, at).await.is_ok() {
+        if core.network.peer_status(node, at).await.is_ok() {
             // It has moved, and is about to record its new address.
             return Err(MembershipError::UnderWay);
         }

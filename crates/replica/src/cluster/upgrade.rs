@@ -14,7 +14,7 @@ use crate::format::wire::FormatSupport;
 use crate::model::config::UpgradePolicy;
 use crate::model::error::ReplicaError;
 use crate::peer::elections::is_quorum;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_SERVED_MIN;
 use futures_util::future::join_all;
@@ -84,7 +84,7 @@ pub(crate) enum TakeoverPlan {
 pub(crate) async fn plan_takeover(core: &Arc<Core>) -> TakeoverPlan {
     let (format, is_new) = core
         .state
-        .read(|pool| (pool.format(), pool.takeovers() == 0));
+        .read(|state| (state.format(), state.takeovers() == 0));
     let is_alone = core.members().nodes().count() == 1;
     // A new cluster has no release to roll back to, so nothing holds its format.
     let may_skip_ahead = is_new || (is_alone && core.upgrade != UpgradePolicy::Hold);
@@ -125,7 +125,7 @@ pub(crate) async fn plan_takeover(core: &Arc<Core>) -> TakeoverPlan {
 pub(crate) fn check_hold(core: &Core) -> Result<(), ReplicaError> {
     let (format, is_new) = core
         .state
-        .read(|pool| (pool.format(), pool.takeovers() == 0));
+        .read(|state| (state.format(), state.takeovers() == 0));
     if core.upgrade != UpgradePolicy::Hold || is_new || is_served(core) {
         return Ok(());
     }
@@ -151,7 +151,7 @@ pub(crate) async fn explain_unserved_format(core: Arc<Core>) {
     let mut logged = LoggedReason::default();
     while !is_served(&core) {
         // A joining node has the first format until it has caught up.
-        if core.state.read(Pool::takeovers) > 0 {
+        if core.state.read(ClusterState::takeovers) > 0 {
             poll_all(&core).await;
             let advice = advice(&core, &blockers(&core, served_min(&core)).await);
             if let Some(advice) = advice.as_ref().filter(|it| logged.is_due(it)) {
@@ -192,7 +192,7 @@ fn upgrade_target(
     // `None` sorts first, so one unreachable or holding member prevents the raise.
     allowed
         .min()?
-        .filter(|to| *to > core.state.read(Pool::format))
+        .filter(|to| *to > core.state.read(ClusterState::format))
 }
 
 pub(crate) fn own_support(core: &Core) -> FormatSupport {

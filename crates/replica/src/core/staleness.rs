@@ -1,4 +1,4 @@
-//! Tracks how stale the local copy of the pool is.
+//! Tracks how stale the local copy of the state is.
 //!
 //! Every append and heartbeat carries the leader's commit index. Once a follower has applied that
 //! index, its copy is current as of that message. A leader's copy is current as of its last quorum

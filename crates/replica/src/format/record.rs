@@ -22,7 +22,7 @@ pub enum Kind {
     /// Metadata of a partially received snapshot.
     Arriving = 4,
     /// Marks a data directory that was found to be rolled back to an earlier state.
-    PutBack = 5,
+    Rollback = 5,
 }
 
 impl Kind {
@@ -34,7 +34,7 @@ impl Kind {
             Kind::Chunk => "a snapshot chunk",
             Kind::Manifest => "a snapshot manifest",
             Kind::Arriving => "a partial snapshot outline",
-            Kind::PutBack => "a stale directory marker",
+            Kind::Rollback => "a stale directory marker",
         }
     }
 
@@ -42,7 +42,7 @@ impl Kind {
     #[must_use]
     pub const fn version(self) -> u8 {
         match self {
-            Kind::Identity | Kind::Chunk | Kind::Manifest | Kind::Arriving | Kind::PutBack => 1,
+            Kind::Identity | Kind::Chunk | Kind::Manifest | Kind::Arriving | Kind::Rollback => 1,
         }
     }
 

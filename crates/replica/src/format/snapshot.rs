@@ -143,8 +143,8 @@ impl RollbackMarker {
     /// None in practice, since its size is bounded.
     pub fn to_bytes(&self) -> Result<Vec<u8>, FormatError> {
         let mut body = Vec::new();
-        encode_into(Kind::PutBack.name(), self, ROLLBACK_BYTES_MAX, &mut body)?;
-        Ok(seal(Kind::PutBack, ROLLBACK_KEY, &body))
+        encode_into(Kind::Rollback.name(), self, ROLLBACK_BYTES_MAX, &mut body)?;
+        Ok(seal(Kind::Rollback, ROLLBACK_KEY, &body))
     }
 
     /// Decodes the record.
@@ -152,8 +152,8 @@ impl RollbackMarker {
     /// # Errors
     /// Unknown version or corrupt data.
     pub fn from_bytes(bytes: &[u8]) -> Result<RollbackMarker, FormatError> {
-        let (_version, body) = open(Kind::PutBack, ROLLBACK_KEY, bytes)?;
-        decode(Kind::PutBack.name(), body, ROLLBACK_BYTES_MAX)
+        let (_version, body) = open(Kind::Rollback, ROLLBACK_KEY, bytes)?;
+        decode(Kind::Rollback.name(), body, ROLLBACK_BYTES_MAX)
     }
 
     /// Describes the rollback, for error messages.

@@ -136,7 +136,7 @@ pub enum Request {
         deadline_ms: u64,
     },
     /// Requests the peer's status and wall clock.
-    Standing,
+    Status,
     /// Requests the cluster id and leader.
     Seek {
         /// The newest state format that the node's binary supports.
@@ -166,7 +166,7 @@ pub enum Request {
         outline: SnapshotOutline,
     },
     /// Tells a node that it lost acknowledged entries. It verifies that and stops permanently.
-    PutBack {
+    Rollback {
         /// The leader's vote.
         vote: Vote,
         /// The highest index that the node acknowledged.
@@ -340,8 +340,8 @@ pub enum Answer {
         /// The request id, unique per connection.
         number: u64,
     },
-    /// The response to [`Request::Standing`].
-    Stands(PeerStatus),
+    /// The response to [`Request::Status`].
+    Status(PeerStatus),
     /// The response to [`Request::Seek`].
     Cluster {
         /// The cluster id.

@@ -32,12 +32,12 @@ pub(super) async fn keep_fresh(core: &Core) {
 
 /// Calendars exist only on formats that have the command.
 async fn replacements(core: &Core) -> Vec<Command> {
-    let stored: Vec<ZoneCalendar> = core.state.read(|pool| {
-        let missing = pool
+    let stored: Vec<ZoneCalendar> = core.state.read(|state| {
+        let missing = state
             .missing_calendars()
             .into_iter()
             .map(|(zone, period)| ZoneCalendar::new(&zone, period, Vec::new()));
-        pool.calendars().cloned().chain(missing).collect()
+        state.calendars().cloned().chain(missing).collect()
     });
     let mut commands = Vec::new();
     for stored in stored {

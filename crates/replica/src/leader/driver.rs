@@ -1,6 +1,6 @@
 //! The leader's main loop: takeover, command batching and deadline ticks.
 //!
-//! A new leader's first entry is a *takeover*, which records its term in the pool (S39). After
+//! A new leader's first entry is a *takeover*, which records its term in the state (S39). After
 //! that, commands that arrive while an entry is in flight are batched into the next one,
 //! timestamped (S36) and proposed for this term only. A pool deadline or a [`sweep`] also triggers
 //! an entry, empty if necessary. Otherwise an idle cluster writes nothing.
@@ -12,7 +12,7 @@
 //! Invariants: entries are proposed and completed in queue order ([`Pipeline`]). Timestamps never
 //! decrease. Nothing is proposed before the takeover is applied.
 //!
-//! `state == Leader` can be stale. The pool's term check decides whether an entry takes effect.
+//! `state == Leader` can be stale. The state's term check decides whether an entry takes effect.
 
 use super::lease_expiry::{self, Renewals};
 use super::pipeline::{InFlight, NextEntry, Pipeline, Written};
@@ -27,7 +27,7 @@ use crate::model::status::Leadership;
 use crate::platform::blocking::long_work;
 use crate::platform::time::from_us;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::outcome::{Applied, Outcome};
 use openraft::async_runtime::WatchReceiver;
 use openraft::error::ClientWriteError;
@@ -152,21 +152,21 @@ impl Driver {
 
     /// Runs one term, from the takeover until leadership is lost.
     async fn lead(&mut self, term: u64) {
-        let (claim, elected_at) = (Claim(term), Instant::now());
+        let (leader_term, elected_at) = (Term(term), Instant::now());
         let mut newest = self.core.newest_leader.subscribe();
         tokio::select! {
             biased;
             // With a hung disk, Raft would never fail the takeover.
             _ = newest.wait_for(|it| it.is_some_and(|vote| vote.leader_id.term > term)) => return,
-            has_taken_over = self.take_over(claim) => if !has_taken_over {
+            has_taken_over = self.take_over(leader_term) => if !has_taken_over {
                 return;
             },
         }
         tracing::info!(node = self.core.node, term, "became leader");
-        self.publish(Leadership::Leader { claim });
+        self.publish(Leadership::Leader { term: leader_term });
         let core = Arc::clone(&self.core);
         let mut state = TermState {
-            claim,
+            term: leader_term,
             pipeline: Pipeline::new(),
             transfer: None,
             quorum_lost: false,
@@ -193,9 +193,9 @@ impl Driver {
     }
 
     /// Retries the takeover until it is applied. Returns false if leadership is lost first.
-    async fn take_over(&mut self, claim: Claim) -> bool {
+    async fn take_over(&mut self, term: Term) -> bool {
         let pause = self.core.timers.heartbeat() / 4;
-        while !self.stopped && self.elected() == Some(claim.0) {
+        while !self.stopped && self.elected() == Some(term.0) {
             // Apply the previous leader's entries first, to learn its last timestamp.
             let confirmed = self.core.raft.ensure_linearizable(ReadPolicy::ReadIndex);
             if confirmed.await.is_ok() {
@@ -204,7 +204,7 @@ impl Driver {
                     TakeoverPlan::Keep => None,
                     TakeoverPlan::RaiseTo(to) => Some(Command::RaiseFormat { to }),
                     TakeoverPlan::Delay { successor } => {
-                        self.delay_takeover(claim, successor).await;
+                        self.delay_takeover(term, successor).await;
                         continue;
                     }
                 };
@@ -213,7 +213,7 @@ impl Driver {
                 let is_known = named.format() <= self.core.state.summary().format;
                 let mut takeover = vec![if is_known { named } else { Command::Takeover }];
                 takeover.extend(raise);
-                if let Some(written) = self.write(claim, takeover).await
+                if let Some(written) = self.write(term, takeover).await
                     && let Ok(Ok(response)) = written.await
                     && let Response(Some(applied)) = response.data
                     && applied.outcomes.is_ok()
@@ -230,9 +230,9 @@ impl Driver {
     }
 
     /// Leaves the cluster to a node that can serve it, if there is one.
-    async fn delay_takeover(&mut self, claim: Claim, successor: Option<NodeId>) {
+    async fn delay_takeover(&mut self, term: Term, successor: Option<NodeId>) {
         if let Some(successor) = successor
-            && self.transfer_leadership(claim, successor).await
+            && self.transfer_leadership(term, successor).await
         {
             return;
         }
@@ -241,9 +241,9 @@ impl Driver {
     }
 
     /// Submits an entry for this term only. `None` if encoding fails or Raft has stopped.
-    async fn write(&self, claim: Claim, commands: Vec<Command>) -> Option<Written> {
+    async fn write(&self, term: Term, commands: Vec<Command>) -> Option<Written> {
         let entry = Entry {
-            claim,
+            term,
             stamp: self.core.stamp(),
             commands,
         };
@@ -252,7 +252,7 @@ impl Driver {
             .ok()?;
         let (responder, written) = ProgressResponder::complete_only();
         let request = self.core.raft.write(proposal);
-        let request = request.with_leader(claim.0).responder(responder);
+        let request = request.with_leader(term.0).responder(responder);
         request.await.ok()?;
         Some(written)
     }
@@ -260,10 +260,10 @@ impl Driver {
     async fn drive(&mut self, state: &mut TermState) {
         let mut ticks = tokio::time::interval(self.core.timers.heartbeat());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while !self.stopped && self.elected() == Some(state.claim.0) {
+        while !self.stopped && self.elected() == Some(state.term.0) {
             let is_idle = state.pipeline.is_empty();
             if let Some(transfer) = state.transfer.take_if(|_| is_idle) {
-                let gone = self.transfer_leadership(state.claim, transfer.to).await;
+                let gone = self.transfer_leadership(state.term, transfer.to).await;
                 // The receiver may have been dropped.
                 let _ = transfer.tried.send(gone);
                 continue;
@@ -307,7 +307,7 @@ impl Driver {
         times[times.len().checked_sub(1)? / 2]
     }
 
-    /// Time until the pool's next deadline or sweep, if there is one.
+    /// Time until the state's next deadline or sweep, if there is one.
     fn due_in(&self) -> Option<Duration> {
         let due = self.core.state.read(sweep::next_entry)?;
         // Recomputed each time, because the clock may have stepped.
@@ -332,7 +332,7 @@ impl Driver {
         let proposed_at = Instant::now();
         let renewals = Renewals::among(&commands, self.core.time.monotonic_us());
         let sets_time = commands.iter().any(sets_time);
-        match self.write(state.claim, commands).await {
+        match self.write(state.term, commands).await {
             Some(written) => state.pipeline.push(InFlight {
                 written,
                 waiting,
@@ -394,7 +394,7 @@ impl Driver {
         state.quorum_lost = gone;
         if !gone {
             tracing::info!(node = self.core.node, "quorum restored");
-            self.publish(Leadership::Leader { claim: state.claim });
+            self.publish(Leadership::Leader { term: state.term });
         } else {
             tracing::warn!(node = self.core.node, "quorum lost");
             self.publish(Leadership::Unknown);
@@ -404,7 +404,7 @@ impl Driver {
     }
 
     /// Requires that no entry is in flight. Returns true once this node has stepped down.
-    async fn transfer_leadership(&mut self, claim: Claim, to: NodeId) -> bool {
+    async fn transfer_leadership(&mut self, term: Term, to: NodeId) -> bool {
         let wait = self.core.timers.lease() * 2 + self.core.network.disks.write_time();
         if tokio::time::timeout(wait, self.wait_until_caught_up(to))
             .await
@@ -416,7 +416,7 @@ impl Driver {
             return false;
         }
         let gone = async {
-            while self.elected() == Some(claim.0) {
+            while self.elected() == Some(term.0) {
                 tokio::select! {
                     () = self.core.leader_is_back.notified() => {}
                     changed = self.metrics.changed() => if changed.is_err() {
@@ -446,7 +446,7 @@ impl Driver {
 
 /// The driver's state in one term.
 struct TermState {
-    claim: Claim,
+    term: Term,
     pipeline: Pipeline,
     /// Waits for the entries in flight, and holds back new ones.
     transfer: Option<TransferRequest>,

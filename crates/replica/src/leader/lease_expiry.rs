@@ -1,10 +1,10 @@
 //! Keeps the lease table in step with the log, and proposes lease expiries.
 
 use crate::core::Core;
-use crate::core::leases::{Due, ExpiryResult, Leases, ServerLease};
+use crate::core::leases::{Due, ExpiryResult, Leases, WorkerLease};
 use crate::core::proposal_queue::{Proposed, Reply};
 use crate::platform::time::from_us;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, Holder};
 use fermata_pool::job::Lease;
 use fermata_pool::outcome::{JobOutcome, Move, Outcome};
@@ -49,47 +49,47 @@ impl OutageGrace {
     }
 }
 
-/// Loads the leases from the pool, right after the takeover at `at` was applied.
+/// Loads the leases from the state, right after the takeover at `at` was applied.
 pub(super) fn load_leases(core: &Core, at: Instant) {
     let now_us = core.time.monotonic_us();
     let mut leases = Leases::default();
-    core.state.read(|pool| {
-        leases.set_timeouts(ServerLease::of(pool).timeouts());
-        for server in pool.servers("") {
-            leases.load_server(server, at, now_us);
+    core.state.read(|state| {
+        leases.set_timeouts(WorkerLease::of(state).timeouts());
+        for worker in state.workers("") {
+            leases.load_worker(worker, at, now_us);
         }
-        for lease in pool.leases() {
+        for lease in state.leases() {
             leases.load_caller(&lease, at, now_us);
         }
     });
     *core.leases() = Some(leases);
 }
 
-/// Updates caller leases after an entry: a launch is the first renewal, a retried job keeps its
+/// Updates caller leases after an entry: a submission is the first renewal, a retried job keeps its
 /// lease, and a finished job loses it.
 ///
-/// Outcomes do not distinguish launches from other changes, so the pool tells whether the caller
+/// Outcomes do not distinguish submissions from other changes, so the state tells whether the caller
 /// was seen in this term. If not, its next renewal must be committed, or the next takeover
-/// would not extend the lease. The pool may already be a few entries ahead; their own updates follow.
+/// would not extend the lease. The state may already be a few entries ahead; their own updates follow.
 pub(super) fn update_caller_leases(core: &Core, outcomes: &[Outcome], moves: &[Move]) {
     let now_us = core.time.monotonic_us();
     let changed = outcomes.iter().filter_map(|outcome| match outcome {
-        Outcome::Job(job) if !job.repeated && !job.standing.is_final() => Some(job),
+        Outcome::Job(job) if !job.repeated && !job.status.is_final() => Some(job),
         _ => None,
     });
     let mut changed = changed.peekable();
     let mut held: Vec<(&JobOutcome, Lease, bool)> = Vec::new();
     if core.state.summary().has_caller_leases && changed.peek().is_some() {
-        core.state.read(|pool| {
+        core.state.read(|state| {
             held.extend(changed.filter_map(|job| {
-                let lease = lease(pool, &job.job)?;
-                Some((job, lease, lease.seen_under == pool.takeovers()))
+                let lease = lease(state, &job.job)?;
+                Some((job, lease, lease.seen_under == state.takeovers()))
             }));
         });
     }
     if let Some(leases) = core.leases().as_mut() {
         // Remove first, because an id may be reused.
-        for moved in moves.iter().filter(|moved| moved.standing.is_final()) {
+        for moved in moves.iter().filter(|moved| moved.status.is_final()) {
             leases.remove_caller(&moved.job);
         }
         for (job, lease, seen) in &held {
@@ -104,7 +104,7 @@ pub(super) fn update_caller_leases(core: &Core, outcomes: &[Outcome], moves: &[M
 /// The renewals in an in-flight entry: first renewals in a term, and start confirmations.
 ///
 /// The driver records them on apply, because the requester may be gone by then. A lease that is in
-/// the pool but not in the leader's table would never expire.
+/// the state but not in the leader's table would never expire.
 pub(super) struct Renewals {
     /// Each renewal with the position of its outcome.
     commands: Vec<(usize, Command)>,
@@ -118,7 +118,7 @@ impl Renewals {
         let renews = |command: &Command| {
             matches!(
                 command,
-                Command::ServerSeen(_)
+                Command::WorkerSeen(_)
                     | Command::CallerSeen { .. }
                     | Command::Started { from: None, .. }
             )
@@ -142,7 +142,7 @@ impl Renewals {
         if self.commands.is_empty() {
             return;
         }
-        let timeouts = core.state.read(ServerLease::of).timeouts();
+        let timeouts = core.state.read(WorkerLease::of).timeouts();
         if let Some(leases) = core.leases().as_mut() {
             leases.set_timeouts(timeouts);
             for (position, command) in self.commands {
@@ -150,11 +150,11 @@ impl Renewals {
                     continue;
                 }
                 match command {
-                    Command::ServerSeen(holder) => {
-                        leases.server_renewal_committed(&holder, self.arrived_us);
+                    Command::WorkerSeen(holder) => {
+                        leases.worker_renewal_committed(&holder, self.arrived_us);
                     }
                     Command::CallerSeen { job } | Command::Started { job, .. } => {
-                        if let Some(lease) = core.state.read(|pool| lease(pool, &job)) {
+                        if let Some(lease) = core.state.read(|state| lease(state, &job)) {
                             leases.put_caller(&job, lease.lease_s, self.arrived_us, true);
                         }
                     }
@@ -166,8 +166,8 @@ impl Renewals {
     }
 }
 
-fn lease(pool: &Pool, job: &str) -> Option<Lease> {
-    pool.job(job)?.job.lease.as_deref().copied()
+fn lease(state: &ClusterState, job: &str) -> Option<Lease> {
+    state.job(job)?.job.lease.as_deref().copied()
 }
 
 /// Expires leases as they fall due.
@@ -206,9 +206,9 @@ fn enqueue_expiries(
     due: Vec<Due>,
 ) -> Option<(Vec<Due>, Option<Replies>)> {
     let mut to_end = Vec::new();
-    core.state.read(|pool| {
+    core.state.read(|state| {
         for due in due {
-            match ended_already(pool, &due) {
+            match ended_already(state, &due) {
                 Some(end) => leases.ended(&due, end),
                 None => to_end.push(due),
             }
@@ -223,30 +223,30 @@ fn enqueue_expiries(
 
 /// The result of an expiry that would change nothing. Skipping those keeps an idle cluster from
 /// writing.
-fn ended_already(pool: &Pool, due: &Due) -> Option<ExpiryResult> {
-    let server = |holder: &Holder| {
-        let row = pool.server(&holder.server);
+fn ended_already(state: &ClusterState, due: &Due) -> Option<ExpiryResult> {
+    let worker = |holder: &Holder| {
+        let row = state.worker(&holder.worker);
         row.filter(|row| row.incarnation.as_ref() == Some(&holder.incarnation))
     };
     let has_starting_jobs = |holder: &Holder| {
-        let mut held = pool.held_by(&holder.server);
+        let mut held = state.held_by(&holder.worker);
         held.any(|view| matches!(view.job.state, fermata_pool::job::State::Starting(_)))
     };
     match due {
-        Due::Offline(holder) => match server(holder) {
+        Due::Offline(holder) => match worker(holder) {
             Some(row) if row.online => None,
-            // A start timeout takes a server offline without requeueing its other unconfirmed jobs
+            // A start timeout takes a worker offline without requeueing its other unconfirmed jobs
             // (S55), so the expiry still has work to do.
             Some(_) if has_starting_jobs(holder) => None,
             Some(_) => Some(ExpiryResult::Committed),
             None => Some(ExpiryResult::Refused),
         },
-        Due::Lost(holder) => match server(holder) {
+        Due::Lost(holder) => match worker(holder) {
             Some(row) if row.jobs > 0 => None,
             _ => Some(ExpiryResult::Refused),
         },
-        Due::Expired(job) => match pool.standing(job) {
-            Some(standing) if !standing.is_final() && lease(pool, job).is_some() => None,
+        Due::Expired(job) => match state.job_status(job) {
+            Some(status) if !status.is_final() && lease(state, job).is_some() => None,
             _ => Some(ExpiryResult::Refused),
         },
     }
@@ -254,8 +254,8 @@ fn ended_already(pool: &Pool, due: &Due) -> Option<ExpiryResult> {
 
 fn to_command(due: &Due) -> Command {
     match due {
-        Due::Offline(holder) => Command::ServerOffline(holder.clone()),
-        Due::Lost(holder) => Command::ServerLost(holder.clone()),
+        Due::Offline(holder) => Command::WorkerOffline(holder.clone()),
+        Due::Lost(holder) => Command::WorkerLost(holder.clone()),
         Due::Expired(job) => Command::LeaseExpired { job: job.clone() },
     }
 }

@@ -13,10 +13,10 @@ pub enum ReplicaError {
     #[error("the replica has stopped")]
     Stopped,
     /// Another process has locked the data directory.
-    #[error("{} is in use by another process: stop it, or give this node its own data directory", folder.display())]
+    #[error("{} is in use by another process: stop it, or give this node its own data directory", directory.display())]
     InUse {
         /// The data directory.
-        folder: PathBuf,
+        directory: PathBuf,
     },
     /// The data directory belongs to another node or cluster.
     #[error("{} belongs to {what} {found}, not {wanted}: {}", file.display(), foreign_remedy(what))]
@@ -65,10 +65,10 @@ pub enum ReplicaError {
         cause: Arc<io::Error>,
     },
     /// The snapshot database failed.
-    #[error("snapshot database {}: {cause}", folder.display())]
+    #[error("snapshot database {}: {cause}", directory.display())]
     Sled {
         /// The database directory.
-        folder: PathBuf,
+        directory: PathBuf,
         /// The underlying error.
         #[source]
         cause: Arc<io::Error>,
@@ -90,10 +90,10 @@ pub enum ReplicaError {
         cause: Arc<io::Error>,
     },
     /// The data directory is empty, and neither bootstrap nor join was requested.
-    #[error("{} contains no node data: bootstrap a new cluster or join an existing one", folder.display())]
+    #[error("{} contains no node data: bootstrap a new cluster or join an existing one", directory.display())]
     NothingThere {
         /// The data directory.
-        folder: PathBuf,
+        directory: PathBuf,
     },
     /// The configuration is invalid.
     #[error("{why}")]

@@ -41,7 +41,7 @@ pub enum HeardError {
     /// No quorum confirmed the leader, or the first renewal did not commit.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// The pool rejected it: unknown server or job, or a different incarnation.
+    /// The state rejected it: unknown worker or job, or a different incarnation.
     #[error("{0}")]
     Refused(Refusal),
     /// The worker left or lost its lease after the renewal arrived. A live worker renews again.

@@ -3,7 +3,7 @@
 use super::config::Member;
 use crate::format::raft::NodeId;
 use crate::format::wire::PeerStatus;
-use fermata_pool::command::Claim;
+use fermata_pool::command::Term;
 use std::time::Duration;
 
 /// This node's view of leadership.
@@ -20,7 +20,7 @@ pub enum Leadership {
     /// This node is the leader, and its takeover is applied (S39).
     Leader {
         /// The term attached to every entry that it proposes.
-        claim: Claim,
+        term: Term,
     },
 }
 

@@ -1,7 +1,7 @@
 //! Supplies the calendars that a command carries (S83).
 
 use fermata_calendar::{CalendarError, Zone};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::TimeChange;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::{Period, Quota, ZoneCalendar, split_calendar_name};
@@ -60,7 +60,7 @@ impl Replica {
                 })?);
             }
         }
-        for period in quota.calendars(core.state.read(Pool::features)) {
+        for period in quota.calendars(core.state.read(ClusterState::features)) {
             if calendars
                 .iter()
                 .all(|known| (&*known.time_zone, known.period) != period)
@@ -76,7 +76,7 @@ impl Replica {
         let core = &self.inner.core;
         peer_status::resample_clocks(core).await;
         let to = clock::stamp(&core.zone, core.with_readings(|it| it.agreed_us())?);
-        let stored = self.read(|pool| Vec::from_iter(pool.calendars().cloned()));
+        let stored = self.read(|state| Vec::from_iter(state.calendars().cloned()));
         let calendars = stored
             .iter()
             .filter_map(|it| core.zones.calendar((&it.time_zone, it.period), to.at).ok());

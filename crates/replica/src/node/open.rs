@@ -23,7 +23,7 @@ use crate::platform::time::Clocks;
 use crate::rpc::listener;
 use crate::store::data_dir::Owner;
 use crate::store::state_machine::StateMachine;
-use crate::store::{Disk, DiskMonitor, Folder};
+use crate::store::{Directory, Disk, DiskMonitor};
 use openraft::async_runtime::WatchReceiver;
 use openraft::async_runtime::watch::WatchSender;
 use openraft::error::RaftError;
@@ -63,8 +63,8 @@ pub(crate) fn spawn_open(
     config: Config,
     environment: Environment,
 ) -> JoinHandle<Result<Opened, ReplicaError>> {
-    let folder = Folder(config.data.clone());
-    runtime.spawn(open(config, environment, folder))
+    let directory = Directory(config.data.clone());
+    runtime.spawn(open(config, environment, directory))
 }
 
 /// Opens a node and spawns its tasks on the current runtime.
@@ -118,7 +118,7 @@ pub(crate) async fn open<D: Disk>(
         }
         (None, None, Start::Restart) => {
             return Err(ReplicaError::NothingThere {
-                folder: config.data,
+                directory: config.data,
             });
         }
     };

@@ -2,11 +2,11 @@
 
 use super::replica::Replica;
 use crate::core::RaftInstant;
-use crate::core::leases::{Renewal, ServerLease};
+use crate::core::leases::{Renewal, WorkerLease};
 use crate::format::raft::TypeConfig;
 use crate::model::request_error::{HeardError, ProposeError};
 use crate::platform::time::from_us;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command, Holder};
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::time::Instant;
@@ -21,11 +21,11 @@ pub struct Arrival {
     /// On openraft's clock.
     at: RaftInstant,
     /// The lease being renewed.
-    pub lease: ServerLease,
+    pub lease: WorkerLease,
     /// The settings revision that defines `lease`.
     settings_revision: u64,
     /// The longest lease that the worker may rely on. Exceeds `lease` until the worker acknowledges
-    /// shortened settings ([`Replica::server_told`]).
+    /// shortened settings ([`Replica::worker_told`]).
     pub longest: Duration,
     /// Whether this incarnation is online with a renewal committed in this term, so that at
     /// most a quorum confirmation is needed.
@@ -33,7 +33,7 @@ pub struct Arrival {
 }
 
 struct RecordedRenewal {
-    lease: ServerLease,
+    lease: WorkerLease,
     /// The settings revision that defines `lease`.
     settings_revision: u64,
     /// How long the worker's jobs are kept after this renewal.
@@ -44,9 +44,9 @@ struct RecordedRenewal {
 
 impl Replica {
     /// Records the arrival of a worker's renewal and postpones its expiry. The worker may rely on
-    /// the renewal once [`Replica::server_heard_at`] returns.
+    /// the renewal once [`Replica::worker_heard_at`] returns.
     #[must_use]
-    pub fn server_came(&self, holder: &Holder) -> Arrival {
+    pub fn worker_came(&self, holder: &Holder) -> Arrival {
         let (at_us, at) = (self.inner.core.time.monotonic_us(), TypeConfig::now());
         let recorded = self.record_renewal(holder, at_us);
         Arrival {
@@ -64,19 +64,19 @@ impl Replica {
     ///
     /// # Errors
     /// See [`HeardError`]. The longer lease then remains.
-    pub async fn server_told(&self, worker: Holder, arrival: Arrival) -> Result<(), HeardError> {
+    pub async fn worker_told(&self, holder: Holder, arrival: Arrival) -> Result<(), HeardError> {
         let core = &self.inner.core;
         let settings_revision = arrival.settings_revision;
-        let told = Command::ServerTold {
-            worker: worker.clone(),
+        let told = Command::WorkerTold {
+            holder: holder.clone(),
             settings_revision,
         };
         ensure_accepted(self.propose(told).await?)?;
         if let Some(leases) = core.leases().as_mut()
             // Checked under the lease lock, so renewals with newer settings are ordered after this.
-            && self.read(|pool| pool.stored_settings().revision) == settings_revision
+            && self.read(|state| state.stored_settings().revision) == settings_revision
         {
-            leases.shorten_server_lease(&worker, arrival.lease.timeouts());
+            leases.shorten_worker_lease(&holder, arrival.lease.timeouts());
         }
         core.leases_changed.notify_one();
         Ok(())
@@ -88,45 +88,45 @@ impl Replica {
     ///
     /// # Errors
     /// See [`HeardError`]. The lease was not renewed.
-    pub async fn server_heard_at(
+    pub async fn worker_heard_at(
         &self,
         holder: Holder,
         arrival: Arrival,
-    ) -> Result<ServerLease, HeardError> {
+    ) -> Result<WorkerLease, HeardError> {
         self.ensure_leader()?;
         if !self.inner.core.is_confirmed_since(arrival.at) {
             self.confirm().await?;
         }
-        self.server_confirmed(holder, arrival).await
+        self.worker_confirmed(holder, arrival).await
     }
 
     /// Records and completes a renewal in one call.
     ///
     /// # Errors
-    /// As [`Replica::server_heard_at`].
-    pub async fn server_heard(&self, holder: Holder) -> Result<ServerLease, HeardError> {
-        let arrival = self.server_came(&holder);
-        self.server_heard_at(holder, arrival).await
+    /// As [`Replica::worker_heard_at`].
+    pub async fn worker_heard(&self, holder: Holder) -> Result<WorkerLease, HeardError> {
+        let arrival = self.worker_came(&holder);
+        self.worker_heard_at(holder, arrival).await
     }
 
     /// Renews a worker's lease and applies its commands, returning their outcomes in order. For a
     /// known worker the commit also confirms leadership, which saves a round trip. Without commands
-    /// this is [`Replica::server_heard`].
+    /// this is [`Replica::worker_heard`].
     ///
     /// # Errors
     /// See [`HeardError`]. The lease was not renewed, but some commands may have been applied.
-    pub async fn server_reported(
+    pub async fn worker_reported(
         &self,
         holder: Holder,
         commands: Vec<Command>,
-    ) -> Result<(ServerLease, Vec<Outcome>), HeardError> {
+    ) -> Result<(WorkerLease, Vec<Outcome>), HeardError> {
         if commands.is_empty() {
-            return Ok((self.server_heard(holder).await?, Vec::new()));
+            return Ok((self.worker_heard(holder).await?, Vec::new()));
         }
-        let arrival = self.server_came(&holder);
+        let arrival = self.worker_came(&holder);
         // An unknown worker's renewal must commit before its commands.
         if !arrival.is_known {
-            self.server_heard_at(holder.clone(), arrival).await?;
+            self.worker_heard_at(holder.clone(), arrival).await?;
         }
         // One entry at a time, because a poll may exceed the proposal queue's capacity.
         let mut outcomes = Vec::with_capacity(commands.len());
@@ -135,23 +135,23 @@ impl Replica {
             let some = commands.by_ref().take(COMMANDS_PER_ENTRY_MAX).collect();
             outcomes.extend(self.propose_all(some).await?.outcomes);
         }
-        let lease = self.server_confirmed(holder, arrival).await?;
+        let lease = self.worker_confirmed(holder, arrival).await?;
         Ok((lease, outcomes))
     }
 
     /// Requires that a quorum has confirmed the leader since the arrival.
-    async fn server_confirmed(
+    async fn worker_confirmed(
         &self,
         holder: Holder,
         arrival: Arrival,
-    ) -> Result<ServerLease, HeardError> {
+    ) -> Result<WorkerLease, HeardError> {
         let RecordedRenewal { lease, renewal, .. } = self.record_renewal(&holder, arrival.at_us);
         match renewal {
             Some(Renewal::InMemory) => Ok(lease.or_shorter(arrival.lease)),
             // A request sent before the worker left must not revive it.
             Some(Renewal::Commit) if arrival.is_known => Err(HeardError::Gone),
             Some(Renewal::Commit) => {
-                ensure_accepted(self.propose(Command::ServerSeen(holder)).await?)?;
+                ensure_accepted(self.propose(Command::WorkerSeen(holder)).await?)?;
                 Ok(lease)
             }
             None => Err(self.not_leader().into()),
@@ -159,30 +159,30 @@ impl Replica {
     }
 
     fn record_renewal(&self, holder: &Holder, at_us: i64) -> RecordedRenewal {
-        let (mut recorded, is_online) = self.read(|pool| {
+        let (mut recorded, is_online) = self.read(|state| {
             let recorded = RecordedRenewal {
-                lease: ServerLease::of(pool),
-                settings_revision: pool.stored_settings().revision,
+                lease: WorkerLease::of(state),
+                settings_revision: state.stored_settings().revision,
                 kept_us: 0,
                 renewal: None,
             };
-            (recorded, is_online(pool, holder))
+            (recorded, is_online(state, holder))
         });
         if let Some(leases) = self.inner.core.leases().as_mut() {
             // Honor the lease that the worker is given, even if the settings change later.
             leases.set_timeouts(recorded.lease.timeouts());
-            recorded.renewal = Some(leases.renew_server(holder, at_us, is_online));
-            recorded.kept_us = leases.server_kept_us(&holder.server).unwrap_or(0);
+            recorded.renewal = Some(leases.renew_worker(holder, at_us, is_online));
+            recorded.kept_us = leases.worker_kept_us(&holder.worker).unwrap_or(0);
         }
         recorded
     }
 
-    /// When a server's worker last renewed. `None` once its jobs are lost, or on a non-leader.
+    /// When a worker last renewed. `None` once its jobs are lost, or on a non-leader.
     #[must_use]
-    pub fn server_last_heard(&self, server: &str) -> Option<Instant> {
+    pub fn worker_last_heard(&self, worker: &str) -> Option<Instant> {
         let (now, now_us) = (self.now(), self.inner.core.time.monotonic_us());
         let leases = self.inner.core.leases();
-        let heard_us = leases.as_ref()?.server_heard_us(server)?;
+        let heard_us = leases.as_ref()?.worker_heard_us(worker)?;
         Some(now.plus_us(heard_us.saturating_sub(now_us)))
     }
 
@@ -194,7 +194,7 @@ impl Replica {
         }
     }
 
-    /// Renews a caller's lease, like [`Replica::server_heard`] (S46).
+    /// Renews a caller's lease, like [`Replica::worker_heard`] (S46).
     ///
     /// # Errors
     /// See [`HeardError`]. The lease was not renewed.
@@ -221,10 +221,10 @@ impl Replica {
             }
             None => return Err(self.not_leader()),
         };
-        let mut results = self.read(|pool| {
-            Vec::from_iter(jobs.iter().map(|job| match pool.standing(job) {
+        let mut results = self.read(|state| {
+            Vec::from_iter(jobs.iter().map(|job| match state.job_status(job) {
                 None => Err(Refusal::UnknownJob),
-                Some(standing) if standing.is_final() => Err(Refusal::Final),
+                Some(status) if status.is_final() => Err(Refusal::Final),
                 Some(_) => Ok(()),
             }))
         });
@@ -245,8 +245,9 @@ impl Replica {
     }
 }
 
-fn is_online(pool: &Pool, holder: &Holder) -> bool {
-    pool.server(&holder.server)
+fn is_online(state: &ClusterState, holder: &Holder) -> bool {
+    state
+        .worker(&holder.worker)
         .is_some_and(|row| row.online && row.incarnation.as_ref() == Some(&holder.incarnation))
 }
 

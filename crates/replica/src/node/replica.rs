@@ -27,7 +27,7 @@ use crate::peer::forward::ForwardedHandler;
 use crate::platform::environment::Environment;
 use crate::store::state_machine::CopyEvent;
 use crate::store::{Disk, DiskMonitor};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::time::{Boundaries, Instant};
@@ -188,8 +188,8 @@ impl Replica {
         self.ensure_leader()
     }
 
-    /// Reads the local pool. Keep the closure short: it blocks applying entries.
-    pub fn read<R>(&self, read: impl FnOnce(&Pool) -> R) -> R {
+    /// Reads the local state. Keep the closure short: it blocks applying entries.
+    pub fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         self.inner.core.state.read(read)
     }
 

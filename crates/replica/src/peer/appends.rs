@@ -102,7 +102,7 @@ impl PeerClient {
             ..
         } = *error
         {
-            let request = Request::PutBack {
+            let request = Request::Rollback {
                 vote: vote.into(),
                 acknowledged,
                 lacks,

@@ -233,7 +233,7 @@ impl Worker {
             };
             let round_trip = sent.elapsed();
             // Other requests may wait for the peer's disk.
-            if matches!(answer, Ok(Answer::Stands(_))) {
+            if matches!(answer, Ok(Answer::Status(_))) {
                 let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
                 samples.push_front((sent, round_trip));
                 samples.truncate(SAMPLES_MAX);

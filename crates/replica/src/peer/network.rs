@@ -157,14 +157,14 @@ impl Network {
     }
 
     /// A peer's status, and the round trip of the request.
-    pub(crate) async fn standing(
+    pub(crate) async fn peer_status(
         &self,
         to: NodeId,
         node: &Node,
     ) -> Result<(PeerStatus, Duration), PeerError> {
-        let reply = self.query(to, node, Request::Standing).await?;
+        let reply = self.query(to, node, Request::Status).await?;
         match reply.answer {
-            Answer::Stands(standing) => Ok((standing, reply.round_trip)),
+            Answer::Status(status) => Ok((status, reply.round_trip)),
             other => Err(PeerError::unexpected(&other)),
         }
     }

@@ -174,7 +174,7 @@ async fn dispatch(
         }
         Request::Vitals => Ok(Answer::Vitals(vitals::own(core))),
         Request::Hazards => Ok(Answer::Hazards(hazards::own(core))),
-        Request::Standing => Ok(Answer::Stands(peer_status::local_status(core))),
+        Request::Status => Ok(Answer::Status(peer_status::local_status(core))),
         Request::Format => Ok(Answer::Format(upgrade::own_support(core))),
         Request::Seek { format_max } => Ok(join::handle_seek(core, from, format_max).await),
         Request::Auth => Ok(optional_auth::handle_request(core)),
@@ -186,7 +186,7 @@ async fn dispatch(
             format_max,
         } => Ok(join::handle_announce(core, member, join, format_max).await),
         Request::Digest { index, digest } => Ok(divergence::handle_request(core, index, digest)),
-        Request::PutBack {
+        Request::Rollback {
             vote,
             acknowledged: upto,
             lacks,

@@ -84,15 +84,15 @@ pub(super) struct DirectoryLock {
 }
 
 impl DirectoryLock {
-    pub(super) fn take(folder: &Path) -> Result<DirectoryLock, ReplicaError> {
-        let path = folder.join(LOCK);
+    pub(super) fn take(directory: &Path) -> Result<DirectoryLock, ReplicaError> {
+        let path = directory.join(LOCK);
         let file = OpenOptions::new()
             .create(true)
             .truncate(false)
             .write(true)
             .open(&path)
             .map_err(ReplicaError::io("opening", &path))?;
-        file.try_lock().map_err(lock_error(folder))?;
+        file.try_lock().map_err(lock_error(directory))?;
         Ok(DirectoryLock { file })
     }
 
@@ -111,12 +111,12 @@ impl Drop for DirectoryLock {
 }
 
 /// Explains why the directory's lock could not be taken.
-pub(super) fn lock_error(folder: &Path) -> impl FnOnce(TryLockError) -> ReplicaError {
+pub(super) fn lock_error(directory: &Path) -> impl FnOnce(TryLockError) -> ReplicaError {
     move |refused| match refused {
         TryLockError::WouldBlock => ReplicaError::InUse {
-            folder: folder.to_path_buf(),
+            directory: directory.to_path_buf(),
         },
-        TryLockError::Error(cause) => ReplicaError::io("locking", &folder.join(LOCK))(cause),
+        TryLockError::Error(cause) => ReplicaError::io("locking", &directory.join(LOCK))(cause),
     }
 }
 
@@ -126,10 +126,10 @@ impl Store {
     ///
     /// # Errors
     /// The identity file is corrupt or unreadable.
-    pub fn identity(folder: &Path) -> Result<Option<Identity>, ReplicaError> {
-        ensure_directory(folder)?;
-        ensure_not_rebuilding(folder)?;
-        let path = folder.join(LOG).join(IDENTITY);
+    pub fn identity(directory: &Path) -> Result<Option<Identity>, ReplicaError> {
+        ensure_directory(directory)?;
+        ensure_not_rebuilding(directory)?;
+        let path = directory.join(LOG).join(IDENTITY);
         match fs::read(&path) {
             Ok(bytes) => match Identity::from_bytes(&bytes) {
                 Ok(identity) => Ok(Some(identity)),
@@ -147,14 +147,14 @@ impl Store {
     ///
     /// # Errors
     /// It is locked, incomplete, corrupt or another node's. Nothing is changed then.
-    pub fn open(folder: &Path, owner: Owner) -> Result<Store, ReplicaError> {
-        ensure_directory(folder)?;
-        let subdirectories = Subdirectories::under(folder);
-        for folder in [folder, subdirectories.log.as_path()] {
-            fs::create_dir_all(folder).map_err(ReplicaError::io("creating", folder))?;
-            make_private(folder)?;
+    pub fn open(directory: &Path, owner: Owner) -> Result<Store, ReplicaError> {
+        ensure_directory(directory)?;
+        let subdirectories = Subdirectories::under(directory);
+        for directory in [directory, subdirectories.log.as_path()] {
+            fs::create_dir_all(directory).map_err(ReplicaError::io("creating", directory))?;
+            make_private(directory)?;
         }
-        let lock = Arc::new(DirectoryLock::take(folder)?);
+        let lock = Arc::new(DirectoryLock::take(directory)?);
         let ours = subdirectories.check(owner)?;
         let log = match ours {
             Some(_) => {
@@ -204,13 +204,13 @@ impl Store {
 }
 
 /// Keeps other users from the jobs' params. Another user's directory, such as a mounted volume, stays as it is.
-fn make_private(folder: &Path) -> Result<(), ReplicaError> {
-    let metadata = fs::metadata(folder).map_err(ReplicaError::io("reading", folder))?;
+fn make_private(data_dir: &Path) -> Result<(), ReplicaError> {
+    let metadata = fs::metadata(data_dir).map_err(ReplicaError::io("reading", data_dir))?;
     if metadata.uid() == geteuid().as_raw() && metadata.mode() & 0o077 != 0 {
         let private = fs::Permissions::from_mode(metadata.mode() & 0o7700);
         // Some filesystems have no permissions to set.
-        if let Err(error) = fs::set_permissions(folder, private) {
-            tracing::warn!(%error, directory = %folder.display(), "cannot keep other users from reading the data");
+        if let Err(error) = fs::set_permissions(data_dir, private) {
+            tracing::warn!(%error, directory = %data_dir.display(), "cannot keep other users from reading the data");
         }
     }
     Ok(())
@@ -223,18 +223,18 @@ struct Subdirectories {
 }
 
 impl Subdirectories {
-    fn under(folder: &Path) -> Subdirectories {
+    fn under(directory: &Path) -> Subdirectories {
         Subdirectories {
-            log: folder.join(LOG),
-            state: folder.join(database::FOLDER),
+            log: directory.join(LOG),
+            state: directory.join(database::FOLDER),
         }
     }
 
     /// Validates the log's identity and files before anything is opened.
     fn check(&self, owner: Owner) -> Result<Option<Identity>, ReplicaError> {
         let file = self.log.join(IDENTITY);
-        let folder = self.log.parent().unwrap_or(&self.log);
-        let identity = Store::identity(folder)?;
+        let directory = self.log.parent().unwrap_or(&self.log);
+        let identity = Store::identity(directory)?;
         if let Some(identity) = identity {
             let differs = if identity.cluster != owner.cluster {
                 Some(("cluster", hex(identity.cluster), hex(owner.cluster)))
@@ -319,8 +319,8 @@ impl Subdirectories {
         database.set_identity(&identity, false)?;
         let log = LogStore::open(&self.log, lock)?;
         write_durably(&self.log, IDENTITY, &identity.to_bytes()?)?;
-        if let Some(folder) = self.log.parent() {
-            sync(folder)?;
+        if let Some(directory) = self.log.parent() {
+            sync(directory)?;
         }
         database.set_identity(&identity, true)?;
         Ok((identity, log))

@@ -10,24 +10,28 @@ use std::path::Path;
     clippy::disallowed_methods,
     reason = "the file is synced before it, the directory after"
 )]
-pub(super) fn write_durably(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), ReplicaError> {
-    let partial = folder.join(format!("{name}.partial"));
-    let path = folder.join(name);
+pub(super) fn write_durably(
+    directory: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> Result<(), ReplicaError> {
+    let partial = directory.join(format!("{name}.partial"));
+    let path = directory.join(name);
     let mut file = File::create(&partial).map_err(ReplicaError::io("creating", &partial))?;
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
         .map_err(ReplicaError::io("writing", &partial))?;
     fs::rename(&partial, &path).map_err(ReplicaError::io("renaming", &partial))?;
-    sync(folder)
+    sync(directory)
 }
 
-pub(super) fn write_number(folder: &Path, name: &str, number: u64) -> Result<(), ReplicaError> {
-    write_durably(folder, name, format!("{number}\n").as_bytes())
+pub(super) fn write_number(directory: &Path, name: &str, number: u64) -> Result<(), ReplicaError> {
+    write_durably(directory, name, format!("{number}\n").as_bytes())
 }
 
 /// 0 if the file is missing or damaged, since only metrics use these numbers.
-pub(super) fn read_number(folder: &Path, name: &str) -> u64 {
-    let text = fs::read_to_string(folder.join(name)).unwrap_or_default();
+pub(super) fn read_number(directory: &Path, name: &str) -> u64 {
+    let text = fs::read_to_string(directory.join(name)).unwrap_or_default();
     text.trim().parse().unwrap_or(0)
 }
 

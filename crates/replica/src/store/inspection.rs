@@ -16,7 +16,7 @@ use crate::format::log::{LogId, MembershipRecord, Vote};
 use crate::format::raft::LogEntry;
 use crate::format::snapshot::{Identity, Manifest};
 use crate::model::error::ReplicaError;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::query::JobCounts;
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};
@@ -89,8 +89,8 @@ pub struct StateFound {
     pub windows: u64,
     /// Active overrides.
     pub overrides: u64,
-    /// Servers.
-    pub servers: u64,
+    /// Workers.
+    pub workers: u64,
     /// Events.
     pub events: u64,
 }
@@ -104,35 +104,35 @@ pub struct StateFound {
 /// The directory is uninitialized, locked, incomplete, corrupt or unreadable, or `scratch` is not
 /// writable.
 pub async fn inspect<T>(
-    folder: &Path,
+    directory: &Path,
     scratch: &Path,
-    query: impl FnOnce(&Pool) -> T,
+    query: impl FnOnce(&ClusterState) -> T,
 ) -> Result<(Inspection, T), ReplicaError> {
-    if !folder.is_dir() {
+    if !directory.is_dir() {
         return Err(ReplicaError::Invalid {
             why: format!(
                 "invalid data directory: {} is not a directory; expected the data directory of a stopped \
                  node",
-                folder.display()
+                directory.display()
             ),
         });
     }
-    let _lock = lock(folder)?;
-    data_dir::ensure_not_rebuilding(folder)?;
-    copy(folder, scratch)?;
-    let found = inspect_copy(folder, scratch, query).await;
-    found.map_err(|error| of_original(error, folder, scratch))
+    let _lock = lock(directory)?;
+    data_dir::ensure_not_rebuilding(directory)?;
+    copy(directory, scratch)?;
+    let found = inspect_copy(directory, scratch, query).await;
+    found.map_err(|error| of_original(error, directory, scratch))
 }
 
 async fn inspect_copy<T>(
-    folder: &Path,
+    directory: &Path,
     scratch: &Path,
-    query: impl FnOnce(&Pool) -> T,
+    query: impl FnOnce(&ClusterState) -> T,
 ) -> Result<(Inspection, T), ReplicaError> {
     let files = log_files(scratch)?;
     let state = scratch.join(database::FOLDER);
     let Some(identity) = Store::identity(scratch)? else {
-        return Err(without_identity(folder, scratch, files.is_empty())?);
+        return Err(without_identity(directory, scratch, files.is_empty())?);
     };
     let (snapshots, mut flaw) = match database::exists(&state) {
         true => snapshots(&Database::open(&state)?)?,
@@ -161,7 +161,7 @@ async fn inspect_copy<T>(
         .await
         .map_err(ReplicaError::io("reading the state in", scratch))?;
     let shared = store.machine.shared();
-    let broken = shared.read(Pool::check_invariants);
+    let broken = shared.read(ClusterState::check_invariants);
     if let Err(why) = broken {
         return Err(ReplicaError::Damaged {
             file: scratch.to_path_buf(),
@@ -169,7 +169,7 @@ async fn inspect_copy<T>(
         });
     }
     if let Some(error) = flaw.take() {
-        flaw = Some(of_original(error, folder, scratch));
+        flaw = Some(of_original(error, directory, scratch));
     }
     let found = Inspection {
         identity,
@@ -177,7 +177,7 @@ async fn inspect_copy<T>(
         log,
         snapshots,
         members: MembershipRecord::from(membership.membership()),
-        state: shared.read(|pool| counted(pool, applied.map(Into::into))),
+        state: shared.read(|cluster_state| counted(cluster_state, applied.map(Into::into))),
         flaw,
     };
     Ok((found, shared.read(query)))
@@ -185,15 +185,15 @@ async fn inspect_copy<T>(
 
 /// Keeps nodes out of the directory, without creating a missing lock file. The lock is shared,
 /// because on NFS an exclusive one needs write access.
-fn lock(folder: &Path) -> Result<Option<File>, ReplicaError> {
-    let path = folder.join(data_dir::LOCK);
+fn lock(directory: &Path) -> Result<Option<File>, ReplicaError> {
+    let path = directory.join(data_dir::LOCK);
     let file = match File::open(&path) {
         Ok(file) => file,
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(cause) => return Err(ReplicaError::io("opening", &path)(cause)),
     };
     file.try_lock_shared()
-        .map_err(data_dir::lock_error(folder))?;
+        .map_err(data_dir::lock_error(directory))?;
     Ok(Some(file))
 }
 
@@ -221,11 +221,11 @@ fn copy_file(from: &Path, to: &Path) -> Result<(), ReplicaError> {
 }
 
 /// The log's files, with their lengths.
-fn log_files(folder: &Path) -> Result<BTreeMap<PathBuf, u64>, ReplicaError> {
-    let folder = folder.join(data_dir::LOG);
+fn log_files(directory: &Path) -> Result<BTreeMap<PathBuf, u64>, ReplicaError> {
+    let directory = directory.join(data_dir::LOG);
     let mut files = BTreeMap::new();
-    if folder.exists() {
-        for path in log_file::list(&folder)? {
+    if directory.exists() {
+        for path in log_file::list(&directory)? {
             let length = length(&path)?.unwrap_or(0);
             files.insert(path, length);
         }
@@ -251,7 +251,7 @@ fn torn_bytes(before: &BTreeMap<PathBuf, u64>) -> Result<u64, ReplicaError> {
 
 /// Distinguishes an empty or partly initialized directory from one that lost its identity file.
 fn without_identity(
-    folder: &Path,
+    directory: &Path,
     scratch: &Path,
     has_no_log: bool,
 ) -> Result<ReplicaError, ReplicaError> {
@@ -262,7 +262,7 @@ fn without_identity(
     };
     if is_unfinished {
         return Ok(ReplicaError::NothingThere {
-            folder: folder.to_path_buf(),
+            directory: directory.to_path_buf(),
         });
     }
     let file = scratch.join(data_dir::LOG).join(data_dir::IDENTITY);
@@ -343,30 +343,31 @@ pub(super) async fn apply(machine: &mut StateMachine, entries: Vec<LogEntry>) ->
     machine.apply(futures_util::stream::iter(entries)).await
 }
 
-pub(super) fn counted(pool: &Pool, applied: Option<LogId>) -> StateFound {
-    let now = pool.stamp().at;
+pub(super) fn counted(state: &ClusterState, applied: Option<LogId>) -> StateFound {
+    let now = state.stamp().at;
     let count = |count: usize| count as u64;
     StateFound {
         applied,
-        digest: pool.digest(),
-        jobs: pool.job_counts(),
-        pools: count(pool.pools("", now).count()),
+        digest: state.digest(),
+        jobs: state.job_counts(),
+        pools: count(state.pools("", now).count()),
         windows: count(
-            pool.window_ids("")
-                .filter(|id| pool.window_usage(id, now).is_some())
+            state
+                .window_ids("")
+                .filter(|id| state.window_usage(id, now).is_some())
                 .count(),
         ),
-        overrides: count(pool.overrides("").count()),
-        servers: count(pool.servers("").count()),
-        events: count(pool.events("").count()),
+        overrides: count(state.overrides("").count()),
+        workers: count(state.workers("").count()),
+        events: count(state.events("").count()),
     }
 }
 
 /// Rewrites an error's path from the copy to the original.
-pub(super) fn of_original(error: ReplicaError, folder: &Path, scratch: &Path) -> ReplicaError {
+pub(super) fn of_original(error: ReplicaError, directory: &Path, scratch: &Path) -> ReplicaError {
     let original = |path: PathBuf| match path.strip_prefix(scratch) {
-        Ok(rest) if rest.as_os_str().is_empty() => folder.to_path_buf(),
-        Ok(rest) => folder.join(rest),
+        Ok(rest) if rest.as_os_str().is_empty() => directory.to_path_buf(),
+        Ok(rest) => directory.join(rest),
         Err(_) => path,
     };
     match error {
@@ -383,8 +384,8 @@ pub(super) fn of_original(error: ReplicaError, folder: &Path, scratch: &Path) ->
             file: original(file),
             cause,
         },
-        ReplicaError::Sled { folder, cause } => ReplicaError::Sled {
-            folder: original(folder),
+        ReplicaError::Sled { directory, cause } => ReplicaError::Sled {
+            directory: original(directory),
             cause,
         },
         other => other,

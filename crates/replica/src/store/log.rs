@@ -46,7 +46,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Cache size for lagging followers, excluding the last file. A purge frees it all on the Raft
-/// task; 64 MiB, nearly a million launches, took 44 ms.
+/// task; 64 MiB, nearly a million submissions, took 44 ms.
 pub const CACHE_BYTES_MAX: usize = 8 << 20;
 /// Maximum cached entries, excluding the last file.
 pub const CACHE_ENTRIES_MAX: usize = 100_000;
@@ -72,10 +72,10 @@ pub struct LogStore {
     pub(super) lock: Arc<DirectoryLock>,
 }
 
-fn wal_config(folder: &Path) -> raft_log::Config {
+fn wal_config(directory: &Path) -> raft_log::Config {
     raft_log::Config {
         wal: raft_log::chunked_wal::Config {
-            dir: folder.to_string_lossy().into_owned(),
+            dir: directory.to_string_lossy().into_owned(),
             read_buffer_size: Some(REPLAY_BUFFER_BYTES),
             chunk_max_records: None,
             chunk_max_size: Some(CHUNK_BYTES),
@@ -96,13 +96,16 @@ impl LogStore {
     ///
     /// # Errors
     /// A file is corrupt or inaccessible.
-    pub(super) fn open(folder: &Path, lock: &Arc<DirectoryLock>) -> Result<LogStore, ReplicaError> {
-        let log = log_repair::open(folder, &Arc::new(wal_config(folder)))?;
+    pub(super) fn open(
+        directory: &Path,
+        lock: &Arc<DirectoryLock>,
+    ) -> Result<LogStore, ReplicaError> {
+        let log = log_repair::open(directory, &Arc::new(wal_config(directory)))?;
         Ok(LogStore {
             log: WriteBehind::new(log),
             group: Arc::default(),
             has_unsynced_commit: Arc::default(),
-            monitor: DiskMonitor::new(folder),
+            monitor: DiskMonitor::new(directory),
             syncs: SyncTracker::default(),
             lock: Arc::clone(lock),
         })

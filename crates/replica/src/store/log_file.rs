@@ -134,10 +134,10 @@ pub fn highest_vote(bytes: &[u8]) -> Option<Vote> {
 }
 
 /// The log's files, oldest first.
-pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>, ReplicaError> {
-    let failed = |cause| ReplicaError::io("reading", folder)(cause);
+pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, ReplicaError> {
+    let failed = |cause| ReplicaError::io("reading", directory)(cause);
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).map_err(failed)? {
+    for entry in fs::read_dir(directory).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
         if is_log_file(&path) {
             files.push(path);
@@ -168,8 +168,8 @@ pub(super) struct DamagedFile {
 }
 
 /// Reads the log in `folder` up to its first unreadable record or missing part.
-pub(super) fn first_damage(folder: &Path) -> Result<Option<DamagedFile>, ReplicaError> {
-    let mut files = list(folder)?.into_iter();
+pub(super) fn first_damage(directory: &Path) -> Result<Option<DamagedFile>, ReplicaError> {
+    let mut files = list(directory)?.into_iter();
     let mut expected = None;
     while let Some(path) = files.next() {
         let contents = fs::read(&path).map_err(ReplicaError::io("reading", &path))?;

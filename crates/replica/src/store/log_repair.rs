@@ -20,32 +20,32 @@ const CATCHING_UP: &str = "catching-up";
 /// Holds the number of repairs.
 pub(super) const REPAIRS: &str = "repairs";
 
-pub(super) fn is_catching_up(folder: &Path) -> bool {
-    !matches!(folder.join(CATCHING_UP).try_exists(), Ok(false))
+pub(super) fn is_catching_up(directory: &Path) -> bool {
+    !matches!(directory.join(CATCHING_UP).try_exists(), Ok(false))
 }
 
-pub(super) fn mark_caught_up(folder: &Path) -> Result<(), ReplicaError> {
-    let marker = folder.join(CATCHING_UP);
+pub(super) fn mark_caught_up(directory: &Path) -> Result<(), ReplicaError> {
+    let marker = directory.join(CATCHING_UP);
     fs::remove_file(&marker).map_err(ReplicaError::io("removing", &marker))?;
-    sync(folder)
+    sync(directory)
 }
 
 /// Opens the log in `folder` and syncs it, since the previous process may have died between a write
 /// and its sync.
 pub(super) fn open(
-    folder: &Path,
+    directory: &Path,
     config: &Arc<raft_log::Config>,
 ) -> Result<RaftLog<LogTypes>, ReplicaError> {
     let open = || RaftLog::open(Arc::clone(config));
     let mut log = match open() {
         Err(cause) if is_damage(&cause) => {
-            cut_torn_tail(folder, cause)?;
-            open().map_err(|cause| open_error(folder, cause))
+            cut_torn_tail(directory, cause)?;
+            open().map_err(|cause| open_error(directory, cause))
         }
-        opened => opened.map_err(|cause| open_error(folder, cause)),
+        opened => opened.map_err(|cause| open_error(directory, cause)),
     }?;
-    sync_log(&mut log).map_err(ReplicaError::io("syncing", folder))?;
-    let saved = folder.join(TORN_TAIL);
+    sync_log(&mut log).map_err(ReplicaError::io("syncing", directory))?;
+    let saved = directory.join(TORN_TAIL);
     let vote = match fs::read(&saved) {
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => None,
         read => log_file::highest_vote(&read.map_err(ReplicaError::io("reading", &saved))?),
@@ -55,7 +55,7 @@ pub(super) fn open(
         log.save_vote(vote)
             .and_then(|_| log.save_user_data(None))
             .and_then(|_| sync_log(&mut log))
-            .map_err(ReplicaError::io("writing", folder))?;
+            .map_err(ReplicaError::io("writing", directory))?;
     }
     Ok(log)
 }
@@ -72,20 +72,20 @@ fn is_damage(cause: &io::Error) -> bool {
     )
 }
 
-fn open_error(folder: &Path, cause: io::Error) -> ReplicaError {
+fn open_error(directory: &Path, cause: io::Error) -> ReplicaError {
     if !is_damage(&cause) {
-        return ReplicaError::io("opening the log in", folder)(cause);
+        return ReplicaError::io("opening the log in", directory)(cause);
     }
     ReplicaError::Damaged {
-        file: folder.to_path_buf(),
+        file: directory.to_path_buf(),
         why: cause.to_string(),
     }
 }
 
 /// Changes nothing if the log has any other damage. `cause` is why it did not open.
-fn cut_torn_tail(folder: &Path, cause: io::Error) -> Result<(), ReplicaError> {
-    let Some(found) = log_file::first_damage(folder)? else {
-        return Err(open_error(folder, cause));
+fn cut_torn_tail(directory: &Path, cause: io::Error) -> Result<(), ReplicaError> {
+    let Some(found) = log_file::first_damage(directory)? else {
+        return Err(open_error(directory, cause));
     };
     let DamagedFile { path, damage, .. } = &found;
     // A file gets its first record only after its predecessor has been synced.
@@ -96,12 +96,12 @@ fn cut_torn_tail(folder: &Path, cause: io::Error) -> Result<(), ReplicaError> {
         });
     }
     let tail = &found.contents[damage.offset..];
-    write_durably(folder, TORN_TAIL, tail)?;
-    write_durably(folder, CATCHING_UP, &[])?;
-    write_number(folder, REPAIRS, read_number(folder, REPAIRS) + 1)?;
+    write_durably(directory, TORN_TAIL, tail)?;
+    write_durably(directory, CATCHING_UP, &[])?;
+    write_number(directory, REPAIRS, read_number(directory, REPAIRS) + 1)?;
     if damage.offset == 0 {
         fs::remove_file(path).map_err(ReplicaError::io("removing", path))?;
-        sync(folder)?;
+        sync(directory)?;
     } else {
         let file = OpenOptions::new().write(true).open(path);
         file.and_then(|file| file.set_len(damage.offset as u64))
@@ -112,7 +112,7 @@ fn cut_torn_tail(folder: &Path, cause: io::Error) -> Result<(), ReplicaError> {
         file = %path.display(),
         offset = damage.offset,
         bytes = tail.len(),
-        saved_in = %folder.join(TORN_TAIL).display(),
+        saved_in = %directory.join(TORN_TAIL).display(),
         "cut a torn write from the end of the log"
     );
     Ok(())

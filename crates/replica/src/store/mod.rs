@@ -58,7 +58,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Storage for the log and snapshots: a [`Folder`] or a simulated disk.
+/// Storage for the log and snapshots: a [`Directory`] or a simulated disk.
 pub trait Disk: Send + 'static {
     /// The log implementation.
     type Log: RaftLogStorage<TypeConfig> + Clone;
@@ -116,9 +116,9 @@ pub trait Disk: Send + 'static {
 
 /// A node's data directory on the local file system.
 #[derive(Clone, Debug)]
-pub struct Folder(pub PathBuf);
+pub struct Directory(pub PathBuf);
 
-impl Disk for Folder {
+impl Disk for Directory {
     type Log = LogStore;
 
     fn cluster(&self) -> Result<Option<u128>, ReplicaError> {
@@ -148,8 +148,8 @@ impl Disk for Folder {
     }
 
     async fn mark_caught_up(log: &LogStore) -> io::Result<()> {
-        let folder = log.monitor.log_dir.clone();
-        Ok(tokio::task::spawn_blocking(move || log_repair::mark_caught_up(&folder)).await??)
+        let directory = log.monitor.log_dir.clone();
+        Ok(tokio::task::spawn_blocking(move || log_repair::mark_caught_up(&directory)).await??)
     }
 
     async fn probe(log: &LogStore) -> io::Result<()> {

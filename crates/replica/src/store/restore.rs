@@ -1,7 +1,7 @@
-//! Rebuilds a pool from a snapshot stream.
+//! Rebuilds a state from a snapshot stream.
 
 use crate::format::snapshot::{Manifest, RowReader};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::snapshot::{Restore, Row};
 use std::sync::mpsc;
 
@@ -44,7 +44,7 @@ impl Decoder {
     }
 }
 
-/// Incrementally restores a pool.
+/// Incrementally restores a state.
 #[derive(Debug, Default)]
 pub(crate) struct RowRestore {
     decoder: Decoder,
@@ -65,13 +65,13 @@ impl RowRestore {
         self.decoder.rows
     }
 
-    pub(crate) fn finish(self, manifest: &Manifest) -> Result<Pool, String> {
+    pub(crate) fn finish(self, manifest: &Manifest) -> Result<ClusterState, String> {
         self.decoder.verify(manifest)?;
         self.into_pool()
     }
 
     /// Ends a stream whose length and checksum the caller has verified.
-    pub(crate) fn into_pool(self) -> Result<Pool, String> {
+    pub(crate) fn into_pool(self) -> Result<ClusterState, String> {
         if !self.decoder.reader.is_empty() {
             return Err("the last row is truncated".to_owned());
         }
@@ -79,13 +79,13 @@ impl RowRestore {
     }
 }
 
-/// Reads and decodes the stream on a second thread, while this one builds the pool. `invalid`
+/// Reads and decodes the stream on a second thread, while this one builds the state. `invalid`
 /// makes the error for a stream that cannot be restored.
 pub(super) fn restore_in_parallel<E: Send>(
     pieces: impl Iterator<Item = Result<Vec<u8>, E>> + Send,
     manifest: &Manifest,
     invalid: impl Fn(String) -> E + Sync,
-) -> Result<Pool, E> {
+) -> Result<ClusterState, E> {
     let (sender, batches) = mpsc::sync_channel::<Vec<Row<'static>>>(BATCHES_AHEAD_MAX);
     let invalid = &invalid;
     let decode = move || {

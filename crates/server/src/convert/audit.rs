@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use fermata_api::audit::{self, AuditAction, AuditEntry, FieldValues};
 use fermata_ids::amount;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::audit::{Action, AuditRecord, AuditValues, Field, FieldChange, Value};
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -43,9 +43,9 @@ pub(crate) fn record(
             Action::PutCategory => AuditAction::PutCategory,
             Action::DeleteCategory => AuditAction::DeleteCategory,
             Action::PutSettings => AuditAction::PutSettings,
-            Action::PutServer => AuditAction::PutServer,
-            Action::DeleteServer => AuditAction::DeleteServer,
-            Action::DrainServer => AuditAction::DrainServer,
+            Action::PutWorker => AuditAction::PutServer,
+            Action::DeleteWorker => AuditAction::DeleteServer,
+            Action::DrainWorker => AuditAction::DrainServer,
             Action::PutOverride => AuditAction::PutOverride,
             Action::DeleteOverride => AuditAction::DeleteOverride,
             Action::Reset => AuditAction::ResetWindow,
@@ -123,7 +123,10 @@ pub(crate) fn operation(action: Action) -> Option<String> {
 }
 
 /// The quota and tenant that a record concerns.
-pub(crate) fn subject(pool: &Pool, record: &AuditRecord) -> (Option<String>, Option<String>) {
+pub(crate) fn subject(
+    state: &ClusterState,
+    record: &AuditRecord,
+) -> (Option<String>, Option<String>) {
     match record.action {
         Action::PutQuota | Action::DeleteQuota => (text(&record.target), None),
         Action::PutOverride
@@ -136,14 +139,18 @@ pub(crate) fn subject(pool: &Pool, record: &AuditRecord) -> (Option<String>, Opt
         | Action::Pause
         | Action::Resume
         | Action::AssignPlan => {
-            let label = window_labels::WindowLabel::of(pool, &record.target);
+            let label = window_labels::WindowLabel::of(state, &record.target);
             (label.quota, label.tenant)
         }
         _ => (None, None),
     }
 }
 
-pub(crate) fn description(pool: &Pool, action: Action, values: &AuditValues) -> Option<String> {
+pub(crate) fn description(
+    state: &ClusterState,
+    action: Action,
+    values: &AuditValues,
+) -> Option<String> {
     let Some(FieldChange {
         field: Field::Filter,
         after: Value::Json(filter),
@@ -157,7 +164,7 @@ pub(crate) fn description(pool: &Pool, action: Action, values: &AuditValues) -> 
     };
     let mut filter: serde_json::Value = serde_json::from_slice(filter).ok()?;
     let id = filter.as_object_mut()?.remove("pool")?;
-    filter["quota"] = (*pool.quota_of_pool(id.as_str()?)?.name).into();
+    filter["quota"] = (*state.quota_of_pool(id.as_str()?)?.name).into();
     bulk_summary(values, filter)
 }
 
@@ -184,7 +191,7 @@ fn summary(action: Action, values: &AuditValues, words: Words) -> Option<String>
         (
             Action::PutEvent
             | Action::PutCategory
-            | Action::PutServer
+            | Action::PutWorker
             | Action::PutSettings
             | Action::PutQuota,
             _,
@@ -262,7 +269,7 @@ fn edit_summary(
         (Action::PutSettings | Action::PutQuota, Value::Unsigned(old), Value::Unsigned(new)) => {
             format!("{} from {old} to {new}", name(change.field))
         }
-        (Action::PutServer, _, Value::Bool(false)) => "disabled".to_owned(),
+        (Action::PutWorker, _, Value::Bool(false)) => "disabled".to_owned(),
         _ => detail(change).unwrap_or_else(|| name(change.field).to_owned()),
     };
     if !values.has_before {
@@ -442,7 +449,7 @@ fn name(field: Field) -> &'static str {
         Field::MaxJobs => "max_jobs",
         Field::StartTimeout => "start_timeout_s",
         Field::MaxStartAttempts => "max_start_attempts",
-        Field::ServerTimeout => "server_timeout_s",
+        Field::WorkerTimeout => "server_timeout_s",
         Field::JobTimeout => "job_timeout_s",
         Field::Lease => "lease_s",
         Field::Retention => "retention_s",
@@ -464,7 +471,7 @@ fn name(field: Field) -> &'static str {
         Field::Owner => "owner",
         Field::Events => "events",
         Field::CapacityKeys => "capacity_keys",
-        Field::Server => "server",
+        Field::Worker => "server",
         Field::Read => "read",
         Field::Tenants => "tenants",
         Field::PriorityMax => "priority_max",

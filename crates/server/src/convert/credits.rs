@@ -2,7 +2,7 @@
 
 use fermata_api::credits::{ClearCreditsRequest, CreditRequest, CreditView};
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::ledger::QuotaCredit;
 use fermata_pool::time::Instant;
 
@@ -37,9 +37,9 @@ pub(crate) fn stored_withdrawal(
 }
 
 /// Omits a budget that has been removed since.
-pub(crate) fn view(pool: &Pool, request: &QuotaCredit, at: Instant) -> CreditView {
+pub(crate) fn view(state: &ClusterState, request: &QuotaCredit, at: Instant) -> CreditView {
     let tenant = request.tenant.as_deref();
-    let mut own = limits(pool, &request.quota, tenant, &Visibility::ALL, at);
+    let mut own = limits(state, &request.quota, tenant, &Visibility::ALL, at);
     own.retain(|limit| limit.quota == *request.quota && limit.tenant.as_deref() == tenant);
     let named = request
         .rates

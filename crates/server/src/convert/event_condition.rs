@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fermata_api::condition::{Condition, ConditionState as State, Reason, Severity};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Event, EventKind};
 use fermata_pool::id::ScopeId;
 use fermata_pool::query::JobError;
@@ -17,17 +17,17 @@ const STEP_EVENTS_MAX: usize = 32;
 const WORKFLOWS_SEARCHED_MAX: usize = 10_000;
 
 pub(crate) fn condition(
-    pool: &Pool,
+    state: &ClusterState,
     event: &Event,
     visibility: &Visibility,
     at: Instant,
 ) -> Condition {
     let reader = Reader {
-        pool,
+        state,
         visibility,
         at,
     };
-    let is_scheduled = event.enabled && pool.schedule_state(&event.id).is_some();
+    let is_scheduled = event.enabled && state.schedule_state(&event.id).is_some();
     let mut found = reader.obstacles(event, is_scheduled.then_some(&event.targets));
     for reason in &mut found {
         reader.note_spared_steps(event, reason);
@@ -53,8 +53,8 @@ fn reason(code: &str, state: State, severity: Severity) -> Reason {
 }
 
 /// The event of a step, or why the cluster could not submit that step now (S207).
-pub(crate) fn step_event<'a>(pool: &'a Pool, id: &str) -> Result<&'a Event, &'static str> {
-    match pool.event(id).map(|stored| stored.definition) {
+pub(crate) fn step_event<'a>(state: &'a ClusterState, id: &str) -> Result<&'a Event, &'static str> {
+    match state.event(id).map(|stored| stored.definition) {
         None => Err("does not exist"),
         Some(event) if !event.enabled => Err("is disabled"),
         Some(event) if event.kind == EventKind::Workflow => Err("is a workflow"),
@@ -67,11 +67,11 @@ pub(crate) fn step_will_fail(node: &str, event: &str, problem: &str) -> String {
 }
 
 /// Why the cluster could not submit a notification to this event now (S203).
-pub(crate) fn why_cannot_notify(pool: &Pool, id: &str) -> Option<String> {
-    let problem = match pool.event(id).map(|stored| stored.definition) {
+pub(crate) fn why_cannot_notify(state: &ClusterState, id: &str) -> Option<String> {
+    let problem = match state.event(id).map(|stored| stored.definition) {
         None => &format!("does not exist; create it with `fermata event set {id}`"),
         Some(target) if !target.enabled => "is disabled",
-        Some(target) if target.kind == EventKind::Workflow && pool.event_graph(id).is_none() => {
+        Some(target) if target.kind == EventKind::Workflow && state.event_graph(id).is_none() => {
             "is a workflow without `run: cluster`"
         }
         Some(_) => return None,
@@ -82,10 +82,10 @@ pub(crate) fn why_cannot_notify(pool: &Pool, id: &str) -> Option<String> {
 }
 
 /// Whether a workflow runs the event outside the event's own pool (S9, S219).
-pub(crate) fn has_step_in_node_pool(pool: &Pool, workflow: &Event, event: &str) -> bool {
+pub(crate) fn has_step_in_node_pool(state: &ClusterState, workflow: &Event, event: &str) -> bool {
     let mut nodes = workflow.nodes.iter();
     nodes.any(|node| {
-        node.event.as_deref() == Some(event) && !pool.step_uses_event_pool(&workflow.id, node)
+        node.event.as_deref() == Some(event) && !state.step_uses_event_pool(&workflow.id, node)
     })
 }
 
@@ -96,7 +96,7 @@ fn is_of_own_pool(event: &Event, reason: &Reason) -> bool {
 
 #[derive(Clone, Copy)]
 struct Reader<'a> {
-    pool: &'a Pool,
+    state: &'a ClusterState,
     visibility: &'a Visibility,
     at: Instant,
 }
@@ -105,35 +105,35 @@ impl Reader<'_> {
     /// What holds up the event's jobs. `scheduled_on` has the targets of its next scheduled job, if it has one.
     fn obstacles(self, event: &Event, scheduled_on: Option<&Vec<Box<str>>>) -> Vec<Reason> {
         let Self {
-            pool, visibility, ..
+            state, visibility, ..
         } = self;
-        let scopes = pool.scopes_of_event(event);
-        let stalls = pool.event_reasons(&event.id, &scopes, self.at).into_iter();
-        let mut found = Vec::from_iter(stalls.map(|it| reasons::convert(pool, &it, visibility).1));
+        let scopes = state.scopes_of_event(event);
+        let stalls = state.event_reasons(&event.id, &scopes, self.at).into_iter();
+        let mut found = Vec::from_iter(stalls.map(|it| reasons::convert(state, &it, visibility).1));
         let mut lacking = BTreeSet::new();
-        found.retain(|it| it.code != reasons::NO_SERVER || lacking.insert(it.targets.clone()));
+        found.retain(|it| it.code != reasons::NO_WORKER || lacking.insert(it.targets.clone()));
         // Pages show a pool's override beside its status, but not beside an event's.
         for reason in found.iter_mut().filter(|it| it.code == "override") {
             let id = reason.scope.as_deref().unwrap_or_default();
-            let no_slots = pool.override_of_max(id).filter(|it| it.amount == Some(0));
-            if let Some(stored) = no_slots.or_else(|| pool.override_of_rate(id)) {
-                reason.message += &format!(" {}", pools::overridden(pool, id, stored).standing());
+            let no_slots = state.override_of_max(id).filter(|it| it.amount == Some(0));
+            if let Some(stored) = no_slots.or_else(|| state.override_of_rate(id)) {
+                reason.message += &format!(" {}", pools::overridden(state, id, stored).standing());
             }
         }
         let own_pool = scopes.first();
-        found.extend(own_pool.and_then(|(id, _)| full_queue::reason(pool, id, visibility)));
+        found.extend(own_pool.and_then(|(id, _)| full_queue::reason(state, id, visibility)));
         // Without a schedule, an idle event may be meant for `exec`, which needs no worker.
         if let Some(targets) = scheduled_on.filter(|_| event.kind == EventKind::Event)
             && visibility.is_all()
-            && !pool.has_server_for(&event.id, targets)
+            && !state.has_worker_for(&event.id, targets)
             && lacking.is_empty()
         {
-            let mut lack = reason(reasons::NO_SERVER, State::Blocked, Severity::Warning);
+            let mut lack = reason(reasons::NO_WORKER, State::Blocked, Severity::Warning);
             lack.targets = Vec::from_iter(targets.iter().map(ToString::to_string));
             lack.message = format!(
                 "its next run needs a worker{}, and none is available{}",
                 reasons::in_targets(&lack.targets),
-                reasons::idle_workers(pool, &event.id, targets)
+                reasons::idle_workers(state, &event.id, targets)
             );
             found.push(lack);
         }
@@ -141,13 +141,13 @@ impl Reader<'_> {
     }
 
     fn note_spared_steps(self, event: &Event, reason: &mut Reason) {
-        let events = self.pool.events("").take(WORKFLOWS_SEARCHED_MAX);
+        let events = self.state.events("").take(WORKFLOWS_SEARCHED_MAX);
         let mut events = events.map(|it| it.definition);
         if reason.code == "override"
             && is_of_own_pool(event, reason)
             && let Some(workflow) =
-                events.find(|it| has_step_in_node_pool(self.pool, it, &event.id))
-            && self.visibility.sees_event(self.pool, &workflow.id)
+                events.find(|it| has_step_in_node_pool(self.state, it, &event.id))
+            && self.visibility.sees_event(self.state, &workflow.id)
         {
             let id = &workflow.id;
             reason.message += &format!(", but the event still runs as a step of workflow \"{id}\"");
@@ -157,16 +157,16 @@ impl Reader<'_> {
 
     /// What would stop the steps of a workflow that the cluster runs.
     fn of_steps(self, workflow: &Event, is_scheduled: bool) -> Vec<Reason> {
-        let pool = self.pool;
-        let nodes = pool.event_graph(&workflow.id).map(|_| &workflow.nodes);
+        let state = self.state;
+        let nodes = state.event_graph(&workflow.id).map(|_| &workflow.nodes);
         let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
         let steps = nodes.into_iter().flatten().filter_map(|node| {
             let id = node.event.as_deref().filter(|id| seen.insert(*id))?;
-            let is_visible = self.visibility.sees_event(pool, id);
+            let is_visible = self.visibility.sees_event(state, id);
             is_visible.then_some((node, id))
         });
         for (node, id) in steps.take(STEP_EVENTS_MAX) {
-            let event = match step_event(pool, id) {
+            let event = match step_event(state, id) {
                 Ok(event) => event,
                 Err(problem) => {
                     let mut broken = reason("step_unavailable", State::Blocked, Severity::Warning);
@@ -179,10 +179,10 @@ impl Reader<'_> {
             let targets = &if inherits_targets { workflow } else { event }.targets;
             let mut holds = self.obstacles(event, is_scheduled.then_some(targets));
             holds.retain(|it| it.severity < Severity::Info);
-            if !pool.step_uses_event_pool(&workflow.id, node) {
+            if !state.step_uses_event_pool(&workflow.id, node) {
                 holds.retain(|it| !is_of_own_pool(event, it));
             }
-            for hold in holds.iter_mut().filter(|it| it.code == reasons::NO_SERVER) {
+            for hold in holds.iter_mut().filter(|it| it.code == reasons::NO_WORKER) {
                 hold.message = format!("step \"{}\": {}", node.id, hold.message);
             }
             found.extend(holds);
@@ -191,19 +191,19 @@ impl Reader<'_> {
     }
 
     fn of_notify_target(self, event: &Event) -> Option<Reason> {
-        let target = self.pool.event_triggers(&event.id).notify?;
-        if !self.visibility.sees_event(self.pool, target) {
+        let target = self.state.event_triggers(&event.id).notify?;
+        if !self.visibility.sees_event(self.state, target) {
             return None;
         }
-        let message = why_cannot_notify(self.pool, target)?;
+        let message = why_cannot_notify(self.state, target)?;
         let mut shown = reason("cannot_notify", State::Blocked, Severity::Warning);
         shown.message = message;
         Some(shown)
     }
 
     fn last_failure(self, event: &Event) -> Option<Reason> {
-        let view = event_status::last_job(self.pool, &event.id, self.visibility)?;
-        let error = JobError::of(view.job).filter(|_| self.pool.is_open_failure(&view))?;
+        let view = event_status::last_job(self.state, &event.id, self.visibility)?;
+        let error = JobError::of(view.job).filter(|_| self.state.is_open_failure(&view))?;
         let mut shown = reason("last_failed", State::Failing, Severity::Critical);
         shown.message = format!("its last job failed: {}", error.line);
         shown.job = Some(view.job.id.to_string());

@@ -9,7 +9,7 @@ use fermata_pool::id::ScopeId;
 use fermata_pool::job::{JobNumber, State};
 use fermata_pool::query::JobView;
 use fermata_pool::time::Instant;
-use fermata_pool::{Pool, job};
+use fermata_pool::{ClusterState, job};
 
 use super::to_api::time;
 use super::visibility::Visibility;
@@ -19,34 +19,34 @@ use super::{pauses, rejections, triggers};
 pub(super) const MAX_CODE: &str = "event_max";
 
 pub(crate) fn add_status(
-    pool: &Pool,
+    state: &ClusterState,
     id: &str,
     visibility: &Visibility,
     at: Instant,
     shown: &mut EventDefinition,
 ) {
-    shown.running = Some(pool.event_running(id).into());
-    shown.dedicated = pool.is_dedicated(id);
-    shown.queued = Some(pool.event_queued(id));
-    shown.pause = pauses::of_scope(pool, &ScopeId::Event(id).name(), visibility, at);
-    shown.last_result = recent(pool, id, visibility).next().map(result);
-    shown.last_success = last_success(pool, id, visibility).map(result);
-    triggers::add_status(pool, id, visibility, shown);
+    shown.running = Some(state.event_running(id).into());
+    shown.dedicated = state.is_dedicated(id);
+    shown.queued = Some(state.event_queued(id));
+    shown.pause = pauses::of_scope(state, &ScopeId::Event(id).name(), visibility, at);
+    shown.last_result = recent(state, id, visibility).next().map(result);
+    shown.last_success = last_success(state, id, visibility).map(result);
+    triggers::add_status(state, id, visibility, shown);
 }
 
-pub(crate) fn results(pool: &Pool, id: &str, visibility: &Visibility) -> EventResults {
+pub(crate) fn results(state: &ClusterState, id: &str, visibility: &Visibility) -> EventResults {
     let mut shown = EventResults::default();
-    shown.items = recent(pool, id, visibility).map(result).collect();
-    shown.last_success = last_success(pool, id, visibility).map(result);
+    shown.items = recent(state, id, visibility).map(result).collect();
+    shown.last_success = last_success(state, id, visibility).map(result);
     shown
 }
 
 pub(super) fn last_job<'a>(
-    pool: &'a Pool,
+    state: &'a ClusterState,
     id: &str,
     visibility: &Visibility,
 ) -> Option<JobView<'a>> {
-    recent(pool, id, visibility).next()?.1
+    recent(state, id, visibility).next()?.1
 }
 
 /// A result, and its job if that is retained.
@@ -54,52 +54,52 @@ type ResultWithJob<'a> = (&'a job::EventResult, Option<JobView<'a>>);
 
 /// Newest first.
 fn recent<'a>(
-    pool: &'a Pool,
+    state: &'a ClusterState,
     id: &str,
     visibility: &Visibility,
 ) -> impl Iterator<Item = ResultWithJob<'a>> + use<'a> {
-    let results = visible_results(pool, id, visibility).into_iter();
-    let jobs = pool.result_jobs(id).into_iter();
+    let results = visible_results(state, id, visibility).into_iter();
+    let jobs = state.result_jobs(id).into_iter();
     let mut numbers = jobs.flat_map(|it| it.recent.iter().rev().copied());
     let newest_first = results.flat_map(|it| it.recent.iter().rev());
-    newest_first.map(move |stored| with_job(pool, stored, numbers.next()))
+    newest_first.map(move |stored| with_job(state, stored, numbers.next()))
 }
 
 fn last_success<'a>(
-    pool: &'a Pool,
+    state: &'a ClusterState,
     id: &str,
     visibility: &Visibility,
 ) -> Option<ResultWithJob<'a>> {
-    let stored = visible_results(pool, id, visibility)?
+    let stored = visible_results(state, id, visibility)?
         .last_success
         .as_ref()?;
-    let number = pool.result_jobs(id).and_then(|it| it.last_success);
-    Some(with_job(pool, stored, number))
+    let number = state.result_jobs(id).and_then(|it| it.last_success);
+    Some(with_job(state, stored, number))
 }
 
 fn with_job<'a>(
-    pool: &'a Pool,
+    state: &'a ClusterState,
     stored: &'a job::EventResult,
     number: Option<JobNumber>,
 ) -> ResultWithJob<'a> {
     // A result from before format 7 has only the ID, which a later job may have taken.
     let by_id = || {
-        let view = pool.job(&stored.job)?;
+        let view = state.job(&stored.job)?;
         matches!(&view.job.state, State::Ended(end) if end.at == stored.ended_at).then_some(view)
     };
     (
         stored,
-        number.map_or_else(by_id, |it| pool.job_by_number(it)),
+        number.map_or_else(by_id, |it| state.job_by_number(it)),
     )
 }
 
 /// A result does not record its job's owner, so a key with `read: "own"` sees none.
 fn visible_results<'a>(
-    pool: &'a Pool,
+    state: &'a ClusterState,
     id: &str,
     visibility: &Visibility,
 ) -> Option<&'a job::EventResults> {
-    pool.event_results(id).filter(|_| visibility.is_all())
+    state.event_results(id).filter(|_| visibility.is_all())
 }
 
 fn result((stored, view): ResultWithJob<'_>) -> EventResult {
@@ -117,9 +117,9 @@ fn result((stored, view): ResultWithJob<'_>) -> EventResult {
 }
 
 /// The event's gate, if it has a `max` or a pause. The API shows it as a slot gate.
-pub(super) fn gate(pool: &Pool, event: &str, at: Instant) -> Option<GateStatus> {
-    let pause = pauses::of_scope(pool, &ScopeId::Event(event).name(), &Visibility::ALL, at);
-    let (running, max) = (pool.event_running(event), pool.event_max(event));
+pub(super) fn gate(state: &ClusterState, event: &str, at: Instant) -> Option<GateStatus> {
+    let pause = pauses::of_scope(state, &ScopeId::Event(event).name(), &Visibility::ALL, at);
+    let (running, max) = (state.event_running(event), state.event_max(event));
     if pause.is_none() && max.is_none() {
         return None;
     }
@@ -138,9 +138,9 @@ pub(super) fn gate(pool: &Pool, event: &str, at: Instant) -> Option<GateStatus> 
 }
 
 /// The reason for an event that is at its `max`.
-pub(super) fn max_reason(pool: &Pool, event: &str) -> Option<Reason> {
-    let max = pool.event_max(event)?;
-    (pool.event_running(event) >= max).then(|| {
+pub(super) fn max_reason(state: &ClusterState, event: &str) -> Option<Reason> {
+    let max = state.event_max(event)?;
+    (state.event_running(event) >= max).then(|| {
         let mut shown = Reason::default();
         (shown.code, shown.limit) = (MAX_CODE.to_owned(), Some("max".to_owned()));
         (shown.state, shown.severity) = (ConditionState::Waiting, Severity::Info);

@@ -12,8 +12,9 @@ use fermata_api::servers;
 use fermata_api::{limits as api_limits, pools, settings};
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{
-    Algo, Category, Command, Event, EventKind, Executor, Header, Holder, Launch, Node, OnFailure,
-    Override, PARAMS_BYTES_MAX, Parent, ResolveLimits, ServerDefinition, Settings, StartAction,
+    Algo, Category, Command, Event, EventKind, Executor, Header, Holder, JobRequest, Node,
+    OnFailure, Override, PARAMS_BYTES_MAX, Parent, ResolveLimits, Settings, StartAction,
+    WorkerDefinition,
 };
 use fermata_pool::id::{check_id, check_key, check_scope_name};
 use fermata_pool::limits::{
@@ -57,19 +58,19 @@ pub(crate) fn scope(field: &str, text: &str) -> Result<Box<str>, ProblemDetails>
     Ok(text.into())
 }
 
-/// Builds a launch with its final id and request fingerprint.
-pub(crate) fn launch(
+/// Builds a submission with its final id and request fingerprint.
+pub(crate) fn job_request(
     request: jobs::Launch,
     id: &str,
     request_hash: u64,
-) -> Result<Launch, ProblemDetails> {
+) -> Result<JobRequest, ProblemDetails> {
     // Checked here because the pool must keep accepting commands that are already in the log.
     if request.executor == Some(jobs::Executor::Caller) && !request.targets.is_empty() {
         let allowed = "no targets, because a job that the caller executes uses no server";
         let given = request.targets.join(", ");
         return Err(invalid(InvalidField::new("targets", given, allowed)));
     }
-    let launch = Launch {
+    let job_request = JobRequest {
         id: id.into(),
         event: request.event.map(Into::into),
         priority: request.priority.map(jobs::Priority::get),
@@ -85,8 +86,8 @@ pub(crate) fn launch(
         executor: request.executor.map(executor),
         lease_s: request.lease_s,
     };
-    launch.check(PARAMS_BYTES_ANY).map_err(invalid)?;
-    Ok(launch)
+    job_request.check(PARAMS_BYTES_ANY).map_err(invalid)?;
+    Ok(job_request)
 }
 
 /// A cluster before format [`TRIGGERS`] has no schedule to remove, so a null field needs no attribute there.
@@ -144,7 +145,7 @@ pub(crate) fn event(body: events::EventDefinition, id: &str) -> Result<Event, Pr
         params: body.params.map(|json| params(&json)),
         nodes: body.nodes.into_iter().map(node).collect(),
         resolve: match body.resolve_limits {
-            events::ResolveLimits::Launch => ResolveLimits::Launch,
+            events::ResolveLimits::Launch => ResolveLimits::Submission,
             events::ResolveLimits::FirstStart => ResolveLimits::FirstStart,
         },
         on_start: body.on_start.map(start_action).transpose()?,
@@ -251,11 +252,11 @@ pub(crate) fn settings(body: settings::Settings) -> Result<Settings, ProblemDeta
     Ok(settings)
 }
 
-pub(crate) fn server(
+pub(crate) fn worker(
     body: servers::ServerDefinition,
     id: &str,
-) -> Result<ServerDefinition, ProblemDetails> {
-    let definition = ServerDefinition {
+) -> Result<WorkerDefinition, ProblemDetails> {
+    let definition = WorkerDefinition {
         id: id.into(),
         groups: names(body.groups),
         max_jobs: body
@@ -295,9 +296,9 @@ pub(crate) fn put_override(
 }
 
 /// Identifies a worker process. The pool compares incarnations as text, so they are zero-padded.
-pub(crate) fn holder(server: &str, incarnation: u64) -> Holder {
+pub(crate) fn holder(worker: &str, incarnation: u64) -> Holder {
     Holder {
-        server: server.into(),
+        worker: worker.into(),
         incarnation: format!("{incarnation:020}").into(),
     }
 }
@@ -394,7 +395,7 @@ fn mode(mode: api_limits::Mode) -> Mode {
 
 fn executor(executor: jobs::Executor) -> Executor {
     match executor {
-        jobs::Executor::Server => Executor::Server,
+        jobs::Executor::Server => Executor::Worker,
         jobs::Executor::Caller => Executor::Caller,
     }
 }
@@ -413,7 +414,7 @@ pub(crate) fn key<'a>(field: &str, given: &'a str) -> Result<&'a str, ProblemDet
     Ok(given)
 }
 
-/// Narrows a number to the stored 32 bits. The pool checks its actual range.
+/// Narrows a number to the stored 32 bits. The state machine checks its actual range.
 pub(super) fn number(field: &str, given: u64) -> Result<u32, ProblemDetails> {
     u32::try_from(given).map_err(|_| {
         let allowed = format!("0 to {}", u32::MAX);

@@ -3,7 +3,7 @@
 use fermata_api::auth::{self, KeyRequest, KeyView, ReadScope};
 use fermata_api::jobs::Priority;
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, KeyHash, Restrictions, Role, StoredKey};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::format::BOUND_READS;
@@ -99,7 +99,7 @@ pub(crate) fn from_request(
         limits: body.limits || is_billing,
         events: stored(body.events),
         capacity_keys: stored(body.capacity_keys),
-        server: body.server.map(Box::from),
+        worker: body.server.map(Box::from),
         expires_at: body.expires_at.map(|at| Instant::from_ms(at.unix_ms())),
     };
     key.check(&restrictions).map_err(invalid)?;
@@ -113,18 +113,18 @@ fn stored<T: From<String>>(names: Vec<String>) -> Vec<T> {
     names.into_iter().map(T::from).collect()
 }
 
-pub(crate) fn view(pool: &Pool, stored: &StoredKey, now: Instant) -> KeyView {
+pub(crate) fn view(state: &ClusterState, stored: &StoredKey, now: Instant) -> KeyView {
     let key = &stored.key;
     let mut view = KeyView::new(&key.id, role_of(key), time(stored.created_at));
     view.owner = key.owner.to_string();
     view.limits = key.may_set_limits();
     view.events = names(&key.events);
     view.capacity_keys = names(&key.capacity_keys);
-    view.server = key.server.as_deref().map(str::to_owned);
+    view.server = key.worker.as_deref().map(str::to_owned);
     view.expires_at = key.expires_at.map(time);
     view.expired = key.is_expired(now);
-    let restrictions = pool.restrictions(key).cloned().unwrap_or_default();
-    show_restrictions!(view, restrictions, pool.reads_bound(key));
+    let restrictions = state.restrictions(key).cloned().unwrap_or_default();
+    show_restrictions!(view, restrictions, state.reads_bound(key));
     view
 }
 

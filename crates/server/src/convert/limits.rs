@@ -3,7 +3,7 @@
 use fermata_api::condition::{Condition, LimitUsage};
 use fermata_api::named_quotas::RateUsage;
 use fermata_api::vendor::VendorLimit;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::condition::{LimitView, Measure};
 use fermata_pool::time::Instant;
 
@@ -13,15 +13,15 @@ use super::to_api::time;
 use super::visibility::Visibility;
 
 pub(crate) fn limits(
-    pool: &Pool,
+    state: &ClusterState,
     quota: &str,
     tenant: Option<&str>,
     visibility: &Visibility,
     at: Instant,
 ) -> Vec<LimitUsage> {
-    let mut limits = pool.limits(quota, tenant, at);
-    limits.retain(|limit| visibility.sees_quota(pool, &limit.quota.name));
-    let mut shown = Vec::from_iter(limits.iter().map(|view| limit(pool, view, at)));
+    let mut limits = state.limits(quota, tenant, at);
+    limits.retain(|limit| visibility.sees_quota(state, &limit.quota.name));
+    let mut shown = Vec::from_iter(limits.iter().map(|view| limit(state, view, at)));
     for r#override in shown.iter_mut().flat_map(|limit| &mut limit.r#override) {
         r#override.author.take_if(|_| !visibility.is_all());
     }
@@ -56,26 +56,26 @@ pub(crate) fn mark_scarcest(limits: &mut [LimitUsage], quota: &str, condition: O
     }
 }
 
-fn limit(pool: &Pool, view: &LimitView<'_>, at: Instant) -> LimitUsage {
+fn limit(state: &ClusterState, view: &LimitView<'_>, at: Instant) -> LimitUsage {
     let (quota, id) = (&*view.quota.name, &view.usage.window);
     let mut shown = LimitUsage::default();
     (shown.quota, shown.tenant) = (quota.to_owned(), view.tenant.map(str::to_owned));
     shown.plan = view
         .tenant
-        .and_then(|it| Some(pool.tenant_plan(quota, it)?.to_owned()));
+        .and_then(|it| Some(state.tenant_plan(quota, it)?.to_owned()));
     let Measure::Rate(defined) = view.measure else {
         let is_max = view.measure == Measure::Max;
         let kind = if is_max { "max" } else { "queue" };
         (shown.kind, shown.name) = (kind.to_owned(), kind.to_owned());
-        shown.r#override = max_override(pool, id).filter(|_| is_max && view.tenant.is_none());
+        shown.r#override = max_override(state, id).filter(|_| is_max && view.tenant.is_none());
         shown.usage = rate_usage("jobs", view.usage.clone());
         return shown;
     };
     (shown.kind, shown.name) = ("rate".to_owned(), defined.name());
-    (shown.rate, shown.r#override) = (Some(rate(defined)), rate_override(pool, id));
+    (shown.rate, shown.r#override) = (Some(rate(defined)), rate_override(state, id));
     shown.usage = rate_usage(&defined.unit, view.usage.clone());
-    shown.usage.runs_out_at = pool.runs_out_at(quota, &view.usage, at).map(time);
-    shown.usage.vendor = pool.vendor_limit(id, at).map(|vendor| {
+    shown.usage.runs_out_at = state.runs_out_at(quota, &view.usage, at).map(time);
+    shown.usage.vendor = state.vendor_limit(id, at).map(|vendor| {
         let mut pace = VendorLimit::default();
         (pace.limit, pace.count, pace.until) = (vendor.limit, vendor.count, time(vendor.until));
         pace

@@ -2,7 +2,7 @@
 
 use fermata_api::jobs;
 use fermata_ids::amount::{number, of_window, plural};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Executor;
 use fermata_pool::condition::{Allowance, ReachedLimit};
 use fermata_pool::job::{Difference, Failure, MetaLine, Note, RequeueCause, State};
@@ -14,41 +14,41 @@ use super::to_api::time;
 use super::visibility::Visibility;
 use super::{event_status, names, pauses};
 
-pub(super) const AWAITS_OTHER_SERVER: &str =
+pub(super) const AWAITS_OTHER_WORKER: &str =
     "its last attempt waits for a worker on which it has not failed";
 
 /// The line names only the jobs and windows that the reader may see.
 pub(super) fn line(
-    pool: &Pool,
+    state: &ClusterState,
     job: &JobView<'_>,
     line: &MetaLine,
     visibility: &Visibility,
 ) -> jobs::MetaLine {
     jobs::MetaLine {
         at: time(line.at),
-        text: note(pool, job.terms.executor, &line.note, visibility),
+        text: note(state, job.spec.executor, &line.note, visibility),
     }
 }
 
-fn note(pool: &Pool, executor: Executor, note: &Note, visibility: &Visibility) -> String {
+fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visibility) -> String {
     match note {
         Note::Delayed => "submitted with a delay".to_owned(),
         Note::Queued(why) => ["queued: ", why.code()].concat(),
         Note::QueuedBehind => "queued behind others".to_owned(),
-        Note::Started { attempt, server } => match server {
-            Some(server) => format!("attempt {attempt} started on {server}"),
+        Note::Started { attempt, worker } => match worker {
+            Some(worker) => format!("attempt {attempt} started on {worker}"),
             None if executor == Executor::Cluster => {
                 format!("attempt {attempt} started on the cluster")
             }
             None => format!("attempt {attempt} started on the caller"),
         },
         Note::Confirmed { attempt } => format!("attempt {attempt} confirmed"),
-        Note::PutBack { attempt, cause } => {
+        Note::Requeued { attempt, cause } => {
             let cause = match cause {
                 RequeueCause::StartTimeout => "it was not confirmed in time",
                 RequeueCause::Takeover => "a new leader took over",
-                RequeueCause::ServerOffline => "its worker went offline",
-                RequeueCause::ServerDraining => "its worker is draining",
+                RequeueCause::WorkerOffline => "its worker went offline",
+                RequeueCause::WorkerDraining => "its worker is draining",
                 RequeueCause::Throttled => "it was throttled",
                 RequeueCause::Interrupted => "its worker interrupted it",
             };
@@ -57,7 +57,7 @@ fn note(pool: &Pool, executor: Executor, note: &Note, visibility: &Visibility) -
         Note::Stopping(why) => format!("stop requested: {}", why.code()),
         Note::Retry { retry, due } => format!("retry {retry} is due at {due}"),
         Note::Differs(difference) => {
-            differs(difference, visibility.sees_job_id(pool, &difference.job))
+            differs(difference, visibility.sees_job_id(state, &difference.job))
         }
         Note::DiffersFromQuota(it) => format!(
             "warning: {} is {} here, but quota \"{}\" applies with {}",
@@ -74,9 +74,11 @@ fn note(pool: &Pool, executor: Executor, note: &Note, visibility: &Visibility) -
         Note::LinesLeftOut => "lines omitted".to_owned(),
         Note::Failed(failure) => failed(failure),
         Note::Settled(it) => {
-            let unit = pool.quota_rate_of(&it.window).map_or("", |rate| &rate.unit);
+            let unit = state
+                .quota_rate_of(&it.window)
+                .map_or("", |rate| &rate.unit);
             let [charged, used] = [it.charged, it.actual].map(|count| number(unit, count));
-            let name = names::quota_rate(pool, &it.window);
+            let name = names::quota_rate(state, &it.window);
             format!(
                 "settled {}: charged {charged}, used {used}",
                 name.as_deref().unwrap_or(&it.window)
@@ -89,20 +91,22 @@ fn note(pool: &Pool, executor: Executor, note: &Note, visibility: &Visibility) -
         Note::Refunded { attempt, windows } => {
             let visible = windows
                 .iter()
-                .filter(|refund| visibility.sees_scope(pool, &refund.window));
+                .filter(|refund| visibility.sees_scope(state, &refund.window));
             match &*Vec::from_iter(visible.map(refund)).join("; ") {
                 "" => format!("attempt {attempt} refunded"),
                 refunds => format!("attempt {attempt} refunded: {refunds}"),
             }
         }
-        Note::LimitReached(limit) if visibility.sees_scope(pool, &limit.id) => reached(pool, limit),
+        Note::LimitReached(limit) if visibility.sees_scope(state, &limit.id) => {
+            reached(state, limit)
+        }
         Note::LimitReached(_) => "limit reached".to_owned(),
         Note::Promoted { priority } => format!("promoted, with priority {priority}"),
-        Note::Replaced(job) if visibility.sees_job_id(pool, job) => {
+        Note::Replaced(job) if visibility.sees_job_id(state, job) => {
             format!("replaced by job {job}")
         }
         Note::Replaced(_) => "replaced by another job".to_owned(),
-        Note::AwaitsOtherServer => AWAITS_OTHER_SERVER.to_owned(),
+        Note::AwaitsOtherWorker => AWAITS_OTHER_WORKER.to_owned(),
         Note::WorkflowPaused => "waits until its workflow is resumed".to_owned(),
         Note::RetryDeclined => {
             "not retried: the attempt reported that a retry would not help".to_owned()
@@ -121,7 +125,7 @@ fn refund(refund: &Refund) -> String {
 }
 
 /// Describes the pause or event's `max` that aborted a job, which its abort reason does not tell.
-pub(crate) fn pause_or_event_max(pool: &Pool, view: &JobView<'_>) -> Option<String> {
+pub(crate) fn pause_or_event_max(state: &ClusterState, view: &JobView<'_>) -> Option<String> {
     let State::Ended(end) = &view.job.state else {
         return None;
     };
@@ -141,7 +145,7 @@ pub(crate) fn pause_or_event_max(pool: &Pool, view: &JobView<'_>) -> Option<Stri
             _ => None,
         })?;
     match &limit.allowance {
-        Allowance::Pause { note } => Some(pauses::past_message(pool, &limit.id, note)),
+        Allowance::Pause { note } => Some(pauses::past_message(state, &limit.id, note)),
         Allowance::EventSlots(max) => Some(event_status::max_message(
             pauses::event_of(&limit.id)?,
             *max,
@@ -150,7 +154,7 @@ pub(crate) fn pause_or_event_max(pool: &Pool, view: &JobView<'_>) -> Option<Stri
     }
 }
 
-fn reached(pool: &Pool, limit: &ReachedLimit) -> String {
+fn reached(cluster_state: &ClusterState, limit: &ReachedLimit) -> String {
     let jobs = |count: u64| plural(count, "job");
     let queued = |count: u64| plural(count, "queued job");
     let state = match &limit.allowance {
@@ -171,7 +175,7 @@ fn reached(pool: &Pool, limit: &ReachedLimit) -> String {
         Allowance::Pause { note } => {
             return format!(
                 "not started: {}",
-                pauses::past_message(pool, &limit.id, note)
+                pauses::past_message(cluster_state, &limit.id, note)
             );
         }
         Allowance::Backoff => "is backing off".to_owned(),

@@ -4,7 +4,7 @@ use fermata_api::named_quotas::{
     self as api, QuotaUsage, RateUsage, TIME_ZONE_DEFAULT, TenantUsage,
 };
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::{InvalidField, Style};
 use fermata_pool::named_quota::{
@@ -123,7 +123,7 @@ fn length(rate: &api::QuotaRate) -> Result<Length, InvalidField> {
 
 /// A quota with its revision and usage.
 pub(crate) fn view(
-    pool: &Pool,
+    state: &ClusterState,
     stored: &Stored<'_, Quota>,
     visibility: &Visibility,
     at: Instant,
@@ -139,45 +139,45 @@ pub(crate) fn view(
     shown.lifted = lifted.collect();
     shown.revision = Some(stored.revision);
     shown.pool = Some(pool_of(name));
-    shown.usage = usage(pool, name, at);
+    shown.usage = usage(state, name, at);
     if let Some(usage) = &mut shown.usage {
-        usage.limits = limits(pool, name, None, visibility, at);
+        usage.limits = limits(state, name, None, visibility, at);
         usage.rates = own_rates(&usage.limits, name);
         let id = pool_of(name);
         (usage.status, usage.status_detail, usage.condition) =
-            status::status(pool, &id, None, visibility, at);
+            status::status(state, &id, None, visibility, at);
         mark_scarcest(&mut usage.limits, name, usage.condition.as_ref());
-        usage.flow = status::flow(pool, &id, at, calendar);
-        usage.backoff_until = pool.backoff_until(&id, at).map(time);
-        usage.pause = pauses::of_scope(pool, &id, visibility, at);
-        usage.ancestors = pool
+        usage.flow = status::flow(state, &id, at, calendar);
+        usage.backoff_until = state.backoff_until(&id, at).map(time);
+        usage.pause = pauses::of_scope(state, &id, visibility, at);
+        usage.ancestors = state
             .quota_lineage(name)
             .skip(1)
             .map(|quota| quota.name.to_string())
             .collect();
-        usage.children = pool.quota_children(name).map(str::to_owned).collect();
+        usage.children = state.quota_children(name).map(str::to_owned).collect();
         usage
             .children
-            .retain(|child| visibility.sees_quota(pool, child));
-        usage.oversized_job = pool.oversized_job(&id).map(str::to_owned);
+            .retain(|child| visibility.sees_quota(state, child));
+        usage.oversized_job = state.oversized_job(&id).map(str::to_owned);
         usage
             .oversized_job
-            .take_if(|job| !visibility.sees_job_id(pool, job));
-        usage.recent_failures = pool.recent_failures_under(&id, at);
-        usage.recent_denials = pool.recent_denials(name, at);
-        usage.unsettled_usage = pool.unsettled_usage(name);
-        usage.slowed_until = pool.slowed_until(name, at).map(time);
-        usage.units = pool
+            .take_if(|job| !visibility.sees_job_id(state, job));
+        usage.recent_failures = state.recent_failures_under(&id, at);
+        usage.recent_denials = state.recent_denials(name, at);
+        usage.unsettled_usage = state.unsettled_usage(name);
+        usage.slowed_until = state.slowed_until(name, at).map(time);
+        usage.units = state
             .quota_units(name)
             .into_iter()
             .map(str::to_owned)
             .collect();
-        usage.calendar = pool.governing_calendar(name).map(|(zone, starts_on)| {
+        usage.calendar = state.governing_calendar(name).map(|(zone, starts_on)| {
             let mut shown = api::BillingCalendar::default();
             (shown.time_zone, shown.starts_on) = (zone.to_owned(), starts_on);
             shown
         });
-        usage.tenant_memory = pool
+        usage.tenant_memory = state
             .tenant_memory(name)
             .filter(|memory| memory.tenants > 0)
             .map(|memory| {
@@ -248,10 +248,10 @@ fn api_period(period: Period) -> api::Period {
     }
 }
 
-pub(crate) fn usage(pool: &Pool, name: &str, at: Instant) -> Option<QuotaUsage> {
+pub(crate) fn usage(state: &ClusterState, name: &str, at: Instant) -> Option<QuotaUsage> {
     let (quota, usage) = (
-        pool.quota(name)?.definition,
-        pool.quota_usage(name, None, at)?,
+        state.quota(name)?.definition,
+        state.quota_usage(name, None, at)?,
     );
     let mut shown = QuotaUsage::default();
     shown.running = usage.running;
@@ -265,23 +265,23 @@ pub(crate) fn usage(pool: &Pool, name: &str, at: Instant) -> Option<QuotaUsage> 
 }
 
 pub(crate) fn tenant(
-    pool: &Pool,
+    state: &ClusterState,
     name: &str,
     tenant: &str,
     visibility: &Visibility,
     at: Instant,
 ) -> Option<TenantUsage> {
-    let rates = &pool
-        .tenant_limits(pool.quota(name)?.definition, tenant)
+    let rates = &state
+        .tenant_limits(state.quota(name)?.definition, tenant)
         .rates;
-    let usage = pool.quota_usage(name, Some(tenant), at)?;
+    let usage = state.quota_usage(name, Some(tenant), at)?;
     let mut shown = TenantUsage::default();
     shown.tenant = tenant.to_owned();
-    shown.plan = pool.tenant_plan(name, tenant).map(str::to_owned);
-    shown.starts_on = pool.billing_day(name, &tenant.into());
+    shown.plan = state.tenant_plan(name, tenant).map(str::to_owned);
+    shown.starts_on = state.billing_day(name, &tenant.into());
     let id = QuotaWindow::whole_tenant(name, tenant);
-    shown.backoff_until = pool.backoff_until(&id, at).map(time);
-    shown.pause = pauses::of_scope(pool, &id, visibility, at);
+    shown.backoff_until = state.backoff_until(&id, at).map(time);
+    shown.pause = pauses::of_scope(state, &id, visibility, at);
     shown.running = usage.running;
     shown.queued = usage.queued;
     let units = rates.iter().map(|rate| &*rate.unit);

@@ -1,13 +1,13 @@
 //! Names pools and windows in messages. Those of a quota get words, and all others keep their IDs.
 
 use fermata_ids::amount::MONEY;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::named_quota::QuotaRate;
 
 /// The quota or tenant that a pool or window belongs to.
-pub(crate) fn owner(pool: &Pool, id: &str) -> String {
-    match (QuotaWindow::parse(id), pool.quota_of_pool(id)) {
+pub(crate) fn owner(state: &ClusterState, id: &str) -> String {
+    match (QuotaWindow::parse(id), state.quota_of_pool(id)) {
         (
             Some(QuotaWindow {
                 quota,
@@ -23,18 +23,20 @@ pub(crate) fn owner(pool: &Pool, id: &str) -> String {
 }
 
 /// The rate that a window counts, with its owner. `None` outside quotas.
-pub(crate) fn quota_rate(pool: &Pool, id: &str) -> Option<String> {
-    let owner = owner(pool, id);
-    match pool.quota_rate_of(id) {
+pub(crate) fn quota_rate(state: &ClusterState, id: &str) -> Option<String> {
+    let owner = owner(state, id);
+    match state.quota_rate_of(id) {
         Some(rate) => Some(format!("{} of {owner}", rate.name())),
         None => (owner != id).then_some(owner),
     }
 }
 
 /// The same in a sentence. Outside quotas, it is the ID.
-pub(crate) fn limit(pool: &Pool, id: &str) -> String {
-    let name = pool.quota_rate_of(id).map(|defined| rate(defined) + " of ");
-    name.unwrap_or_default() + &owner(pool, id)
+pub(crate) fn limit(state: &ClusterState, id: &str) -> String {
+    let name = state
+        .quota_rate_of(id)
+        .map(|defined| rate(defined) + " of ");
+    name.unwrap_or_default() + &owner(state, id)
 }
 
 pub(crate) fn rate(rate: &QuotaRate) -> String {

@@ -2,7 +2,7 @@
 
 use fermata_api::condition::{ConditionState, Reason, Severity};
 use fermata_api::pauses::PauseView;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::ScopeId;
 use fermata_pool::job::JobNumber;
 use fermata_pool::scope::Pause;
@@ -16,13 +16,13 @@ use super::window_labels::WindowLabel;
 
 /// The pause of a scope that the reader sees, if it has one. A key with `read: "own"` does not see its author.
 pub(crate) fn of_scope(
-    pool: &Pool,
+    state: &ClusterState,
     id: &str,
     visibility: &Visibility,
     at: Instant,
 ) -> Option<PauseView> {
-    let pause = pool.pause(id, at)?;
-    let label = WindowLabel::of(pool, id);
+    let pause = state.pause(id, at)?;
+    let label = WindowLabel::of(state, id);
     let mut shown = PauseView::default();
     id.clone_into(&mut shown.id);
     (shown.quota, shown.tenant) = (label.quota, label.tenant);
@@ -38,8 +38,8 @@ pub(crate) fn event_of(id: &str) -> Option<&str> {
 }
 
 /// A pause as the reason of a condition.
-pub(crate) fn reason(pool: &Pool, id: &str, pause: &Pause, names_author: bool) -> Reason {
-    let label = WindowLabel::of(pool, id);
+pub(crate) fn reason(state: &ClusterState, id: &str, pause: &Pause, names_author: bool) -> Reason {
+    let label = WindowLabel::of(state, id);
     let mut shown = Reason::default();
     (shown.code, shown.state) = ("pause".to_owned(), ConditionState::Paused);
     shown.severity = match pause.until {
@@ -48,19 +48,19 @@ pub(crate) fn reason(pool: &Pool, id: &str, pause: &Pause, names_author: bool) -
     };
     (shown.quota, shown.tenant) = (label.quota, label.tenant);
     (shown.scope, shown.at) = (Some(id.to_owned()), pause.until.map(time));
-    shown.message = message(pool, id, pause, names_author);
+    shown.message = message(state, id, pause, names_author);
     shown
 }
 
 /// The pause of a run's workflow, without its author.
-pub(super) fn of_workflow(pool: &Pool, run: JobNumber) -> Option<Reason> {
-    let pause = pool.pause_of_run(run)?;
-    let event = pool.job_by_number(run)?.terms.event.as_deref()?;
-    Some(reason(pool, &ScopeId::Event(event).name(), pause, false))
+pub(super) fn of_workflow(state: &ClusterState, run: JobNumber) -> Option<Reason> {
+    let pause = state.pause_of_run(run)?;
+    let event = state.job_by_number(run)?.spec.event.as_deref()?;
+    Some(reason(state, &ScopeId::Event(event).name(), pause, false))
 }
 
 /// Such as `quota "vendor" is paused by ops until it is resumed (note: "incident 7")`.
-pub(super) fn message(pool: &Pool, id: &str, pause: &Pause, names_author: bool) -> String {
+pub(super) fn message(state: &ClusterState, id: &str, pause: &Pause, names_author: bool) -> String {
     let by = text(&pause.author)
         .filter(|_| names_author)
         .map(|actor| format!(" by {}", author(&actor)));
@@ -69,20 +69,20 @@ pub(super) fn message(pool: &Pool, id: &str, pause: &Pause, names_author: bool) 
         .map_or_else(|| "it is resumed".to_owned(), |at| time(at).to_string());
     format!(
         "{} is paused{} until {end}{}",
-        subject(pool, id),
+        subject(state, id),
         by.unwrap_or_default(),
         noted(&pause.note)
     )
 }
 
 /// For a job that a pause kept from starting. The pause may have ended since.
-pub(super) fn past_message(pool: &Pool, id: &str, note: &str) -> String {
-    format!("{} was paused{}", subject(pool, id), noted(note))
+pub(super) fn past_message(state: &ClusterState, id: &str, note: &str) -> String {
+    format!("{} was paused{}", subject(state, id), noted(note))
 }
 
-fn subject(pool: &Pool, id: &str) -> String {
+fn subject(state: &ClusterState, id: &str) -> String {
     event_of(id).map_or_else(
-        || names::owner(pool, id),
+        || names::owner(state, id),
         |event| format!("event \"{event}\""),
     )
 }

@@ -1,7 +1,7 @@
 //! Converts plans between the form in which they are written and the limits that apply (S226).
 //!
 //! A plan follows the per-tenant limits that it omits. Each edit copies those into the stored plan, so no
-//! rule of the pool knows of that, and plans from earlier formats keep their meaning.
+//! rule of the state machine knows of that, and plans from earlier formats keep their meaning.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,7 +10,7 @@ use fermata_pool::query::WindowUsage;
 use fermata_pool::quota::Rate;
 use fermata_pool::refund::RefundCause;
 use fermata_pool::time::{Calendar, Instant};
-use fermata_pool::{Pool, command, query, scope};
+use fermata_pool::{ClusterState, command, query, scope};
 
 use super::rejections::reason;
 use super::to_api::{align, millis_until, style, text, time};
@@ -20,7 +20,7 @@ use super::{names, pauses, status};
 
 /// A pool with its flow and next start, even if only its recent failures are left.
 pub(crate) fn named_pool(
-    state: &Pool,
+    state: &ClusterState,
     id: &str,
     visibility: &Visibility,
     at: Instant,
@@ -40,7 +40,7 @@ pub(crate) fn named_pool(
 
 /// Converts a pool as of the given time, without estimates.
 pub(crate) fn pool(
-    state: &Pool,
+    state: &ClusterState,
     view: &query::PoolView<'_>,
     visibility: &Visibility,
     at: Instant,
@@ -83,7 +83,7 @@ pub(crate) fn pool(
 }
 
 /// Converts the gate that blocks the head of a queue.
-fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
+fn gate(state: &ClusterState, gate: scope::Gate, pool: &str) -> Option<Gate> {
     match gate {
         scope::Gate::Due => None,
         // The API counts an event's `max` as a slot.
@@ -92,7 +92,7 @@ fn gate(state: &Pool, gate: scope::Gate, pool: &str) -> Option<Gate> {
         | scope::Gate::TenantSlot
         | scope::Gate::ParentSlot(_)
         | scope::Gate::ParentTenantSlot(_) => Some(Gate::Slot),
-        scope::Gate::Server => Some(Gate::Server),
+        scope::Gate::Worker => Some(Gate::Server),
         scope::Gate::Rate(number) => {
             let name = state.scope_name(number)?;
             Some(if name == pool {
@@ -126,28 +126,28 @@ pub(crate) fn used(usage: &WindowUsage) -> u64 {
 
 /// Converts a window and predicts when it next allows a start.
 pub(crate) fn window(
-    pool: &Pool,
+    state: &ClusterState,
     view: &query::WindowView<'_>,
     visibility: &Visibility,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Window {
-    let mut shown = nested_window(pool, view, at, calendar);
-    shown.backoff_until = pool.backoff_until(view.name, at).map(time);
-    (shown.status, _, shown.condition) = status::status(pool, view.name, None, visibility, at);
+    let mut shown = nested_window(state, view, at, calendar);
+    shown.backoff_until = state.backoff_until(view.name, at).map(time);
+    (shown.status, _, shown.condition) = status::status(state, view.name, None, visibility, at);
     shown
 }
 
 /// Like [`window`], without the backoff and status, which the enclosing pool or gate shows.
 pub(super) fn nested_window(
-    pool: &Pool,
+    state: &ClusterState,
     view: &query::WindowView<'_>,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Window {
     let name = view.name;
     // The view's own counts saturate at 32 bits.
-    let usage = pool.window_usage(name, at);
+    let usage = state.window_usage(name, at);
     let narrow = (view.count.into(), view.max.into());
     let (count, max) = usage.map_or(narrow, |it| (it.count, it.max));
     let mut shown = Window::default();
@@ -161,31 +161,35 @@ pub(super) fn nested_window(
     shown.style = style(view.settings.style);
     shown.expires_at = view.expires_at.map(time);
     shown.expires_in_ms = view.expires_at.map(|expires| millis_until(expires, at));
-    shown.next_at = pool.rate_opens_at(name, at, calendar).map(time);
+    shown.next_at = state.rate_opens_at(name, at, calendar).map(time);
     shown.r#override = view
         .sizes
-        .map(|r#override| overridden(pool, name, r#override));
+        .map(|r#override| overridden(state, name, r#override));
     shown.settings_differ = view.settings_differ;
-    let label = WindowLabel::of(pool, name);
+    let label = WindowLabel::of(state, name);
     (shown.quota, shown.unit) = (label.quota, label.unit);
     (shown.period, shown.tenant) = (label.period, label.tenant);
     shown
 }
 
 pub(crate) fn named_override(
-    pool: &Pool,
+    state: &ClusterState,
     name: &str,
     r#override: &command::Override,
 ) -> OverrideView {
     OverrideView {
         id: name.to_owned(),
-        r#override: overridden(pool, name, r#override),
+        r#override: overridden(state, name, r#override),
     }
 }
 
-pub(crate) fn overridden(pool: &Pool, name: &str, r#override: &command::Override) -> Override {
+pub(crate) fn overridden(
+    state: &ClusterState,
+    name: &str,
+    r#override: &command::Override,
+) -> Override {
     Override {
-        count: r#override.count.and(pool.override_count(name)),
+        count: r#override.count.and(state.override_count(name)),
         window_s: r#override.window_s.map(Into::into),
         amount: r#override.amount.map(Into::into),
         expires_at: r#override.expires_at.map(time),
@@ -194,22 +198,22 @@ pub(crate) fn overridden(pool: &Pool, name: &str, r#override: &command::Override
 }
 
 /// A pool's `max` and its rate may be overridden until different times (S141).
-fn overrides_of(pool: &Pool, name: &str) -> Vec<Override> {
-    let limits = [pool.override_of_max(name), pool.override_of_rate(name)];
+fn overrides_of(state: &ClusterState, name: &str) -> Vec<Override> {
+    let limits = [state.override_of_max(name), state.override_of_rate(name)];
     let limits = limits.into_iter().flatten();
-    let mut overrides = Vec::from_iter(limits.map(|it| overridden(pool, name, it)));
+    let mut overrides = Vec::from_iter(limits.map(|it| overridden(state, name, it)));
     overrides.dedup();
     overrides
 }
 
 /// What overrides a pool, by the names of its fields.
-pub(crate) fn describe_overrides(pool: &Pool, name: &str) -> Option<String> {
-    let texts = Vec::from_iter(overrides_of(pool, name).iter().map(Override::to_string));
+pub(crate) fn describe_overrides(state: &ClusterState, name: &str) -> Option<String> {
+    let texts = Vec::from_iter(overrides_of(state, name).iter().map(Override::to_string));
     (!texts.is_empty()).then(|| texts.join("; "))
 }
 
 /// The same as a sentence, for a caller whose work was refused.
-pub(crate) fn explain_overrides(pool: &Pool, name: &str) -> Option<String> {
+pub(crate) fn explain_overrides(state: &ClusterState, name: &str) -> Option<String> {
     let explain = |it: &Override| {
         let limits = [
             it.amount.map(|amount| format!("a max of {amount}")),
@@ -218,28 +222,28 @@ pub(crate) fn explain_overrides(pool: &Pool, name: &str) -> Option<String> {
                 .map(|seconds| format!("a window of {seconds} s")),
         ];
         let limits = Vec::from_iter(limits.into_iter().flatten()).join(" and ");
-        let owner = names::owner(pool, name);
+        let owner = names::owner(state, name);
         format!("an override gives {owner} {limits} {}", it.standing())
     };
-    let texts = Vec::from_iter(overrides_of(pool, name).iter().map(explain));
+    let texts = Vec::from_iter(overrides_of(state, name).iter().map(explain));
     (!texts.is_empty()).then(|| texts.join("; "))
 }
 
-pub(crate) fn stats(pool: &Pool) -> Statistics {
-    let refunded = refunds(pool).map(|(cause, count)| (cause.to_owned(), count));
-    Statistics::new(totals(pool), refunded.collect())
+pub(crate) fn stats(state: &ClusterState) -> Statistics {
+    let refunded = refunds(state).map(|(cause, count)| (cause.to_owned(), count));
+    Statistics::new(totals(state), refunded.collect())
 }
 
 /// The refunded starts by cause.
-pub(crate) fn refunds(pool: &Pool) -> impl Iterator<Item = (&'static str, u64)> {
+pub(crate) fn refunds(state: &ClusterState) -> impl Iterator<Item = (&'static str, u64)> {
     RefundCause::ALL
         .iter()
-        .map(|cause| (cause.code(), pool.refunds(*cause)))
+        .map(|cause| (cause.code(), state.refunds(*cause)))
 }
 
-fn totals(pool: &Pool) -> StatsView {
-    let stats = pool.stats();
-    let jobs = pool.job_counts();
+fn totals(state: &ClusterState) -> StatsView {
+    let stats = state.stats();
+    let jobs = state.job_counts();
     StatsView {
         since: time(stats.since),
         jobs: JobCounts {
@@ -249,7 +253,7 @@ fn totals(pool: &Pool) -> StatsView {
             active: jobs.active,
             finished: jobs.finished,
         },
-        launched: stats.launched,
+        launched: stats.submitted,
         started: stats.started,
         succeeded: stats.succeeded,
         failed: stats.failed,
@@ -259,7 +263,7 @@ fn totals(pool: &Pool) -> StatsView {
             .filter(|(_, count)| *count > 0)
             .map(|(why, count)| (reason(why), count))
             .collect(),
-        put_back: stats.put_back,
+        put_back: stats.requeued,
         queued_by_rate: stats.queued_by_rate,
         rates: RateOutcomes {
             acquired: stats.acquired,
@@ -269,15 +273,15 @@ fn totals(pool: &Pool) -> StatsView {
     }
 }
 
-pub(crate) fn backoff(pool: &Pool, id: &str, until: Instant, at: Instant) -> BackoffView {
+pub(crate) fn backoff(state: &ClusterState, id: &str, until: Instant, at: Instant) -> BackoffView {
     let mut view = BackoffView::new(id.to_owned(), time(until), millis_until(until, at));
-    let label = WindowLabel::of(pool, id);
+    let label = WindowLabel::of(state, id);
     (view.quota, view.tenant) = (label.quota, label.tenant);
-    view.key = pool.backoff_key(id).map(str::to_owned);
+    view.key = state.backoff_key(id).map(str::to_owned);
     view
 }
 
-pub(crate) fn tenant(state: &Pool, pool: &str, view: &query::TenantView<'_>) -> TenantView {
+pub(crate) fn tenant(state: &ClusterState, pool: &str, view: &query::TenantView<'_>) -> TenantView {
     let (tenant, head) = (view.tenant.to_owned(), view.head.to_owned());
     let mut shown = TenantView::new(tenant, view.waiting, head, gate(state, view.gate, pool));
     shown.waits_for_tenant_slot = matches!(

@@ -6,7 +6,7 @@ use fermata_api::quota_controls::{
     ClearLimitsRequest, LimitOverride, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
     QuotaResetView, RateReset,
 };
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Override;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::{QuotaLimits, QuotaOverride, QuotaReset};
@@ -84,29 +84,29 @@ pub(crate) fn stored_reset(
 }
 
 /// Omits an override whose ID is that of no rate, which has no effect.
-pub(crate) fn overrides(pool: &Pool, name: &str) -> Option<QuotaOverrides> {
-    pool.quota(name)?;
+pub(crate) fn overrides(state: &ClusterState, name: &str) -> Option<QuotaOverrides> {
+    state.quota(name)?;
     let mut view = QuotaOverrides::default();
-    for (id, _) in pool.quota_overrides(name) {
-        view.items.extend(max_override(pool, id));
-        view.items.extend(rate_override(pool, id));
+    for (id, _) in state.quota_overrides(name) {
+        view.items.extend(max_override(state, id));
+        view.items.extend(rate_override(state, id));
     }
     Some(view)
 }
 
-pub(super) fn max_override(pool: &Pool, id: &str) -> Option<LimitOverride> {
-    let r#override = pool.override_of_max(id)?;
-    let mut item = limit_override(r#override, pool.max_override_author(id));
-    (item.defined, item.value) = (pool.quota_of_pool(id)?.max, r#override.amount?.into());
+pub(super) fn max_override(state: &ClusterState, id: &str) -> Option<LimitOverride> {
+    let r#override = state.override_of_max(id)?;
+    let mut item = limit_override(r#override, state.max_override_author(id));
+    (item.defined, item.value) = (state.quota_of_pool(id)?.max, r#override.amount?.into());
     Some(item)
 }
 
-pub(super) fn rate_override(pool: &Pool, id: &str) -> Option<LimitOverride> {
-    let (r#override, rate) = (pool.override_of_rate(id)?, pool.quota_rate_of(id)?);
-    let mut item = limit_override(r#override, pool.override_author(id));
-    item.tenant = WindowLabel::of(pool, id).tenant;
+pub(super) fn rate_override(state: &ClusterState, id: &str) -> Option<LimitOverride> {
+    let (r#override, rate) = (state.override_of_rate(id)?, state.quota_rate_of(id)?);
+    let mut item = limit_override(r#override, state.override_author(id));
+    item.tenant = WindowLabel::of(state, id).tenant;
     (item.rate, item.defined) = (Some(named_quotas::rate(rate)), Some(rate.count));
-    item.value = pool.override_count(id).unwrap_or(rate.count);
+    item.value = state.override_count(id).unwrap_or(rate.count);
     item.window_s = r#override.window_s.map(u64::from);
     Some(item)
 }
@@ -127,15 +127,19 @@ pub(super) fn author(actor: &str) -> String {
 }
 
 /// Everything but `may_start`.
-pub(crate) fn reset_view(pool: &Pool, request: &QuotaReset, at: Instant) -> Option<QuotaResetView> {
+pub(crate) fn reset_view(
+    state: &ClusterState,
+    request: &QuotaReset,
+    at: Instant,
+) -> Option<QuotaResetView> {
     let (quota, tenant) = (
-        pool.quota(&request.quota)?.definition,
+        state.quota(&request.quota)?.definition,
         request.tenant.as_deref(),
     );
-    let usage = pool.quota_usage(&quota.name, tenant, at)?;
+    let usage = state.quota_usage(&quota.name, tenant, at)?;
     let own = tenant
         .map_or(&quota.rates, |tenant| {
-            &pool.tenant_limits(quota, tenant).rates
+            &state.tenant_limits(quota, tenant).rates
         })
         .iter()
         .zip(usage.rates.iter().map(|rate| Some(rate.used)));

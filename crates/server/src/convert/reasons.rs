@@ -1,29 +1,29 @@
 //! Classifies and describes the pool's reasons, after hiding what the reader may not see (S113, S163).
 //!
-//! The pool reports reasons as data, and they become text only here. The CLI and the dashboard
+//! The state machine reports reasons as data, and they become text only here. The CLI and the dashboard
 //! print that text as it is.
 
 use fermata_api::condition::{self, ConditionState as State, Severity};
 use fermata_api::flow::PoolStatus;
 use fermata_ids::amount::{number, part, plural, with_unit};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::condition::{Cause, Reason};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::QuotaRate;
 use fermata_pool::outlook::Stall;
 use fermata_pool::query::JobRate;
 use fermata_pool::scope::Pause;
-use fermata_pool::server::Server;
+use fermata_pool::worker::Worker;
 
 use super::to_api::time;
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
 use super::{event_status, holdups, names, pauses};
 
-const SERVERS_SEARCHED_MAX: usize = 64;
+const WORKERS_SEARCHED_MAX: usize = 64;
 
 /// The code of a reason that is the lack of a worker.
-pub(super) const NO_SERVER: &str = "no_server";
+pub(super) const NO_WORKER: &str = "no_server";
 
 /// The reason's code, state, severity and one-word `status`.
 fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity, PoolStatus) {
@@ -45,11 +45,11 @@ fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity,
                 ("oversized", State::Blocked, Critical, Blocked)
             }
             Stall::TooHeavy { .. } => ("oversized", State::Blocked, Critical, Blocked),
-            Stall::NoServer => (NO_SERVER, State::Blocked, Critical, NoServer),
+            Stall::NoWorker => (NO_WORKER, State::Blocked, Critical, NoServer),
             Stall::Rate { .. } if is_budget => ("rate", State::Waiting, Warning, Throttled),
             Stall::Rate { .. } => ("rate", State::Waiting, Info, Throttled),
             Stall::Slowed { .. } => ("slowed", State::Waiting, Info, Throttled),
-            Stall::BusyServers => ("servers", State::Waiting, Info, Saturated),
+            Stall::BusyWorkers => ("servers", State::Waiting, Info, Saturated),
             Stall::EventMax { .. } => (event_status::MAX_CODE, State::Waiting, Info, Saturated),
             _ => ("slots", State::Waiting, Info, Saturated),
         },
@@ -73,13 +73,13 @@ fn classify(reason: &Reason, is_budget: bool) -> (&'static str, State, Severity,
 
 /// A reason with the one-word `status` that it stands for.
 pub(crate) fn convert(
-    pool: &Pool,
+    cluster_state: &ClusterState,
     reason: &Reason,
     visibility: &Visibility,
 ) -> (PoolStatus, condition::Reason) {
     let (label, rate) = (
-        WindowLabel::of(pool, &reason.scope),
-        pool.quota_rate_of(&reason.scope),
+        WindowLabel::of(cluster_state, &reason.scope),
+        cluster_state.quota_rate_of(&reason.scope),
     );
     let (code, state, severity, status) = classify(reason, label.period.is_some());
     let mut shown = condition::Reason::default();
@@ -89,12 +89,15 @@ pub(crate) fn convert(
     {
         shown.count = Some(count);
     }
-    if !visibility.sees_scope(pool, &reason.scope) {
+    if !visibility.sees_scope(cluster_state, &reason.scope) {
         "the next job waits for a limit that this key may not read".clone_into(&mut shown.message);
         return (status, shown);
     }
-    if let Some((id, pause)) = pause_of(pool, reason) {
-        return (status, pauses::reason(pool, id, pause, visibility.is_all()));
+    if let Some((id, pause)) = pause_of(cluster_state, reason) {
+        return (
+            status,
+            pauses::reason(cluster_state, id, pause, visibility.is_all()),
+        );
     }
     if state == State::Paused {
         shown.scope = Some(reason.scope.clone());
@@ -118,17 +121,17 @@ pub(crate) fn convert(
     if let (Cause::RunningOut(_), Some(at)) = (&reason.cause, reason.at) {
         shown.at = Some(time(at.plus_us((-at.us()).rem_euclid(60_000_000))));
     }
-    shown.message = message(pool, reason);
-    let job = reason.job.as_deref().and_then(|id| pool.job(id));
-    if let Some(job) = job.filter(|job| visibility.sees_job(pool, job)) {
+    shown.message = message(cluster_state, reason);
+    let job = reason.job.as_deref().and_then(|id| cluster_state.job(id));
+    if let Some(job) = job.filter(|job| visibility.sees_job(cluster_state, job)) {
         shown.job = Some(job.job.id.to_string());
-        shown.targets = Vec::from_iter(job.terms.named_targets().iter().map(ToString::to_string));
+        shown.targets = Vec::from_iter(job.spec.named_targets().iter().map(ToString::to_string));
         shown.message = lacks_worker(reason, &job.job.id, &shown.targets);
-        if let Some(event) = job.terms.event.as_ref().filter(|_| visibility.is_all()) {
-            let targets = job.terms.named_targets();
+        if let Some(event) = job.spec.event.as_ref().filter(|_| visibility.is_all()) {
+            let targets = job.spec.named_targets();
             shown.message += &match reason.cause {
-                Cause::Stalled(Stall::NoServer) => idle_workers(pool, event, targets),
-                _ => excluded_worker(pool, event, targets).unwrap_or_default(),
+                Cause::Stalled(Stall::NoWorker) => idle_workers(cluster_state, event, targets),
+                _ => excluded_worker(cluster_state, event, targets).unwrap_or_default(),
             };
         }
     }
@@ -137,32 +140,36 @@ pub(crate) fn convert(
 
 /// Why the online workers do not run an event's job, as a clause to append. A user who sees them idle would
 /// expect them to.
-pub(crate) fn idle_workers(pool: &Pool, event: &str, targets: &[Box<str>]) -> String {
+pub(crate) fn idle_workers(state: &ClusterState, event: &str, targets: &[Box<str>]) -> String {
     let filtered = || {
-        are_all_dedicated_to_others(pool, event)
+        are_all_dedicated_to_others(state, event)
             .then(|| format!("; the online workers do not take event {event:?}"))
     };
     let isolated = || {
-        let mut servers = pool.servers("").take(SERVERS_SEARCHED_MAX);
-        let is_free = |it: &Server| it.room() > 0 && pool.is_isolated(&it.definition.id);
-        (targets.is_empty() && servers.any(is_free)).then(|| {
+        let mut workers = state.workers("").take(WORKERS_SEARCHED_MAX);
+        let is_free = |it: &Worker| it.room() > 0 && state.is_isolated(&it.definition.id);
+        (targets.is_empty() && workers.any(is_free)).then(|| {
             "; an isolated worker is free, but takes other owners' jobs only through targets"
                 .to_owned()
         })
     };
-    excluded_worker(pool, event, targets)
+    excluded_worker(state, event, targets)
         .or_else(isolated)
         .or_else(filtered)
         .unwrap_or_default()
 }
 
 /// Says so if a worker could run the job now, were its event not dedicated (S218).
-fn excluded_worker<'a>(pool: &'a Pool, event: &str, targets: &[Box<str>]) -> Option<String> {
-    let takes_any = |id| pool.server_events(id).is_empty() && !pool.is_isolated(id);
-    let is_free = |it: &'a Server| it.room() > 0 && takes_any(&it.definition.id);
+fn excluded_worker<'a>(
+    state: &'a ClusterState,
+    event: &str,
+    targets: &[Box<str>],
+) -> Option<String> {
+    let takes_any = |id| state.worker_events(id).is_empty() && !state.is_isolated(id);
+    let is_free = |it: &'a Worker| it.room() > 0 && takes_any(&it.definition.id);
     let is_excluded = targets.is_empty()
-        && pool.is_dedicated(event)
-        && pool.servers("").take(SERVERS_SEARCHED_MAX).any(is_free);
+        && state.is_dedicated(event)
+        && state.workers("").take(WORKERS_SEARCHED_MAX).any(is_free);
     is_excluded.then(|| {
         format!(
             "; a worker without --event is free, but event {event:?} is dedicated to the workers that \
@@ -171,25 +178,25 @@ fn excluded_worker<'a>(pool: &'a Pool, event: &str, targets: &[Box<str>]) -> Opt
     })
 }
 
-fn are_all_dedicated_to_others(pool: &Pool, event: &str) -> bool {
-    let servers = Vec::from_iter(pool.servers("").take(SERVERS_SEARCHED_MAX + 1));
-    let mut online = servers.iter().filter(|it| it.online).peekable();
-    servers.len() <= SERVERS_SEARCHED_MAX
+fn are_all_dedicated_to_others(state: &ClusterState, event: &str) -> bool {
+    let workers = Vec::from_iter(state.workers("").take(WORKERS_SEARCHED_MAX + 1));
+    let mut online = workers.iter().filter(|it| it.online).peekable();
+    workers.len() <= WORKERS_SEARCHED_MAX
         && online.peek().is_some()
-        && online.all(|server| {
-            let events = pool.server_events(&server.definition.id);
+        && online.all(|worker| {
+            let events = state.worker_events(&worker.definition.id);
             !events.is_empty() && events.iter().all(|it| **it != *event)
         })
 }
 
 /// The pause that a reason stands for, and its scope. An override of 0 has the same cause, and no pause.
-fn pause_of<'a>(pool: &'a Pool, reason: &'a Reason) -> Option<(&'a str, &'a Pause)> {
+fn pause_of<'a>(state: &'a ClusterState, reason: &'a Reason) -> Option<(&'a str, &'a Pause)> {
     let by = match &reason.cause {
         Cause::Stalled(Stall::Paused { by }) => by,
         Cause::Stalled(Stall::EventPaused { .. }) => &reason.scope,
         _ => return None,
     };
-    Some((by, pool.pause(by, pool.stamp().at)?))
+    Some((by, state.pause(by, state.stamp().at)?))
 }
 
 /// Such as ` in "eu" or "us"`, and empty without targets.
@@ -207,7 +214,7 @@ fn lacks_worker(reason: &Reason, job: &str, targets: &[String]) -> String {
         Cause::Stalled(Stall::TooHeavy { weight }) => {
             format!("none is large enough for its weight of {weight}")
         }
-        Cause::Stalled(Stall::BusyServers) => {
+        Cause::Stalled(Stall::BusyWorkers) => {
             "all are full, or reserved for an earlier job".to_owned()
         }
         _ => "none is available".to_owned(),
@@ -221,31 +228,31 @@ fn lacks_worker(reason: &Reason, job: &str, targets: &[String]) -> String {
 }
 
 /// Why the sender's own request was denied.
-pub(crate) fn denial(pool: &Pool, reason: &Reason, visibility: &Visibility) -> String {
+pub(crate) fn denial(state: &ClusterState, reason: &Reason, visibility: &Visibility) -> String {
     let id = &reason.scope;
     match (&reason.cause, reason.at) {
         (Cause::Stalled(Stall::BackingOff { .. }), Some(until)) => format!(
             "{} is backing off until {}",
-            names::owner(pool, id),
+            names::owner(state, id),
             time(until)
         ),
-        (Cause::Reserved(job), _) if visibility.sees_job_id(pool, job) => {
-            format!("{} is reserved for job \"{job}\"", names::limit(pool, id))
+        (Cause::Reserved(job), _) if visibility.sees_job_id(state, job) => {
+            format!("{} is reserved for job \"{job}\"", names::limit(state, id))
         }
-        _ => message(pool, reason),
+        _ => message(state, reason),
     }
 }
 
-pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
-    if let Some((id, pause)) = pause_of(pool, reason) {
-        return pauses::message(pool, id, pause, false);
+pub(crate) fn message(state: &ClusterState, reason: &Reason) -> String {
+    if let Some((id, pause)) = pause_of(state, reason) {
+        return pauses::message(state, id, pause, false);
     }
     let id = &reason.scope;
-    let limit = || names::limit(pool, id);
-    let rate = pool.quota_rate_of(id);
+    let limit = || names::limit(state, id);
+    let rate = state.quota_rate_of(id);
     let unit = rate.map_or("units", |rate| &rate.unit);
     match &reason.cause {
-        Cause::Stalled(stall) => stalled(pool, id, stall),
+        Cause::Stalled(stall) => stalled(state, id, stall),
         Cause::Spent(it, cost) | Cause::TooCostly(it, cost) if it.remaining > 0 => format!(
             "{} has {} left, but a request needed {}",
             limit(),
@@ -267,7 +274,7 @@ pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
         Cause::TenantMemory(percent) => {
             format!("tenants use {percent}% of their share of memory; raise the memory budget")
         }
-        Cause::Insufficient(short) => insufficient_message(pool, short, rate),
+        Cause::Insufficient(short) => insufficient_message(state, short, rate),
         Cause::Reserved(_) => limit() + " is reserved for another job",
         Cause::Paced(Some(count)) => {
             let count = with_unit(unit, *count);
@@ -277,9 +284,9 @@ pub(crate) fn message(pool: &Pool, reason: &Reason) -> String {
     }
 }
 
-fn stalled(pool: &Pool, id: &str, stall: &Stall) -> String {
-    let (owner, limit) = (|| names::owner(pool, id), || names::limit(pool, id));
-    let rate = pool.quota_rate_of(id);
+fn stalled(state: &ClusterState, id: &str, stall: &Stall) -> String {
+    let (owner, limit) = (|| names::owner(state, id), || names::limit(state, id));
+    let rate = state.quota_rate_of(id);
     let unit = rate.map_or("units", |rate| &rate.unit);
     match *stall {
         Stall::Paused { .. } => format!("an override of {} allows no starts", owner()),
@@ -317,16 +324,20 @@ fn stalled(pool: &Pool, id: &str, stall: &Stall) -> String {
         Stall::TooHeavy { weight } => {
             format!("the next job's weight of {weight} exceeds the capacity of every worker")
         }
-        Stall::NoServer => "no worker is available for the next job".to_owned(),
-        Stall::BusyServers => "the workers are full".to_owned(),
+        Stall::NoWorker => "no worker is available for the next job".to_owned(),
+        Stall::BusyWorkers => "the workers are full".to_owned(),
         _ if owner() == *id => "all slots are taken".to_owned(),
         _ => format!("all slots of {} are taken", owner()),
     }
 }
 
-fn insufficient_message(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate>) -> String {
+fn insufficient_message(
+    state: &ClusterState,
+    short: &JobRate,
+    defined: Option<&QuotaRate>,
+) -> String {
     let (name, rate, unit) = (
-        names::owner(pool, &short.window),
+        names::owner(state, &short.window),
         short.rate,
         short.unit.as_deref(),
     );
@@ -351,7 +362,7 @@ fn insufficient_message(pool: &Pool, short: &JobRate, defined: Option<&QuotaRate
         .map(|count| number(unit.unwrap_or_default(), count));
     let text = format!("the cost is {cost}, but {name} has {left} left of {all} {per}");
     let may_settle = defined.and_then(QuotaRate::period).is_some()
-        && pool.may_open_on_settlement(&short.window, short.cost, pool.stamp().at);
+        && state.may_open_on_settlement(&short.window, short.cost, state.stamp().at);
     match short.reserve {
         0 if may_settle => text + "; running work may use less than it reserved",
         0 => text,

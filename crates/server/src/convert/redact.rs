@@ -9,32 +9,32 @@ use fermata_api::pauses::PauseView;
 use fermata_api::pools::Gate;
 use fermata_api::quotas::{BackoffView, TenantView};
 use fermata_api::why::{Explanation, GateDetail};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 
 use super::audit::REDACTED;
 use super::holdups;
 use super::visibility::Visibility;
 
 impl Visibility {
-    pub(crate) fn redact_tenant(&self, pool: &Pool, mut view: TenantView) -> TenantView {
-        self.redact_job(pool, Some(&mut view.head));
-        self.redact_gate(pool, &mut view.waits_for);
+    pub(crate) fn redact_tenant(&self, state: &ClusterState, mut view: TenantView) -> TenantView {
+        self.redact_job(state, Some(&mut view.head));
+        self.redact_gate(state, &mut view.waits_for);
         self.redact_pause(view.pause.as_mut());
         view
     }
 
-    pub(crate) fn redact_why(&self, pool: &Pool, view: Explanation) -> Explanation {
-        self.redact_why_except(pool, view, &HashSet::new())
+    pub(crate) fn redact_why(&self, state: &ClusterState, view: Explanation) -> Explanation {
+        self.redact_why_except(state, view, &HashSet::new())
     }
 
     /// `own` has the sender's jobs that exist only in a dry run.
     pub(crate) fn redact_why_except(
         &self,
-        pool: &Pool,
+        state: &ClusterState,
         mut view: Explanation,
         own: &HashSet<String>,
     ) -> Explanation {
-        let sees = |id: &String| own.contains(id) || self.sees_job_id(pool, id);
+        let sees = |id: &String| own.contains(id) || self.sees_job_id(state, id);
         let redact = |id: &mut String| redact_unless(sees(id), id);
         view.behind.iter_mut().for_each(redact);
         let hidden = (view.cause).take_if(|cause| cause.job.as_ref().is_some_and(|job| !sees(job)));
@@ -50,9 +50,11 @@ impl Visibility {
                 GateDetail::Slot { holders: jobs, .. } | GateDetail::Rate { ahead: jobs, .. } => {
                     jobs.retain(sees);
                 }
-                GateDetail::Server { servers, .. } => {
-                    for server in servers {
-                        redact_unless(self.sees_server(pool, &server.id), &mut server.id);
+                GateDetail::Server {
+                    servers: workers, ..
+                } => {
+                    for worker in workers {
+                        redact_unless(self.sees_worker(state, &worker.id), &mut worker.id);
                     }
                 }
                 _ => {}
@@ -61,9 +63,9 @@ impl Visibility {
         view
     }
 
-    pub(crate) fn redact_event(&self, pool: &Pool, event: &mut EventDefinition) {
+    pub(crate) fn redact_event(&self, state: &ClusterState, event: &mut EventDefinition) {
         if let Some(Some(target)) = &mut event.notify {
-            redact_unless(self.sees_event(pool, target), target);
+            redact_unless(self.sees_event(state, target), target);
         }
         if let Some(Some(owner)) = &mut event.owner {
             redact_unless(self.owner().is_none_or(|own| **own == **owner), owner);
@@ -73,8 +75,12 @@ impl Visibility {
         }
     }
 
-    pub(crate) fn redact_backoff(&self, pool: &Pool, mut view: BackoffView) -> BackoffView {
-        view.key.take_if(|key| !self.sees_key(pool, key));
+    pub(crate) fn redact_backoff(
+        &self,
+        state: &ClusterState,
+        mut view: BackoffView,
+    ) -> BackoffView {
+        view.key.take_if(|key| !self.sees_key(state, key));
         view
     }
 
@@ -84,15 +90,15 @@ impl Visibility {
         }
     }
 
-    pub(crate) fn redact_gate(&self, pool: &Pool, gate: &mut Option<Gate>) {
+    pub(crate) fn redact_gate(&self, state: &ClusterState, gate: &mut Option<Gate>) {
         if let Some(Gate::Rate { id }) = gate {
-            redact_unless(self.sees_scope(pool, id), id);
+            redact_unless(self.sees_scope(state, id), id);
         }
     }
 
-    pub(super) fn redact_job(&self, pool: &Pool, id: Option<&mut String>) {
+    pub(super) fn redact_job(&self, state: &ClusterState, id: Option<&mut String>) {
         if let Some(id) = id {
-            redact_unless(self.sees_job_id(pool, id), id);
+            redact_unless(self.sees_job_id(state, id), id);
         }
     }
 }

@@ -20,8 +20,8 @@ pub(crate) fn reason(why: Reason) -> AbortReason {
         Reason::RateLimited => AbortReason::RateLimited,
         Reason::ConcurrencyLimited => AbortReason::ConcurrencyLimited,
         Reason::QueueFull => AbortReason::QueueFull,
-        Reason::NoServer => AbortReason::NoServer,
-        Reason::ServerLost => AbortReason::ServerLost,
+        Reason::NoWorker => AbortReason::NoServer,
+        Reason::WorkerLost => AbortReason::ServerLost,
         Reason::StartTimeout => AbortReason::StartTimeout,
         Reason::LeaseExpired => AbortReason::LeaseExpired,
         Reason::Cancelled => AbortReason::Cancelled,
@@ -46,7 +46,7 @@ pub(crate) fn code(refusal: &Refusal) -> ErrorCode {
         Refusal::ClusterFull => ErrorCode::ClusterFull,
         Refusal::OwnerFull { .. } => ErrorCode::QueueFull,
         Refusal::TooMany { .. } | Refusal::TenantsFull { .. } => ErrorCode::TooMany,
-        Refusal::UnknownServer { .. } => ErrorCode::UnknownServer,
+        Refusal::UnknownWorker { .. } => ErrorCode::UnknownServer,
         Refusal::Superseded => ErrorCode::Superseded,
         Refusal::UnknownCategory { .. } => ErrorCode::UnknownCategory,
         Refusal::RevisionConflict { .. } => ErrorCode::RevisionConflict,
@@ -104,7 +104,7 @@ pub(crate) fn refusal(refusal: Refusal) -> ProblemDetails {
             format!("category \"{category}\" not found"),
         ),
         Refusal::UnknownQuota { quota } => (Some("quota"), format!("quota \"{quota}\" not found")),
-        Refusal::UnknownServer { server } => (None, format!("worker \"{server}\" not found")),
+        Refusal::UnknownWorker { worker } => (None, format!("worker \"{worker}\" not found")),
         Refusal::RevisionConflict { revision: 0 } => (
             None,
             "the definition does not exist or was never edited".to_owned(),
@@ -174,7 +174,7 @@ pub(super) fn explain_skip(view: &query::JobView<'_>, shown: &mut Job) {
     if view.job.meta.iter().any(explains) {
         return;
     }
-    let rules = Rules::of(&view.terms.limits);
+    let rules = Rules::of(&view.spec.limits);
     let own_skips = rules
         .mode
         .map_or(rules.queue.is_none(), |it| it == Mode::Skip);

@@ -57,7 +57,7 @@ pub(crate) fn selector(search: &JobSearch) -> Result<JobSelector, ProblemDetails
         state: search.state.map(from_api::state),
         pool: pool.map(|it| from_api::scope("pool", it)).transpose()?,
         event: id("event", search.event.as_deref())?,
-        server: id("server", search.server.as_deref())?,
+        worker: id("server", search.server.as_deref())?,
         owner: id("owner", search.owner.as_deref())?,
         tenant: search.tenant.as_deref().map(Box::from),
         result: search.result.and_then(result),

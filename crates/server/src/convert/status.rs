@@ -6,7 +6,7 @@ use fermata_api::condition::{Condition, ConditionState, Reason, Severity};
 use fermata_api::flow::{Drain, Flow, PoolStatus};
 use fermata_api::pools;
 use fermata_api::time::Timestamp;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::condition::Cause;
 use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::outlook;
@@ -24,23 +24,23 @@ type Status = (Option<PoolStatus>, Option<String>, Option<Condition>);
 
 /// The status of a pool or bucket, or of one tenant of a quota's pool.
 pub(crate) fn status(
-    pool: &Pool,
+    state: &ClusterState,
     id: &str,
     tenant: Option<&str>,
     visibility: &Visibility,
     at: Instant,
 ) -> Status {
     let (mut status, mut details, mut found) = (PoolStatus::Ok, Vec::new(), Vec::new());
-    for (position, reason) in pool.reasons(id, tenant, at).iter().enumerate() {
-        let (mut word, mut shown) = reasons::convert(pool, reason, visibility);
+    for (position, reason) in state.reasons(id, tenant, at).iter().enumerate() {
+        let (mut word, mut shown) = reasons::convert(state, reason, visibility);
 
         let is_one_tenants = tenant.is_none()
             && reason.scope != id
             && QuotaWindow::parse(&reason.scope).is_some_and(|it| it.tenant.is_some());
         let holds_next_job = position == 0
             && matches!(reason.cause, Cause::Stalled(_))
-            && (!is_one_tenants || pool.stall(id, at).is_some());
-        if !holds_next_job && !visibility.sees_scope(pool, &reason.scope) {
+            && (!is_one_tenants || state.stall(id, at).is_some());
+        if !holds_next_job && !visibility.sees_scope(state, &reason.scope) {
             continue;
         }
         // The quota still serves its other tenants.
@@ -65,7 +65,7 @@ pub(crate) fn status(
         details.extend((word != PoolStatus::Ok).then(|| shown.message.clone()));
         found.push(shown);
     }
-    found.extend(full_queue::reason(pool, id, visibility));
+    found.extend(full_queue::reason(state, id, visibility));
     if found.iter().any(is_stopped) {
         status = PoolStatus::Paused;
     }
@@ -108,7 +108,7 @@ pub(super) fn summarize(mut reasons: Vec<Reason>) -> Condition {
 fn label(reason: &Reason) -> String {
     match (reason.code.as_str(), reason.state) {
         ("backoff", ConditionState::Paused) => "backing_off".to_owned(),
-        (reasons::NO_SERVER, _) => "no_worker".to_owned(),
+        (reasons::NO_WORKER, _) => "no_worker".to_owned(),
         ("failures", ConditionState::Ok) => "failed_permits".to_owned(),
         (code @ (full_queue::CODE | "disabled" | "cannot_notify"), _) => code.to_owned(),
         (_, state) => {
@@ -120,7 +120,7 @@ fn label(reason: &Reason) -> String {
 
 /// Adds the status, the recent failures and the events.
 pub(super) fn add_status(
-    state: &Pool,
+    state: &ClusterState,
     visibility: &Visibility,
     at: Instant,
     shown: &mut pools::Pool,
@@ -135,7 +135,7 @@ pub(super) fn add_status(
 }
 
 /// Says why a backlog has no time to drain, if its jobs disagree on their limits.
-pub(super) fn add_disagreement(state: &Pool, at: Instant, shown: &mut pools::Pool) {
+pub(super) fn add_disagreement(state: &ClusterState, at: Instant, shown: &mut pools::Pool) {
     if !state.backlog_has_mixed_limits(&shown.id) {
         return;
     }
@@ -158,7 +158,7 @@ pub(super) fn add_disagreement(state: &Pool, at: Instant, shown: &mut pools::Poo
 }
 
 /// A pool of which only recent failures are left.
-pub(crate) fn failed_pool(state: &Pool, id: &str, at: Instant) -> Option<pools::Pool> {
+pub(crate) fn failed_pool(state: &ClusterState, id: &str, at: Instant) -> Option<pools::Pool> {
     let mut shown = pools::Pool::default();
     id.clone_into(&mut shown.id);
     add_status(state, &Visibility::ALL, at, &mut shown);
@@ -166,7 +166,12 @@ pub(crate) fn failed_pool(state: &Pool, id: &str, at: Instant) -> Option<pools::
 }
 
 /// `None` for a quiet pool, and for the pool of a single job.
-pub(crate) fn flow(state: &Pool, id: &str, at: Instant, calendar: Calendar<'_>) -> Option<Flow> {
+pub(crate) fn flow(
+    state: &ClusterState,
+    id: &str,
+    at: Instant,
+    calendar: Calendar<'_>,
+) -> Option<Flow> {
     if matches!(ScopeId::parse(id), Some(ScopeId::Job(_))) {
         return None;
     }

@@ -4,7 +4,7 @@ use fermata_api::jobs::Job;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::why::{Explanation, GateDetail};
 use fermata_api::workflows::{Runner, Step, StepState};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::find_attribute;
 use fermata_pool::command::{Event, Executor};
 use fermata_pool::job::{JobNumber, Note, State};
@@ -22,43 +22,43 @@ use super::{pauses, rejections, why};
 const EXPLAINED_MAX: usize = 16;
 
 pub(crate) fn runner(view: &JobView<'_>) -> Option<Runner> {
-    match view.terms.executor {
+    match view.spec.executor {
         Executor::Cluster => Some(Runner::Cluster),
-        _ => (!view.terms.nodes.is_empty()).then_some(Runner::Caller),
+        _ => (!view.spec.nodes.is_empty()).then_some(Runner::Caller),
     }
 }
 
 /// The runner that a new job of this event would have.
-pub(super) fn runner_of_event(pool: &Pool, event: &Event) -> Option<Runner> {
-    match pool.event_graph(&event.id) {
+pub(super) fn runner_of_event(state: &ClusterState, event: &Event) -> Option<Runner> {
+    match state.event_graph(&event.id) {
         Some(_) => Some(Runner::Cluster),
         None => (!event.nodes.is_empty()).then_some(Runner::Caller),
     }
 }
 
-fn awaits_rerun(pool: &Pool, view: &JobView<'_>) -> bool {
+fn awaits_rerun(state: &ClusterState, view: &JobView<'_>) -> bool {
     matches!(&view.job.state, State::Ended(end) if end.result != Ok(0))
-        && find_attribute!(pool.job_attributes(view.number), RetriedAs).is_none()
+        && find_attribute!(state.job_attributes(view.number), RetriedAs).is_none()
 }
 
 /// The job whose rerun repeats this one: the run of a step that did not succeed, or else itself.
-pub(crate) fn job_to_rerun<'a>(pool: &'a Pool, view: &JobView<'a>) -> JobView<'a> {
-    let step = pool
+pub(crate) fn job_to_rerun<'a>(state: &'a ClusterState, view: &JobView<'a>) -> JobView<'a> {
+    let step = state
         .step_id(view.number)
-        .filter(|_| awaits_rerun(pool, view));
-    let run = step.and_then(|step| pool.job_by_number(step.run));
+        .filter(|_| awaits_rerun(state, view));
+    let run = step.and_then(|step| state.job_by_number(step.run));
     run.unwrap_or(*view)
 }
 
 /// Whether it is a worker's job that cannot be rerun, because the script's workflow that gave it its pool has ended.
-pub(crate) fn is_step_of_ended_script(pool: &Pool, view: &JobView<'_>) -> bool {
-    let has_ended = |id| pool.standing(id).is_none_or(|status| status.is_final());
+pub(crate) fn is_step_of_ended_script(state: &ClusterState, view: &JobView<'_>) -> bool {
+    let has_ended = |id| state.job_status(id).is_none_or(|status| status.is_final());
     let parent = view.job.parent.as_deref();
-    view.terms.executor == Executor::Server
-        && parent.is_some_and(|it| pool.step_id(view.number).is_none() && has_ended(&it.job))
+    view.spec.executor == Executor::Worker
+        && parent.is_some_and(|it| state.step_id(view.number).is_none() && has_ended(&it.job))
 }
 
-/// Says why, where the refusal of a launch would name only the missing parent.
+/// Says why, where the refusal of a submission would name only the missing parent.
 pub(crate) fn rerun_refusal(refusal: Refusal) -> ProblemDetails {
     let is_orphan = matches!(refusal, Refusal::UnknownParent { .. });
     let mut problem = rejections::refusal(refusal);
@@ -70,36 +70,42 @@ pub(crate) fn rerun_refusal(refusal: Refusal) -> ProblemDetails {
     problem
 }
 
-pub(super) fn rerun_error(pool: &Pool, view: &JobView<'_>) -> Option<String> {
+pub(super) fn rerun_error(state: &ClusterState, view: &JobView<'_>) -> Option<String> {
     let is_in_workflow = view.job.parent.is_some() || runner(view).is_some();
-    if !is_in_workflow || !awaits_rerun(pool, view) {
+    if !is_in_workflow || !awaits_rerun(state, view) {
         return None;
     }
-    let refusal = NewJob::rerun(pool, job_to_rerun(pool, view).number, "").err()?;
+    let refusal = NewJob::rerun(state, job_to_rerun(state, view).number, "").err()?;
     Some(rerun_refusal(refusal).detail)
 }
 
 /// Empty unless the job is a run.
-pub(super) fn of_run(pool: &Pool, view: &JobView<'_>, visibility: &Visibility) -> Vec<Step> {
-    let Some((graph, run)) = pool.workflow_run(view.number) else {
+pub(super) fn of_run(
+    cluster_state: &ClusterState,
+    view: &JobView<'_>,
+    visibility: &Visibility,
+) -> Vec<Step> {
+    let Some((graph, run)) = cluster_state.workflow_run(view.number) else {
         return Vec::new();
     };
-    let nodes = &view.terms.nodes;
+    let nodes = &view.spec.nodes;
     let mut steps = vec![Step::default(); nodes.len()];
     let order = graph.order();
     for &at in &order {
-        let mut shown = of_record(pool, view.number, &run.steps[at]);
+        let mut shown = of_record(cluster_state, view.number, &run.steps[at]);
         (shown.node, shown.title) = (nodes[at].id.to_string(), text(&nodes[at].title));
         shown.event = nodes[at].event.as_deref().unwrap_or_default().to_owned();
-        shown.job.take_if(|job| !visibility.sees_job_id(pool, job));
+        shown
+            .job
+            .take_if(|job| !visibility.sees_job_id(cluster_state, job));
         let after = graph.nodes[at].predecessors();
         shown.after = after.map(|it| nodes[it].id.to_string()).collect();
         if shown.state == StepState::Pending {
             let awaited = Vec::from_iter(run.awaited(graph, at).map(|it| &steps[it]));
-            let (state, cause) = of_pending(pool, view, &awaited);
+            let (state, cause) = of_pending(cluster_state, view, &awaited);
             (shown.state, shown.cause) = (state, Some(cause));
         } else if run.steps[at].state == workflow::StepState::Paused {
-            shown.cause = pause_cause(pool, view);
+            shown.cause = pause_cause(cluster_state, view);
         }
         steps[at] = shown;
     }
@@ -109,12 +115,12 @@ pub(super) fn of_run(pool: &Pool, view: &JobView<'_>, visibility: &Visibility) -
         .collect()
 }
 
-fn of_record(pool: &Pool, run: JobNumber, step: &workflow::Step) -> Step {
+fn of_record(state: &ClusterState, run: JobNumber, step: &workflow::Step) -> Step {
     let mut shown = Step::default();
     let job = step
         .job
         .as_ref()
-        .and_then(|link| pool.job_by_number(link.number));
+        .and_then(|link| state.job_by_number(link.number));
     shown.job = job.map(|view| view.job.id.to_string());
     if let Some(end) = step.end() {
         shown.state = match &end.error {
@@ -150,7 +156,7 @@ fn cause_of_no_start(step: &JobView<'_>) -> Option<String> {
 }
 
 /// The state of a step without a job, and its cause.
-fn of_pending(pool: &Pool, run: &JobView<'_>, awaited: &[&Step]) -> (StepState, String) {
+fn of_pending(state: &ClusterState, run: &JobView<'_>, awaited: &[&Step]) -> (StepState, String) {
     let names = |is_named: fn(StepState) -> bool| {
         let named = awaited.iter().filter(|it| is_named(it.state));
         text(&Vec::from_iter(named.map(|it| &*it.node)).join(", "))
@@ -171,19 +177,19 @@ fn of_pending(pool: &Pool, run: &JobView<'_>, awaited: &[&Step]) -> (StepState, 
     let cause = match names(|_| true) {
         Some(names) => format!("waiting for {names}"),
         None if attempt.is_none() => "waiting for the workflow to start".to_owned(),
-        None => pause_cause(pool, run)
+        None => pause_cause(state, run)
             .unwrap_or_else(|| "it is submitted as soon as the cluster has room".to_owned()),
     };
     (StepState::Pending, cause)
 }
 
-fn pause_cause(pool: &Pool, run: &JobView<'_>) -> Option<String> {
-    Some(pauses::of_workflow(pool, run.number)?.message)
+fn pause_cause(state: &ClusterState, run: &JobView<'_>) -> Option<String> {
+    Some(pauses::of_workflow(state, run.number)?.message)
 }
 
 /// Gives the first waiting steps the cause that their `why` has.
 pub(crate) fn explain_waits(
-    pool: &Pool,
+    state: &ClusterState,
     job: &mut Job,
     visibility: &Visibility,
     at: Instant,
@@ -195,9 +201,9 @@ pub(crate) fn explain_waits(
         .filter(|it| it.state == StepState::Waiting);
     for step in waiting.filter(|it| it.cause.is_none()).take(EXPLAINED_MAX) {
         step.cause = step.job.as_deref().and_then(|id| {
-            let view = pool.job(id)?;
-            let found = why::of_job(pool, &view, &pool.why(id, at, calendar)?, at, calendar);
-            Some(cause_of_wait(&view, visibility.redact_why(pool, found)))
+            let view = state.job(id)?;
+            let found = why::of_job(state, &view, &state.why(id, at, calendar)?, at, calendar);
+            Some(cause_of_wait(&view, visibility.redact_why(state, found)))
         });
     }
 }
@@ -215,7 +221,7 @@ fn cause_of_wait(view: &JobView<'_>, why: Explanation) -> String {
 
 /// The step that `why` leads to. A pending step's state depends on its predecessors, so this needs the whole list.
 pub(crate) fn step_to_explain(
-    pool: &Pool,
+    state: &ClusterState,
     view: &JobView<'_>,
     visibility: &Visibility,
 ) -> Option<Step> {
@@ -226,6 +232,6 @@ pub(crate) fn step_to_explain(
         StepState::Failed | StepState::Cancelled => Some(3),
         _ => None,
     };
-    let steps = of_run(pool, view, visibility).into_iter();
+    let steps = of_run(state, view, visibility).into_iter();
     steps.filter(|step| rank(step).is_some()).min_by_key(rank)
 }

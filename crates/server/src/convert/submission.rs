@@ -1,13 +1,13 @@
-//! Converts a launch request to a stored launch and its attributes.
+//! Converts a submission request to a stored submission and its attributes.
 
 use std::mem;
 use std::sync::Arc;
 
 use fermata_api::jobs;
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::{Command, Executor, Launch, Submission};
+use fermata_pool::command::{Command, Executor, JobRequest, Submission};
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::Refusal;
@@ -15,17 +15,17 @@ use fermata_pool::outcome::Refusal;
 use super::costs::costs;
 use super::from_api::{self, invalid};
 
-/// A validated launch.
+/// A validated submission.
 #[derive(Clone)]
 pub(crate) struct NewJob {
-    pub(crate) launch: Box<Launch>,
+    pub(crate) request: Box<JobRequest>,
     attributes: Vec<Attribute>,
-    /// Whether a node generated the id, so that no other launch has it.
+    /// Whether a node generated the id, so that no other submission has it.
     pub(crate) has_new_id: bool,
     pub(crate) fallback: TenantFallback,
 }
 
-/// What a launch that names no tenant gets (S224).
+/// What a submission that names no tenant gets (S224).
 #[derive(Clone)]
 pub(crate) enum TenantFallback {
     /// The tenant of its workflow, event or lender, if any.
@@ -63,45 +63,49 @@ impl NewJob {
                 (false, false) => TenantFallback::Usual,
             },
             attributes: take_attributes(&mut request),
-            launch: Box::new(from_api::launch(request, id, hash)?),
+            request: Box::new(from_api::job_request(request, id, hash)?),
             has_new_id: false,
         };
         job.submission().check_attributes().map_err(invalid)?;
         Ok(job)
     }
 
-    /// The launch that reruns a job (S100).
-    pub(crate) fn rerun(pool: &Pool, original: JobNumber, id: &str) -> Result<Self, Refusal> {
-        let (launch, attributes) = pool.rerun_of(original, id)?;
-        let launch = Box::new(launch);
+    /// The submission that reruns a job (S100).
+    pub(crate) fn rerun(
+        state: &ClusterState,
+        original: JobNumber,
+        id: &str,
+    ) -> Result<Self, Refusal> {
+        let (request, attributes) = state.rerun_of(original, id)?;
+        let request = Box::new(request);
         Ok(Self {
-            launch,
+            request,
             attributes,
             has_new_id: false,
             fallback: TenantFallback::None,
         })
     }
 
-    /// Whether the launch or its event has a queue timeout (S88).
-    pub(crate) fn has_queue_timeout(&self, pool: &Pool) -> bool {
-        let event = self.launch.event.as_deref();
-        let inherited = event.map_or(&[][..], |event| pool.event_attributes(event));
+    /// Whether the submission or its event has a queue timeout (S88).
+    pub(crate) fn has_queue_timeout(&self, state: &ClusterState) -> bool {
+        let event = self.request.event.as_deref();
+        let inherited = event.map_or(&[][..], |event| state.event_attributes(event));
         let mut attributes = self.attributes.iter().chain(inherited);
         attributes.any(|it| matches!(it, Attribute::QueueTimeout(_)))
     }
 
-    /// Like [`Pool::params_len`], but avoids looking up a new id, which always misses the cache.
-    pub(crate) fn params_len(&self, pool: &Pool) -> usize {
-        match &self.launch.params {
+    /// Like [`ClusterState::params_len`], but avoids looking up a new id, which always misses the cache.
+    pub(crate) fn params_len(&self, state: &ClusterState) -> usize {
+        match &self.request.params {
             Some(params) if self.has_new_id => params.len(),
-            _ => pool.params_len(&self.launch),
+            _ => state.params_len(&self.request),
         }
     }
 
     /// Whether the request gave the id or an idempotency key, and is no permit (S220).
     pub(crate) fn may_hold_id(&self) -> bool {
         let is_permit =
-            self.launch.executor == Some(Executor::Caller) || self.has(&Attribute::Confirm);
+            self.request.executor == Some(Executor::Caller) || self.has(&Attribute::Confirm);
         !self.has_new_id && !is_permit
     }
 
@@ -109,14 +113,14 @@ impl NewJob {
         find_attribute!(self.attributes, CostsMax).is_some()
     }
 
-    /// Whether the launch may join or replace another job (S101, S186).
+    /// Whether the submission may join or replace another job (S101, S186).
     pub(crate) fn has_dedup_key(&self) -> bool {
         find_attribute!(self.attributes, DedupKey).is_some()
     }
 
     /// Lets the pool replace the id if a command in flight takes it (S111).
     pub(crate) fn set_derived_id(&mut self, id: Box<str>) {
-        self.launch.id = id;
+        self.request.id = id;
         self.attributes.push(Attribute::DerivedId);
     }
 
@@ -133,17 +137,17 @@ impl NewJob {
     }
 
     pub(crate) fn submission(&self) -> Submission<'_> {
-        Submission::new(&self.launch, &self.attributes)
+        Submission::new(&self.request, &self.attributes)
     }
 
-    pub(crate) fn parts_mut(&mut self) -> (&mut Launch, &mut Vec<Attribute>) {
-        (&mut self.launch, &mut self.attributes)
+    pub(crate) fn parts_mut(&mut self) -> (&mut JobRequest, &mut Vec<Attribute>) {
+        (&mut self.request, &mut self.attributes)
     }
 
     /// The command, with the attributes that describe the sender.
     pub(crate) fn into_command(mut self, sender: &[Attribute]) -> Command {
         self.attributes.extend_from_slice(sender);
-        Command::Launch(self.launch).with(self.attributes)
+        Command::Submit(self.request).with(self.attributes)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use fermata_api::batch::JobSummary;
 use fermata_api::jobs::{JobResult, LogPlace};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::job::State;
 use fermata_pool::outcome::{JobStatus, Reason};
@@ -12,24 +12,28 @@ use fermata_pool::time::Instant;
 use super::costs::costs_by_window;
 use super::rejections::reason;
 use super::selector::result_of;
-use super::to_api::{standing, state, text, time};
+use super::to_api::{job_status, state, text, time};
 
 /// The caller has checked that the sender may see the job.
-pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
+pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>) -> JobSummary {
     let job = view.job;
     let mut shown = JobSummary::default();
     shown.id = String::from(&*job.id);
     shown.state = state(&job.state);
     shown.attempt = job.attempt;
-    let options = pool.launch_options(view.number);
+    let options = cluster_state.job_options(view.number);
     if !options.is_default() {
         shown.cost = costs_by_window(&options.costs);
     }
-    for attribute in pool.job_attributes(view.number) {
+    for attribute in cluster_state.job_attributes(view.number) {
         match attribute {
-            Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
-            Attribute::ReplacedBy(link) => shown.replaced_by = Some(pool.linked_id(link).into()),
-            Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),
+            Attribute::RetryOf(link) => shown.retry_of = Some(cluster_state.linked_id(link).into()),
+            Attribute::ReplacedBy(link) => {
+                shown.replaced_by = Some(cluster_state.linked_id(link).into());
+            }
+            Attribute::RetriedAs(link) => {
+                shown.retried_as = Some(cluster_state.linked_id(link).into());
+            }
             _ => {}
         }
     }
@@ -55,7 +59,7 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
 /// Summarizes an admitted job that is no longer retained, from its final status.
 pub(crate) fn removed_job(id: &str, attempt: u32, end: &JobStatus, at: Instant) -> JobSummary {
     let mut shown = JobSummary::default();
-    (shown.id, shown.state, shown.attempt) = (id.to_owned(), standing(end), attempt);
+    (shown.id, shown.state, shown.attempt) = (id.to_owned(), job_status(end), attempt);
     shown.ended_at = Some(time(at));
     match end {
         JobStatus::Complete { code } => shown.code = Some(*code),

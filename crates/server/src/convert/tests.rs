@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 
 use super::{from_api, to_api};
 
-fn launch(
+fn submit(
     body: Value,
-) -> Result<fermata_pool::command::Launch, fermata_api::problem::ProblemDetails> {
+) -> Result<fermata_pool::command::JobRequest, fermata_api::problem::ProblemDetails> {
     let request: Launch = serde_json::from_value(body).expect("a well-formed launch");
-    from_api::launch(request, "j", 7)
+    from_api::job_request(request, "j", 7)
 }
 
 #[test]
@@ -68,15 +68,15 @@ fn settings_round_trip() {
 }
 
 #[test]
-fn launch_conversion_applies_no_defaults() {
-    let bare = launch(json!({})).expect("a bare launch");
-    let expected = fermata_pool::command::Launch {
+fn submission_conversion_applies_no_defaults() {
+    let bare = submit(json!({})).expect("a bare launch");
+    let expected = fermata_pool::command::JobRequest {
         id: "j".into(),
         request_hash: Some(7),
-        ..fermata_pool::command::Launch::default()
+        ..fermata_pool::command::JobRequest::default()
     };
     assert_eq!(bare, expected, "S40 compares before defaults");
-    let given = launch(json!({"params": {"b":  1}, "priority": true, "targets": ["t"]}))
+    let given = submit(json!({"params": {"b":  1}, "priority": true, "targets": ["t"]}))
         .expect("a valid launch");
     assert_eq!(given.priority, Some(1));
     assert_eq!(given.targets.map(|targets| targets.len()), Some(1));
@@ -86,15 +86,15 @@ fn launch_conversion_applies_no_defaults() {
 fn params_are_preserved_verbatim() {
     let request: Launch =
         serde_json::from_str(r#"{"params": {"b":  1.0, "a": 1e2}}"#).expect("a launch");
-    let launch = from_api::launch(request, "j", 7).expect("a valid launch");
+    let job_request = from_api::job_request(request, "j", 7).expect("a valid launch");
     assert_eq!(
-        launch.params.as_deref(),
+        job_request.params.as_deref(),
         Some(br#"{"b":  1.0, "a": 1e2}"#.as_slice())
     );
 }
 
 #[test]
-fn invalid_launches_name_the_field() {
+fn invalid_submissions_name_the_field() {
     let long = "x".repeat(65);
     let cases = [
         (json!({"event": "a b"}), "event"),
@@ -120,7 +120,7 @@ fn invalid_launches_name_the_field() {
         ),
     ];
     for (body, field) in cases {
-        let problem = launch(body.clone()).expect_err(field);
+        let problem = submit(body.clone()).expect_err(field);
         assert_eq!(problem.code, ErrorCode::InvalidRequest, "{body}");
         assert_eq!(problem.field.as_deref(), Some(field), "{body}");
     }
@@ -147,12 +147,12 @@ fn invalid_definitions_name_the_field() {
         let problem = event(body.clone()).expect_err(field);
         assert_eq!(problem.field.as_deref(), Some(field), "{body}");
     }
-    let server = |body: Value| {
+    let worker = |body: Value| {
         let body: ServerDefinition = serde_json::from_value(body).expect("a server");
-        from_api::server(body, "s").map_err(|problem| problem.field)
+        from_api::worker(body, "s").map_err(|problem| problem.field)
     };
     assert_eq!(
-        server(json!({"groups": ["a", ""]})),
+        worker(json!({"groups": ["a", ""]})),
         Err(Some("groups[1]".to_owned()))
     );
 }

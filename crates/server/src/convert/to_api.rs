@@ -6,7 +6,7 @@ use fermata_api::params::Params;
 use fermata_api::servers::{self, JobOffer, StopReason};
 use fermata_api::time::Timestamp;
 use fermata_api::{limits as api_limits, settings};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
     Algo, Category, Event, EventKind, Executor, Node, OnFailure, ResolveLimits, Settings,
@@ -17,8 +17,8 @@ use fermata_pool::job_spec::{Source, SourcedLimit};
 use fermata_pool::limits::{Align, Limit, LimitKind, Mode, Style};
 use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::query::{JobError, JobView, Stored};
-use fermata_pool::server::Server;
 use fermata_pool::time::Instant;
+use fermata_pool::worker::Worker;
 
 use super::costs::costs_by_window;
 use super::rejections::reason;
@@ -44,48 +44,48 @@ pub(crate) enum Detail<'a> {
     Brief,
 }
 
-pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
+pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>, detail: Detail<'_>) -> Job {
     let job = view.job;
     let mut shown = Job::default();
     shown.id = String::from(&*job.id);
-    shown.event = view.terms.event.as_deref().map(Into::into);
+    shown.event = view.spec.event.as_deref().map(Into::into);
     shown.state = state(&job.state);
-    shown.pool = pool.pool_name(view);
+    shown.pool = cluster_state.pool_name(view);
     shown.priority = priority(job.priority);
-    shown.executor = executor(view.terms.executor);
+    shown.executor = executor(view.spec.executor);
     shown.workflow = job.parent.as_deref().map(|parent| jobs::WorkflowNode {
         job: parent.job.to_string(),
         node: parent.node.to_string(),
     });
     shown.run = steps::runner(view);
-    shown.rerun_error = steps::rerun_error(pool, view);
+    shown.rerun_error = steps::rerun_error(cluster_state, view);
     shown.attempt = job.attempt;
-    shown.server = view.server.map(Into::into);
+    shown.server = view.worker.map(Into::into);
     shown.launched_at = time(job.launched_at);
     shown.launch_number = view.number.0;
     shown.lease_s = job.lease.as_deref().map(|lease| u64::from(lease.lease_s));
-    shown.limits = view.terms.limits.iter().filter_map(sourced).collect();
-    shown.owner = pool.job_owner(view.number).map(Into::into);
-    shown.throttles = pool.throttles(view.number);
-    let options = pool.launch_options(view.number);
+    shown.limits = view.spec.limits.iter().filter_map(sourced).collect();
+    shown.owner = cluster_state.job_owner(view.number).map(Into::into);
+    shown.throttles = cluster_state.throttles(view.number);
+    let options = cluster_state.job_options(view.number);
     if !options.is_default() {
         shown.cost = costs_by_window(&options.costs);
         shown.tenant = options.tenant.as_deref().map(Into::into);
         shown.inherit_rates = options.drops_inherited_rates.then_some(false);
     }
-    show_quota(pool, view, &mut shown);
-    show_links(pool, view, &mut shown);
+    show_quota(cluster_state, view, &mut shown);
+    show_links(cluster_state, view, &mut shown);
     if let Detail::Full(visibility) = detail {
         shown.params = view.params.and_then(params);
-        shown.steps = steps::of_run(pool, view, visibility);
+        shown.steps = steps::of_run(cluster_state, view, visibility);
         let lines = job.meta.iter();
         shown.meta = lines
-            .map(|it| meta_log::line(pool, view, it, visibility))
+            .map(|it| meta_log::line(cluster_state, view, it, visibility))
             .collect();
         super::rejections::explain_skip(view, &mut shown);
         // Computing a queue position walks a tree, so lists omit it.
-        shown.position = pool.position_of(view).map(|in_lane| {
-            let others = pool.ahead_in_other_events(view.number);
+        shown.position = cluster_state.position_of(view).map(|in_lane| {
+            let others = cluster_state.ahead_in_other_events(view.number);
             in_lane + others.map_or(0, |(count, _)| count)
         });
     }
@@ -103,13 +103,13 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
                 .map(|error| (error.line, super::selector::group_id(error.group)))
                 .unzip();
             if let Some(error) = &mut shown.error
-                && let Some(cause) = meta_log::pause_or_event_max(pool, view)
+                && let Some(cause) = meta_log::pause_or_event_max(cluster_state, view)
             {
                 *error = format!("{error}: {cause}");
             }
             shown.description = text(&end.description);
             if let Some(last) = &end.last {
-                shown.server = last.server.as_deref().map(Into::into);
+                shown.server = last.worker.as_deref().map(Into::into);
                 shown.started_at = Some(time(last.at));
                 shown.start_index = Some(log_place(last.index, last.ordinal));
                 shown.active_at = last.confirmed_at.map(time);
@@ -119,31 +119,38 @@ pub(crate) fn job(pool: &Pool, view: &JobView<'_>, detail: Detail<'_>) -> Job {
     shown
 }
 
-fn show_quota(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
-    let governing = || Some(pool.quota_of_pool(shown.pool.as_deref()?)?.name.to_string());
-    let unresolved = view.job.unresolved.iter().flat_map(|it| &it.launch);
-    let limits = view.terms.limits.iter().map(|it| &it.limit);
+fn show_quota(state: &ClusterState, view: &JobView<'_>, shown: &mut Job) {
+    let governing = || {
+        Some(
+            state
+                .quota_of_pool(shown.pool.as_deref()?)?
+                .name
+                .to_string(),
+        )
+    };
+    let unresolved = view.job.unresolved.iter().flat_map(|it| &it.request);
+    let limits = view.spec.limits.iter().map(|it| &it.limit);
     shown.quota = quota(limits.chain(unresolved)).or_else(governing);
-    shown.take = pool.is_take(view);
-    let attributes = pool.job_attributes(view.number);
+    shown.take = state.is_take(view);
+    let attributes = state.job_attributes(view.number);
     shown.confirm = attributes.contains(&Attribute::Confirm);
     shown.queue_timeout_s = queue_timeout_s(attributes);
 }
 
-fn show_links(pool: &Pool, view: &JobView<'_>, shown: &mut Job) {
-    for attribute in pool.job_attributes(view.number) {
+fn show_links(state: &ClusterState, view: &JobView<'_>, shown: &mut Job) {
+    for attribute in state.job_attributes(view.number) {
         match attribute {
             Attribute::DedupKey(key) => shown.dedup_key = Some(String::from(&**key)),
             Attribute::CostsMax(costs) => shown.cost_max = costs_by_window(costs),
             Attribute::ScheduledAt(due) => shown.scheduled_at = Some(time(*due)),
             Attribute::Dismissed => shown.dismissed = true,
             // A step's lender is its workflow, which is shown already.
-            Attribute::Borrows(lender) if pool.step_id(view.number).is_none() => {
+            Attribute::Borrows(lender) if state.step_id(view.number).is_none() => {
                 shown.borrows = Some(String::from(&**lender));
             }
-            Attribute::RetryOf(link) => shown.retry_of = Some(pool.linked_id(link).into()),
-            Attribute::ReplacedBy(link) => shown.replaced_by = Some(pool.linked_id(link).into()),
-            Attribute::RetriedAs(link) => shown.retried_as = Some(pool.linked_id(link).into()),
+            Attribute::RetryOf(link) => shown.retry_of = Some(state.linked_id(link).into()),
+            Attribute::ReplacedBy(link) => shown.replaced_by = Some(state.linked_id(link).into()),
+            Attribute::RetriedAs(link) => shown.retried_as = Some(state.linked_id(link).into()),
             _ => {}
         }
     }
@@ -164,22 +171,22 @@ fn show_attempt(shown: &mut Job, attempt: &Attempt) {
 }
 
 /// Builds the offer of a `starting` attempt.
-pub(crate) fn offer(pool: &Pool, view: &JobView<'_>, attempt: &Attempt) -> JobOffer {
+pub(crate) fn offer(state: &ClusterState, view: &JobView<'_>, attempt: &Attempt) -> JobOffer {
     let mut offer = JobOffer::default();
     offer.job = view.job.id.to_string();
     offer.attempt = view.job.attempt;
     offer.start_at = time(attempt.at);
     offer.start_at_us = attempt.at.us();
     offer.start_index = log_place(attempt.index, attempt.ordinal);
-    offer.event = view.terms.event.as_deref().map(Into::into);
+    offer.event = view.spec.event.as_deref().map(Into::into);
     // A started job has resolved limits, and therefore a pool.
-    offer.pool = pool.pool_name(view).unwrap_or_default();
+    offer.pool = state.pool_name(view).unwrap_or_default();
     offer.priority = priority(view.job.priority);
     offer.params = view.params.and_then(params);
-    let options = pool.launch_options(view.number);
+    let options = state.job_options(view.number);
     offer.cost = costs_by_window(&options.costs);
     offer.tenant = options.tenant.as_deref().map(Into::into);
-    let due = fermata_pool::find_attribute!(pool.job_attributes(view.number), ScheduledAt);
+    let due = fermata_pool::find_attribute!(state.job_attributes(view.number), ScheduledAt);
     offer.scheduled_at = due.copied().map(time);
     offer
 }
@@ -191,8 +198,8 @@ pub(crate) fn stop(why: Reason) -> StopReason {
         Reason::RateLimited
         | Reason::ConcurrencyLimited
         | Reason::QueueFull
-        | Reason::NoServer
-        | Reason::ServerLost
+        | Reason::NoWorker
+        | Reason::WorkerLost
         | Reason::StartTimeout
         | Reason::LeaseExpired
         | Reason::Cancelled
@@ -213,8 +220,8 @@ pub(crate) fn state(state: &State) -> JobState {
     }
 }
 
-pub(crate) fn standing(standing: &JobStatus) -> JobState {
-    match standing {
+pub(crate) fn job_status(status: &JobStatus) -> JobState {
+    match status {
         JobStatus::Delayed => JobState::Delayed,
         JobStatus::Queued => JobState::Queued,
         JobStatus::Starting { .. } => JobState::Starting,
@@ -224,14 +231,14 @@ pub(crate) fn standing(standing: &JobStatus) -> JobState {
     }
 }
 
-pub(crate) fn event(pool: &Pool, stored: &Stored<'_, Event>) -> EventDefinition {
+pub(crate) fn event(state: &ClusterState, stored: &Stored<'_, Event>) -> EventDefinition {
     let mut shown = event_fields(stored);
     // The field appears only while it is in use.
-    shown.inherit_rates = (!pool.inherits_rates(&stored.definition.id)).then_some(false);
-    shown.queue_timeout_s = queue_timeout_s(pool.event_attributes(&stored.definition.id));
-    shown.max = pool.event_max(&stored.definition.id).map(u64::from);
-    super::triggers::show(pool.event_triggers(&stored.definition.id), &mut shown);
-    super::workflows::show(pool.event_attributes(&stored.definition.id), &mut shown);
+    shown.inherit_rates = (!state.inherits_rates(&stored.definition.id)).then_some(false);
+    shown.queue_timeout_s = queue_timeout_s(state.event_attributes(&stored.definition.id));
+    shown.max = state.event_max(&stored.definition.id).map(u64::from);
+    super::triggers::show(state.event_triggers(&stored.definition.id), &mut shown);
+    super::workflows::show(state.event_attributes(&stored.definition.id), &mut shown);
     shown
 }
 
@@ -276,7 +283,7 @@ pub(super) fn algorithm(algo: Algo) -> Algorithm {
 
 pub(super) fn resolve_limits(resolve: ResolveLimits) -> events::ResolveLimits {
     match resolve {
-        ResolveLimits::Launch => events::ResolveLimits::Launch,
+        ResolveLimits::Submission => events::ResolveLimits::Launch,
         ResolveLimits::FirstStart => events::ResolveLimits::FirstStart,
     }
 }
@@ -345,34 +352,34 @@ pub(crate) fn settings(stored: &Stored<'_, Settings>) -> settings::Settings {
 }
 
 /// Leaves `seen_at` unset, because it is not replicated.
-pub(crate) fn server(pool: &Pool, server: &Server) -> servers::Server {
-    let id = &server.definition.id;
-    let starting = pool
+pub(crate) fn worker(state: &ClusterState, worker: &Worker) -> servers::Server {
+    let id = &worker.definition.id;
+    let starting = state
         .held_by(id)
         .filter(|view| matches!(view.job.state, State::Starting(_)))
         .count() as u64;
     let names = |names: &[Box<str>]| names.iter().map(ToString::to_string).collect();
     let mut shown = servers::Server::default();
     shown.id = id.to_string();
-    shown.groups = names(&server.definition.groups);
-    shown.events = names(pool.server_events(id));
-    shown.admin_events = names(pool.server_event_filters(id).map_or(&[], |it| &it.admin));
-    shown.max_jobs = server.definition.max_jobs.map(Into::into);
-    shown.enabled = server.definition.enabled;
-    shown.revision = server.revision;
-    shown.online = server.online;
-    shown.draining = server.draining;
-    shown.incarnation = server.incarnation.as_deref().and_then(|it| it.parse().ok());
+    shown.groups = names(&worker.definition.groups);
+    shown.events = names(state.worker_events(id));
+    shown.admin_events = names(state.worker_event_filters(id).map_or(&[], |it| &it.admin));
+    shown.max_jobs = worker.definition.max_jobs.map(Into::into);
+    shown.enabled = worker.definition.enabled;
+    shown.revision = worker.revision;
+    shown.online = worker.online;
+    shown.draining = worker.draining;
+    shown.incarnation = worker.incarnation.as_deref().and_then(|it| it.parse().ok());
     shown.starting = starting;
-    shown.active = u64::from(server.jobs).saturating_sub(starting);
-    shown.weight = server.used.into();
+    shown.active = u64::from(worker.jobs).saturating_sub(starting);
+    shown.weight = worker.used.into();
     shown
 }
 
 fn sourced(sourced: &SourcedLimit) -> Option<api_limits::SourcedLimit> {
     Some(api_limits::SourcedLimit {
         source: match sourced.source {
-            Source::Launch => api_limits::LimitSource::Launch,
+            Source::Submission => api_limits::LimitSource::Launch,
             Source::Event => api_limits::LimitSource::Event,
             Source::Node => api_limits::LimitSource::Node,
             Source::Category => api_limits::LimitSource::Category,
@@ -457,7 +464,7 @@ pub(crate) fn mode(mode: Mode) -> api_limits::Mode {
 fn executor(executor: Executor) -> jobs::Executor {
     match executor {
         // The API has only these two, and a client must not try to hold a run.
-        Executor::Server | Executor::Cluster => jobs::Executor::Server,
+        Executor::Worker | Executor::Cluster => jobs::Executor::Server,
         Executor::Caller => jobs::Executor::Caller,
     }
 }

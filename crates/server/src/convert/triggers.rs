@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fermata_api::events::EventDefinition;
 use fermata_api::triggers::{Case, Notification, ScheduleStatus};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::{self, Cause, EventTriggers, NotificationState};
@@ -50,24 +50,28 @@ pub(super) fn show(triggers: EventTriggers<'_>, shown: &mut EventDefinition) {
 
 /// Adds the status, except the next runs.
 pub(super) fn add_status(
-    pool: &Pool,
+    cluster_state: &ClusterState,
     id: &str,
     visibility: &Visibility,
     shown: &mut EventDefinition,
 ) {
-    let target = pool
+    let target = cluster_state
         .event_triggers(id)
         .notify
         .filter(|_| visibility.is_all());
-    shown.unreported = target.and_then(|it| Some(pool.notification_state(it)?.unreported()));
-    shown.schedule_status = pool.schedule_state(id).map(|state| {
+    shown.unreported =
+        target.and_then(|it| Some(cluster_state.notification_state(it)?.unreported()));
+    shown.schedule_status = cluster_state.schedule_state(id).map(|state| {
         let mut status = ScheduleStatus::default();
         let counts = state.counts;
         (status.submitted, status.missed) = (counts.submitted, counts.missed);
         (status.skipped, status.rejected) = (counts.skipped, counts.rejected);
         let visible = |stored: &triggers::Case| {
             let job = stored.job.as_deref();
-            case(stored, job.filter(|job| visibility.sees_job_id(pool, job)))
+            case(
+                stored,
+                job.filter(|job| visibility.sees_job_id(cluster_state, job)),
+            )
         };
         status.not_run = state.not_run.iter().rev().map(visible).collect();
         status
@@ -83,7 +87,7 @@ pub(crate) fn add_next_runs(replica: &Replica, shown: &mut EventDefinition) {
     else {
         return;
     };
-    let watermark = replica.read(|pool| Some(pool.schedule_state(id)?.watermark));
+    let watermark = replica.read(|state| Some(state.schedule_state(id)?.watermark));
     let after = replica.now().max(watermark.unwrap_or_default());
     let expressions = Vec::from_iter(shown.expressions().iter().map(|it| Box::from(&**it)));
     let time_zone = shown.time_zone.as_ref().and_then(Option::as_deref);
@@ -179,12 +183,12 @@ fn shorten(notification: &mut Notification) -> bool {
 
 /// An event's params, with as much of its notification as `params_bytes_max` allows. `None` if nothing fits,
 /// so that the job still runs with the event's own.
-pub(crate) fn notification_params(pool: &Pool, event: &str) -> Option<Box<[u8]>> {
-    let own = pool.event(event)?.definition.params.as_deref();
-    let bytes_max = pool.settings().params_bytes_max as usize;
+pub(crate) fn notification_params(state: &ClusterState, event: &str) -> Option<Box<[u8]>> {
+    let own = state.event(event)?.definition.params.as_deref();
+    let bytes_max = state.settings().params_bytes_max as usize;
     with_notification(
         own,
-        notification(pool.notification_state(event)?),
+        notification(state.notification_state(event)?),
         bytes_max,
     )
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::command::Event;
 use fermata_pool::id::{QuotaWindow, ScopeId};
@@ -69,58 +69,62 @@ impl Visibility {
     }
 
     /// A worker also sees the jobs that it is running.
-    pub(crate) fn sees_job(&self, pool: &Pool, view: &JobView<'_>) -> bool {
+    pub(crate) fn sees_job(&self, state: &ClusterState, view: &JobView<'_>) -> bool {
         self.allows(|Own { key, .. }| {
             let owner = Some(&*key.owner);
-            let server = view.server.filter(|_| key.role == Role::Worker);
-            pool.job_owner(view.number) == owner
-                || server.is_some_and(|server| pool.server_owner(server) == owner)
+            let worker = view.worker.filter(|_| key.role == Role::Worker);
+            state.job_owner(view.number) == owner
+                || worker.is_some_and(|worker| state.worker_owner(worker) == owner)
         })
     }
 
-    pub(crate) fn sees_job_id(&self, pool: &Pool, id: &str) -> bool {
-        self.allows(|_| pool.job(id).is_some_and(|view| self.sees_job(pool, &view)))
+    pub(crate) fn sees_job_id(&self, state: &ClusterState, id: &str) -> bool {
+        self.allows(|_| {
+            state
+                .job(id)
+                .is_some_and(|view| self.sees_job(state, &view))
+        })
     }
 
-    pub(crate) fn sees_event(&self, pool: &Pool, id: &str) -> bool {
+    pub(crate) fn sees_event(&self, state: &ClusterState, id: &str) -> bool {
         self.allows(|own| {
             let is_listed = lists(&own.key.events, id);
             if is_listed || own.needs_events_listed() {
                 return is_listed;
             }
-            let event = pool.event(id);
-            event.is_some_and(|it| own.has_pool_of(pool, it.definition))
-                && !own.events_of_others(pool).any(|it| it == id)
+            let event = state.event(id);
+            event.is_some_and(|it| own.has_pool_of(state, it.definition))
+                && !own.events_of_others(state).any(|it| it == id)
         })
     }
 
-    /// An unbound key may launch even the events that it does not see (S58).
-    pub(crate) fn may_name_event(&self, pool: &Pool, id: &str) -> bool {
+    /// An unbound key may submit even the events that it does not see (S58).
+    pub(crate) fn may_name_event(&self, state: &ClusterState, id: &str) -> bool {
         let is_unbound = |key: &ApiKey| key.capacity_keys.is_empty() && key.events.is_empty();
         self.allows(|own| is_unbound(&own.key) && !own.needs_events_listed())
-            || self.sees_event(pool, id)
+            || self.sees_event(state, id)
     }
 
-    pub(crate) fn sees_quota(&self, pool: &Pool, name: &str) -> bool {
+    pub(crate) fn sees_quota(&self, state: &ClusterState, name: &str) -> bool {
         self.allows(|own| {
             lists(&own.key.capacity_keys, name)
-                || own.has_event_with(pool, ScopeId::Capacity(name))
-                || own.ancestors(pool).any(|quota| *quota.name == *name)
+                || own.has_event_with(state, ScopeId::Capacity(name))
+                || own.ancestors(state).any(|quota| *quota.name == *name)
         })
     }
 
     /// Whether a pool or bucket is visible, with its window, override, backoff and history.
-    pub(crate) fn sees_scope(&self, pool: &Pool, id: &str) -> bool {
+    pub(crate) fn sees_scope(&self, state: &ClusterState, id: &str) -> bool {
         self.allows(|own| match ScopeId::parse(id) {
-            Some(ScopeId::Capacity(key)) => self.sees_quota(pool, key),
+            Some(ScopeId::Capacity(key)) => self.sees_quota(state, key),
             Some(scope @ ScopeId::Rate(key)) => {
-                lists(&own.key.capacity_keys, key) || own.has_event_with(pool, scope)
+                lists(&own.key.capacity_keys, key) || own.has_event_with(state, scope)
             }
-            Some(ScopeId::Event(event)) => self.sees_event(pool, event),
-            Some(ScopeId::Job(job) | ScopeId::Node { job, .. }) => self.sees_job_id(pool, job),
+            Some(ScopeId::Event(event)) => self.sees_event(state, event),
+            Some(ScopeId::Job(job) | ScopeId::Node { job, .. }) => self.sees_job_id(state, job),
             other => other.and_then(ScopeId::quota_window).is_some_and(|window| {
                 window.tenant.is_none_or(|tenant| self.sees_tenant(tenant))
-                    && self.sees_quota(pool, &window.quota)
+                    && self.sees_quota(state, &window.quota)
             }),
         })
     }
@@ -130,77 +134,82 @@ impl Visibility {
         self.allows(|own| own.sees_all_tenants() || own.tenants().any(|it| it == tenant))
     }
 
-    pub(crate) fn sees_server(&self, pool: &Pool, id: &str) -> bool {
+    pub(crate) fn sees_worker(&self, state: &ClusterState, id: &str) -> bool {
         self.allows(
             |Own {
                  key, restrictions, ..
              }| {
-                let Some(server) = pool.server(id) else {
+                let Some(worker) = state.worker(id) else {
                     return false;
                 };
-                let (groups, owner) = (&server.definition.groups, pool.server_owner(id));
+                let (groups, owner) = (&worker.definition.groups, state.worker_owner(id));
                 let mut targets = restrictions.targets.iter().flatten();
-                // A server has no owner between its registration and its first poll.
+                // A worker has no owner between its registration and its first poll.
                 let is_free = || {
                     let joinable = restrictions.groups.as_deref();
                     key.role == Role::Worker
                         && joinable.is_none_or(|all| groups.iter().all(|it| all.contains(it)))
-                        && pool.authorize_server(key, id).is_ok()
+                        && state.authorize_worker(key, id).is_ok()
                 };
-                key.server.as_deref() == Some(id)
+                key.worker.as_deref() == Some(id)
                     || targets.any(|it| **it == *id || groups.contains(it))
                     || owner.map_or_else(is_free, |owner| *owner == *key.owner)
             },
         )
     }
 
-    pub(crate) fn sees_key(&self, pool: &Pool, id: &str) -> bool {
-        self.allows(|own| pool.key(id).is_some_and(|it| it.key.owner == own.key.owner))
+    pub(crate) fn sees_key(&self, state: &ClusterState, id: &str) -> bool {
+        self.allows(|own| {
+            state
+                .key(id)
+                .is_some_and(|it| it.key.owner == own.key.owner)
+        })
     }
 
-    pub(crate) fn events(&self, pool: &Pool) -> Names {
+    pub(crate) fn events(&self, state: &ClusterState) -> Names {
         let own = self.0.as_ref()?;
         let listed = own.key.events.iter().map(ToString::to_string);
         if own.needs_events_listed() || own.key.capacity_keys.is_empty() {
             return Some(listed.collect());
         }
-        let events = pool.events("").map(|it| it.definition);
-        let events = events.filter(|event| own.has_pool_of(pool, event));
+        let events = state.events("").map(|it| it.definition);
+        let events = events.filter(|event| own.has_pool_of(state, event));
         let mut ids: BTreeSet<String> = events.map(|event| event.id.to_string()).collect();
-        for id in own.events_of_others(pool) {
+        for id in own.events_of_others(state) {
             ids.remove(id);
         }
         ids.extend(listed);
         Some(ids)
     }
 
-    pub(crate) fn categories(&self, pool: &Pool) -> Names {
-        let category = |id: &String| pool.event(id)?.definition.category.as_deref();
-        let events = self.events(pool)?;
+    pub(crate) fn categories(&self, state: &ClusterState) -> Names {
+        let category = |id: &String| state.event(id)?.definition.category.as_deref();
+        let events = self.events(state)?;
         Some(events.iter().filter_map(category).map(Into::into).collect())
     }
 
-    pub(crate) fn quotas(&self, pool: &Pool) -> Names {
-        let scopes = self.scopes(pool)?;
-        let quotas = scopes.iter().filter_map(|id| pool.quota_of_pool(id));
+    pub(crate) fn quotas(&self, state: &ClusterState) -> Names {
+        let scopes = self.scopes(state)?;
+        let quotas = scopes.iter().filter_map(|id| state.quota_of_pool(id));
         Some(quotas.map(|quota| quota.name.to_string()).collect())
     }
 
     /// Omits the pools of single jobs, which would take a scan to find.
-    pub(crate) fn scopes(&self, pool: &Pool) -> Names {
+    pub(crate) fn scopes(&self, state: &ClusterState) -> Names {
         let own = self.0.as_ref()?;
-        let mut ids: BTreeSet<String> = own.scopes_of_events(pool).collect();
+        let mut ids: BTreeSet<String> = own.scopes_of_events(state).collect();
         ids.extend(own.key.events.iter().map(|id| ScopeId::Event(id).name()));
         for key in &own.key.capacity_keys {
             ids.extend([ScopeId::Capacity(key).name(), ScopeId::Rate(key).name()]);
         }
-        ids.extend(own.ancestors(pool).map(|quota| pool_of(&quota.name)));
-        let quotas = Vec::from_iter(ids.iter().filter_map(|id| pool.quota_of_pool(id)));
+        ids.extend(own.ancestors(state).map(|quota| pool_of(&quota.name)));
+        let quotas = Vec::from_iter(ids.iter().filter_map(|id| state.quota_of_pool(id)));
         for quota in quotas {
             ids.extend(quota.rates.iter().map(|rate| quota.window_id(rate, None)));
             for tenant in own.tenants() {
                 ids.extend(
-                    pool.tenant_limits(quota, tenant)
+                    state
+                        .tenant_limits(quota, tenant)
                         .rates
                         .iter()
                         .map(|rate| quota.window_id(rate, Some(tenant))),
@@ -233,43 +242,43 @@ impl Own {
         self.restrictions.tenants.iter().flatten().map(|it| &**it)
     }
 
-    fn scopes_of_events(&self, pool: &Pool) -> impl Iterator<Item = String> {
-        let events = self.key.events.iter().filter_map(|id| pool.event(id));
-        let scopes = events.flat_map(|it| pool.scopes_of_event(it.definition));
+    fn scopes_of_events(&self, state: &ClusterState) -> impl Iterator<Item = String> {
+        let events = self.key.events.iter().filter_map(|id| state.event(id));
+        let scopes = events.flat_map(|it| state.scopes_of_event(it.definition));
         scopes.map(|(id, _)| id)
     }
 
     /// The ancestors of its quotas, which limit its work too.
-    fn ancestors<'a>(&'a self, pool: &'a Pool) -> impl Iterator<Item = &'a Quota> {
+    fn ancestors<'a>(&'a self, state: &'a ClusterState) -> impl Iterator<Item = &'a Quota> {
         let of_events = self
-            .scopes_of_events(pool)
-            .filter_map(|id| Some(&pool.quota_of_pool(&id)?.name));
+            .scopes_of_events(state)
+            .filter_map(|id| Some(&state.quota_of_pool(&id)?.name));
         self.key
             .capacity_keys
             .iter()
             .chain(of_events)
-            .flat_map(|name| pool.quota_lineage(name).skip(1))
+            .flat_map(|name| state.quota_lineage(name).skip(1))
     }
 
-    fn has_event_with(&self, pool: &Pool, scope: ScopeId<'_>) -> bool {
-        self.scopes_of_events(pool)
+    fn has_event_with(&self, state: &ClusterState, scope: ScopeId<'_>) -> bool {
+        self.scopes_of_events(state)
             .any(|id| ScopeId::parse(&id) == Some(scope))
     }
 
     /// Whether the event or its category puts its jobs into the pool of a listed capacity key.
-    fn has_pool_of(&self, pool: &Pool, event: &Event) -> bool {
+    fn has_pool_of(&self, state: &ClusterState, event: &Event) -> bool {
         let is_listed = |key: &str| lists(&self.key.capacity_keys, key);
         let names_key = |limit: &Limit| match &limit.kind {
             LimitKind::Job(job) => job.cap_key.as_deref().is_some_and(is_listed),
             _ => limit.quota_name().is_some_and(is_listed),
         };
-        let category = event.category.as_deref().and_then(|id| pool.category(id));
+        let category = event.category.as_deref().and_then(|id| state.category(id));
         let inherited = category.into_iter().flat_map(|it| &it.definition.limits);
         // Resolving the limits is much slower, and a list checks every event.
         if !event.limits.iter().chain(inherited).any(names_key) {
             return false;
         }
-        let own = pool.scopes_of_event(event).into_iter().next();
+        let own = state.scopes_of_event(event).into_iter().next();
         let key = own
             .as_ref()
             .and_then(|(id, _)| ScopeId::parse(id)?.capacity_key());
@@ -277,8 +286,8 @@ impl Own {
     }
 
     /// The events that other owners' submitter keys list, which a shared quota must not reveal.
-    fn events_of_others<'a>(&'a self, pool: &'a Pool) -> impl Iterator<Item = &'a str> {
-        let keys = pool.keys("").map(|it| &it.key);
+    fn events_of_others<'a>(&'a self, state: &'a ClusterState) -> impl Iterator<Item = &'a str> {
+        let keys = state.keys("").map(|it| &it.key);
         keys.filter(|it| it.role == Role::Submitter && it.owner != self.key.owner)
             .flat_map(|it| it.events.iter().map(|id| &**id))
     }

@@ -3,31 +3,31 @@
 use fermata_api::condition::{ConditionState, Reason, Severity};
 use fermata_api::jobs::AbortReason;
 use fermata_api::why::{Explanation, GateDetail, GateStatus, ServerRoom, Turn};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Submission;
 use fermata_pool::named_quota::pool_of;
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::outlook::JobOutlook;
 use fermata_pool::query::{JobRate, JobView};
-use fermata_pool::quota::LaunchOptions;
+use fermata_pool::quota::JobOptions;
 use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
-use super::meta_log::AWAITS_OTHER_SERVER;
+use super::meta_log::AWAITS_OTHER_WORKER;
 use super::pools::{nested_window, overridden};
 use super::rejections::reason;
 use super::status::whole_second;
-use super::to_api::{mode, queue_timeout_s, standing, time};
+use super::to_api::{job_status, mode, queue_timeout_s, time};
 use super::visibility::Visibility;
 use super::window_labels::WindowLabel;
 use super::{event_status, holdups, pauses, reasons, steps};
 
-/// What an explanation needs from a job or a launch.
+/// What an explanation needs from a job or a submission.
 struct Subject<'a> {
     id: &'a str,
     event: Option<&'a str>,
-    options: &'a LaunchOptions,
+    options: &'a JobOptions,
     rates: Vec<JobRate>,
     priority: i8,
     times_out_at: Option<Instant>,
@@ -36,7 +36,7 @@ struct Subject<'a> {
 }
 
 pub(crate) fn of_job(
-    pool: &Pool,
+    state: &ClusterState,
     view: &JobView<'_>,
     why: &Why<'_>,
     at: Instant,
@@ -44,29 +44,29 @@ pub(crate) fn of_job(
 ) -> Explanation {
     let subject = Subject {
         id: &view.job.id,
-        event: view.terms.event.as_deref(),
-        options: pool.launch_options(view.number),
-        rates: pool.job_rates(view, at),
+        event: view.spec.event.as_deref(),
+        options: state.job_options(view.number),
+        rates: state.job_rates(view, at),
         priority: view.job.priority,
-        times_out_at: pool.queue_deadline(view.number),
+        times_out_at: state.queue_deadline(view.number),
         outlook: why
             .position
-            .and_then(|_| pool.job_outlook(&view.job.id, at, calendar)),
+            .and_then(|_| state.job_outlook(&view.job.id, at, calendar)),
     };
-    let mut shown = explain(pool, &subject, why, at, calendar);
+    let mut shown = explain(state, &subject, why, at, calendar);
     if let Some(position) = &mut shown.position
-        && let Some((count, first)) = pool.ahead_in_other_events(view.number)
+        && let Some((count, first)) = state.ahead_in_other_events(view.number)
     {
         *position += count;
         shown.behind.get_or_insert_with(|| first.to_owned());
     }
-    if let Some(holdup) = pool.holdup(&view.job.id, at) {
-        holdups::add(pool, &holdup, &mut shown);
+    if let Some(holdup) = state.holdup(&view.job.id, at) {
+        holdups::add(state, &holdup, &mut shown);
     }
     shown.run = steps::runner(view);
-    let waits = matches!(why.standing, JobStatus::Delayed | JobStatus::Queued);
-    let step = pool.step_id(view.number).filter(|_| waits);
-    if let Some(cause) = step.and_then(|step| pauses::of_workflow(pool, step.run)) {
+    let waits = matches!(why.status, JobStatus::Delayed | JobStatus::Queued);
+    let step = state.step_id(view.number).filter(|_| waits);
+    if let Some(cause) = step.and_then(|step| pauses::of_workflow(state, step.run)) {
         (shown.earliest_at, shown.earliest_is_exact) = (cause.at, cause.at.map(|_| false));
         (shown.cause, shown.estimated_at) = (Some(cause), None);
     }
@@ -74,48 +74,51 @@ pub(crate) fn of_job(
 }
 
 pub(crate) fn of_dry_run(
-    pool: &Pool,
+    state: &ClusterState,
     job: &Submission<'_>,
     why: &Why<'_>,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Explanation {
-    let launch = job.launch;
-    let original = pool.duplicate_of(job);
-    let repeated = || pool.holder_of_id(&launch.id).map(|_| &*launch.id);
-    if let Some(known) = original.or_else(repeated).and_then(|id| pool.job(id)) {
-        let mut view = of_job(pool, &known, why, at, calendar);
+    let request = job.request;
+    let original = state.duplicate_of(job);
+    let repeated = || state.holder_of_id(&request.id).map(|_| &*request.id);
+    if let Some(known) = original.or_else(repeated).and_then(|id| state.job(id)) {
+        let mut view = of_job(state, &known, why, at, calendar);
         view.deduplicated = original.is_some();
         return view;
     }
-    let event = launch
+    let event = request
         .event
         .as_deref()
-        .and_then(|id| pool.event(id))
+        .and_then(|id| state.event(id))
         .map(|it| it.definition);
     let timeout_s = queue_timeout_s(job.attributes)
-        .or_else(|| queue_timeout_s(pool.event_attributes(&event?.id)));
+        .or_else(|| queue_timeout_s(state.event_attributes(&event?.id)));
     let subject = Subject {
-        id: &launch.id,
-        event: launch.event.as_deref(),
+        id: &request.id,
+        event: request.event.as_deref(),
         options: job.options(),
-        rates: pool.submission_rates(job, at),
+        rates: state.submission_rates(job, at),
         outlook: why
             .position
-            .and_then(|_| pool.launch_outlook(job, at, calendar)),
-        priority: launch.priority.or(event.map(|it| it.priority)).unwrap_or(0),
+            .and_then(|_| state.submission_outlook(job, at, calendar)),
+        priority: request
+            .priority
+            .or(event.map(|it| it.priority))
+            .unwrap_or(0),
         times_out_at: timeout_s.and_then(|timeout_s| {
-            let seconds = i64::try_from(launch.delay_s.unwrap_or(0) + timeout_s).ok()?;
+            let seconds = i64::try_from(request.delay_s.unwrap_or(0) + timeout_s).ok()?;
             Some(at.plus_us(seconds * 1_000_000))
         }),
     };
-    let mut shown = explain(pool, &subject, why, at, calendar);
-    shown.run = event.and_then(|it| steps::runner_of_event(pool, it));
+    let mut shown = explain(state, &subject, why, at, calendar);
+    shown.run = event.and_then(|it| steps::runner_of_event(state, it));
     shown
 }
 
 fn explain(
-    pool: &Pool,
+    state: &ClusterState,
     subject: &Subject<'_>,
     why: &Why<'_>,
     at: Instant,
@@ -124,17 +127,17 @@ fn explain(
     let quota = why
         .pool
         .as_deref()
-        .and_then(|name| pool.quota_of_pool(name));
+        .and_then(|name| state.quota_of_pool(name));
     let lineage = || {
         quota
             .into_iter()
-            .flat_map(|quota| pool.quota_lineage(&quota.name))
+            .flat_map(|quota| state.quota_lineage(&quota.name))
             .enumerate()
     };
     // The quota and each of its ancestors has one slot gate, in this order.
     let mut owners = lineage();
     let gates = why.gates.iter().map(|view| {
-        let mut shown = gate(pool, why, view, at, calendar);
+        let mut shown = gate(state, why, view, at, calendar);
         if let GateDetail::Slot { amount, .. } = shown.what
             && let Some((depth, quota)) = owners.next()
         {
@@ -144,18 +147,18 @@ fn explain(
             if depth > 0 {
                 shown.name = Some(format!("slot of quota \"{}\"", quota.name));
                 shown.waited_for = match why.waits_for {
-                    Some(Gate::ParentSlot(scope)) => pool.is_gate_of(scope, &pool_of(&quota.name)),
+                    Some(Gate::ParentSlot(scope)) => state.is_gate_of(scope, &pool_of(&quota.name)),
                     _ => false,
                 };
             }
         }
-        add_rate(pool, subject, at, &mut shown);
+        add_rate(state, subject, at, &mut shown);
         shown
     });
     let tenant = subject.options.tenant.as_deref();
     let tenant_slots = lineage()
-        .filter_map(|(depth, quota)| tenant_slot(pool, why, (depth, &quota.name), tenant?));
-    let is_waiting = matches!(why.standing, JobStatus::Delayed | JobStatus::Queued);
+        .filter_map(|(depth, quota)| tenant_slot(state, why, (depth, &quota.name), tenant?));
+    let is_waiting = matches!(why.status, JobStatus::Delayed | JobStatus::Queued);
     let mut shown = outcome(subject.id, why);
     shown.tenant = tenant.map(Into::into);
     shown.quota = quota.map(|it| it.name.to_string());
@@ -164,7 +167,7 @@ fn explain(
         .event
         .filter(|_| is_waiting || !why.gates.is_empty());
     let of_event = event.and_then(|event| {
-        let mut gate = event_status::gate(pool, event, at)?;
+        let mut gate = event_status::gate(state, event, at)?;
         gate.waited_for = why.waits_for == Some(Gate::Event);
         Some(gate)
     });
@@ -180,40 +183,40 @@ fn explain(
             .gates
             .iter()
             .any(|gate| !gate.open && matches!(gate.what, GateDetail::Rate { .. }));
-        let cause = pool
+        let cause = state
             .denial(&subject.rates, whose, at, calendar)
             .filter(|_| is_held);
-        let cause = cause.or_else(|| pool.server_reason(outlook.lacks_server?));
+        let cause = cause.or_else(|| state.worker_reason(outlook.lacks_worker?));
         // The cause names the job's own limits, or a job that `redact_why` checks.
-        shown.cause = cause.map(|reason| reasons::convert(pool, &reason, &Visibility::ALL).1);
+        shown.cause = cause.map(|reason| reasons::convert(state, &reason, &Visibility::ALL).1);
     }
-    if why.standing == JobStatus::Queued
-        && let Some(cause) = pause_or_event_max(pool, &shown.gates, at)
+    if why.status == JobStatus::Queued
+        && let Some(cause) = pause_or_event_max(state, &shown.gates, at)
     {
         shown.cause = Some(cause);
     }
-    if let Some(until) = pool.awaits_other_server_until(subject.id) {
-        (shown.cause, shown.estimated_at) = (Some(other_server_reason(until)), None);
+    if let Some(until) = state.awaits_other_worker_until(subject.id) {
+        (shown.cause, shown.estimated_at) = (Some(other_worker_reason(until)), None);
     }
     shown
 }
 
-fn other_server_reason(until: Instant) -> Reason {
+fn other_worker_reason(until: Instant) -> Reason {
     let mut shown = Reason::default();
     (shown.code, shown.at) = ("servers".to_owned(), Some(time(until)));
     (shown.state, shown.severity) = (ConditionState::Waiting, Severity::Info);
-    shown.message = AWAITS_OTHER_SERVER.to_owned();
+    shown.message = AWAITS_OTHER_WORKER.to_owned();
     shown
 }
 
 /// A pause comes before every other cause, because no other change starts the job.
-fn pause_or_event_max(pool: &Pool, gates: &[GateStatus], at: Instant) -> Option<Reason> {
+fn pause_or_event_max(state: &ClusterState, gates: &[GateStatus], at: Instant) -> Option<Reason> {
     let paused = gates.iter().find_map(|gate| {
         let id = &gate.pause.as_ref()?.id;
         // The gate has the author, from where it can be redacted.
-        Some(pauses::reason(pool, id, pool.pause(id, at)?, false))
+        Some(pauses::reason(state, id, state.pause(id, at)?, false))
     });
-    paused.or_else(|| event_status::max_reason(pool, gates.first()?.event.as_deref()?))
+    paused.or_else(|| event_status::max_reason(state, gates.first()?.event.as_deref()?))
 }
 
 /// Adds the estimate, whose turn it is, and whether the job is too heavy (S105).
@@ -235,15 +238,15 @@ fn add_outlook(why: &Why<'_>, outlook: &JobOutlook<'_>, shown: &mut Explanation)
 }
 
 /// Adds what the job needs from a rate gate.
-fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateStatus) {
+fn add_rate(state: &ClusterState, subject: &Subject<'_>, at: Instant, shown: &mut GateStatus) {
     let GateDetail::Rate { id, max, .. } = &mut shown.what else {
         return;
     };
-    shown.name = super::names::quota_rate(pool, id);
-    let label = WindowLabel::of(pool, id);
+    shown.name = super::names::quota_rate(state, id);
+    let label = WindowLabel::of(state, id);
     (shown.unit, shown.period, shown.tenant) = (label.unit, label.period, label.tenant);
-    shown.backoff_until = pool.backoff_until(id, at).map(time);
-    shown.pause = pauses::of_scope(pool, id, &Visibility::ALL, at);
+    shown.backoff_until = state.backoff_until(id, at).map(time);
+    shown.pause = pauses::of_scope(state, id, &Visibility::ALL, at);
     let rate = subject.rates.iter().find(|rate| rate.window == *id);
     let cost = rate.map_or_else(|| subject.options.cost_of(id), |rate| rate.cost);
     shown.cost = Some(cost).filter(|cost| *cost != 1);
@@ -259,19 +262,19 @@ fn add_rate(pool: &Pool, subject: &Subject<'_>, at: Instant, shown: &mut GateSta
             && shown.backoff_until.is_none()
             && shown.pause.is_none()
             && (rate.paced_until.is_none() || shown.paced_until < shown.opens_at)
-            && pool.may_open_on_settlement(id, cost + rate.reserve, at);
+            && state.may_open_on_settlement(id, cost + rate.reserve, at);
     }
 }
 
 /// The first gate of a job whose quota has a per-tenant `max` (S80).
 fn tenant_slot(
-    pool: &Pool,
+    state: &ClusterState,
     why: &Why<'_>,
     (depth, quota): (usize, &str),
     tenant: &str,
 ) -> Option<GateStatus> {
     let id = pool_of(quota);
-    let (running, max) = pool
+    let (running, max) = state
         .tenant_slots(&id, tenant)
         .filter(|_| !why.gates.is_empty())?;
     let mut shown = GateStatus::new(GateDetail::Slot {
@@ -284,7 +287,7 @@ fn tenant_slot(
     shown.open = running < max;
     shown.name = (depth > 0).then(|| format!("slot of tenant \"{tenant}\" of quota \"{quota}\""));
     shown.waited_for = match why.waits_for {
-        Some(Gate::ParentTenantSlot(scope)) => pool.is_gate_of(scope, &id),
+        Some(Gate::ParentTenantSlot(scope)) => state.is_gate_of(scope, &id),
         gate => depth == 0 && gate == Some(Gate::TenantSlot),
     };
     Some(shown)
@@ -294,23 +297,23 @@ fn tenant_slot(
 fn outcome(id: &str, why: &Why<'_>) -> Explanation {
     let mut shown = Explanation::default();
     shown.id = id.to_owned();
-    shown.state = standing(&why.standing);
+    shown.state = job_status(&why.status);
     shown.pool = why.pool.clone();
     shown.position = why.position;
     shown.behind = why.behind.map(str::to_owned);
     shown.earliest_at = why.earliest.map(time);
     shown.earliest_is_exact = why.earliest.map(|_| why.is_exact);
     shown.aborts_at = why.aborts.map(|(at, _)| time(at));
-    match &why.standing {
+    match &why.status {
         JobStatus::Delayed | JobStatus::Queued => {
             shown.reason = match why.aborts {
                 Some((_, why)) => Some(reason(why)),
                 None => why.event_is_missing.then_some(AbortReason::EventMissing),
             };
         }
-        JobStatus::Starting { attempt, server } | JobStatus::Active { attempt, server } => {
+        JobStatus::Starting { attempt, worker } | JobStatus::Active { attempt, worker } => {
             shown.attempt = Some(*attempt);
-            shown.server = server.as_deref().map(str::to_owned);
+            shown.server = worker.as_deref().map(str::to_owned);
         }
         JobStatus::Complete { code } => shown.code = Some(*code),
         JobStatus::Aborted { reason: why } => shown.reason = Some(reason(*why)),
@@ -318,10 +321,10 @@ fn outcome(id: &str, why: &Why<'_>) -> Explanation {
     shown
 }
 
-fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool {
+fn is_waited_for(state: &ClusterState, waits_for: Option<Gate>, what: &What<'_>) -> bool {
     match (waits_for, what) {
-        (Some(Gate::Slot), What::Slot { .. }) | (Some(Gate::Server), What::Server { .. }) => true,
-        (Some(Gate::Rate(number)), What::Rate { name, .. }) => pool.is_gate_of(number, name),
+        (Some(Gate::Slot), What::Slot { .. }) | (Some(Gate::Worker), What::Worker { .. }) => true,
+        (Some(Gate::Rate(number)), What::Rate { name, .. }) => state.is_gate_of(number, name),
         // A job that is due is not blocked by any gate.
         (
             Some(
@@ -331,7 +334,7 @@ fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool 
                 | Gate::TenantSlot
                 | Gate::ParentSlot(_)
                 | Gate::ParentTenantSlot(_)
-                | Gate::Server
+                | Gate::Worker
                 | Gate::Rate(_),
             )
             | None,
@@ -341,7 +344,7 @@ fn is_waited_for(pool: &Pool, waits_for: Option<Gate>, what: &What<'_>) -> bool 
 }
 
 fn gate(
-    pool: &Pool,
+    state: &ClusterState,
     why: &Why<'_>,
     view: &why::GateView<'_>,
     at: Instant,
@@ -358,7 +361,7 @@ fn gate(
             running: (*running).into(),
             amount: amount.map(u64::from),
             holders: holders.iter().map(ToString::to_string).collect(),
-            r#override: sizes.map(|sizes| overridden(pool, pool_name, sizes)),
+            r#override: sizes.map(|sizes| overridden(state, pool_name, sizes)),
         },
         What::Rate {
             name,
@@ -373,27 +376,27 @@ fn gate(
             max: (*max).into(),
             window: open
                 .as_deref()
-                .map(|view| Box::new(nested_window(pool, view, at, calendar))),
-            r#override: sizes.map(|sizes| overridden(pool, name, sizes)),
+                .map(|view| Box::new(nested_window(state, view, at, calendar))),
+            r#override: sizes.map(|sizes| overridden(state, name, sizes)),
             ahead: ahead.iter().map(ToString::to_string).collect(),
         },
-        What::Server { weight, servers } => GateDetail::Server {
+        What::Worker { weight, workers } => GateDetail::Server {
             weight: (*weight).into(),
-            servers: servers.iter().map(room).collect(),
+            servers: workers.iter().map(room).collect(),
         },
     });
     shown.open = view.is_open;
-    shown.waited_for = is_waited_for(pool, why.waits_for, &view.what);
+    shown.waited_for = is_waited_for(state, why.waits_for, &view.what);
     shown.opens_at = view.opens_at.map(time);
     shown
 }
 
-fn room(server: &why::ServerRoom<'_>) -> ServerRoom {
+fn room(worker: &why::WorkerRoom<'_>) -> ServerRoom {
     ServerRoom {
-        id: server.id.to_owned(),
-        online: server.online,
-        enabled: server.enabled,
-        room: server.room.map(u64::from),
-        missing: server.missing.into(),
+        id: worker.id.to_owned(),
+        online: worker.online,
+        enabled: worker.enabled,
+        room: worker.room.map(u64::from),
+        missing: worker.missing.into(),
     }
 }

@@ -1,7 +1,7 @@
 //! Relates pool and window ids to the quota, unit and tenant that they stand for.
 
 use fermata_api::named_quotas as api;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::QuotaWindow;
 
 use super::named_quotas::period;
@@ -16,17 +16,18 @@ pub(crate) struct WindowLabel {
 }
 
 impl WindowLabel {
-    pub(crate) fn of(pool: &Pool, id: &str) -> Self {
+    pub(crate) fn of(state: &ClusterState, id: &str) -> Self {
         // The window of a removed rate stays until it expires, so the id is the better source.
         if let Some(window) = QuotaWindow::parse(id) {
             return Self {
                 unit: (!window.is_whole_tenant()).then(|| window.unit.to_owned()),
                 quota: Some(window.quota.into_owned()),
-                period: pool.quota_rate_of(id).and_then(period),
+                period: state.quota_rate_of(id).and_then(period),
                 tenant: window.tenant.map(str::to_owned),
             };
         }
-        pool.quota_of_pool(id)
+        state
+            .quota_of_pool(id)
             .map_or_else(Self::default, |quota| Self {
                 quota: Some(quota.name.to_string()),
                 unit: quota.rates.first().map(|rate| rate.unit.to_string()),
@@ -38,10 +39,10 @@ impl WindowLabel {
 
 /// The windows of a quota's pool other than its own and its tenants'.
 pub(crate) fn further_windows<'a>(
-    pool: &'a Pool,
+    state: &'a ClusterState,
     id: &str,
 ) -> impl Iterator<Item = String> + use<'a> {
-    pool.quota_of_pool(id).into_iter().flat_map(|quota| {
+    state.quota_of_pool(id).into_iter().flat_map(|quota| {
         let rates = quota.rates.iter().skip(1);
         rates.map(move |rate| quota.window_id(rate, None))
     })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fermata_api::events::{EventDefinition, NodeDefinition};
 use fermata_api::workflows::Runner;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::workflow::{Graph, GraphNode, StepId};
@@ -78,8 +78,8 @@ pub(super) fn show(attributes: &[Attribute], shown: &mut EventDefinition) {
 }
 
 /// `None` if the step's event is the only source, so that its jobs share one copy.
-pub(crate) fn step_params(pool: &Pool, step: StepId) -> Option<Box<[u8]>> {
-    let [event, workflow, node] = pool.step_params(step);
+pub(crate) fn step_params(state: &ClusterState, step: StepId) -> Option<Box<[u8]>> {
+    let [event, workflow, node] = state.step_params(step);
     workflow.or(node)?;
     let sources = [event, workflow, node].into_iter().flatten();
     sources

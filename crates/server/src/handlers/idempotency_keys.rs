@@ -19,7 +19,7 @@ impl AppState {
             .collect();
         let keeps_quotes = self
             .replica
-            .read(|pool| ids.iter().any(|id| pool.is_anonymous_job(id)));
+            .read(|state| ids.iter().any(|id| state.is_anonymous_job(id)));
         if keeps_quotes { key } else { bare }
     }
 
@@ -27,13 +27,13 @@ impl AppState {
     /// key.
     pub(crate) fn scoped_id(&self, principal: &Principal, id: &str) -> Option<Box<str>> {
         let key = principal.key.as_ref()?;
-        let scoped = self.replica.read(|pool| pool.scoped_id(&key.id, id));
+        let scoped = self.replica.read(|state| state.scoped_id(&key.id, id));
         Some(scoped.unwrap_or_else(|| id.into()))
     }
 
     /// Scopes a job whose id comes from an idempotency key.
     pub(crate) fn scope_job(&self, principal: &Principal, job: &mut NewJob) {
-        if let Some(id) = self.scoped_id(principal, &job.launch.id) {
+        if let Some(id) = self.scoped_id(principal, &job.request.id) {
             job.set_derived_id(id);
         }
     }

@@ -2,10 +2,10 @@
 //!
 //! | Directory | Handles |
 //! |---|---|
-//! | `jobs` | Launching, reading, ending and rerunning jobs |
+//! | `jobs` | Submitting, reading, ending and rerunning jobs |
 //! | `definitions` | Events, categories and settings |
 //! | `pools` | Pools and buckets, with their windows, overrides and backoffs |
-//! | `workers` | Servers and their polls |
+//! | `workers` | Workers and their polls |
 //! | `quotas` | Named quotas, their tenants, plans and credits |
 //! | `takes` | Takes and charges, which use a rate without running a job |
 //! | `usage` | Usage history and spending |
@@ -15,7 +15,7 @@
 //!
 //! Limits on events need only the first four, which import nothing from `quotas` or `takes`.
 //!
-//! The files here serve several resources. Start with `operation`, which runs every launch, take,
+//! The files here serve several resources. Start with `operation`, which runs every submission, take,
 //! heartbeat, completion and cancellation.
 
 pub(crate) mod access;

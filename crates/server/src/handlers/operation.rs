@@ -22,8 +22,8 @@ use tokio::time::timeout_at;
 
 use super::access::ownership::Confirmation;
 use super::jobs::attempts::Heartbeat;
-use super::jobs::launch::response::Form;
-use super::jobs::launch::single::SingleLaunch;
+use super::jobs::submit::response::Form;
+use super::jobs::submit::single::SingleSubmission;
 use super::takes::list::TakeList;
 use super::takes::quota::{QuotaRequest, SharedUse};
 use super::takes::rate::RateResult;
@@ -39,7 +39,7 @@ use crate::state::rejections::Suggestions;
 
 /// A parsed request.
 pub(super) enum Operation {
-    Launch(SingleLaunch),
+    Submit(SingleSubmission),
     UseQuota(QuotaRequest),
     TakeRate(Take),
     Confirm(Box<str>, u32),
@@ -65,8 +65,8 @@ pub(super) enum Unverified {
 
 /// What is needed to finish an operation whose command was proposed.
 pub(super) enum Pending {
-    Launch {
-        /// Describes a launch that may join another job.
+    Submit {
+        /// Describes a submission that may join another job.
         joiner: Option<Box<Joiner>>,
         has_cost_max: bool,
         replaces: bool,
@@ -84,7 +84,7 @@ pub(super) enum Pending {
 
 /// The result of an operation, from which its response is built.
 pub(super) enum Reply {
-    Launched(Launched),
+    Submitted(Submitted),
     Job(Box<str>),
     Attempt(AttemptAnswer),
     /// Has the number of takes granted, if there was a count (S114).
@@ -96,12 +96,12 @@ pub(super) enum Reply {
     Takes(Box<TakeList>),
 }
 
-/// A launch that the pool has applied.
-pub(super) struct Launched {
+/// A submission that the pool has applied.
+pub(super) struct Submitted {
     pub(super) outcome: JobOutcome,
     /// Whether it joined another job instead of creating one (S101).
     pub(super) has_joined: bool,
-    /// What had no effect, such as the params of a launch that joined a job.
+    /// What had no effect, such as the params of a submission that joined a job.
     pub(super) warnings: Vec<String>,
 }
 
@@ -109,7 +109,7 @@ pub(super) struct Launched {
 pub(super) struct Runner<'a> {
     pub(super) app: &'a AppState,
     pub(super) principal: &'a Principal,
-    /// Where the request came from, for the audit record of a launch that replaces jobs.
+    /// Where the request came from, for the audit record of a submission that replaces jobs.
     pub(super) origin: Option<&'a Actor>,
     /// Whether the request says that its client generated its IDs (S220).
     pub(super) has_generated_ids: bool,
@@ -195,7 +195,7 @@ impl<'a> Runner<'a> {
             .then_some(Attribute::ChosenId)
     }
 
-    /// Runs a request on its own route. `form` applies only to a launch.
+    /// Runs a request on its own route. `form` applies only to a submission.
     pub(super) async fn run_alone(
         &mut self,
         operation: Operation,
@@ -208,7 +208,7 @@ impl<'a> Runner<'a> {
             step = self.finish(pending, &mut outcomes.into_iter())?;
         }
         let reply = match step {
-            Step::Done(reply) if !matches!(&reply, Reply::Launched(it) if it.outcome.repeated) => {
+            Step::Done(reply) if !matches!(&reply, Reply::Submitted(it) if it.outcome.repeated) => {
                 reply
             }
             step => {
@@ -220,7 +220,7 @@ impl<'a> Runner<'a> {
         };
         let (app, visibility) = (self.app, &self.visibility);
         Ok(match reply {
-            Reply::Launched(launched) => app.respond_to_launch(&launched, form, visibility),
+            Reply::Submitted(submitted) => app.respond_to_submission(&submitted, form, visibility),
             Reply::Job(id) => json(StatusCode::OK, &app.job(&id, visibility)?),
             Reply::Attempt(answer) => json(StatusCode::OK, &answer),
             Reply::Charged(it, granted) => app.receipt_response(&it.request, granted),
@@ -284,13 +284,13 @@ impl<'a> Runner<'a> {
         let mut replies: Vec<_> = replies
             .map(|reply| reply.unwrap_or_else(|| Err(ApiError::unknown())))
             .collect();
-        self.renew_repeated_launches(&mut replies).await;
+        self.renew_repeated_submissions(&mut replies).await;
         replies
     }
 
     async fn prepare(&mut self, operation: Operation) -> Result<Step, ApiError> {
         let step = match operation {
-            Operation::Launch(launch) => self.prepare_launch(launch).await?,
+            Operation::Submit(job_request) => self.prepare_submission(job_request).await?,
             Operation::UseQuota(request) => self.prepare_use(request).await?,
             Operation::TakeRate(take) => self.prepare_rate_take(take).await?,
             Operation::Confirm(job, attempt) => self.prepare_confirmation(job, attempt).await?,
@@ -313,11 +313,11 @@ impl<'a> Runner<'a> {
     ) -> Result<Step, ApiError> {
         let mut outcome = || outcomes.next().ok_or_else(ApiError::unknown);
         match pending {
-            Pending::Launch {
+            Pending::Submit {
                 joiner,
                 has_cost_max,
                 replaces,
-            } => self.finish_launch(joiner.as_deref(), has_cost_max, replaces, outcome()?),
+            } => self.finish_submission(joiner.as_deref(), has_cost_max, replaces, outcome()?),
             Pending::Confirm(job, attempt) => self.finish_confirmation(job, attempt, outcome()?),
             Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome()?),
             Pending::Withdrawal(shared, id) => {
@@ -373,7 +373,7 @@ impl<'a> Runner<'a> {
     async fn propose(&self, mut commands: Vec<Command>) -> Result<Vec<Outcome>, ApiError> {
         let share = self.reserve_commands(commands.iter().map(Command::items).sum())?;
         let replica = &self.app.replica;
-        // With full disks, the launches of a batch are refused and its completions are not.
+        // With full disks, the submissions of a batch are refused and its completions are not.
         if commands.len() > 1 && !replica.are_disks_full() {
             commands = PermitBatch::combine(commands);
         }
@@ -449,7 +449,7 @@ impl<'a> Runner<'a> {
 }
 
 impl AppState {
-    /// Runs a request other than a launch on its own route.
+    /// Runs a request other than a submission on its own route.
     pub(super) async fn run_alone(
         &self,
         principal: &Principal,

@@ -6,7 +6,7 @@ use fermata_api::bounds::PAGE_ITEMS_DEFAULT;
 use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{Page, PageQuery};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 
 use crate::state::AppState;
 
@@ -44,13 +44,13 @@ impl AppState {
     pub(crate) fn page<T>(
         &self,
         query: &PageQuery,
-        take: impl FnOnce(&Pool, &str, usize) -> Vec<T>,
+        take: impl FnOnce(&ClusterState, &str, usize) -> Vec<T>,
         id: impl FnOnce(&T) -> String,
     ) -> Page<T> {
         let items_max = items_max(query.limit);
         let after = query.after.as_deref().unwrap_or_default();
         // Fetch one extra item to learn whether another page follows.
-        let mut items = self.replica.read(|pool| take(pool, after, items_max + 1));
+        let mut items = self.replica.read(|state| take(state, after, items_max + 1));
         let has_more = items.len() > items_max;
         items.truncate(items_max);
         let after = items.last().filter(|_| has_more).map(id);

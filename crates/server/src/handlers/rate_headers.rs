@@ -1,4 +1,4 @@
-//! The IETF draft `RateLimit` and `RateLimit-Policy` headers of launches and takes. They describe
+//! The IETF draft `RateLimit` and `RateLimit-Policy` headers of submissions and takes. They describe
 //! the tightest rate limit of the job or batch.
 //!
 //! # Caveats
@@ -15,7 +15,7 @@ use fermata_pool::limits::Style;
 use fermata_pool::named_quota::UNIT_DEFAULT;
 use fermata_pool::query::{JobRate, JobView};
 use fermata_pool::time::{Calendar, Instant};
-use fermata_pool::{Pool, quota};
+use fermata_pool::{ClusterState, quota};
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -32,36 +32,36 @@ pub(crate) struct Rate {
 
 /// Returns the rate limit that would run out first. The latest reset breaks ties.
 pub(crate) fn tightest<'a>(
-    pool: &Pool,
+    state: &ClusterState,
     mut jobs: impl Iterator<Item = JobView<'a>>,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Option<Rate> {
     if jobs.size_hint().1 == Some(1) {
-        return tightest_of(pool, pool.job_rates(&jobs.next()?, at), at, calendar);
+        return tightest_of(state, state.job_rates(&jobs.next()?, at), at, calendar);
     }
     // Jobs in a batch usually share their rate limits, so evaluate each once.
     let (mut seen, mut previous) = (HashSet::new(), None);
     let is_new = |view: &JobView<'_>| {
-        let key = view.job.pool.map(|pool| (pool, view.job.terms));
+        let key = view.job.pool.map(|state| (state, view.job.spec));
         std::mem::replace(&mut previous, key) != key || key.is_none()
     };
     let rates = jobs
         .filter(is_new)
-        .flat_map(|view| pool.job_rates(&view, at))
+        .flat_map(|view| state.job_rates(&view, at))
         .filter(|rate| seen.insert((rate.window.clone(), rate.remaining)));
-    tightest_of(pool, rates, at, calendar)
+    tightest_of(state, rates, at, calendar)
 }
 
 /// Like [`tightest`], for the rates of one request.
 pub(crate) fn tightest_of(
-    pool: &Pool,
+    cluster_state: &ClusterState,
     rates: impl IntoIterator<Item = JobRate>,
     at: Instant,
     calendar: Calendar<'_>,
 ) -> Option<Rate> {
-    let state = pool.scarcest(rates, at, calendar)?;
-    let resets_in_s = pool.recovers_in_s(&state, at, calendar);
+    let state = cluster_state.scarcest(rates, at, calendar)?;
+    let resets_in_s = cluster_state.recovers_in_s(&state, at, calendar);
     Some(Rate { state, resets_in_s })
 }
 

@@ -18,7 +18,7 @@ use crate::state::AppState;
 pub(crate) enum Resource<'a> {
     Event(&'a str),
     Category(&'a str),
-    Server(&'a str),
+    Worker(&'a str),
     Quota(&'a str),
     Settings,
 }
@@ -31,12 +31,12 @@ impl AppState {
         headers: &HeaderMap,
         body: Option<u64>,
     ) -> Result<ExpectedRevision, ProblemDetails> {
-        let current = self.replica.read(|pool| match resource {
-            Resource::Event(id) => pool.event(id).map(|it| it.revision),
-            Resource::Category(id) => pool.category(id).map(|it| it.revision),
-            Resource::Server(id) => pool.server(id).map(|it| it.revision),
-            Resource::Quota(name) => pool.quota(name).map(|it| it.revision),
-            Resource::Settings => Some(pool.stored_settings().revision),
+        let current = self.replica.read(|state| match resource {
+            Resource::Event(id) => state.event(id).map(|it| it.revision),
+            Resource::Category(id) => state.category(id).map(|it| it.revision),
+            Resource::Worker(id) => state.worker(id).map(|it| it.revision),
+            Resource::Quota(name) => state.quota(name).map(|it| it.revision),
+            Resource::Settings => Some(state.stored_settings().revision),
         });
         extract::expected(headers, body, current)
     }

@@ -40,7 +40,7 @@ impl IdSeed {
     }
 
     /// The id of the job at this position in the request. The position replaces the last ten random
-    /// bits, so ids stay in launch order.
+    /// bits, so ids stay in submission order.
     pub(crate) fn id(self, position: usize) -> String {
         const POSITIONS: u128 = 1 << 10;
         const _: () = assert!(fermata_api::bounds::BATCH_JOBS_MAX as u128 <= POSITIONS);
@@ -68,7 +68,7 @@ pub(crate) fn unquote(key: &str) -> Option<String> {
 /// Returns the explicit id, else one derived from the key, else a new one.
 ///
 /// `ordinal` numbers the batch items without an explicit id, from 0. Item 0 gets the same id as a
-/// single launch with that key, so reusing the key for both is detected.
+/// single submission with that key, so reusing the key for both is detected.
 pub(crate) fn choose(own: Option<String>, key: Option<&str>, ordinal: usize) -> String {
     match (own, key) {
         (Some(own), _) => own,

@@ -1,14 +1,14 @@
-//! Warns a launch that joined a job which does other work than it asked for (S101).
+//! Warns a submission that joined a job which does other work than it asked for (S101).
 
 use std::sync::Arc;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Submission;
 use fermata_pool::query::JobView;
 
 use super::fingerprint;
 
-/// What a launch with a dedup key asked for.
+/// What a submission with a dedup key asked for.
 pub(crate) struct Joiner {
     id: Box<str>,
     tenant: Option<Arc<str>>,
@@ -18,22 +18,25 @@ pub(crate) struct Joiner {
 impl Joiner {
     pub(crate) fn new(job: &Submission<'_>) -> Self {
         Self {
-            id: job.launch.id.clone(),
+            id: job.request.id.clone(),
             tenant: job.options().tenant.as_deref().map(Into::into),
-            params: job.launch.params.as_deref().map(Into::into),
+            params: job.request.params.as_deref().map(Into::into),
         }
     }
 
-    /// Returns the warnings if the applied launch joined a job, and `None` if it created one.
-    pub(crate) fn joined(&self, pool: &Pool) -> Option<Vec<String>> {
-        let job = pool.job(&self.id).filter(|it| *it.job.id != *self.id)?;
-        let warnings = [self.other_tenant(pool, &job), self.other_params(pool, &job)];
+    /// Returns the warnings if the applied submission joined a job, and `None` if it created one.
+    pub(crate) fn joined(&self, state: &ClusterState) -> Option<Vec<String>> {
+        let job = state.job(&self.id).filter(|it| *it.job.id != *self.id)?;
+        let warnings = [
+            self.other_tenant(state, &job),
+            self.other_params(state, &job),
+        ];
         Some(warnings.into_iter().flatten().collect())
     }
 
-    fn other_tenant(&self, pool: &Pool, job: &JobView<'_>) -> Option<String> {
+    fn other_tenant(&self, state: &ClusterState, job: &JobView<'_>) -> Option<String> {
         let ours = self.tenant.as_deref();
-        let theirs = pool.launch_options(job.number).tenant.as_deref();
+        let theirs = state.job_options(job.number).tenant.as_deref();
         let name = |tenant: Option<&str>| {
             tenant.map_or_else(|| "no tenant".to_owned(), |it| format!("tenant {it:?}"))
         };
@@ -48,9 +51,10 @@ impl Joiner {
         })
     }
 
-    fn other_params(&self, pool: &Pool, job: &JobView<'_>) -> Option<String> {
+    fn other_params(&self, state: &ClusterState, job: &JobView<'_>) -> Option<String> {
         let of_event = || {
-            pool.event(job.terms.event.as_deref()?)?
+            state
+                .event(job.spec.event.as_deref()?)?
                 .definition
                 .params
                 .as_deref()

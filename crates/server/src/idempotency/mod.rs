@@ -1,4 +1,4 @@
-//! Makes launches safe to retry (S40): a retry gets the same job id and the same fingerprint.
+//! Makes submissions safe to retry (S40): a retry gets the same job id and the same fingerprint.
 
 mod canonical_json;
 pub(crate) mod fingerprint;

@@ -8,7 +8,7 @@
 //!
 //! - A partitioned node sees no progress. It times out with 202 and the last state that it knows.
 //! - If a job's retention ends before the node reads it, the result is lost. A `GET` then returns
-//!   404, and a launch responds as if it had timed out.
+//!   404, and a submission responds as if it had timed out.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub(super) enum WaitOutcome {
     Expired(Job),
 }
 
-/// Delays the response to a launch or job read until the job reaches the requested state.
+/// Delays the response to a submission or job read until the job reaches the requested state.
 pub(crate) async fn long_poll(
     app: &AppState,
     mut request: BoxedRequest,
@@ -98,7 +98,7 @@ async fn wait(
     if let Some(slot) = &slot
         && let Err(error) = slot.hold()
     {
-        // The launch has already happened, so respond as if the wait had timed out.
+        // The submission has already happened, so respond as if the wait had timed out.
         tracing::debug!(problem = %error.problem, "skipping the long poll");
         hold.until = Instant::now();
     }
@@ -114,7 +114,7 @@ async fn wait(
                 .await
         }
         (false, StatusCode::CREATED) => {
-            app.wait_after_launch(hold, &visibility, &parts.headers, &body)
+            app.wait_after_submission(hold, &visibility, &parts.headers, &body)
                 .await
         }
         (false, StatusCode::OK) => {
@@ -166,7 +166,7 @@ fn requested_wait(app: &AppState, request: &mut Parts) -> Result<Option<JobWait>
 }
 
 impl AppState {
-    async fn wait_after_launch(
+    async fn wait_after_submission(
         &self,
         hold: JobWait,
         visibility: &Visibility,
@@ -178,7 +178,7 @@ impl AppState {
             Err(error) => return error.into_response(),
         };
         match self.watch(hold, visibility, headers, view).await {
-            WaitOutcome::Reached(view) => self.launch_response(view, visibility),
+            WaitOutcome::Reached(view) => self.submission_response(view, visibility),
             WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => {
                 let answer = response::json(StatusCode::ACCEPTED, &view);
                 self.with_rate_headers(&[&view.id], answer)
@@ -221,7 +221,7 @@ impl AppState {
                 continue;
             };
             match self.watch(hold, visibility, headers, *view).await {
-                WaitOutcome::Reached(view) => *result = self.launched(view, visibility).into(),
+                WaitOutcome::Reached(view) => *result = self.submitted(view, visibility).into(),
                 WaitOutcome::TimedOut(view) | WaitOutcome::Expired(view) => {
                     result.status = StatusCode::ACCEPTED.as_u16();
                     result.job = Some(Box::new(view));
@@ -255,8 +255,9 @@ impl AppState {
             |view: &JobView<'_>| visibility.is_all() || view.number.0 == known.launch_number;
         loop {
             let notified = listener.next();
-            let state = self.replica.read(|pool| {
-                pool.job(&known.id)
+            let state = self.replica.read(|cluster_state| {
+                cluster_state
+                    .job(&known.id)
                     .filter(is_same)
                     .map(|view| to_api::state(&view.job.state))
             });
@@ -265,15 +266,16 @@ impl AppState {
             };
             let has_come = state.has_come(hold.wait);
             if has_come || self.is_detached() || Instant::now() >= hold.until {
-                let view = self.replica.read(|pool| {
-                    pool.job(&known.id)
+                let view = self.replica.read(|cluster_state| {
+                    cluster_state
+                        .job(&known.id)
                         .filter(is_same)
-                        .map(|view| to_api::job(pool, &view, Detail::Full(visibility)))
+                        .map(|view| to_api::job(cluster_state, &view, Detail::Full(visibility)))
                 });
-                // Only the leader's response describes the launch.
-                let of_launch = (known.deduplicated, known.warnings.clone());
+                // Only the leader's response describes the submission.
+                let of_submission = (known.deduplicated, known.warnings.clone());
                 let mut view = view.unwrap_or(known);
-                (view.deduplicated, view.warnings) = of_launch;
+                (view.deduplicated, view.warnings) = of_submission;
                 return match has_come {
                     true => WaitOutcome::Reached(view),
                     false => WaitOutcome::TimedOut(view),

@@ -5,7 +5,7 @@
 
 pub(crate) mod auth;
 pub(crate) mod format_gate;
-pub(crate) mod launch_ids;
+pub(crate) mod generated_ids;
 pub(crate) mod leader_forwarding;
 pub(crate) mod load_shedding;
 pub(crate) mod long_poll;

@@ -307,7 +307,7 @@ pub(crate) fn expected(
     }
 }
 
-/// The idempotency key of a launch, take or charge, if it has one.
+/// The idempotency key of a submission, take or charge, if it has one.
 pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, ProblemDetails> {
     let Some(given) = headers.get(header_names::IDEMPOTENCY_KEY) else {
         return Ok(None);
@@ -350,7 +350,7 @@ fn return_preference(headers: &HeaderMap) -> Option<&str> {
     })
 }
 
-/// Whether the sender is a worker that defines its own server (S77).
+/// Whether the sender is a worker that registers itself (S77).
 pub(crate) fn prefers_ephemeral(headers: &HeaderMap) -> bool {
     preferences(headers).any(|it| it.trim().eq_ignore_ascii_case(headers::EPHEMERAL))
 }

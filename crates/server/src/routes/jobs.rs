@@ -13,9 +13,9 @@ use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
 
 use super::route::{Route, get, post};
-use crate::handlers::jobs::{attempts, bulk_cancel, failures, launch, promote, read, rerun, why};
+use crate::handlers::jobs::{attempts, bulk_cancel, failures, promote, read, rerun, submit, why};
 use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer};
-use crate::middleware::launch_ids;
+use crate::middleware::generated_ids;
 use crate::middleware::leader_forwarding::{
     LeaderHandler, Preconditions, ResponseMode, route_to_leader,
 };
@@ -28,10 +28,10 @@ const TIMED_OUT: &str = "`timeout_s` passed first. The body has the current stat
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(routes::JOBS, Submitter, launch_on_leader)
+        post(routes::JOBS, Submitter, submit_on_leader)
             .filtered()
             .local()
-            .describe("launch_job", "Launch a job or a batch", |it| {
+            .describe("launch_job", "Submit a job or a batch", |it| {
                 it.query(inline::<LaunchQuery>)
                     .body(
                         &[of::<Launch>, of::<Batch>],
@@ -167,18 +167,21 @@ pub(super) fn incident_routes() -> Vec<Route> {
 }
 
 /// The busiest route does its own waiting and forwarding, composed statically.
-async fn launch_on_leader(State(app): State<AppState>, request: BoxedRequest) -> Response {
+async fn submit_on_leader(State(app): State<AppState>, request: BoxedRequest) -> Response {
     let app = &app;
     let (mode, conditions) = (ResponseMode::Immediate, Preconditions::Unsupported);
-    let routed = |request| route_to_leader(app, mode, conditions, request, Launcher);
-    long_poll(app, request, |request| launch_ids::assign(request, routed)).await
+    let routed = |request| route_to_leader(app, mode, conditions, request, SubmitHandler);
+    long_poll(app, request, |request| {
+        generated_ids::assign(request, routed)
+    })
+    .await
 }
 
 /// Borrows the request, which saves the copy that other handlers get.
-struct Launcher;
+struct SubmitHandler;
 
-impl LeaderHandler for Launcher {
+impl LeaderHandler for SubmitHandler {
     async fn run(&self, app: &AppState, request: &BoxedRequest) -> Response {
-        launch::launch(app, request).await.into_response()
+        submit::submit(app, request).await.into_response()
     }
 }

@@ -18,9 +18,9 @@ mod pauses;
 mod pools;
 mod rates;
 mod route;
-mod servers;
 mod usage;
 mod watches;
+mod workers;
 
 use std::sync::{Arc, LazyLock};
 
@@ -45,7 +45,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         jobs::routes(),
         jobs::incident_routes(),
         watches::routes(),
-        servers::routes(),
+        workers::routes(),
         named_quotas::routes(),
         rates::routes(),
         definitions::event_routes(),

@@ -113,8 +113,8 @@ fn stream_query(_: &mut Schemas) -> Value {
         "result": text("Filters jobs by result, such as `failed`."),
         "reason": text("Filters jobs by abort reason."),
         "retried": text("Filters jobs by whether they were rerun: `true` or `false`."),
-        "since": text("Filters jobs by their earliest end, or launch if unfinished (RFC 3339)."),
-        "until": text("Filters jobs by the time before which they ended, or were launched."),
+        "since": text("Filters jobs by their earliest end, or submission if unfinished (RFC 3339)."),
+        "until": text("Filters jobs by the time before which they ended, or were submitted."),
         "before": text("The cursor of the `jobs` topic."),
     }})
 }

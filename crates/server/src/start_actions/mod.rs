@@ -27,8 +27,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fermata_api::servers::StartNotification;
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, OnFailure, StartAction};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, OnFailure, StartAction, Term};
 use fermata_pool::job::State;
 use fermata_pool::outcome::{Applied, JobStatus};
 use fermata_pool::query::JobView;
@@ -94,16 +94,16 @@ pub(crate) async fn run(app: AppState) {
     let mut entries = AppliedEntries::subscribe(&app.replica);
     let mut runner = Runner::new(app);
     loop {
-        let claim = match *leadership.borrow_and_update() {
-            Leadership::Leader { claim } => Some(claim),
+        let term = match *leadership.borrow_and_update() {
+            Leadership::Leader { term } => Some(term),
             Leadership::Follower { .. } | Leadership::Unknown => None,
         };
-        runner.set_claim(claim);
+        runner.set_term(term);
         runner.dispatch();
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
             change = entries.next() => match change {
-                Some(_) if claim.is_none() => {}
+                Some(_) if term.is_none() => {}
                 Some(Change::Applied(applied)) => runner.follow(&applied),
                 Some(Change::Missed) => runner.rescan(),
                 None => return,
@@ -119,7 +119,7 @@ pub(crate) async fn run(app: AppState) {
 struct Runner {
     app: AppState,
     http: Http,
-    claim: Option<Claim>,
+    term: Option<Term>,
     /// By URL, without the query.
     queues: BTreeMap<Box<str>, UrlQueue>,
     requests: JoinSet<FinishedAction>,
@@ -130,22 +130,22 @@ impl Runner {
         Self {
             http: Http::new(&app.options),
             app,
-            claim: None,
+            term: None,
             queues: BTreeMap::new(),
             requests: JoinSet::new(),
         }
     }
 
     /// Resets all progress when the term changes.
-    fn set_claim(&mut self, claim: Option<Claim>) {
-        if self.claim == claim {
+    fn set_term(&mut self, term: Option<Term>) {
+        if self.term == term {
             return;
         }
-        self.claim = claim;
+        self.term = term;
         self.queues.clear();
         self.requests = JoinSet::new();
         *self.app.start_actions.lock() = Tracked {
-            claim,
+            term,
             attempts: HashMap::new(),
         };
         self.rescan();
@@ -153,34 +153,34 @@ impl Runner {
 
     /// Tracks the state changes of an applied entry.
     fn follow(&mut self, applied: &Applied) {
-        let starts = |standing: &JobStatus| matches!(standing, JobStatus::Starting { .. });
+        let starts = |status: &JobStatus| matches!(status, JobStatus::Starting { .. });
         let mut tracked = self.app.start_actions.lock();
         if !tracked.attempts.is_empty() {
-            for moved in applied.moves.iter().filter(|it| !starts(&it.standing)) {
+            for moved in applied.moves.iter().filter(|it| !starts(&it.status)) {
                 tracked.attempts.remove(&moved.job);
             }
         }
         drop(tracked);
-        if applied.moves.iter().any(|moved| starts(&moved.standing)) {
+        if applied.moves.iter().any(|moved| starts(&moved.status)) {
             let app = self.app.clone();
-            app.replica.read(|pool| {
-                let started = applied.moves.iter().filter(|it| starts(&it.standing));
+            app.replica.read(|state| {
+                let started = applied.moves.iter().filter(|it| starts(&it.status));
                 started
-                    .filter_map(|moved| pool.job(&moved.job))
-                    .for_each(|view| self.enqueue(pool, &view));
+                    .filter_map(|moved| state.job(&moved.job))
+                    .for_each(|view| self.enqueue(state, &view));
             });
         }
     }
 
     /// Scans all `starting` attempts after missed notifications.
     fn rescan(&mut self) {
-        if self.claim.is_none() {
+        if self.term.is_none() {
             return;
         }
         let app = self.app.clone();
-        app.replica.read(|pool| {
+        app.replica.read(|state| {
             let is_current = |job: &str, attempt: u32| {
-                pool.job(job).is_some_and(|view| {
+                state.job(job).is_some_and(|view| {
                     view.job.attempt == attempt && matches!(view.job.state, State::Starting(_))
                 })
             };
@@ -189,13 +189,13 @@ impl Runner {
                 .attempts
                 .retain(|job, progress| is_current(job, progress.attempt));
             drop(tracked);
-            pool.starting().for_each(|view| self.enqueue(pool, &view));
+            state.starting().for_each(|view| self.enqueue(state, &view));
         });
     }
 
     /// Queues the action of a `starting` attempt, unless it is already tracked.
-    fn enqueue(&mut self, pool: &Pool, view: &JobView<'_>) {
-        let (State::Starting(attempt), Some(action)) = (&view.job.state, &view.terms.on_start)
+    fn enqueue(&mut self, state: &ClusterState, view: &JobView<'_>) {
+        let (State::Starting(attempt), Some(action)) = (&view.job.state, &view.spec.on_start)
         else {
             return;
         };
@@ -217,8 +217,8 @@ impl Runner {
             params: None,
             ..*view
         };
-        let offer = to_api::offer(pool, &brief, attempt);
-        let notice = StartNotification::new(offer, view.server.map(Into::into));
+        let offer = to_api::offer(state, &brief, attempt);
+        let notice = StartNotification::new(offer, view.worker.map(Into::into));
         let queue = self.queues.entry(endpoint(&action.url).into());
         queue
             .or_insert_with(UrlQueue::new)
@@ -226,7 +226,7 @@ impl Runner {
             .push_back(QueuedAction {
                 notice,
                 action: Arc::new(StartAction::clone(action)),
-                time: time(action, pool.settings().start_timeout_s),
+                time: time(action, state.settings().start_timeout_s),
             });
     }
 
@@ -242,9 +242,14 @@ impl Runner {
                 time,
             } = due;
             let app = self.app.clone();
-            let params = app
-                .replica
-                .read(|pool| Some(pool.job(&notice.offer.job)?.params.and_then(to_api::params)));
+            let params = app.replica.read(|state| {
+                Some(
+                    state
+                        .job(&notice.offer.job)?
+                        .params
+                        .and_then(to_api::params),
+                )
+            });
             let Some(params) = params else { continue };
             notice.offer.params = params;
             let mut tracked = app.start_actions.lock();
@@ -303,8 +308,8 @@ impl Runner {
         if let Some(progress) = current_attempt(&mut self.app.start_actions.lock(), &notice) {
             progress.is_finished = true;
         }
-        if let Some(server) = &notice.server {
-            self.app.notifications.servers.wake(server);
+        if let Some(worker) = &notice.server {
+            self.app.notifications.workers.wake(worker);
         }
         // A caller's confirmation may be waiting.
         self.app.notifications.jobs.wake(job);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fermata_api::auth::{AuthStatus, Denial};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::ApiKey;
 use fermata_pool::outcome::Outcome;
 use tokio::sync::{Mutex, watch};
@@ -44,7 +44,7 @@ impl AppState {
         match self.options.auth.as_ref().map(|auth| auth.mode) {
             Some(AuthMode::Required) => AuthStatus::Required,
             Some(AuthMode::Optional) => AuthStatus::Optional,
-            None if self.replica.read(Pool::requires_keys) => AuthStatus::Required,
+            None if self.replica.read(ClusterState::requires_keys) => AuthStatus::Required,
             None => AuthStatus::Off,
         }
     }
@@ -68,10 +68,10 @@ impl AppState {
     /// Wakes [`Self::access_ended`] if anything that it depends on has changed.
     pub(crate) fn recheck_access(&self) {
         let are_keys_fresh = self.are_keys_fresh();
-        let now = self.replica.read(|pool| Conditions {
-            revocations: pool.revocations(),
-            ended_sessions: pool.ended_sessions_digest(),
-            requires_keys: pool.requires_keys(),
+        let now = self.replica.read(|state| Conditions {
+            revocations: state.revocations(),
+            ended_sessions: state.ended_sessions_digest(),
+            requires_keys: state.requires_keys(),
             are_keys_fresh,
         });
         self.access
@@ -120,7 +120,7 @@ impl AppState {
         if let (Some(key), Some(session)) = (&principal.key, principal.session)
             && self
                 .replica
-                .read(|pool| pool.has_session_ended(&key.id, session))
+                .read(|state| state.has_session_ended(&key.id, session))
         {
             return Err(ApiError::denied(
                 Denial::Unauthenticated,
@@ -146,7 +146,7 @@ impl AppState {
     pub(crate) fn check_revocation(&self, principal: &Principal) -> Result<(), ApiError> {
         let is_revoked = |key: &ApiKey| {
             self.replica
-                .read(|pool| pool.key_with_hash(&key.hash).is_none())
+                .read(|state| state.key_with_hash(&key.hash).is_none())
         };
         if principal.replicated_key().is_some_and(is_revoked) {
             return Err(revoked());

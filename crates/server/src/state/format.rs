@@ -1,7 +1,7 @@
 //! Checks that the cluster's format supports a request.
 
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_replica::{FormatBlocker, NodeId};
 
 use crate::protocol::response::ApiError;
@@ -26,7 +26,7 @@ impl AppState {
         format: u32,
         blockers: &[(NodeId, FormatBlocker)],
     ) -> ApiError {
-        let current = self.replica.read(Pool::format);
+        let current = self.replica.read(ClusterState::format);
         let mut causes: Vec<String> = blockers
             .iter()
             .map(|&(node, why)| describe(node, why))

@@ -4,7 +4,7 @@
 
 use std::iter::repeat_n;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Submission};
 use fermata_pool::named_quota::QuotaUse;
@@ -22,8 +22,9 @@ impl AppState {
         deadline: Deadline,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, ApiError> {
-        let find_new =
-            |pool: &Pool| Vec::from_iter(commands.iter().map(|it| is_new_work(pool, it, &[])));
+        let find_new = |state: &ClusterState| {
+            Vec::from_iter(commands.iter().map(|it| is_new_work(state, it, &[])))
+        };
         let mut are_new = self.replica.read(find_new);
         if are_new.contains(&true) {
             // A command may repeat one that is still being committed.
@@ -50,24 +51,24 @@ impl AppState {
     }
 }
 
-/// Whether a command is a launch or take that neither repeats nor joins another. A charge reports
+/// Whether a command is a submission or take that neither repeats nor joins another. A charge reports
 /// work that is already done.
-fn is_new_work(pool: &Pool, command: &Command, attributes: &[Attribute]) -> bool {
+fn is_new_work(state: &ClusterState, command: &Command, attributes: &[Attribute]) -> bool {
     let is_new_take = |take: &QuotaUse| {
         let is_known =
-            |id| pool.holder_of_id(id).is_some() || pool.takes_granted(id, attributes).is_some();
+            |id| state.holder_of_id(id).is_some() || state.takes_granted(id, attributes).is_some();
         !take.is_charge && !take.id.as_deref().is_some_and(is_known)
     };
     match command {
         Command::With {
             command,
             attributes,
-        } => is_new_work(pool, command, attributes),
-        Command::By { command, .. } => is_new_work(pool, command, attributes),
-        Command::Launch(launch) => {
-            pool.holder_of_id(&launch.id).is_none()
-                && pool
-                    .duplicate_of(&Submission::new(launch, attributes))
+        } => is_new_work(state, command, attributes),
+        Command::By { command, .. } => is_new_work(state, command, attributes),
+        Command::Submit(request) => {
+            state.holder_of_id(&request.id).is_none()
+                && state
+                    .duplicate_of(&Submission::new(request, attributes))
                     .is_none()
         }
         Command::UseQuota(take) => is_new_take(take),

@@ -106,9 +106,10 @@ impl AppState {
 
     /// Reads a job from the local replica. The caller has checked that the sender may see it.
     pub(crate) fn job(&self, id: &str, visibility: &Visibility) -> Result<Job, ProblemDetails> {
-        let view = self.replica.read(|pool| {
-            pool.job(id)
-                .map(|view| to_api::job(pool, &view, Detail::Full(visibility)))
+        let view = self.replica.read(|state| {
+            state
+                .job(id)
+                .map(|view| to_api::job(state, &view, Detail::Full(visibility)))
         });
         view.ok_or_else(|| unknown_job(id))
     }
@@ -185,7 +186,7 @@ impl AppState {
         let now = tokio::time::Instant::now;
         let give_up_at = now() + deadline.at.saturating_duration_since(now()) * 3 / 4;
         while now() < give_up_at
-            && let Some(step) = self.replica.read(|pool| pool.preparation_for(edit))
+            && let Some(step) = self.replica.read(|state| state.preparation_for(edit))
         {
             self.propose(deadline, step).await?;
         }

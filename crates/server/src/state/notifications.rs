@@ -1,4 +1,4 @@
-//! Wakes long polls when an applied entry affects their job or server.
+//! Wakes long polls when an applied entry affects their job or worker.
 //!
 //! A notification is only a hint; the waiter reads the state again. Spurious wakeups are therefore
 //! harmless, and after missed entries (a slow reader or a snapshot) all waiters are woken.
@@ -20,8 +20,8 @@ use crate::state::watches::Watches;
 pub(crate) struct Notifications {
     /// Waiting for a job to change state.
     pub(crate) jobs: Waiters,
-    /// Waiting for work for a server.
-    pub(crate) servers: Waiters,
+    /// Waiting for work for a worker.
+    pub(crate) workers: Waiters,
     pub(crate) watches: Watches,
 }
 
@@ -107,11 +107,11 @@ impl Notifications {
     pub(crate) async fn follow(self, replica: Replica) {
         let mut entries = AppliedEntries::subscribe(&replica);
         loop {
-            let has_waiters = !self.jobs.lock().is_empty() || !self.servers.lock().is_empty();
+            let has_waiters = !self.jobs.lock().is_empty() || !self.workers.lock().is_empty();
             let waiter_added = async {
                 tokio::select! {
                     () = self.jobs.0.added.notified() => {}
-                    () = self.servers.0.added.notified() => {}
+                    () = self.workers.0.added.notified() => {}
                 }
             };
             match entries.next_for_waiters(has_waiters, waiter_added).await {
@@ -124,7 +124,7 @@ impl Notifications {
 
     fn wake_all(&self) {
         self.jobs.wake_all();
-        self.servers.wake_all();
+        self.workers.wake_all();
         self.watches.wake_all();
     }
 
@@ -133,10 +133,10 @@ impl Notifications {
         self.watches.notify_applied(applied);
         self.jobs.wake_each(moves.iter().map(|moved| &*moved.job));
         // Wake a worker when one of its attempts starts, must stop or is taken away.
-        self.servers.wake_each(moves.iter().flat_map(|moved| {
-            let holds = match &moved.standing {
-                JobStatus::Starting { server, .. } | JobStatus::Active { server, .. } => {
-                    server.as_deref()
+        self.workers.wake_each(moves.iter().flat_map(|moved| {
+            let holds = match &moved.status {
+                JobStatus::Starting { worker, .. } | JobStatus::Active { worker, .. } => {
+                    worker.as_deref()
                 }
                 JobStatus::Delayed
                 | JobStatus::Queued
@@ -164,40 +164,40 @@ mod tests {
             traces: Vec::new(),
             moves: moves
                 .iter()
-                .map(|(job, standing)| Move {
+                .map(|(job, status)| Move {
                     job: (*job).into(),
-                    standing: standing.clone(),
+                    status: status.clone(),
                     left: None,
                 })
                 .collect(),
         }
     }
 
-    fn starting(server: &str) -> JobStatus {
+    fn starting(worker: &str) -> JobStatus {
         JobStatus::Starting {
             attempt: 1,
-            server: Some(server.into()),
+            worker: Some(worker.into()),
         }
     }
 
     #[test]
-    fn job_change_wakes_only_its_job_and_server() {
+    fn job_change_wakes_only_its_job_and_worker() {
         let notifications = Notifications::default();
         let (job, other) = (
             notifications.jobs.listen("j"),
             notifications.jobs.listen("k"),
         );
-        let (server, idle) = (
-            notifications.servers.listen("s"),
-            notifications.servers.listen("t"),
+        let (worker, idle) = (
+            notifications.workers.listen("s"),
+            notifications.workers.listen("t"),
         );
         let mut job = std::pin::pin!(job.next());
         let mut other = std::pin::pin!(other.next());
-        let mut server = std::pin::pin!(server.next());
+        let mut worker = std::pin::pin!(worker.next());
         let mut idle = std::pin::pin!(idle.next());
         notifications.notify_applied(&applied(&[("j", starting("s"))]));
         assert!(job.as_mut().enable(), "the job changed");
-        assert!(server.as_mut().enable(), "the server has work");
+        assert!(worker.as_mut().enable(), "the server has work");
         assert!(!other.as_mut().enable(), "the other job is unchanged");
         assert!(!idle.as_mut().enable(), "the other server has no work");
     }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use fermata_api::bounds::POLL_WAIT_MS_MAX;
 use fermata_api::servers::{AttemptRef, JobOffer, StopOrder};
-use fermata_pool::command::{Claim, Holder};
-use fermata_pool::{Pool, time as pool_time};
-use fermata_replica::{Arrival, ServerLease};
+use fermata_pool::command::{Holder, Term};
+use fermata_pool::{ClusterState, time as pool_time};
+use fermata_replica::{Arrival, WorkerLease};
 use tokio::time::Instant;
 
 use crate::protocol::deadline::Deadline;
@@ -21,16 +21,16 @@ const LONG_POLL_WAIT_MIN: Duration = Duration::from_secs(1);
 /// Idle polls time out on multiples of this, so thousands of them cause few wakeups.
 const TIMER_GRANULARITY_MS: u32 = 100;
 
-/// The poll history of each server.
+/// The poll history of each worker.
 pub(crate) struct Polls {
     /// Origin of the timeout grid.
     since: Instant,
-    servers: Mutex<HashMap<Box<str>, History>>,
+    workers: Mutex<HashMap<Box<str>, History>>,
 }
 
-/// One server's poll history, valid for one term and incarnation.
+/// One worker's poll history, valid for one term and incarnation.
 struct History {
-    claim: Claim,
+    term: Term,
     incarnation: u64,
     /// The last replicated timestamp before the first poll was handled.
     since: pool_time::Instant,
@@ -57,11 +57,11 @@ enum Subject {
 
 /// A poll in progress.
 pub(crate) struct Poll {
-    pub(crate) server: Box<str>,
+    pub(crate) worker: Box<str>,
     pub(crate) incarnation: u64,
     pub(crate) number: Option<u64>,
     pub(crate) holder: Holder,
-    pub(crate) claim: Claim,
+    pub(crate) term: Term,
     pub(crate) holds: HashSet<AttemptRef>,
     /// Attempts that this poll reports as completed.
     pub(crate) ended: HashSet<AttemptRef>,
@@ -92,7 +92,7 @@ pub(crate) enum Registration {
 /// Instructions for the worker.
 #[derive(Debug, Default)]
 pub(crate) struct Updates {
-    pub(crate) launches: Vec<JobOffer>,
+    pub(crate) submissions: Vec<JobOffer>,
     pub(crate) stop: Vec<StopOrder>,
     pub(crate) drain: bool,
 }
@@ -114,8 +114,8 @@ impl PollWait {
     }
 
     /// Returns the end of the wait, leaving `spare` before the deadline.
-    pub(crate) fn until(&self, lease: ServerLease, spare: Duration) -> Instant {
-        let until = self.since + self.wait.min(lease.server_timeout / 3);
+    pub(crate) fn until(&self, lease: WorkerLease, spare: Duration) -> Instant {
+        let until = self.since + self.wait.min(lease.worker_timeout / 3);
         if self.deadline.is_given {
             until.min(self.deadline.at - spare)
         } else {
@@ -126,13 +126,13 @@ impl PollWait {
 
 impl Updates {
     pub(crate) fn is_empty(&self) -> bool {
-        self.launches.is_empty() && self.stop.is_empty() && !self.drain
+        self.submissions.is_empty() && self.stop.is_empty() && !self.drain
     }
 
     /// A stop order and an offer never refer to the same attempt.
     fn subjects(&self) -> impl Iterator<Item = Subject> {
         let offered = self
-            .launches
+            .submissions
             .iter()
             .map(|offer| (&offer.job, offer.attempt));
         let stopped = self.stop.iter().map(|order| (&order.job, order.attempt));
@@ -147,7 +147,7 @@ impl Polls {
     pub(crate) fn new() -> Self {
         Self {
             since: Instant::now(),
-            servers: Mutex::default(),
+            workers: Mutex::default(),
         }
     }
 
@@ -160,40 +160,40 @@ impl Polls {
     }
 
     /// Records a poll. Returns `None` if its incarnation is not yet known or is superseded.
-    pub(crate) fn register(&self, poll: &Poll, pool: &Pool) -> Option<Registration> {
-        let server = pool.server(&poll.server);
-        let incarnation = server
+    pub(crate) fn register(&self, poll: &Poll, state: &ClusterState) -> Option<Registration> {
+        let worker = state.worker(&poll.worker);
+        let incarnation = worker
             .as_ref()
-            .and_then(|server| server.incarnation.as_deref());
+            .and_then(|worker| worker.incarnation.as_deref());
         if incarnation != Some(&*poll.holder.incarnation) {
             return None;
         }
         let mut polls = self.lock();
-        let known = polls.get_mut(&poll.server).filter(|history| {
-            history.claim == poll.claim && history.incarnation == poll.incarnation
-        });
+        let known = polls
+            .get_mut(&poll.worker)
+            .filter(|history| history.term == poll.term && history.incarnation == poll.incarnation);
         if let Some(history) = known {
             history.newest = history.newest.max(poll.number);
             return Some(Registration::Known);
         }
         let history = History {
-            claim: poll.claim,
+            term: poll.term,
             incarnation: poll.incarnation,
-            since: pool.stamp().at,
+            since: state.stamp().at,
             newest: poll.number,
             last_checked: None,
             missing: BTreeMap::new(),
             sent_at: HashMap::new(),
             failures: 0,
         };
-        if polls.len() == polls.capacity() && !polls.contains_key(&poll.server) {
-            // Evict deleted servers and earlier terms only when the map would grow, because all
-            // servers register at once after a takeover.
-            polls.retain(|server, history| {
-                history.claim == poll.claim && pool.server(server).is_some()
+        if polls.len() == polls.capacity() && !polls.contains_key(&poll.worker) {
+            // Evict deleted workers and earlier terms only when the map would grow, because all
+            // workers register at once after a takeover.
+            polls.retain(|worker, history| {
+                history.term == poll.term && state.worker(worker).is_some()
             });
         }
-        polls.insert(poll.server.clone(), history);
+        polls.insert(poll.worker.clone(), history);
         Some(Registration::First)
     }
 
@@ -262,24 +262,24 @@ impl Polls {
         });
     }
 
-    /// How many attempts in a row the server's current worker has failed in this term.
-    pub(crate) fn failures(&self, pool: &Pool, server: &str) -> u64 {
-        let incarnation = pool
-            .server(server)
+    /// How many attempts in a row the worker's current incarnation has failed in this term.
+    pub(crate) fn failures(&self, state: &ClusterState, worker: &str) -> u64 {
+        let incarnation = state
+            .worker(worker)
             .and_then(|it| it.incarnation.as_deref()?.parse().ok());
         let is_current =
-            |it: &&History| it.claim == pool.claim() && Some(it.incarnation) == incarnation;
+            |it: &&History| it.term == state.term() && Some(it.incarnation) == incarnation;
         self.lock()
-            .get(server)
+            .get(worker)
             .filter(is_current)
             .map_or(0, |history| history.failures)
     }
 
-    /// Accesses the server's history. Returns the default if the term or incarnation has changed.
+    /// Accesses the worker's history. Returns the default if the term or incarnation has changed.
     fn with_history<R: Default>(&self, poll: &Poll, access: impl FnOnce(&mut History) -> R) -> R {
-        match self.lock().get_mut(&poll.server) {
+        match self.lock().get_mut(&poll.worker) {
             Some(history)
-                if history.claim == poll.claim && history.incarnation == poll.incarnation =>
+                if history.term == poll.term && history.incarnation == poll.incarnation =>
             {
                 access(history)
             }
@@ -289,7 +289,7 @@ impl Polls {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<Box<str>, History>> {
         // A half-updated history only affects when a poll returns.
-        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.workers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -84,12 +84,12 @@ impl AppState {
 
     fn closest_quota(&self, given: &str, visibility: &Visibility) -> Option<Box<str>> {
         let initial: String = given.chars().take(1).collect();
-        let names: Vec<Box<str>> = self.replica.read(|pool| {
-            if let Some(names) = visibility.quotas(pool) {
+        let names: Vec<Box<str>> = self.replica.read(|state| {
+            if let Some(names) = visibility.quotas(state) {
                 return names.into_iter().map(Into::into).collect();
             }
-            let first = pool.quotas("").take(CANDIDATES_MAX);
-            let quotas = first.chain(pool.quotas(&initial).take(CANDIDATES_MAX));
+            let first = state.quotas("").take(CANDIDATES_MAX);
+            let quotas = first.chain(state.quotas(&initial).take(CANDIDATES_MAX));
             quotas.map(|it| it.definition.name.clone()).collect()
         });
         let given = given.to_lowercase();

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use fermata_pool::command::Claim;
+use fermata_pool::command::Term;
 use fermata_pool::job::State;
 use fermata_pool::query::JobView;
 use tokio::task::AbortHandle;
@@ -15,7 +15,7 @@ pub(crate) struct StartActions(Mutex<Tracked>);
 /// Attempts in `starting` that have an action, in one term.
 #[derive(Default)]
 pub(crate) struct Tracked {
-    pub(crate) claim: Option<Claim>,
+    pub(crate) term: Option<Term>,
     pub(crate) attempts: HashMap<Arc<str>, Progress>,
 }
 
@@ -37,15 +37,15 @@ impl Drop for Progress {
 
 impl StartActions {
     /// Whether the current attempt may not be offered or confirmed yet.
-    pub(crate) fn is_pending(&self, claim: Claim, view: &JobView<'_>) -> bool {
-        if view.terms.on_start.is_none() || !matches!(view.job.state, State::Starting(_)) {
+    pub(crate) fn is_pending(&self, term: Term, view: &JobView<'_>) -> bool {
+        if view.spec.on_start.is_none() || !matches!(view.job.state, State::Starting(_)) {
             return false;
         }
         let tracked = self.lock();
         let progress = tracked.attempts.get(&view.job.id);
         let is_finished = progress
             .is_some_and(|progress| progress.is_finished && progress.attempt == view.job.attempt);
-        tracked.claim != Some(claim) || !is_finished
+        tracked.term != Some(term) || !is_finished
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Tracked> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fermata_api::jobs::JobState;
 use fermata_api::quotas::TenantView;
 use fermata_api::time::Timestamp;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::query::JobView;
 use fermata_replica::Replica;
 use serde::Serialize;
@@ -63,24 +63,26 @@ impl<'a> PoolEvent<'a> {
         visibility: &Visibility,
     ) -> Self {
         let at = replica.now();
-        replica.read(|pool| {
-            let sees = |view: &JobView<'_>| visibility.sees_job(pool, view);
-            let queue = pool.queue(id).take(JOBS_SEARCHED_MAX);
+        replica.read(|state| {
+            let sees = |view: &JobView<'_>| visibility.sees_job(state, view);
+            let queue = state.queue(id).take(JOBS_SEARCHED_MAX);
             let queue = queue
-                .filter_map(|job| pool.job(job))
+                .filter_map(|job| state.job(job))
                 .filter(sees)
                 .take(limit);
-            let running = pool.running_jobs(id).take(JOBS_SEARCHED_MAX);
+            let running = state.running_jobs(id).take(JOBS_SEARCHED_MAX);
             let running = running.filter(sees).take(limit);
-            let tenants = pool.tenants_by_backlog(id, None).take(JOBS_SEARCHED_MAX);
+            let tenants = state.tenants_by_backlog(id, None).take(JOBS_SEARCHED_MAX);
             let tenants = tenants.filter(|it| visibility.sees_tenant(it.tenant));
             let tenants =
-                tenants.map(|it| visibility.redact_tenant(pool, pools::tenant(pool, id, &it)));
+                tenants.map(|it| visibility.redact_tenant(state, pools::tenant(state, id, &it)));
             Self {
                 id,
-                row: Row::named(pool, id, visibility, at, &|at| replica.boundaries_after(at)),
-                queue: queue.map(|view| job(pool, &view)).collect(),
-                running: running.map(|view| job(pool, &view)).collect(),
+                row: Row::named(state, id, visibility, at, &|at| {
+                    replica.boundaries_after(at)
+                }),
+                queue: queue.map(|view| job(state, &view)).collect(),
+                running: running.map(|view| job(state, &view)).collect(),
                 tenant_queues: tenants.take(TENANTS_MAX).collect(),
                 ..Self::default()
             }
@@ -97,15 +99,15 @@ impl<'a> PoolEvent<'a> {
     }
 }
 
-fn job(pool: &Pool, view: &JobView<'_>) -> JobSummary {
-    let (job, options) = (view.job, pool.launch_options(view.number));
+fn job(state: &ClusterState, view: &JobView<'_>) -> JobSummary {
+    let (job, options) = (view.job, state.job_options(view.number));
     JobSummary {
         id: job.id.to_string(),
-        event: view.terms.event.as_deref().map(str::to_owned),
+        event: view.spec.event.as_deref().map(str::to_owned),
         state: to_api::state(&job.state),
         priority: job.priority,
         attempt: job.attempt,
-        server: view.server.map(str::to_owned),
+        server: view.worker.map(str::to_owned),
         launched_at: to_api::time(job.launched_at),
         started_at: job.current().map(|attempt| to_api::time(attempt.at)),
         tenant: options.tenant.as_deref().map(str::to_owned),

@@ -65,9 +65,9 @@ impl History {
             }
         }
         for step in pending.starts.chunks(STARTS_PER_STEP) {
-            replica.read(|pool| {
+            replica.read(|state| {
                 for (at, job) in step {
-                    pool.visit_scopes_of(job, |id| self.count_start(id, second(*at)));
+                    state.visit_scopes_of(job, |id| self.count_start(id, second(*at)));
                 }
             });
             yield_now().await;
@@ -77,10 +77,10 @@ impl History {
         let recent = second(at) - HISTORY_S + 1..second(at) + HISTORY_S;
         self.0
             .retain(|_, it| recent.contains(&it.watched_at_s.max(it.started_at_s)));
-        replica.read(|pool| {
+        replica.read(|state| {
             for (id, series) in &mut self.0 {
-                let view = pool.scope_view(id, at);
-                let row = view.and_then(|view| Row::new(pool, view, &Visibility::ALL, at));
+                let view = state.scope_view(id, at);
+                let row = view.and_then(|view| Row::new(state, view, &Visibility::ALL, at));
                 let point = series.point(second(at));
                 point.sample_window(row.as_ref());
                 // A bucket's jobs are known only from the whole table.

@@ -38,10 +38,10 @@ pub(super) async fn read(
     let mut before = selection.before;
     for _ in 0..STEPS_MAX {
         let missing = selection.limit - items.len();
-        before = replica.read(|pool| {
-            let page = pool.select_jobs_before(&filter, before, missing, JOBS_PER_STEP);
+        before = replica.read(|state| {
+            let page = state.select_jobs_before(&filter, before, missing, JOBS_PER_STEP);
             let jobs = page.jobs.iter();
-            items.extend(jobs.map(|job| to_api::job(pool, job, Detail::Brief)));
+            items.extend(jobs.map(|job| to_api::job(state, job, Detail::Brief)));
             page.next
         });
         if before.is_none() || items.len() == selection.limit {

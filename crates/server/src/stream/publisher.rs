@@ -145,7 +145,7 @@ impl<'a> Publisher<'a> {
         let table = table.get_or_init(|| Table::read_visible(replica, visibility));
         match topic {
             Topic::Pools(selection) => encode("pools", &table.await.select(selection)),
-            Topic::Pool { id, .. } if !replica.read(|pool| visibility.sees_scope(pool, id)) => {
+            Topic::Pool { id, .. } if !replica.read(|state| visibility.sees_scope(state, id)) => {
                 encode("pool", &PoolEvent::absent(id))
             }
             Topic::Pool { id, limit } => {

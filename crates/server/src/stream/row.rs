@@ -9,7 +9,7 @@ use fermata_api::named_quotas::Period;
 use fermata_api::pauses::PauseView;
 use fermata_api::pools::{self, Gate, LimitsInForce, Override};
 use fermata_api::time::Timestamp;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::ScopeId;
 use fermata_pool::query::ScopeView;
 use fermata_pool::time::{Boundaries, Calendar, Instant};
@@ -59,7 +59,7 @@ pub(super) struct Row {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     waits_for_tenant_slot: bool,
     mismatches: Vec<String>,
-    /// Assumes that servers have room, and that queued jobs are like the head. Outside quotas, each costs 1.
+    /// Assumes that workers have room, and that queued jobs are like the head. Outside quotas, each costs 1.
     pub(super) starts_after_reset: u64,
     /// This row's part of the jobs that would start if all windows were reset. A quota's number
     /// includes its descendants.
@@ -82,7 +82,7 @@ pub(super) struct Window {
 impl Row {
     /// The full row of a pool or bucket, even if only its recent failures are left.
     pub(super) fn named(
-        state: &Pool,
+        state: &ClusterState,
         id: &str,
         visibility: &Visibility,
         at: Instant,
@@ -96,14 +96,19 @@ impl Row {
         }
     }
 
-    pub(super) fn with_flow(mut self, state: &Pool, at: Instant, calendar: Calendar<'_>) -> Self {
+    pub(super) fn with_flow(
+        mut self,
+        state: &ClusterState,
+        at: Instant,
+        calendar: Calendar<'_>,
+    ) -> Self {
         self.flow = status::flow(state, &self.id, at, calendar);
         self
     }
 
     /// Returns `None` if there is no open window, unfinished job, recent failure, override, backoff or pause.
     pub(super) fn new(
-        state: &Pool,
+        state: &ClusterState,
         mut view: ScopeView<'_>,
         visibility: &Visibility,
         at: Instant,
@@ -160,7 +165,7 @@ impl Row {
         Some(row)
     }
 
-    fn of_pool(state: &Pool, pool: pools::Pool) -> Self {
+    fn of_pool(state: &ClusterState, pool: pools::Pool) -> Self {
         let backoff_key = pool.backoff_until.and_then(|_| state.backoff_key(&pool.id));
         Self {
             event: ScopeId::parse(&pool.id)

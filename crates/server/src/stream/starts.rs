@@ -30,7 +30,7 @@ impl Starts {
             match event {
                 Ok(CopyEvent::Applied(applied)) if pending.starts.len() < PENDING_MAX => {
                     for moved in &applied.moves {
-                        if matches!(moved.standing, JobStatus::Starting { .. }) {
+                        if matches!(moved.status, JobStatus::Starting { .. }) {
                             pending.starts.push((applied.at, Arc::clone(&moved.job)));
                         }
                     }

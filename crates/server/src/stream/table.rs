@@ -91,17 +91,17 @@ struct Blocked {
 impl Table {
     /// Looks up the rows of a key with `read: "own"`, so that no count includes other rows.
     pub(super) async fn read_visible(replica: &Replica, visibility: &Visibility) -> Self {
-        let Some(ids) = replica.read(|pool| visibility.scopes(pool)) else {
+        let Some(ids) = replica.read(|state| visibility.scopes(state)) else {
             return Self::read(replica).await;
         };
         let mut table = Self::default();
         for step in Vec::from_iter(ids).chunks(ROWS_PER_STEP) {
             let at = replica.now();
-            replica.read(|pool| {
+            replica.read(|state| {
                 let calendar = |at| replica.boundaries_after(at);
                 let rows = step
                     .iter()
-                    .filter_map(|id| Row::named(pool, id, visibility, at, &calendar));
+                    .filter_map(|id| Row::named(state, id, visibility, at, &calendar));
                 table.rows.extend(rows);
             });
             yield_now().await;
@@ -142,17 +142,17 @@ impl Table {
         budget: &mut usize,
     ) -> Option<String> {
         let (at, calendar) = (replica.now(), |at| replica.boundaries_after(at));
-        replica.read(|pool| {
-            self.recent_failures = pool.recent_failures_total(at);
-            let mut failed = pool.pools_with_recent_failures(after, at);
+        replica.read(|state| {
+            self.recent_failures = state.recent_failures_total(at);
+            let mut failed = state.pools_with_recent_failures(after, at);
             let mut last = "";
             for _ in 0..ROWS_PER_STEP {
                 last = failed.next()?.0;
-                if pool.pool(last, at).is_none() {
+                if state.pool(last, at).is_none() {
                     // Half of the rows are left for pools that have jobs.
                     *budget = budget.checked_sub(1).filter(|it| *it >= ROWS_MAX / 2)?;
                     self.rows
-                        .extend(Row::named(pool, last, &Visibility::ALL, at, &calendar));
+                        .extend(Row::named(state, last, &Visibility::ALL, at, &calendar));
                 }
             }
             Some(last.to_owned())
@@ -169,22 +169,22 @@ impl Table {
     ) -> Option<String> {
         let (at, calendar) = (replica.now(), |at| replica.boundaries_after(at));
         self.rows.reserve(ROWS_PER_STEP);
-        replica.read(|pool| {
-            let mut views = pool.scope_views(after, at);
+        replica.read(|state| {
+            let mut views = state.scope_views(after, at);
             let mut last = "";
             for _ in 0..ROWS_PER_STEP {
                 let view = views.next().filter(|it| it.pool.name.starts_with(prefix))?;
                 self.is_truncated = *budget == 0;
                 *budget = budget.checked_sub(1)?;
                 last = view.pool.name;
-                let row = Row::new(pool, view, &Visibility::ALL, at);
+                let row = Row::new(state, view, &Visibility::ALL, at);
                 self.rows
-                    .extend(row.map(|it| it.with_flow(pool, at, &calendar)));
+                    .extend(row.map(|it| it.with_flow(state, at, &calendar)));
                 // Scanning `quota:` instead would visit the windows of every tenant.
-                for id in further_windows(pool, last) {
+                for id in further_windows(state, last) {
                     *budget = budget.saturating_sub(1);
                     self.rows
-                        .extend(Row::named(pool, &id, &Visibility::ALL, at, &calendar));
+                        .extend(Row::named(state, &id, &Visibility::ALL, at, &calendar));
                 }
             }
             Some(last.to_owned())

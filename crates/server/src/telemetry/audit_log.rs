@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use fermata_api::audit::AuditRecord;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_replica::Replica;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -28,7 +28,7 @@ impl AuditLog {
         Self {
             replayed_index: replica.status().last_log.unwrap_or(0),
             // The status may not show the log yet, but its committed part is applied.
-            last_number: replica.read(|pool| pool.audit(None).next().map_or(0, |it| it.0)),
+            last_number: replica.read(|state| state.audit(None).next().map_or(0, |it| it.0)),
             replica,
         }
     }
@@ -50,7 +50,7 @@ impl AuditLog {
     }
 
     fn log_new(&mut self) {
-        let records = self.replica.read(|pool| self.unlogged(pool));
+        let records = self.replica.read(|state| self.unlogged(state));
         for (record, operation) in records.into_iter().rev() {
             self.last_number = record.number;
             let action = serde_json::to_value(record.action).unwrap_or_default();
@@ -70,11 +70,12 @@ impl AuditLog {
     }
 
     /// The records and their operations, newest first.
-    fn unlogged(&self, pool: &Pool) -> Vec<(AuditRecord, Option<String>)> {
-        pool.audit(None)
+    fn unlogged(&self, state: &ClusterState) -> Vec<(AuditRecord, Option<String>)> {
+        state
+            .audit(None)
             .take_while(|(number, it)| *number > self.last_number && it.index > self.replayed_index)
             .map(|(number, it)| {
-                let record = audit::record(number, it, pool.audit_values(number));
+                let record = audit::record(number, it, state.audit_values(number));
                 (record, audit::operation(it.action))
             })
             .collect()

@@ -1,4 +1,4 @@
-//! Carries W3C trace context from a launch to the worker that runs the job (S61).
+//! Carries W3C trace context from a submission to the worker that runs the job (S61).
 
 use fermata_api::servers::PollResponse;
 use fermata_api::trace::PollTraces;
@@ -33,9 +33,9 @@ impl TracedPoll {
                 .started
                 .iter()
                 .filter(|result| result.error.is_none());
-            app.replica.read(|pool| {
+            app.replica.read(|state| {
                 traces.traceparents.extend(confirmed.filter_map(|result| {
-                    let context = pool.trace_context(&result.job)?;
+                    let context = state.trace_context(&result.job)?;
                     Some((result.job.clone(), context.to_string()))
                 }));
             });

@@ -9,12 +9,12 @@ mod due_times;
 
 use std::time::Duration;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::{Firing, Notification};
-use fermata_pool::workflow::StepLaunch;
+use fermata_pool::workflow::StepRequest;
 
 use fermata_replica::{Leadership, Replica};
 
@@ -51,16 +51,16 @@ struct DueSchedule {
 }
 
 impl DueSchedule {
-    fn read(pool: &Pool, event: &str, now: Instant) -> Option<DueSchedule> {
-        let (triggers, mut firing) = (pool.event_triggers(event), Firing::default());
+    fn read(state: &ClusterState, event: &str, now: Instant) -> Option<DueSchedule> {
+        let (triggers, mut firing) = (state.event_triggers(event), Firing::default());
         firing.event = event.into();
-        firing.revision = pool.event(event)?.revision;
-        firing.watermark = pool.schedule_state(event)?.watermark;
+        firing.revision = state.event(event)?.revision;
+        firing.watermark = state.schedule_state(event)?.watermark;
         Some(DueSchedule {
             firing,
             expressions: triggers.schedule.to_vec(),
             time_zone: triggers.time_zone.map(Box::from),
-            is_postponed: pool.awaits_result_of_run(event, now),
+            is_postponed: state.awaits_result_of_run(event, now),
         })
     }
 }
@@ -98,9 +98,9 @@ pub async fn submit_triggered_jobs(replica: Replica) {
 
 /// Logs one line for each event whose firing left a record.
 fn log_runs_not_run(replica: &Replica, fired: &[(Box<str>, Instant)]) {
-    let cases = replica.read(|pool| {
+    let cases = replica.read(|state| {
         Vec::from_iter(fired.iter().filter_map(|(event, watermark)| {
-            let case = pool.schedule_state(event)?.not_run.last()?;
+            let case = state.schedule_state(event)?.not_run.last()?;
             Some((
                 case.clone(),
                 case.scheduled_at.filter(|due| due > watermark)?,
@@ -114,10 +114,10 @@ fn log_runs_not_run(replica: &Replica, fired: &[(Box<str>, Instant)]) {
 }
 
 fn time_until_due(replica: &Replica) -> Duration {
-    let next = replica.read(|pool| {
+    let next = replica.read(|state| {
         let firsts = [
-            pool.schedules_by_time().next(),
-            pool.notifications_by_time().next(),
+            state.schedules_by_time().next(),
+            state.notifications_by_time().next(),
         ];
         firsts.into_iter().flatten().map(|(at, _)| at).min()
     });
@@ -127,10 +127,10 @@ fn time_until_due(replica: &Replica) -> Duration {
 }
 
 async fn firings(replica: &Replica, now: Instant) -> Vec<Command> {
-    let due_schedules = replica.read(|pool| {
-        let due = pool.schedules_by_time().take_while(|(at, _)| *at <= now);
+    let due_schedules = replica.read(|state| {
+        let due = state.schedules_by_time().take_while(|(at, _)| *at <= now);
         let due = due.take(FIRINGS_PER_ROUND_MAX);
-        Vec::from_iter(due.filter_map(|(_, event)| DueSchedule::read(pool, event, now)))
+        Vec::from_iter(due.filter_map(|(_, event)| DueSchedule::read(state, event, now)))
     });
     let (mut commands, mut missed) = (Vec::new(), 0);
     for due in due_schedules {
@@ -160,14 +160,14 @@ fn steps(replica: &Replica, now: Instant) -> Vec<Command> {
     if replica.are_disks_full() {
         return Vec::new();
     }
-    replica.read(|pool| {
+    replica.read(|state| {
         let (mut commands, mut bytes) = (Vec::new(), 0);
-        for step in pool.due_steps().take(STEPS_PER_ROUND_MAX) {
-            let mut launch = StepLaunch::default();
-            (launch.step, launch.job) = (step, job_id::generate_at(now));
-            launch.params = step_params(pool, step);
-            bytes += launch.params.as_ref().map_or(0, |params| params.len());
-            commands.push(Command::Step(Box::new(launch)));
+        for step in state.due_steps().take(STEPS_PER_ROUND_MAX) {
+            let mut request = StepRequest::default();
+            (request.step, request.job) = (step, job_id::generate_at(now));
+            request.params = step_params(state, step);
+            bytes += request.params.as_ref().map_or(0, |params| params.len());
+            commands.push(Command::Step(Box::new(request)));
             if bytes >= PARAMS_BYTES_PER_ROUND_MAX {
                 break;
             }
@@ -178,8 +178,8 @@ fn steps(replica: &Replica, now: Instant) -> Vec<Command> {
 
 /// They are submitted even while the disks are too full for other work, which is when they matter.
 fn notifications(replica: &Replica, now: Instant) -> Vec<Command> {
-    replica.read(|pool| {
-        let due = pool
+    replica.read(|state| {
+        let due = state
             .notifications_by_time()
             .take_while(|(at, _)| *at <= now);
         let commands = due
@@ -187,9 +187,9 @@ fn notifications(replica: &Replica, now: Instant) -> Vec<Command> {
             .filter_map(|(_, event)| {
                 let notification = Notification {
                     event: event.into(),
-                    last: pool.notification_state(event)?.last,
+                    last: state.notification_state(event)?.last,
                     job: job_id::generate_at(now),
-                    params: notification_params(pool, event),
+                    params: notification_params(state, event),
                 };
                 Some(Command::Notify(Box::new(notification)))
             });

@@ -1,7 +1,7 @@
 //! Warnings about the definition of an event.
 
 use fermata_ids::amount::plural;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Event;
 use fermata_pool::limits::{Limit, LimitKind};
 
@@ -9,20 +9,20 @@ use super::limits::NAMED_MAX;
 use super::triggers;
 use crate::convert::event_condition::{step_event, step_will_fail};
 
-pub(crate) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
+pub(crate) fn warnings(state: &ClusterState, event: &Event) -> Vec<String> {
     [
-        replaced_limits(pool, event),
-        triggers::warnings(pool, event),
-        unavailable_steps(pool, event),
+        replaced_limits(state, event),
+        triggers::warnings(state, event),
+        unavailable_steps(state, event),
     ]
     .concat()
 }
 
 /// Jobs copy their targets when they are submitted, so correcting a misspelt one frees none of them.
 /// `new` is not stored yet.
-pub(crate) fn backlog_keeps_targets(pool: &Pool, new: &Event) -> Option<String> {
-    let (id, old) = (&new.id, &pool.event(&new.id)?.definition.targets);
-    let queued = (*old != new.targets).then(|| pool.event_queued(id))?;
+pub(crate) fn backlog_keeps_targets(state: &ClusterState, new: &Event) -> Option<String> {
+    let (id, old) = (&new.id, &state.event(&new.id)?.definition.targets);
+    let queued = (*old != new.targets).then(|| state.event_queued(id))?;
     (queued > 0).then(|| {
         format!(
             "the new targets do not apply to {} from before this edit; to move those, run \
@@ -33,21 +33,21 @@ pub(crate) fn backlog_keeps_targets(pool: &Pool, new: &Event) -> Option<String> 
 }
 
 /// Names the steps that the cluster could not submit now (S207).
-fn unavailable_steps(pool: &Pool, event: &Event) -> Vec<String> {
-    let nodes = pool
+fn unavailable_steps(state: &ClusterState, event: &Event) -> Vec<String> {
+    let nodes = state
         .event_graph(&event.id)
         .map_or(&[][..], |_| &event.nodes);
     let warnings = nodes.iter().filter_map(|node| {
         let id = node.event.as_deref()?;
-        Some(step_will_fail(&node.id, id, step_event(pool, id).err()?))
+        Some(step_will_fail(&node.id, id, step_event(state, id).err()?))
     });
     warnings.take(NAMED_MAX).collect()
 }
 
 /// Names each `job` limit whose amount or rate a quota replaces (S80).
-fn replaced_limits(pool: &Pool, event: &Event) -> Vec<String> {
-    let own_pool = pool.scopes_of_event(event).into_iter().next();
-    let quota = own_pool.and_then(|(id, _)| pool.quota_of_pool(&id));
+fn replaced_limits(state: &ClusterState, event: &Event) -> Vec<String> {
+    let own_pool = state.scopes_of_event(event).into_iter().next();
+    let quota = own_pool.and_then(|(id, _)| state.quota_of_pool(&id));
     let mut warnings = Vec::new();
     if let Some(quota) = quota {
         let (amount, rate) = job_limit(&event.limits);

@@ -1,7 +1,7 @@
 //! What would make an isolated or billing key useless or unsafe.
 
 use fermata_api::warnings::EditWarning;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::named_quota::{Quota, QuotaRate};
 
@@ -9,9 +9,9 @@ use crate::convert::names;
 
 const DAY_S: u32 = 86_400;
 
-pub(crate) fn warnings(pool: &Pool, key: &ApiKey) -> Vec<EditWarning> {
-    let (mut warnings, restrictions) = (Vec::new(), pool.restrictions(key));
-    if !key.is_billing() && !pool.reads_bound(key) && restrictions.is_none_or(|it| !it.reads_own) {
+pub(crate) fn warnings(state: &ClusterState, key: &ApiKey) -> Vec<EditWarning> {
+    let (mut warnings, restrictions) = (Vec::new(), state.restrictions(key));
+    if !key.is_billing() && !state.reads_bound(key) && restrictions.is_none_or(|it| !it.reads_own) {
         return warnings;
     }
     let unknown = |kind, name| {
@@ -24,12 +24,12 @@ pub(crate) fn warnings(pool: &Pool, key: &ApiKey) -> Vec<EditWarning> {
     let missing = key
         .capacity_keys
         .iter()
-        .filter(|name| !key.may_set_limits() && pool.quota(name).is_none());
+        .filter(|name| !key.may_set_limits() && state.quota(name).is_none());
     warnings.extend(missing.map(|name| unknown("quota", name)));
-    for (quota, tenant) in isolated_uses(pool, key) {
+    for (quota, tenant) in isolated_uses(state, key) {
         for warning in unprotected_budgets(
-            pool,
-            &Vec::from_iter(pool.quota_lineage(quota)),
+            state,
+            &Vec::from_iter(state.quota_lineage(quota)),
             tenant,
             "this key",
         ) {
@@ -38,7 +38,7 @@ pub(crate) fn warnings(pool: &Pool, key: &ApiKey) -> Vec<EditWarning> {
     }
     let allowed = restrictions.and_then(|it| it.targets.as_ref());
     for id in &key.events {
-        match (pool.event(id).map(|it| &it.definition.targets), allowed) {
+        match (state.event(id).map(|it| &it.definition.targets), allowed) {
             (None, _) => warnings.push(unknown("event", id)),
             (Some(targets), Some(allowed))
                 if !targets.is_empty() && !targets.iter().any(|it| allowed.contains(it)) =>
@@ -57,10 +57,10 @@ pub(crate) fn warnings(pool: &Pool, key: &ApiKey) -> Vec<EditWarning> {
 
 /// Each quota that an isolated submitter lists, with its default tenant.
 fn isolated_uses<'a>(
-    pool: &'a Pool,
+    state: &'a ClusterState,
     key: &'a ApiKey,
 ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
-    let isolated = pool
+    let isolated = state
         .restrictions(key)
         .filter(|it| it.reads_own && key.role == Role::Submitter);
     isolated.into_iter().flat_map(|restrictions| {
@@ -79,7 +79,7 @@ fn isolated_uses<'a>(
 /// Warns of shared rates of a day or more that one key could use up, because neither a per-tenant
 /// rate nor a smaller rate of a descendant limits it.
 pub(super) fn unprotected_budgets(
-    pool: &Pool,
+    state: &ClusterState,
     lineage: &[&Quota],
     tenant: Option<&str>,
     subject: &str,
@@ -87,7 +87,7 @@ pub(super) fn unprotected_budgets(
     let is_long = |rate: &&QuotaRate| rate.settings().window_s >= DAY_S;
     let of_tenant = lineage
         .iter()
-        .filter_map(|quota| Some(&pool.tenant_limits(quota, tenant?).rates));
+        .filter_map(|quota| Some(&state.tenant_limits(quota, tenant?).rates));
     let (of_tenant, mut warnings) = (Vec::from_iter(of_tenant.flatten()), Vec::new());
     for (depth, quota) in lineage.iter().enumerate() {
         for rate in quota.rates.iter().filter(is_long) {

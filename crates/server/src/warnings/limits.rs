@@ -2,7 +2,7 @@
 
 use fermata_api::warnings::EditWarning;
 use fermata_ids::amount::{MONEY, number, with_unit};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::condition::{Cause, Measure};
 use fermata_pool::ledger::QuotaCredit;
 use fermata_pool::named_quota::{QuotaRate, pool_of};
@@ -58,17 +58,17 @@ pub(super) fn below_usage(
     Some(EditWarning::new("below_usage", message))
 }
 
-pub(super) fn max_overridden(pool: &Pool, id: &str) -> Option<EditWarning> {
-    let set = pool.override_of_max(id)?;
-    let limit = format!("the max of {} is {}", names::owner(pool, id), set.amount?);
+pub(super) fn max_overridden(state: &ClusterState, id: &str) -> Option<EditWarning> {
+    let set = state.override_of_max(id)?;
+    let limit = format!("the max of {} is {}", names::owner(state, id), set.amount?);
     Some(overridden(&limit, set.expires_at))
 }
 
-pub(crate) fn rate_overridden(pool: &Pool, id: &str) -> Option<EditWarning> {
-    let (set, rate) = pool.override_of_rate(id).zip(pool.quota_rate_of(id))?;
-    let count = number(&rate.unit, pool.override_count(id).unwrap_or(rate.count));
+pub(crate) fn rate_overridden(state: &ClusterState, id: &str) -> Option<EditWarning> {
+    let (set, rate) = state.override_of_rate(id).zip(state.quota_rate_of(id))?;
+    let count = number(&rate.unit, state.override_count(id).unwrap_or(rate.count));
     Some(overridden(
-        &format!("{} is {count}", names::limit(pool, id)),
+        &format!("{} is {count}", names::limit(state, id)),
         set.expires_at,
     ))
 }
@@ -85,19 +85,20 @@ fn overridden(limit: &str, expires_at: Option<Instant>) -> EditWarning {
 
 /// Checks the budgets that a quota or tenant has after an assignment or override.
 pub(crate) fn of_budgets(
-    pool: &Pool,
+    state: &ClusterState,
     quota: &str,
     tenant: Option<&str>,
     at: Instant,
 ) -> Vec<EditWarning> {
     let mut warnings = Vec::new();
-    for limit in pool.limits(quota, tenant, at) {
+    for limit in state.limits(quota, tenant, at) {
         if let Measure::Rate(rate) = limit.measure
             && (&*limit.quota.name, limit.tenant) == (quota, tenant)
         {
-            let (name, usage) = (names::limit(pool, &limit.usage.window), limit.usage);
+            let (name, usage) = (names::limit(state, &limit.usage.window), limit.usage);
             warnings.extend(
-                pool.override_count(&usage.window)
+                state
+                    .override_count(&usage.window)
                     .and_then(|count| tiny_amount(&name, rate, count)),
             );
             warnings.extend(below_usage(&name, rate, usage.used, usage.limit));
@@ -108,11 +109,11 @@ pub(crate) fn of_budgets(
 
 /// A tenant needs no registration, so a credit or override for a misspelt one succeeds.
 pub(crate) fn unknown_tenant(
-    pool: &Pool,
+    state: &ClusterState,
     quota: &str,
     tenant: Option<&str>,
 ) -> Option<EditWarning> {
-    let tenant = tenant.filter(|tenant| !pool.knows_tenant(quota, tenant))?;
+    let tenant = tenant.filter(|tenant| !state.knows_tenant(quota, tenant))?;
     let message = format!(
         "tenant \"{tenant}\" has not used quota \"{quota}\" and has no plan; check its spelling"
     );
@@ -120,12 +121,16 @@ pub(crate) fn unknown_tenant(
 }
 
 /// Says why a credit may not help.
-pub(crate) fn of_credit(pool: &Pool, credit: &QuotaCredit, at: Instant) -> Vec<EditWarning> {
+pub(crate) fn of_credit(
+    state: &ClusterState,
+    credit: &QuotaCredit,
+    at: Instant,
+) -> Vec<EditWarning> {
     let tiny = credit
         .rates
         .iter()
         .filter_map(|rate| tiny_amount("the credit", rate, rate.count));
-    let mut reasons = pool.reasons(&pool_of(&credit.quota), credit.tenant.as_deref(), at);
+    let mut reasons = state.reasons(&pool_of(&credit.quota), credit.tenant.as_deref(), at);
     reasons.retain(|it| {
         matches!(
             it.cause,
@@ -135,12 +140,12 @@ pub(crate) fn of_credit(pool: &Pool, credit: &QuotaCredit, at: Instant) -> Vec<E
     let held = reasons.iter().map(|it| {
         EditWarning::new(
             "still_held",
-            format!("still held: {}", reasons::message(pool, it)),
+            format!("still held: {}", reasons::message(state, it)),
         )
     });
     tiny.chain(held)
         .chain(unknown_tenant(
-            pool,
+            state,
             &credit.quota,
             credit.tenant.as_deref(),
         ))

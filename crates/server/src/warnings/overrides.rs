@@ -2,7 +2,7 @@
 
 use fermata_api::incidents::{ImpactQuery, ImpactView};
 use fermata_api::warnings::EditWarning;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::condition::Cause;
 use fermata_pool::id::{ScopeId, is_bucket_name};
 use fermata_pool::limits::Style;
@@ -21,21 +21,21 @@ use crate::convert::reasons::message;
 const EVENTS_PER_STEP: usize = 1_000;
 
 pub(crate) fn warnings(
-    pool: &Pool,
+    state: &ClusterState,
     id: &str,
     impact: &ImpactView,
     proposed: &ImpactQuery,
     at: Instant,
 ) -> Vec<String> {
     let sets_rate = proposed.count.is_some() || proposed.window_s.is_some();
-    let lacks_rate = (sets_rate && impact.in_use && !impact.has_rate).then(|| no_rate(pool, id));
-    let ineffective = lacks_rate.or_else(|| cannot_help(pool, id, proposed, at));
+    let lacks_rate = (sets_rate && impact.in_use && !impact.has_rate).then(|| no_rate(state, id));
+    let ineffective = lacks_rate.or_else(|| cannot_help(state, id, proposed, at));
     wrong_id(id, impact)
         .into_iter()
-        .chain(first_rate_only(pool, id).filter(|_| sets_rate))
+        .chain(first_rate_only(state, id).filter(|_| sets_rate))
         .chain(ineffective)
-        .chain(forgotten_count(pool, id, proposed, at))
-        .chain(low_budget(pool, id, impact, proposed))
+        .chain(forgotten_count(state, id, proposed, at))
+        .chain(low_budget(state, id, impact, proposed))
         .collect()
 }
 
@@ -44,11 +44,11 @@ pub(crate) async fn missed_steps(replica: &Replica, id: &str) -> Option<EditWarn
     let event = ScopeId::parse(id)?.event()?;
     let mut after = Box::<str>::default();
     loop {
-        let (last, has_step) = replica.read(|pool| {
+        let (last, has_step) = replica.read(|state| {
             let mut last = None;
-            let has_step = pool.events(&after).take(EVENTS_PER_STEP).any(|it| {
+            let has_step = state.events(&after).take(EVENTS_PER_STEP).any(|it| {
                 last = Some(&it.definition.id);
-                has_step_in_node_pool(pool, it.definition, event)
+                has_step_in_node_pool(state, it.definition, event)
             });
             Some((last?.clone(), has_step))
         })?;
@@ -64,9 +64,9 @@ pub(crate) async fn missed_steps(replica: &Replica, id: &str) -> Option<EditWarn
     }
 }
 
-fn no_rate(pool: &Pool, id: &str) -> String {
-    let event = ScopeId::parse(id).and_then(|scope| pool.event(scope.event()?));
-    let scopes = event.map_or_else(Vec::new, |event| pool.scopes_of_event(event.definition));
+fn no_rate(state: &ClusterState, id: &str) -> String {
+    let event = ScopeId::parse(id).and_then(|scope| state.event(scope.event()?));
+    let scopes = event.map_or_else(Vec::new, |event| state.scopes_of_event(event.definition));
     let buckets = scopes.iter().map(|(name, _)| name.as_str());
     let buckets = Vec::from_iter(buckets.filter(|name| is_bucket_name(name))).join(" or ");
     let other = if buckets.is_empty() {
@@ -78,8 +78,13 @@ fn no_rate(pool: &Pool, id: &str) -> String {
 }
 
 /// A fixed window that gets a shorter length ends early, and nothing remembers its count afterwards.
-fn forgotten_count(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -> Option<String> {
-    let usage = pool.window_usage(id, at)?;
+fn forgotten_count(
+    state: &ClusterState,
+    id: &str,
+    proposed: &ImpactQuery,
+    at: Instant,
+) -> Option<String> {
+    let usage = state.window_usage(id, at)?;
     let (own_s, new_s) = (usage.rate.window_s, proposed.window_s?);
     (usage.rate.style == Style::Fixed && usage.count > 0 && new_s < u64::from(own_s)).then(|| {
         format!(
@@ -90,8 +95,8 @@ fn forgotten_count(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -
     })
 }
 
-fn first_rate_only(pool: &Pool, id: &str) -> Option<String> {
-    let quota = pool.quota_of_pool(id)?;
+fn first_rate_only(state: &ClusterState, id: &str) -> Option<String> {
+    let quota = state.quota_of_pool(id)?;
     let [first, others @ ..] = &quota.rates[..] else {
         return None;
     };
@@ -106,15 +111,15 @@ fn first_rate_only(pool: &Pool, id: &str) -> Option<String> {
 }
 
 fn low_budget(
-    pool: &Pool,
+    state: &ClusterState,
     id: &str,
     impact: &ImpactView,
     proposed: &ImpactQuery,
 ) -> Option<String> {
     let (rate, count, limit) = (
-        pool.quota_rate_of(id)?,
+        state.quota_rate_of(id)?,
         proposed.count?,
-        names::limit(pool, id),
+        names::limit(state, id),
     );
     let warning = below_usage(&limit, rate, impact.used.unwrap_or(0), count);
     Some(
@@ -135,8 +140,13 @@ fn wrong_id(id: &str, impact: &ImpactView) -> Option<String> {
 
 /// Compares the override with what the next job waits for. One that only tightens a limit is not
 /// meant to help.
-fn cannot_help(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -> Option<String> {
-    let reason = pool.reasons(id, None, at).into_iter().next()?;
+fn cannot_help(
+    state: &ClusterState,
+    id: &str,
+    proposed: &ImpactQuery,
+    at: Instant,
+) -> Option<String> {
+    let reason = state.reasons(id, None, at).into_iter().next()?;
     let Cause::Stalled(stall) = &reason.cause else {
         return None;
     };
@@ -152,27 +162,27 @@ fn cannot_help(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -> Op
     let sets_rate = proposed.count.is_some() || proposed.window_s.is_some();
     let addresses_it = match stall {
         // The new override replaces the one that blocks, but lifts no pause.
-        Stall::Paused { by } => is_here && pool.pause(by, at).is_none(),
+        Stall::Paused { by } => is_here && state.pause(by, at).is_none(),
         Stall::Rate { .. } => is_here && sets_rate,
         Stall::Slot => proposed.amount.is_some(),
         _ => false,
     };
-    (!addresses_it && loosens(pool, id, proposed, at)).then(|| {
-        let why = message(pool, &reason);
+    (!addresses_it && loosens(state, id, proposed, at)).then(|| {
+        let why = message(state, &reason);
         format!("this override starts no waiting job: {why}")
     })
 }
 
 /// Whether the override offers more slots than are in use, or a higher rate than the pool's own.
 /// Neither depends on the current override, so the answer is the same once this one is in effect.
-fn loosens(pool: &Pool, id: &str, proposed: &ImpactQuery, at: Instant) -> bool {
-    let Some(view) = pool.pool(id, at).filter(|it| it.waiting > 0) else {
+fn loosens(state: &ClusterState, id: &str, proposed: &ImpactQuery, at: Instant) -> bool {
+    let Some(view) = state.pool(id, at).filter(|it| it.waiting > 0) else {
         return is_bucket_name(id) && proposed.count.is_some_and(|count| count > 0);
     };
     let more_slots = proposed
         .amount
         .is_some_and(|amount| amount > u64::from(view.running));
-    let more_starts = pool.pool_rate(id).is_some_and(|rate| {
+    let more_starts = state.pool_rate(id).is_some_and(|rate| {
         let own_s = u64::from(rate.window_s);
         let count = u128::from(proposed.count.unwrap_or(rate.count));
         let window_s = u128::from(proposed.window_s.unwrap_or(own_s));

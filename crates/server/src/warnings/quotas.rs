@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use fermata_api::warnings::EditWarning;
 use fermata_ids::amount::MONEY;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::named_quota::{Period, QUEUE_DEFAULT, Quota, QuotaRate, split_calendar_name};
 use fermata_pool::time::Instant;
 
@@ -20,37 +20,37 @@ const ISOLATED_USES_MAX: usize = 256;
 /// The stored quotas, with some of them replaced.
 #[derive(Clone, Copy)]
 struct Draft<'a> {
-    pool: &'a Pool,
+    state: &'a ClusterState,
     edits: &'a [Quota],
 }
 
 /// Returns the warnings for `quota`, which is one of `edits`: the likely mistakes that storing them
 /// would introduce, and whatever overrides or exceeds its limits.
 pub(crate) fn warnings(
-    pool: &Pool,
+    state: &ClusterState,
     quota: &Quota,
     edits: &[Quota],
     moved: &NewLimits,
     at: Instant,
 ) -> Vec<EditWarning> {
     // A deliberate choice is not questioned again at every later edit.
-    let known = Draft { pool, edits: &[] }.mistakes(&quota.name, at);
+    let known = Draft { state, edits: &[] }.mistakes(&quota.name, at);
     let mut warnings = Vec::new();
-    for warning in (Draft { pool, edits }).mistakes(&quota.name, at) {
+    for warning in (Draft { state, edits }).mistakes(&quota.name, at) {
         if !known.contains(&warning) && !warnings.contains(&warning) {
             warnings.push(warning);
         }
     }
-    warnings.extend(changes::warnings(pool, quota));
-    warnings.extend(stopped_tenants(pool, quota, moved, at));
-    warnings.extend(oversized_jobs(&pool.oversized_under(quota, moved)));
+    warnings.extend(changes::warnings(state, quota));
+    warnings.extend(stopped_tenants(state, quota, moved, at));
+    warnings.extend(oversized_jobs(&state.oversized_under(quota, moved)));
     warnings
 }
 
 impl<'a> Draft<'a> {
     fn quota(self, name: &str) -> Option<&'a Quota> {
         let edited = self.edits.iter().find(|quota| *quota.name == *name);
-        edited.or_else(|| Some(self.pool.quota(name)?.definition))
+        edited.or_else(|| Some(self.state.quota(name)?.definition))
     }
 
     /// A quota and its ancestors, nearest first. The edits may still have a cycle.
@@ -77,7 +77,7 @@ impl<'a> Draft<'a> {
             warnings.extend(tiny_amount(&limit, rate, rate.count));
             warnings.extend(tiny_burst(&limit, rate));
             let (used, credit) = self
-                .pool
+                .state
                 .budget_use_under((name, None), &quota.rates, rate, at)
                 .unwrap_or_default();
             warnings.extend(below_usage(
@@ -88,12 +88,16 @@ impl<'a> Draft<'a> {
             ));
         }
         // A new ancestor also counts what the quota has spent so far.
-        let is_new = |it: &&&Quota| self.pool.quota_lineage(name).all(|old| old.name != it.name);
+        let is_new = |it: &&&Quota| {
+            self.state
+                .quota_lineage(name)
+                .all(|old| old.name != it.name)
+        };
         for ancestor in lineage[1..].iter().filter(is_new) {
             for rate in &ancestor.rates {
-                let own = self.pool.budget_gain(name, &ancestor.name, rate, at);
+                let own = self.state.budget_gain(name, &ancestor.name, rate, at);
                 let (used, credit) = self
-                    .pool
+                    .state
                     .budget_use_under((&ancestor.name, None), &ancestor.rates, rate, at)
                     .unwrap_or_default();
                 let limit = format!("{} of quota \"{}\"", names::rate(rate), ancestor.name);
@@ -111,7 +115,7 @@ impl<'a> Draft<'a> {
             warnings.extend(tiny_burst(&limit, rate));
         }
         let children = self
-            .pool
+            .state
             .quota_children(name)
             .filter_map(|child| self.quota(child));
         for relative in lineage.iter().copied().chain(children) {
@@ -123,10 +127,10 @@ impl<'a> Draft<'a> {
         warnings.extend(dollar_unit(quota));
         warnings.extend(other_months(quota));
         warnings.extend(self.unrecorded_units(name, &lineage));
-        for (used, tenant) in self.pool.isolated_uses(name).take(ISOLATED_USES_MAX) {
+        for (used, tenant) in self.state.isolated_uses(name).take(ISOLATED_USES_MAX) {
             let lineage = self.lineage(used);
             warnings.extend(unprotected_budgets(
-                self.pool,
+                self.state,
                 &lineage,
                 tenant,
                 "an isolated key",
@@ -144,7 +148,7 @@ impl<'a> Draft<'a> {
             );
             EditWarning::new("too_many_units", message)
         };
-        self.pool
+        self.state
             .units_without_room(name, &all)
             .into_iter()
             .map(warning)

@@ -22,8 +22,8 @@ pub(crate) fn of_quota(before: &[LimitOverride], after: &[LimitOverride]) -> Vec
         after.iter().any(|new| {
             let is_same_limit = (&new.tenant, &new.rate) == (&old.tenant, &old.rate);
             let is_same_value = (new.value, new.window_s) == (old.value, old.window_s);
-            let has_same_terms = (new.expires_at, &new.note) == (old.expires_at, &old.note);
-            is_same_limit && !(is_same_value && has_same_terms)
+            let has_same_spec = (new.expires_at, &new.note) == (old.expires_at, &old.note);
+            is_same_limit && !(is_same_value && has_same_spec)
         })
     };
     let warning = |old| EditWarning::new(CODE, describe(old));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fermata_api::excerpt::excerpt;
 use fermata_api::warnings::{EditWarning, PlanChange};
 use fermata_ids::amount::with_unit;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::check_key;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::{Quota, QuotaRate, TenantLimits};
@@ -55,12 +55,12 @@ fn tightened<'a>(old: &TenantLimits, new: &'a TenantLimits) -> impl Iterator<Ite
 
 /// The tenants that have already used a budget which the edit lowers or adds.
 pub(super) fn stopped_tenants(
-    pool: &Pool,
+    state: &ClusterState,
     new: &Quota,
     moved: &NewLimits,
     at: Instant,
 ) -> Vec<EditWarning> {
-    let Some(old) = pool.quota(&new.name).map(|stored| stored.definition) else {
+    let Some(old) = state.quota(&new.name).map(|stored| stored.definition) else {
         return Vec::new();
     };
     let lowers_budget = old.tenant_limits().any(|(plan, before)| {
@@ -69,14 +69,14 @@ pub(super) fn stopped_tenants(
     });
     let mut tenants = BTreeSet::from_iter(moved.keys().cloned());
     if lowers_budget {
-        tenants.extend(pool.known_tenants(&new.name, &Arc::default(), TENANTS_CHECKED_MAX));
+        tenants.extend(state.known_tenants(&new.name, &Arc::default(), TENANTS_CHECKED_MAX));
     }
     let stopped = tenants.iter().filter_map(|tenant| {
-        let [before, unmoved] = [old, new].map(|quota| pool.tenant_limits(quota, tenant));
+        let [before, unmoved] = [old, new].map(|quota| state.tenant_limits(quota, tenant));
         let after = moved.get(tenant).copied().unwrap_or(unmoved);
         tightened(before, after).find_map(|rate| {
             let owner = (&*new.name, Some(tenant));
-            let (used, credit) = pool.budget_use_under(owner, &after.rates, rate, at)?;
+            let (used, credit) = state.budget_use_under(owner, &after.rates, rate, at)?;
             let limit = format!(
                 "{} of tenant \"{tenant}\" of quota \"{}\"",
                 names::rate(rate),

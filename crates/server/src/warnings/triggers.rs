@@ -1,17 +1,17 @@
 //! Warnings about an event's schedule and notifications (S198, S202).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Event, EventKind};
 
 use crate::convert::event_condition::why_cannot_notify;
 
-pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
-    let triggers = pool.event_triggers(&event.id);
+pub(super) fn warnings(state: &ClusterState, event: &Event) -> Vec<String> {
+    let triggers = state.event_triggers(&event.id);
     let has_schedule = !triggers.schedule.is_empty();
-    let is_target = pool.notification_state(&event.id).is_some();
-    let mut warnings = Vec::from_iter(triggers.notify.and_then(|it| of_target(pool, it)));
+    let is_target = state.notification_state(&event.id).is_some();
+    let mut warnings = Vec::from_iter(triggers.notify.and_then(|it| of_target(state, it)));
     if is_target {
-        warnings.extend(of_target(pool, &event.id));
+        warnings.extend(of_target(state, &event.id));
     }
     if triggers.time_zone.is_some() && !has_schedule {
         warnings.push("time_zone has no effect, because the event has no schedule".to_owned());
@@ -22,7 +22,7 @@ pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
         warnings.push(warning.to_owned());
     }
     if let Some(owner) = triggers.owner
-        && pool.keys("").all(|stored| *stored.key.owner != *owner)
+        && state.keys("").all(|stored| *stored.key.owner != *owner)
     {
         warnings.push(format!(
             "no API key has the owner \"{owner}\", so only admins can cancel the event's scheduled jobs \
@@ -33,16 +33,16 @@ pub(super) fn warnings(pool: &Pool, event: &Event) -> Vec<String> {
 }
 
 /// Why the notifications to an event may not arrive.
-fn of_target(pool: &Pool, id: &str) -> Option<String> {
-    if let Some(problem) = why_cannot_notify(pool, id) {
+fn of_target(state: &ClusterState, id: &str) -> Option<String> {
+    if let Some(problem) = why_cannot_notify(state, id) {
         return Some(problem);
     }
-    let target = pool.event(id)?.definition;
+    let target = state.event(id)?.definition;
     // The cluster runs a workflow itself, so no worker can take it.
     if target.kind == EventKind::Workflow {
         return None;
     }
-    let worker = pool.unfiltered_server_for(target)?;
+    let worker = state.unfiltered_worker_for(target)?;
     let remedy = if target.targets.is_empty() {
         format!("start the worker that sends them with --event {id}")
     } else {

@@ -4,32 +4,32 @@ use crate::harness::{self, JSON, Node, Response};
 use http::Method;
 use serde_json::{Value, json};
 
-/// Two servers whose workers poll; `s1` has `starting` and `active`, `s2` has `theirs`.
+/// Two workers that poll; `s1` has `starting` and `active`, `s2` has `theirs`.
 async fn node() -> Node {
     let node = harness::single_node().await;
-    for server in ["s1", "s2"] {
-        let path = format!("/v1/servers/{server}");
+    for worker in ["s1", "s2"] {
+        let path = format!("/v1/servers/{worker}");
         assert_eq!(node.put(&path, json!({})).await.status, 200);
-        assert_eq!(poll(&node, server, json!({})).await.status, 200);
+        assert_eq!(poll(&node, worker, json!({})).await.status, 200);
     }
-    for (job, server) in [("active", "s1"), ("starting", "s1"), ("theirs", "s2")] {
-        let launch = json!({"id": job, "targets": [server]});
-        assert_eq!(node.post("/v1/jobs", launch).await.status, 201);
+    for (job, worker) in [("active", "s1"), ("starting", "s1"), ("theirs", "s2")] {
+        let request = json!({"id": job, "targets": [worker]});
+        assert_eq!(node.post("/v1/jobs", request).await.status, 201);
     }
-    for (job, server) in [("active", "s1"), ("theirs", "s2")] {
+    for (job, worker) in [("active", "s1"), ("theirs", "s2")] {
         let one = json!([{"job": job, "attempt": 1}]);
-        let response = poll(&node, server, json!({"holds": one, "started": one})).await;
+        let response = poll(&node, worker, json!({"holds": one, "started": one})).await;
         assert_eq!(response.json()["started"][0]["state"], "active");
     }
     node
 }
 
-async fn poll(node: &Node, server: &str, mut body: Value) -> Response {
+async fn poll(node: &Node, worker: &str, mut body: Value) -> Response {
     if body.get("incarnation").is_none() {
         body["incarnation"] = json!(1);
     }
     body["wait_ms"] = json!(0);
-    node.post(&format!("/v1/servers/{server}/poll"), body).await
+    node.post(&format!("/v1/servers/{worker}/poll"), body).await
 }
 
 /// The job fields that a rejected report must not change.
@@ -62,7 +62,7 @@ async fn poll_rejects_each_invalid_report_separately() {
         ("started", "starting", 0, "stale_attempt"),
         ("started", "starting", 2, "stale_attempt"),
         ("completed", "active", 2, "stale_attempt"),
-        // Another server's job.
+        // Another worker's job.
         ("started", "theirs", 1, "stale_attempt"),
         ("completed", "theirs", 1, "stale_attempt"),
         // Completed before it was confirmed.
@@ -239,7 +239,7 @@ async fn malformed_polls_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unknown_servers_and_old_incarnations_change_nothing() {
+async fn unknown_workers_and_old_incarnations_change_nothing() {
     let node = node().await;
     let end = json!([{"job": "active", "attempt": 1, "code": 0}]);
     let response = poll(&node, "s9", json!({"completed": end})).await;
@@ -276,9 +276,9 @@ async fn unknown_servers_and_old_incarnations_change_nothing() {
         .await;
     assert_eq!(leave.outcome(), (409, "superseded".to_owned()));
     assert_eq!(job_states(&node).await, taken_over);
-    let server = node.get("/v1/servers/s1").await.json();
+    let worker = node.get("/v1/servers/s1").await.json();
     assert_eq!(
-        (&server["online"], &server["draining"]),
+        (&worker["online"], &worker["draining"]),
         (&json!(true), &json!(false))
     );
 }

@@ -42,8 +42,8 @@ pub(crate) fn log_index(node: &Node) -> u64 {
 }
 
 fn permit(id: &str) -> Value {
-    let launch = json!({"id": id, "executor": "caller", "confirm": true, "lease_s": 600});
-    item("jobs", launch)
+    let request = json!({"id": id, "executor": "caller", "confirm": true, "lease_s": 600});
+    item("jobs", request)
 }
 
 #[tokio::test]
@@ -206,7 +206,7 @@ async fn a_bad_item_fails_alone_and_a_bad_envelope_fails_the_batch() {
 }
 
 #[tokio::test]
-async fn each_launch_keeps_its_own_trace_context() {
+async fn each_submission_keeps_its_own_trace_context() {
     let node = harness::single_node().await;
     let context = |digit: &str| format!("00-{}-0123456789abcdef-01", digit.repeat(32));
     let mut traced = permit("a");
@@ -234,7 +234,7 @@ async fn an_idempotency_key_for_the_whole_batch_is_rejected() {
     let response = node.json(Method::POST, BATCH, &headers, body).await;
     assert_eq!(response.status, 400);
     assert_eq!(response.json()["field"], "idempotency-key");
-    assert!(node.replica.read(|pool| pool.job("a").is_none()));
+    assert!(node.replica.read(|state| state.job("a").is_none()));
 }
 
 /// Each body follows a valid one like it, so that the batch does not parse it in full.
@@ -306,8 +306,8 @@ async fn permit_in_a_batch_gets_the_response_of_its_own_route() {
 #[tokio::test]
 async fn permits_that_look_alike_keep_their_own_fields() {
     let node = harness::single_node().await;
-    let launch = |id: &str, tenant: &str| json!({"id": id, "tenant": tenant, "executor": "caller", "confirm": true});
-    let launches = [
+    let submit = |id: &str, tenant: &str| json!({"id": id, "tenant": tenant, "executor": "caller", "confirm": true});
+    let submissions = [
         ("p1", "p1"),
         ("p2", "p1"),
         ("p3", "p1"),
@@ -316,13 +316,13 @@ async fn permits_that_look_alike_keep_their_own_fields() {
     ];
     let responses = send(
         &node,
-        launches.map(|(id, tenant)| item("jobs", launch(id, tenant))),
+        submissions.map(|(id, tenant)| item("jobs", submit(id, tenant))),
     )
     .await;
     assert_eq!(statuses(&responses), json!([201, 201, 201, 400, 201]));
-    for (id, tenant) in [launches[1], launches[2], launches[4]] {
+    for (id, tenant) in [submissions[1], submissions[2], submissions[4]] {
         // A repeat is accepted only if it has the stored fingerprint.
-        let job = node.post("/v1/jobs", launch(id, tenant)).await.json();
+        let job = node.post("/v1/jobs", submit(id, tenant)).await.json();
         assert_eq!(
             [&job["id"], &job["tenant"], &job["state"]],
             [id, tenant, "active"]

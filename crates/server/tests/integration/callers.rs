@@ -14,7 +14,7 @@ fn limits() -> Value {
     ])
 }
 
-/// The launch request for a permit.
+/// The submission request for a permit.
 fn permit(id: &str, lease_s: u64) -> Value {
     json!({"id": id, "executor": "caller", "lease_s": lease_s, "limits": limits()})
 }
@@ -48,11 +48,11 @@ async fn until_aborted(node: &Node, job: &str, reason: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn permit_lifecycle() {
     let node = harness::single_node().await;
-    let launched = node
+    let submitted = node
         .post("/v1/jobs?wait=start&timeout_s=20", permit("a", LONG_S))
         .await;
-    assert_eq!(launched.status, 201);
-    let job = launched.json();
+    assert_eq!(submitted.status, 201);
+    let job = submitted.json();
     assert_eq!(
         (&job["state"], &job["lease_s"]),
         (&json!("starting"), &json!(LONG_S))
@@ -104,8 +104,8 @@ async fn heartbeat_of_finished_job_returns_final() {
     let poll = json!({"incarnation": 1, "wait_ms": 0});
     assert_eq!(node.post("/v1/servers/s1/poll", poll).await.status, 200);
     for (id, executor) in [("caller", "caller"), ("server", "server")] {
-        let launch = json!({"id": id, "executor": executor});
-        assert_eq!(node.post("/v1/jobs", launch).await.status, 201);
+        let request = json!({"id": id, "executor": executor});
+        assert_eq!(node.post("/v1/jobs", request).await.status, 201);
         let beat = heartbeat(&node, id, json!({"attempt": 1})).await;
         assert_eq!(
             (beat.status, &beat.json()["cancel"]),

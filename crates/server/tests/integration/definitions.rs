@@ -163,7 +163,7 @@ async fn category_writes_check_the_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn server_writes_check_the_revision() {
+async fn worker_writes_check_the_revision() {
     let node = harness::single_node().await;
     let first = node.put("/v1/servers/s", json!({"revision": 0})).await;
     assert_eq!((first.status, first.header("etag")), (200, Some("\"1\"")));
@@ -243,9 +243,9 @@ async fn a_window_is_shown_and_reset() {
         {"type": "job", "rate": 2, "window": 86_400, "align": "utc", "cap_key": "k"},
         {"type": "queue", "amount": 9},
     ]);
-    let launch = |id: &str| json!({"id": id, "executor": "caller", "limits": rate});
+    let submit = |id: &str| json!({"id": id, "executor": "caller", "limits": rate});
     for id in ["a", "b", "c"] {
-        assert_eq!(node.post("/v1/jobs", launch(id)).await.status, 201);
+        assert_eq!(node.post("/v1/jobs", submit(id)).await.status, 201);
     }
     let windows = node.get("/v1/windows").await.json();
     let window = &windows["items"][0];
@@ -313,9 +313,9 @@ async fn override_with_nonstandard_window_aligns_to_utc() {
         {"type": "job", "rate": 1, "window": 60, "cap_key": "k"},
         {"type": "queue", "amount": 9},
     ]);
-    let launch = json!({"limits": limits, "executor": "caller"});
+    let request = json!({"limits": limits, "executor": "caller"});
     for _ in 0..2 {
-        node.post("/v1/jobs", launch.clone()).await;
+        node.post("/v1/jobs", request.clone()).await;
     }
     let align = async || {
         let pool = node.get("/v1/pools/cap:k").await.json();
@@ -350,8 +350,8 @@ async fn rejection_names_the_override() {
     let closed = json!({"amount": 0, "note": "vendor is down"});
     assert_eq!(node.put("/v1/overrides/cap:k", closed).await.status, 200);
     let limits = json!([{"type": "job", "amount": 3, "cap_key": "k"}]);
-    let launch = json!({"executor": "caller", "limits": limits});
-    let rejected = node.post("/v1/jobs", launch).await;
+    let request = json!({"executor": "caller", "limits": limits});
+    let rejected = node.post("/v1/jobs", request).await;
     assert_eq!(rejected.outcome(), (429, "concurrency_limited".to_owned()));
     let detail = rejected.json()["detail"].to_string();
     assert!(
@@ -372,8 +372,8 @@ async fn why_reports_a_deleted_event() {
         200
     );
     for id in ["runs", "head", "next"] {
-        let launch = json!({"id": id, "event": "e", "executor": "caller"});
-        assert_eq!(node.post("/v1/jobs", launch).await.status, 201);
+        let request = json!({"id": id, "event": "e", "executor": "caller"});
+        assert_eq!(node.post("/v1/jobs", request).await.status, 201);
     }
     for (deleted, reason) in [(false, Value::Null), (true, json!("event_missing"))] {
         if deleted {
@@ -388,20 +388,20 @@ async fn why_reports_a_deleted_event() {
 
 /// Only its caller can execute a workflow.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn workflow_rejects_server_executor() {
+async fn workflow_rejects_worker_executor() {
     let node = harness::single_node().await;
     let workflow = json!({"type": "workflow", "nodes": [{"id": "n"}]});
     assert!(node.put("/v1/events/w", workflow).await.status < 300);
-    let launch = json!({"event": "w", "executor": "server"});
-    let rejected = node.post("/v1/jobs", launch).await;
+    let request = json!({"event": "w", "executor": "server"});
+    let rejected = node.post("/v1/jobs", request).await;
     assert_eq!(rejected.outcome(), (400, "invalid_request".to_owned()));
     assert_eq!(rejected.json()["field"], "executor");
-    for launch in [
+    for request in [
         json!({"event": "w"}),
         json!({"event": "w", "executor": "caller"}),
     ] {
-        let launched = node.post("/v1/jobs", launch).await;
-        assert_eq!(launched.json()["executor"], "caller");
+        let submitted = node.post("/v1/jobs", request).await;
+        assert_eq!(submitted.json()["executor"], "caller");
     }
 }
 

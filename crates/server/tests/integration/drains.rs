@@ -1,4 +1,4 @@
-//! Draining, leaving, deleting and expiring servers.
+//! Draining, leaving, deleting and expiring workers.
 
 use crate::harness::{self, Node};
 use http::Method;
@@ -12,8 +12,8 @@ async fn node() -> Node {
     for job in ["active", "starting"] {
         let limits = json!([{"type": "job", "rate": 9, "window": 604_800, "align": "utc"},
             {"type": "queue", "amount": 9}]);
-        let launch = json!({"id": job, "limits": limits});
-        assert_eq!(node.post("/v1/jobs", launch).await.status, 201);
+        let request = json!({"id": job, "limits": limits});
+        assert_eq!(node.post("/v1/jobs", request).await.status, 201);
     }
     node.poll(json!({"holds": held(), "started": held()})).await;
     assert_eq!(states(&node).await, ["active", "starting"]);
@@ -32,9 +32,9 @@ async fn states(node: &Node) -> [String; 2] {
     [state("active").await, state("starting").await]
 }
 
-async fn server(node: &Node) -> Value {
-    let server = node.get("/v1/servers/s1").await.json();
-    json!([server["enabled"], server["online"], server["draining"]])
+async fn worker(node: &Node) -> Value {
+    let worker = node.get("/v1/servers/s1").await.json();
+    json!([worker["enabled"], worker["online"], worker["draining"]])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,7 +48,7 @@ async fn draining_worker_gets_no_offers_and_unconfirmed_jobs_requeue() {
         "the worker started the drain itself"
     );
     assert_eq!(states(&node).await, ["active", "queued"]);
-    assert_eq!(server(&node).await, json!([true, true, true]));
+    assert_eq!(worker(&node).await, json!([true, true, true]));
     let job = node.get("/v1/jobs/starting").await.json();
     let meta = job["meta"].to_string();
     assert!(meta.contains("its worker is draining"), "{meta}");
@@ -71,7 +71,7 @@ async fn draining_worker_gets_no_offers_and_unconfirmed_jobs_requeue() {
     assert_eq!(states(&node).await, ["complete", "queued"]);
     let response = node.poll(json!({"incarnation": 2})).await;
     assert_eq!(response["launches"][0]["job"], "starting");
-    assert_eq!(server(&node).await, json!([true, true, false]));
+    assert_eq!(worker(&node).await, json!([true, true, false]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -86,10 +86,10 @@ async fn drain_wakes_the_poll_and_lasts_until_enabled() {
         "wait_ms": 20_000});
     let (response, ()) = tokio::join!(node.poll(held_poll), drain);
     assert_eq!(response["drain"], true);
-    assert_eq!(server(&node).await, json!([false, true, true]));
+    assert_eq!(worker(&node).await, json!([false, true, true]));
     assert_eq!(states(&node).await, ["active", "queued"]);
 
-    // A restarted worker gets no jobs until the server is enabled.
+    // A restarted worker gets no jobs until it is enabled.
     let leave = node
         .post("/v1/servers/s1/leave", json!({"incarnation": 1}))
         .await;
@@ -115,7 +115,7 @@ async fn drain_wakes_the_poll_and_lasts_until_enabled() {
     assert_eq!(unknown.outcome(), (404, "unknown_server".to_owned()));
 }
 
-/// A poll that was sent before the worker left must not bring the server back online.
+/// A poll that was sent before the worker left must not bring it back online.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_poll_does_not_revive_a_departed_worker() {
     let node = node().await;
@@ -130,12 +130,12 @@ async fn pending_poll_does_not_revive_a_departed_worker() {
         "holds": [{"job": "active", "attempt": 1}, {"job": "starting", "attempt": 1}]});
     let (response, ()) = tokio::join!(node.post("/v1/servers/s1/poll", poll), leave);
     assert_eq!(response.outcome(), (503, "unknown_outcome".to_owned()));
-    assert_eq!(server(&node).await, json!([true, false, false]));
+    assert_eq!(worker(&node).await, json!([true, false, false]));
     assert_eq!(states(&node).await, ["aborted", "queued"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn server_with_active_jobs_cannot_be_deleted() {
+async fn worker_with_active_jobs_cannot_be_deleted() {
     let node = node().await;
     let rejected = node.delete("/v1/servers/s1").await;
     assert_eq!(rejected.outcome(), (409, "in_use".to_owned()));
@@ -149,7 +149,7 @@ async fn server_with_active_jobs_cannot_be_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_servers_that_workers_registered_expire() {
+async fn only_self_registered_workers_expire() {
     let node = harness::single_node().await;
     let register = async || {
         let prefer = [("prefer", "wait=1, Ephemeral; a=b")];
@@ -158,7 +158,7 @@ async fn only_servers_that_workers_registered_expire() {
     };
     let expires = || {
         node.replica
-            .read(|pool| pool.server_expires_at("s1").is_some())
+            .read(|state| state.worker_expires_at("s1").is_some())
     };
     register().await;
     assert!(expires());

@@ -1,4 +1,4 @@
-//! An event's `max`, its results, and the event filter of a server (S182, S184, S185).
+//! An event's `max`, its results, and the event filter of a worker (S182, S184, S185).
 
 use fermata_server::Options;
 use fermata_server::member::Start;
@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use crate::harness::{self, Node};
 use crate::metrics;
 
-/// Launches a job that the test executes, and that needs no confirmation.
-pub(crate) async fn submit(node: &Node, id: &str, mut launch: Value) -> Value {
-    (launch["id"], launch["executor"]) = (json!(id), json!("caller"));
-    (launch["confirm"], launch["lease_s"]) = (json!(true), json!(600));
-    node.call(201, "POST /v1/jobs", launch).await
+/// Submits a job that the test executes, and that needs no confirmation.
+pub(crate) async fn submit(node: &Node, id: &str, mut request: Value) -> Value {
+    (request["id"], request["executor"]) = (json!(id), json!("caller"));
+    (request["confirm"], request["lease_s"]) = (json!(true), json!(600));
+    node.call(201, "POST /v1/jobs", request).await
 }
 
 pub(crate) async fn finish(node: &Node, id: &str, code: i32) -> Value {
@@ -151,7 +151,7 @@ async fn results_keep_the_last_twenty_and_the_last_success() {
 }
 
 #[tokio::test]
-async fn server_with_a_filter_gets_only_those_events() {
+async fn worker_with_a_filter_gets_only_those_events() {
     let node = harness::single_node().await;
     node.call(200, "PUT /v1/servers/s1", json!({"events": ["stock"]}))
         .await;

@@ -4,7 +4,7 @@ use crate::harness::{self, Node};
 use fermata_api::routes::{CANCEL, JOBS, RETENTION, RETRY, SETTINGS};
 use serde_json::{Value, json};
 
-/// A node with the server `s`, and the event `e` with one slot and a queue of two.
+/// A node with the worker `s`, and the event `e` with one slot and a queue of two.
 async fn node() -> Node {
     let node = harness::single_node().await;
     let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 2}]);
@@ -191,7 +191,7 @@ async fn cancel_by_tenant_has_a_preview_and_an_audit_record() {
 }
 
 #[tokio::test]
-async fn joined_launch_is_marked_in_every_form() {
+async fn joined_submission_is_marked_in_every_form() {
     let node = node().await;
     let keyed = |id: &str| json!({"id": id, "event": "e", "dedup_key": "k"});
     let batch = json!({"jobs": [keyed("running"), keyed("waiting"), keyed("twin")]});

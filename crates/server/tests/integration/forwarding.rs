@@ -43,8 +43,8 @@ fn send(
     })
 }
 
-/// Sends a launch with an id in the background, and repeats it until its outcome is known.
-fn launch(node: &Node, target: &str, body: Value) -> tokio::task::JoinHandle<Response> {
+/// Sends a submission with an id in the background, and repeats it until its outcome is known.
+fn submit(node: &Node, target: &str, body: Value) -> tokio::task::JoinHandle<Response> {
     let url = format!("{}{target}", node.url);
     tokio::spawn(async move {
         let client = client();
@@ -97,8 +97,8 @@ async fn follower_responds_like_the_leader() {
     assert!(put.header("etag").is_some());
     assert!(put.header(headers::LEADER).is_some(), "it was forwarded");
     let job = json!({"id": "j", "event": "e", "executor": "caller"});
-    let launched = follower.post_until_known("/v1/jobs", job).await;
-    assert_eq!(launched.status, 201);
+    let submitted = follower.post_until_known("/v1/jobs", job).await;
+    assert_eq!(submitted.status, 201);
     for target in [
         "/v1/jobs/j",
         "/v1/pools/cap:a%2Fb",
@@ -186,11 +186,11 @@ async fn every_node_reports_all_members() {
     }
 }
 
-/// Concurrent launches with one key on all nodes create one job (F07).
+/// Concurrent submissions with one key on all nodes create one job (F07).
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn one_idempotency_key_on_all_nodes_creates_one_job() {
     let nodes = harness::three_nodes().await;
-    let launch = async |node: &Node, delay_s: u64| {
+    let submit = async |node: &Node, delay_s: u64| {
         let key = [("idempotency-key", "token")];
         let body = json!({"delay_s": delay_s, "params": {"n": 1}});
         harness::until("a known outcome", || async {
@@ -200,32 +200,32 @@ async fn one_idempotency_key_on_all_nodes_creates_one_job() {
         .await
     };
     let (one, two, three) = tokio::join!(
-        launch(&nodes[0], 600),
-        launch(&nodes[1], 600),
-        launch(&nodes[2], 600),
+        submit(&nodes[0], 600),
+        submit(&nodes[1], 600),
+        submit(&nodes[2], 600),
     );
     assert_eq!([one.status, two.status, three.status], [201; 3]);
     assert_eq!(one.json(), two.json());
     assert_eq!(two.json(), three.json());
-    let other = launch(&nodes[2], 601).await;
+    let other = submit(&nodes[2], 601).await;
     assert_eq!(other.outcome(), (409, "id_conflict".to_owned()));
 }
 
-/// Fifty concurrent launches on three nodes, with one slot and a queue of three (F02).
+/// Fifty concurrent submissions on three nodes, with one slot and a queue of three (F02).
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn concurrent_launches_respect_slot_and_queue_limits() {
+async fn concurrent_submissions_respect_slot_and_queue_limits() {
     let nodes = harness::three_nodes().await;
     let event = json!({"limits": [{"type": "job", "amount": 1}, {"type": "queue", "amount": 3}]});
     assert_eq!(nodes[0].put("/v1/events/e", event).await.status, 200);
-    let launches: Vec<_> = (0..50)
+    let submissions: Vec<_> = (0..50)
         .map(|number| {
             let body = json!({"id": format!("j{number}"), "event": "e", "executor": "caller"});
-            launch(&nodes[number % 3], "/v1/jobs", body)
+            submit(&nodes[number % 3], "/v1/jobs", body)
         })
         .collect();
     let mut states = std::collections::BTreeMap::<String, u32>::new();
-    for launch in launches {
-        let response = launch.await.expect("a response");
+    for request in submissions {
+        let response = request.await.expect("a response");
         let (status, code) = response.outcome();
         let state = response.json()["state"]
             .as_str()
@@ -263,14 +263,14 @@ async fn follower_redirects_on_request() {
 async fn stale_read_reports_its_age() {
     let nodes = harness::three_nodes().await;
     let [leader, follower, _] = &*nodes;
-    let launched = leader
+    let submitted = leader
         .post("/v1/jobs", json!({"id": "j", "delay_s": 60}))
         .await;
     let index = |response: &Response| -> u64 {
         let index = response.header(headers::APPLIED_INDEX).expect("an index");
         index.parse().expect("a number")
     };
-    let written = index(&launched);
+    let written = index(&submitted);
     let stale = harness::until("the follower's copy", || async {
         let response = follower.get("/v1/jobs/j?consistency=stale").await;
         (response.status == 200).then_some(response)
@@ -293,7 +293,7 @@ async fn staleness_grows_when_isolated_but_not_when_idle() {
     const QUIET_MS: u64 = 2_000;
     let nodes = harness::three_nodes().await;
     harness::until("an idle period", || async {
-        let written_at = nodes[0].replica.read(|pool| pool.stamp().at);
+        let written_at = nodes[0].replica.read(|state| state.stamp().at);
         let quiet_us = nodes[0].replica.now().since_us(written_at);
         (quiet_us >= 2 * 1_000 * QUIET_MS as i64).then_some(())
     })
@@ -338,7 +338,7 @@ async fn long_poll_survives_leader_changes() {
     // One long poll each on the old leader, a follower and the next leader.
     let held: Vec<_> = nodes
         .iter()
-        .map(|node| launch(node, target, body.clone()))
+        .map(|node| submit(node, target, body.clone()))
         .collect();
     nodes[0]
         .until("/v1/jobs/j", |job| job["state"] == "starting")
@@ -481,23 +481,23 @@ async fn requests_succeed_during_leadership_transfers() {
     let nodes = harness::three_nodes().await;
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let callers: Vec<_> = (0..6)
-        .map(|caller| launch_until(&nodes[caller % 3], caller, stopped.clone()))
+        .map(|caller| submit_until(&nodes[caller % 3], caller, stopped.clone()))
         .map(tokio::spawn)
         .collect();
     for new_leader in [1, 2, 0, 2] {
         transfer_leadership(&nodes, new_leader).await;
     }
     stop.send_replace(true);
-    let mut launched = 0;
+    let mut submitted = 0;
     for caller in callers {
-        launched += caller.await.expect("no rejection");
+        submitted += caller.await.expect("no rejection");
     }
     let stats = nodes[1].get("/v1/stats").await.json();
-    assert_eq!(stats["launched"], launched);
+    assert_eq!(stats["launched"], submitted);
 }
 
-/// Launches jobs in sequence until it is stopped, and returns their number.
-fn launch_until(
+/// Submits jobs in sequence until it is stopped, and returns their number.
+fn submit_until(
     node: &Node,
     caller: usize,
     stopped: tokio::sync::watch::Receiver<bool>,
@@ -505,18 +505,18 @@ fn launch_until(
     let url = format!("{}/v1/jobs", node.url);
     async move {
         let client = client();
-        let mut launched = 0;
+        let mut submitted = 0;
         while !*stopped.borrow() {
-            let body = json!({"id": format!("j{caller}.{launched}"), "delay_s": 60}).to_string();
+            let body = json!({"id": format!("j{caller}.{submitted}"), "delay_s": 60}).to_string();
             let response = request(&client, Method::POST, &url, &[JSON], body).await;
             match response.outcome() {
-                (201, _) => launched += 1,
+                (201, _) => submitted += 1,
                 // It may have succeeded. Retrying with the same id is safe (S40).
                 (503, code) if code == "unknown_outcome" => {}
                 other => panic!("{other:?}"),
             }
         }
-        launched
+        submitted
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::harness::{self, Node};
 
 async fn until_upgraded(node: &Node) {
-    let is_latest = || node.replica.read(|pool| pool.format()) == FORMAT_LATEST;
+    let is_latest = || node.replica.read(|state| state.format()) == FORMAT_LATEST;
     harness::until("the latest format", || async { is_latest().then_some(()) }).await;
 }
 
@@ -104,7 +104,7 @@ async fn an_unknown_outcome_names_the_generated_ids() {
         ] {
             // Searches for a deadline that falls between the proposal and its commit.
             let timeout_ms = std::cell::Cell::new(1_u64);
-            let launched = harness::until("a job with the reported id", || async {
+            let submitted = harness::until("a job with the reported id", || async {
                 let tried = timeout_ms.replace(timeout_ms.get() * 3 / 2 + 1);
                 let text = tried.to_string();
                 let headers = [("fermata-timeout-ms", text.as_str())];
@@ -122,9 +122,9 @@ async fn an_unknown_outcome_names_the_generated_ids() {
                 (found.status == 200).then(|| found.json())
             })
             .await;
-            let retry = json!({"id": launched["id"], "delay_s": 600});
+            let retry = json!({"id": submitted["id"], "delay_s": 600});
             let retried = node.post_until_known("/v1/jobs", retry).await.json();
-            assert_eq!(retried["launch_number"], launched["launch_number"]);
+            assert_eq!(retried["launch_number"], submitted["launch_number"]);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Launches: responses, retries, batches and long polls.
+//! Submissions: responses, retries, batches and long polls.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use http::Method;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-/// Adds the online server `s1`, so that jobs can start.
-async fn with_server(node: &Node) {
+/// Adds the online worker `s1`, so that jobs can start.
+async fn with_worker(node: &Node) {
     assert_eq!(node.put("/v1/servers/s1", json!({})).await.status, 200);
     let response = poll(node, json!({"incarnation": 1, "wait_ms": 0})).await;
     assert_eq!(response["launches"], json!([]));
@@ -44,7 +44,7 @@ async fn completed(node: &Node, job: &str, attempt: u32, code: i32) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn job_lifecycle() {
     let node = harness::single_node().await;
-    with_server(&node).await;
+    with_worker(&node).await;
     let event = json!({"title": "Mail", "limits": [{"type": "job", "amount": 1}, {"type": "queue", "amount": 1}]});
     assert_eq!(node.put("/v1/events/mail", event).await.status, 200);
 
@@ -108,7 +108,7 @@ async fn job_lifecycle() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retried_launch_is_idempotent() {
+async fn retried_submission_is_idempotent() {
     let node = harness::single_node().await;
     let key = [("idempotency-key", "order 7 / é")];
     let body = json!({"delay_s": 60, "params": [1]});
@@ -133,7 +133,7 @@ async fn retried_launch_is_idempotent() {
         "an explicit id takes precedence"
     );
 
-    // A key identifies one request, whether a single launch or a batch.
+    // A key identifies one request, whether a single submission or a batch.
     let batch = json!({"jobs": [{"delay_s": 60}, body.clone()]});
     let response = node.json(Method::POST, "/v1/jobs", &key, batch).await;
     assert_eq!(response.outcome(), (409, "id_conflict".to_owned()));
@@ -257,11 +257,11 @@ async fn batch_results_are_in_request_order() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exhausted_rate_sets_retry_after() {
     let node = harness::single_node().await;
-    with_server(&node).await;
+    with_worker(&node).await;
     let limit = json!([{"type": "rate", "key": "mail", "count": 1, "per_seconds": 604_800,
                         "style": "sliding"}]);
-    let launch = |id: &str| json!({"id": id, "limits": limit});
-    let response = node.post("/v1/jobs", launch("a")).await;
+    let submit = |id: &str| json!({"id": id, "limits": limit});
+    let response = node.post("/v1/jobs", submit("a")).await;
     assert_eq!(response.status, 201);
     assert_eq!(
         response.header("ratelimit-policy"),
@@ -271,7 +271,7 @@ async fn exhausted_rate_sets_retry_after() {
         response.header("ratelimit"),
         Some("\"rate:mail\";r=0;t=604800")
     );
-    let response = node.post("/v1/jobs", launch("b")).await;
+    let response = node.post("/v1/jobs", submit("b")).await;
     assert_eq!(response.outcome(), (429, "rate_limited".to_owned()));
     let after: u64 = response
         .header("retry-after")
@@ -294,22 +294,22 @@ async fn exhausted_rate_sets_retry_after() {
     assert_eq!(free.header("ratelimit"), None, "it has no rate");
 }
 
-/// A client that launches `q` jobs per `w` seconds is never rejected, whatever the burst.
+/// A client that submits `q` jobs per `w` seconds is never rejected, whatever the burst.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_bucket_policy_header_gives_the_sustained_rate() {
     let node = harness::single_node().await;
-    with_server(&node).await;
-    let launch = |burst: u32| {
+    with_worker(&node).await;
+    let submit = |burst: u32| {
         json!({"limits": [{"type": "job", "rate": 2, "window": 3_601, "burst": burst,
                            "style": "token_bucket", "cap_key": format!("k{burst}")}]})
     };
     // `w` is the time to refill the bucket, rounded up to seconds.
     for (burst, w) in [(5, 9_003), (2, 3_601), (1, 1_801)] {
-        let response = node.post("/v1/jobs", launch(burst)).await;
+        let response = node.post("/v1/jobs", submit(burst)).await;
         let policy = format!("\"cap:k{burst}\";q={burst};w={w}");
         assert_eq!(response.header("ratelimit-policy"), Some(policy.as_str()));
     }
-    let rejected = node.post("/v1/jobs", launch(1)).await;
+    let rejected = node.post("/v1/jobs", submit(1)).await;
     let policy = rejected.header("ratelimit-policy");
     assert_eq!(policy, Some("\"cap:k1\";q=1;w=1801"));
     let detail = rejected.json()["detail"].to_string();
@@ -318,7 +318,7 @@ async fn token_bucket_policy_header_gives_the_sustained_rate() {
 
     let held = json!({"count": 0});
     assert_eq!(node.put("/v1/overrides/cap:k5", held).await.status, 200);
-    let rejected = node.post("/v1/jobs", launch(5)).await;
+    let rejected = node.post("/v1/jobs", submit(5)).await;
     let policy = rejected.header("ratelimit-policy");
     assert_eq!(policy, Some("\"cap:k5\";q=0;w=3601"));
 }
@@ -337,7 +337,7 @@ fn statuses(batch: &harness::Response) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batch_headers_report_the_tightest_rate() {
     let node = harness::single_node().await;
-    with_server(&node).await;
+    with_worker(&node).await;
     let job = |key: &str, count: u32| {
         json!({"limits": [{"type": "rate", "key": key, "count": count, "per_seconds": 3_600,
                            "style": "sliding"}]})
@@ -420,8 +420,8 @@ async fn retry_after_accounts_for_override_expiry() {
         let key = format!("ends-{nth}");
         let limits: Value =
             serde_json::from_str(&limits.to_string().replace("KEY", &key)).expect("limits");
-        let launch = json!({"executor": "caller", "limits": limits});
-        let first = node.post("/v1/jobs", launch.clone()).await;
+        let request = json!({"executor": "caller", "limits": limits});
+        let first = node.post("/v1/jobs", request.clone()).await;
         assert_eq!(first.status, 201, "{key}");
         let started = first.json()["started_at"].as_str().map(str::to_owned);
         let started = started.and_then(|text| Timestamp::parse(&text));
@@ -430,7 +430,7 @@ async fn retry_after_accounts_for_override_expiry() {
         sizes["expires_at"] = json!(Timestamp::from_unix_ms(ends_ms).to_string());
         let target = format!("/v1/overrides/{scope}{key}");
         assert!(node.put(&target, sizes).await.status < 300, "{key}");
-        let rejected = node.post("/v1/jobs", launch).await;
+        let rejected = node.post("/v1/jobs", request).await;
         assert_eq!(rejected.outcome(), (429, code.to_owned()), "{key}");
         // Less than 30 s have passed since the first start.
         let expected = opens_s - 30..=opens_s + 1;
@@ -498,7 +498,7 @@ async fn headers_report_the_longest_blocked_rate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_poll_returns_when_the_job_reaches_the_state() {
     let node = harness::single_node().await;
-    with_server(&node).await;
+    with_worker(&node).await;
     let event = json!({"limits": [{"type": "job", "amount": 1}, {"type": "queue", "amount": 9}]});
     assert_eq!(node.put("/v1/events/e", event).await.status, 200);
     let first = node
@@ -549,7 +549,7 @@ async fn long_poll_returns_when_the_job_reaches_the_state() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn launch_returns_immediately_at_the_long_poll_limit() {
+async fn submission_returns_immediately_at_the_long_poll_limit() {
     let config = Options {
         held_max: 1,
         ..Options::default()
@@ -593,8 +593,8 @@ async fn long_poll_reports_a_later_abort() {
         node.until("/v1/pools/event:e", |pool| pool["waiting"] == 1)
             .await;
         assert_eq!(node.delete("/v1/events/e").await.status, 204);
-        // The head is checked again when a server appears.
-        with_server(&node).await;
+        // The head is checked again when a worker appears.
+        with_worker(&node).await;
     };
     let (held, ()) = tokio::join!(held, deleted);
     assert_eq!(held.outcome(), (404, "event_missing".to_owned()));
@@ -611,7 +611,7 @@ async fn shutdown_ends_long_polls() {
     let path = "/v1/jobs?wait=start&timeout_s=600";
     let url = node.url.clone();
     let client = harness::client();
-    let launched = tokio::spawn(async move {
+    let submitted = tokio::spawn(async move {
         harness::request(
             &client,
             Method::POST,
@@ -624,7 +624,7 @@ async fn shutdown_ends_long_polls() {
     node.until("/v1/jobs", |page| page["items"][0]["id"] == "j")
         .await;
     node.stop_serving().await;
-    let response = launched.await.expect("a response");
+    let response = submitted.await.expect("a response");
     assert_eq!(
         (response.status, &response.json()["state"]),
         (202, &json!("delayed"))

@@ -44,7 +44,7 @@ async fn the_budget_is_validated_audited_and_kept_when_settings_are_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_cluster_rejects_launches_until_a_job_ends() {
+async fn a_full_cluster_rejects_submissions_until_a_job_ends() {
     let node = harness::single_node().await;
     node.put(MEMORY, json!({"budget_bytes": MIB})).await;
     let job = json!({"delay_s": 600, "params": "x".repeat(16_000)});

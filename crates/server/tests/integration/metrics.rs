@@ -24,7 +24,7 @@ async fn until_at_least(node: &Node, series: &str, minimum: f64) -> String {
     .await
 }
 
-fn launch(id: &str) -> Value {
+fn submit(id: &str) -> Value {
     json!({"id": id, "executor": "caller", "limits": [
         {"type": "job", "amount": 1, "rate": 9, "window": 3600, "cap_key": "private"},
         {"type": "queue", "amount": 2},
@@ -35,7 +35,7 @@ fn launch(id: &str) -> Value {
 async fn with_backlog() -> Node {
     let node = harness::single_node().await;
     for id in ["a", "b", "c", "d"] {
-        node.post("/v1/jobs", launch(id)).await;
+        node.post("/v1/jobs", submit(id)).await;
     }
     let confirmed = node.post("/v1/jobs/a/started", json!({"attempt": 1})).await;
     assert_eq!(confirmed.status, 200);

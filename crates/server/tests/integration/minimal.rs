@@ -1,10 +1,10 @@
-//! Launches with `Prefer: return=minimal`.
+//! Submissions with `Prefer: return=minimal`.
 
 use crate::harness::{self, Node, Response};
 use http::Method;
 use serde_json::{Value, json};
 
-async fn launch(node: &Node, target: &str, prefer: &str, body: Value) -> Response {
+async fn submit(node: &Node, target: &str, prefer: &str, body: Value) -> Response {
     let headers = [("prefer", prefer)];
     node.json(Method::POST, target, &headers, body).await
 }
@@ -19,10 +19,10 @@ fn job(id: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_launch_returns_its_id_and_state() {
+async fn a_submission_returns_its_id_and_state() {
     let node = harness::single_node().await;
     for (id, state) in [("a", "starting"), ("b", "queued"), ("b", "queued")] {
-        let response = launch(&node, "/v1/jobs", "return=minimal", job(id)).await;
+        let response = submit(&node, "/v1/jobs", "return=minimal", job(id)).await;
         assert_eq!(response.status, 201);
         assert_eq!(response.json(), json!({"id": id, "state": state}));
         assert_eq!(
@@ -31,7 +31,7 @@ async fn a_launch_returns_its_id_and_state() {
         );
         assert!(response.header("ratelimit").unwrap().contains(";r=4"));
     }
-    let rejected = launch(&node, "/v1/jobs", "return=minimal", job("c")).await;
+    let rejected = submit(&node, "/v1/jobs", "return=minimal", job("c")).await;
     assert_eq!(rejected.outcome(), (429, "queue_full".to_owned()));
     assert_eq!(rejected.header("preference-applied"), None);
     assert_eq!(
@@ -39,9 +39,9 @@ async fn a_launch_returns_its_id_and_state() {
         node.post("/v1/jobs", job("c")).await.json()
     );
 
-    // A job that was admitted and aborted later is no launch error.
+    // A job that was admitted and aborted later is no submission error.
     node.post("/v1/jobs/b/cancel", json!({})).await;
-    let repeated = launch(&node, "/v1/jobs", "return=minimal", job("b")).await;
+    let repeated = submit(&node, "/v1/jobs", "return=minimal", job("b")).await;
     assert_eq!(repeated.json(), json!({"id": "b", "state": "aborted"}));
 }
 
@@ -50,7 +50,7 @@ async fn a_batch_keeps_its_problems() {
     let node = harness::single_node().await;
     let jobs = json!([job("a"), {"delay_s": -1}, job("b"), job("c"), {"event": "missing"}]);
     let body = json!({"jobs": jobs});
-    let minimal = launch(&node, "/v1/jobs", "return=minimal", body.clone()).await;
+    let minimal = submit(&node, "/v1/jobs", "return=minimal", body.clone()).await;
     assert_eq!(minimal.header("preference-applied"), Some("return=minimal"));
     let full = node.post("/v1/jobs", body).await;
     assert_eq!(minimal.header("ratelimit"), full.header("ratelimit"));
@@ -62,7 +62,7 @@ async fn a_batch_keeps_its_problems() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_plain_launch_follows_the_preference() {
+async fn only_a_plain_submission_follows_the_preference() {
     let node = harness::single_node().await;
     for (target, prefer, is_minimal) in [
         ("/v1/jobs", "wait=5, Return = \"minimal\"; a=b", true),
@@ -72,7 +72,7 @@ async fn only_a_plain_launch_follows_the_preference() {
         ("/v1/jobs?wait=start", "return=minimal", false),
         ("/v1/jobs?dry_run=true", "return=minimal", false),
     ] {
-        let response = launch(&node, target, prefer, json!({"executor": "caller"})).await;
+        let response = submit(&node, target, prefer, json!({"executor": "caller"})).await;
         assert!(response.status < 300, "{target} {prefer}");
         let fields = response.json().as_object().unwrap().len();
         assert_eq!(fields == 2, is_minimal, "{target} {prefer}");
@@ -86,7 +86,7 @@ async fn followers_forward_the_preference() {
     for node in nodes.iter() {
         let response = harness::until("a known outcome", || async {
             let body = json!({"id": "a", "delay_s": 3600});
-            Some(launch(node, "/v1/jobs", "return=minimal", body).await)
+            Some(submit(node, "/v1/jobs", "return=minimal", body).await)
                 .filter(|it| it.status != 503)
         })
         .await;

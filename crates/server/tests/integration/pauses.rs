@@ -103,10 +103,10 @@ async fn queue_timeout_names_the_pause() {
         let request = format!("PUT /v1/pauses/{name}");
         node.call(200, &request, json!({"note": "incident 7"}))
             .await;
-        let launch =
+        let job_request =
             json!({"id": name, "event": "stock", "executor": "caller", "queue_timeout_s": 1});
         let problem = node
-            .call(429, "POST /v1/jobs?wait=start&timeout_s=20", launch)
+            .call(429, "POST /v1/jobs?wait=start&timeout_s=20", job_request)
             .await;
         let ended = job(&node, name).await;
         for text in [&problem["detail"], &ended["error"], &ended["meta"]] {
@@ -131,12 +131,12 @@ async fn event_and_tenant_pauses_spare_the_rest_of_the_quota() {
     let of_tenant = node
         .call(200, "PUT /v1/pauses/vendor", json!({"tenant": "acme"}))
         .await;
-    for (id, launch, state) in [
+    for (id, request, state) in [
         ("a", json!({"event": "stock"}), "queued"),
         ("b", json!({"event": "mail", "tenant": "acme"}), "queued"),
         ("c", json!({"event": "mail"}), "active"),
     ] {
-        assert_eq!(submit(&node, id, launch).await["state"], state, "{id}");
+        assert_eq!(submit(&node, id, request).await["state"], state, "{id}");
     }
     assert_eq!(
         node.get("/v1/events/stock?status=true").await.json()["pause"],

@@ -32,7 +32,7 @@ async fn try_poll(node: &Node, mut body: Value) -> Response {
     node.post(POLL, body).await
 }
 
-async fn launch(node: &Node, id: &str) {
+async fn submit(node: &Node, id: &str) {
     let response = node
         .post("/v1/jobs", json!({"id": id, "params": {"n": 1.50}}))
         .await;
@@ -44,10 +44,10 @@ fn held(id: &str, attempt: u32) -> Value {
 }
 
 fn offered(response: &Value) -> Vec<&str> {
-    let Some(launches) = response["launches"].as_array() else {
+    let Some(submissions) = response["launches"].as_array() else {
         panic!("no launches in {response}");
     };
-    let jobs = launches.iter().map(|offer| offer["job"].as_str());
+    let jobs = submissions.iter().map(|offer| offer["job"].as_str());
     jobs.map(|job| job.unwrap_or_else(|| panic!("no id in {response}")))
         .collect()
 }
@@ -55,7 +55,7 @@ fn offered(response: &Value) -> Vec<&str> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn attempt_is_offered_until_held_and_active_once_confirmed() {
     let node = node().await;
-    launch(&node, "j").await;
+    submit(&node, "j").await;
     let response = poll(&node, json!({"wait_ms": 0})).await;
     let offer = &response["launches"][0];
     let job = node.get("/v1/jobs/j").await.json();
@@ -114,7 +114,7 @@ async fn attempt_is_offered_until_held_and_active_once_confirmed() {
 async fn poll_waits_for_an_update() {
     let node = node().await;
     let begun = Instant::now();
-    let (response, ()) = tokio::join!(poll(&node, json!({"wait_ms": 20_000})), launch(&node, "j"));
+    let (response, ()) = tokio::join!(poll(&node, json!({"wait_ms": 20_000})), submit(&node, "j"));
     assert_eq!(offered(&response), ["j"]);
     assert!(begun.elapsed() < SOON, "the launch woke the poll");
 
@@ -142,7 +142,7 @@ async fn poll_responds_within_a_short_deadline() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_offer_is_delayed() {
     let node = node().await;
-    launch(&node, "j").await;
+    submit(&node, "j").await;
     assert_eq!(offered(&poll(&node, json!({})).await), ["j"]);
     let begun = Instant::now();
     assert_eq!(
@@ -158,7 +158,7 @@ async fn repeated_offer_is_delayed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancelled_job_is_stopped_and_ends_with_its_report() {
     let node = node().await;
-    launch(&node, "j").await;
+    submit(&node, "j").await;
     poll(
         &node,
         json!({"holds": [held("j", 1)], "started": [held("j", 1)]}),
@@ -203,7 +203,7 @@ async fn assert_lost(node: &Node, job: &str) {
 async fn active_attempt_missing_from_two_consecutive_polls_is_lost() {
     let node = node().await;
     for job in ["a", "b", "c"] {
-        launch(&node, job).await;
+        submit(&node, job).await;
     }
     let all = json!([held("a", 1), held("b", 1), held("c", 1)]);
     poll(&node, json!({"holds": all, "started": all})).await;
@@ -237,7 +237,7 @@ async fn active_attempt_missing_from_two_consecutive_polls_is_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reordered_polls_lose_no_attempts() {
     let node = node().await;
-    launch(&node, "j").await;
+    submit(&node, "j").await;
     poll(&node, json!({"number": 1, "wait_ms": 0})).await;
     let attempts = json!([held("j", 1)]);
     poll(
@@ -272,7 +272,7 @@ async fn shorter_lease_applies_once_acknowledged() {
     let timeouts =
         |job_timeout_s: u64| json!({"server_timeout_s": 1, "job_timeout_s": job_timeout_s});
     node.put("/v1/settings", timeouts(86_400)).await;
-    launch(&node, "j").await;
+    submit(&node, "j").await;
     let attempts = json!([held("j", 1)]);
     let numbered_poll = async |number: u64, lease_ms: Value| {
         let body =
@@ -290,14 +290,14 @@ async fn shorter_lease_applies_once_acknowledged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn newer_incarnation_supersedes_a_pending_poll() {
     let node = node().await;
-    launch(&node, "j").await;
+    submit(&node, "j").await;
     poll(
         &node,
         json!({"holds": [held("j", 1)], "started": [held("j", 1)]}),
     )
     .await;
     let newer = async {
-        node.until("/v1/servers/s1", |server| server["active"] == 1)
+        node.until("/v1/servers/s1", |worker| worker["active"] == 1)
             .await;
         let response = poll(&node, json!({"incarnation": 2, "wait_ms": 0})).await;
         assert!(offered(&response).is_empty());
@@ -310,15 +310,15 @@ async fn newer_incarnation_supersedes_a_pending_poll() {
     let response = try_poll(&node, json!({"wait_ms": 0})).await;
     assert_eq!(response.outcome(), (409, "superseded".to_owned()));
     assert_eq!(node.get("/v1/jobs/j").await.json()["reason"], "server_lost");
-    let server = node.get("/v1/servers/s1").await.json();
+    let worker = node.get("/v1/servers/s1").await.json();
     assert_eq!(
-        (&server["incarnation"], &server["online"]),
+        (&worker["incarnation"], &worker["online"]),
         (&json!(2), &json!(true))
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deleting_a_server_ends_its_poll() {
+async fn deleting_a_worker_ends_its_poll() {
     let node = node().await;
     let delete = async {
         assert_eq!(node.delete("/v1/servers/s1").await.status, 204);
@@ -336,7 +336,7 @@ async fn offers_beyond_the_limit_come_in_the_next_poll() {
         .map(|number| json!({"id": format!("j{number}")}))
         .collect();
     node.post("/v1/jobs", json!({"jobs": jobs})).await;
-    launch(&node, "last").await;
+    submit(&node, "last").await;
     let response = poll(&node, json!({"wait_ms": 0})).await;
     let first: Vec<Value> = offered(&response)
         .into_iter()
@@ -416,7 +416,7 @@ async fn seen_at_follows_the_latest_poll() {
 async fn a_cancelled_job_shows_its_exit_code() {
     let node = node().await;
     for (id, code) in [("clean", 0), ("killed", 143)] {
-        launch(&node, id).await;
+        submit(&node, id).await;
         node.poll(json!({"holds": [held(id, 1)], "started": [held(id, 1)]}))
             .await;
         node.post(&format!("/v1/jobs/{id}/cancel"), json!({})).await;
@@ -430,7 +430,7 @@ async fn a_cancelled_job_shows_its_exit_code() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_missed_a_start_is_avoided_until_it_polls() {
+async fn a_worker_that_missed_a_start_is_avoided_until_it_polls() {
     let node = node().await;
     node.put("/v1/servers/s2", json!({})).await;
     node.post(
@@ -440,7 +440,7 @@ async fn a_server_that_missed_a_start_is_avoided_until_it_polls() {
     .await;
     node.put("/v1/settings", json!({"start_timeout_s": 1}))
         .await;
-    launch(&node, "j").await;
+    submit(&node, "j").await;
 
     // Neither worker confirms, so each gets one attempt and the job then waits.
     let job = node
@@ -448,8 +448,8 @@ async fn a_server_that_missed_a_start_is_avoided_until_it_polls() {
         .await;
     assert_eq!(job["state"], "queued");
     assert_eq!(job["attempt"], 2);
-    for server in ["/v1/servers/s1", "/v1/servers/s2"] {
-        assert_eq!(node.get(server).await.json()["online"], false);
+    for worker in ["/v1/servers/s1", "/v1/servers/s2"] {
+        assert_eq!(node.get(worker).await.json()["online"], false);
     }
 
     node.put("/v1/settings", json!({})).await;
@@ -461,7 +461,7 @@ async fn a_missed_start_ends_the_open_poll() {
     let node = node().await;
     let settings = json!({"start_timeout_s": 1, "max_start_attempts": 10});
     assert_eq!(node.put("/v1/settings", settings).await.status, 200);
-    launch(&node, "j").await;
+    submit(&node, "j").await;
 
     // On a busy machine, a poll may arrive after the timeout. It then gets the next attempt.
     for attempt in 1..10 {

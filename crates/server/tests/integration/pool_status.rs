@@ -22,8 +22,8 @@ async fn get(node: &Node, path: &str) -> Value {
     response.json()
 }
 
-/// Launches `{prefix}0`, `{prefix}1` and so on, for the caller unless they have targets.
-async fn launch(node: &Node, prefix: &str, count: usize, fields: Value) {
+/// Submits `{prefix}0`, `{prefix}1` and so on, for the caller unless they have targets.
+async fn submit(node: &Node, prefix: &str, count: usize, fields: Value) {
     let jobs = Vec::from_iter((0..count).map(|number| {
         let mut job = fields.clone();
         job["id"] = format!("{prefix}{number}").into();
@@ -69,14 +69,14 @@ async fn throttled() -> Node {
     for event in ["a", "b", "idle"] {
         put(&node, &format!("events/{event}"), json!({"limits": limits})).await;
     }
-    launch(
+    submit(
         &node,
         "x",
         1,
         json!({"event": "a", "cost": {"rate:t": 29_700}}),
     )
     .await;
-    launch(
+    submit(
         &node,
         "j",
         30,
@@ -121,12 +121,12 @@ async fn bucket_with_too_few_units_left_is_throttled() {
 async fn pools_in_trouble_come_first() {
     let node = throttled().await;
     for (key, jobs) in [("a-fine", 1), ("b-few", 2), ("c-many", 5), ("d-paused", 2)] {
-        launch(&node, key, jobs, json!({"limits": slots(key, 1)})).await;
+        submit(&node, key, jobs, json!({"limits": slots(key, 1)})).await;
     }
-    launch(&node, "own", 3, json!({})).await;
+    submit(&node, "own", 3, json!({})).await;
     put(&node, "overrides/cap:d-paused", json!({"amount": 0})).await;
     let nobody = json!({"limits": slots("e-nobody", 1), "targets": ["none"]});
-    launch(&node, "nobody", 1, nobody).await;
+    submit(&node, "nobody", 1, nobody).await;
     let expected = [
         ("cap:e-nobody", "no_server"),
         ("cap:d-paused", "paused"),
@@ -159,7 +159,7 @@ async fn pool_with_only_failures_left_is_listed() {
     put(&node, "servers/s1", json!({})).await;
     node.poll(json!({})).await;
     let job = json!({"limits": slots("crm", 5), "targets": ["s1"]});
-    launch(&node, "f", 1, job).await;
+    submit(&node, "f", 1, job).await;
     let held = json!([{"job": "f0", "attempt": 1}]);
     node.poll(json!({"holds": held, "started": held})).await;
     let failed = json!([{"job": "f0", "attempt": 1, "code": 3}]);
@@ -177,10 +177,10 @@ async fn pool_with_only_failures_left_is_listed() {
     assert_eq!(detail["row"]["recent_failures"], 1);
 
     // A backlog sorts above failures, and its reason replaces them as the status.
-    launch(&node, "z", 2, json!({"limits": slots("z", 1)})).await;
+    submit(&node, "z", 2, json!({"limits": slots("z", 1)})).await;
     let ids = paged(&node, "pools?sort=status", "id").await;
     assert_eq!(ids, ["cap:z", "cap:crm"]);
-    launch(&node, "w", 6, json!({"limits": slots("crm", 5)})).await;
+    submit(&node, "w", 6, json!({"limits": slots("crm", 5)})).await;
     let pool = get(&node, "pools/cap:crm").await;
     assert_eq!(pool["status"], "saturated");
     let why = "all slots are taken; 1 job failed in the last 24 hours";
@@ -190,8 +190,8 @@ async fn pool_with_only_failures_left_is_listed() {
 #[tokio::test]
 async fn status_detail_names_the_limits_on_which_jobs_disagree() {
     let node = node().await;
-    launch(&node, "a", 2, json!({"limits": slots("crm", 1)})).await;
-    launch(&node, "b", 1, json!({"limits": slots("crm", 9)})).await;
+    submit(&node, "a", 2, json!({"limits": slots("crm", 1)})).await;
+    submit(&node, "b", 1, json!({"limits": slots("crm", 9)})).await;
     let pool = get(&node, "pools/cap:crm").await;
     let why = "all slots are taken; jobs disagree on amount (1 versus 9)";
     assert_eq!(pool["status_detail"], why);
@@ -202,9 +202,9 @@ async fn status_detail_names_the_limits_on_which_jobs_disagree() {
 async fn tenants_are_sorted_by_backlog() {
     let node = node().await;
     put(&node, "quotas/q", json!({"max": 1})).await;
-    launch(&node, "first", 1, json!({"quota": "q"})).await;
+    submit(&node, "first", 1, json!({"quota": "q"})).await;
     for (tenant, jobs) in [("a", 1), ("b", 2), ("c", 2), ("d", 2), ("z", 7)] {
-        launch(&node, tenant, jobs, json!({"quota": "q", "tenant": tenant})).await;
+        submit(&node, tenant, jobs, json!({"quota": "q", "tenant": tenant})).await;
     }
     let largest = ["z", "b", "c", "d", "a"];
     for list in ["pools/cap:q", "quotas/q"] {
@@ -224,12 +224,12 @@ async fn tenants_are_sorted_by_backlog() {
 }
 
 #[tokio::test]
-async fn weight_that_fits_no_server_blocks_its_pool() {
+async fn weight_that_fits_no_worker_blocks_its_pool() {
     let node = node().await;
     put(&node, "servers/s1", json!({"max_jobs": 4})).await;
     let mut limits = slots("big", 5);
     limits[0]["weight"] = 5.into();
-    launch(&node, "j", 1, json!({"limits": limits, "targets": ["s1"]})).await;
+    submit(&node, "j", 1, json!({"limits": limits, "targets": ["s1"]})).await;
     assert_eq!(get(&node, "pools/cap:big").await["status"], "blocked");
     let why = get(&node, "jobs/j0/why").await;
     assert_eq!(why["gates"][1]["oversized"], true, "{why}");
@@ -271,10 +271,10 @@ async fn quota_names_the_group_without_a_worker_and_runs_the_rest() {
     let node = node().await;
     add_worker(&node, "w", "cpu").await;
     put(&node, "quotas/q", json!({"max": 10})).await;
-    launch(&node, "lost", 1, json!({"quota": "q", "targets": ["gpu"]})).await;
-    launch(&node, "typo", 1, json!({"quota": "q", "targets": ["cup"]})).await;
-    launch(&node, "j", 5, json!({"quota": "q", "targets": ["cpu"]})).await;
-    launch(&node, "permit", 1, json!({"quota": "q"})).await;
+    submit(&node, "lost", 1, json!({"quota": "q", "targets": ["gpu"]})).await;
+    submit(&node, "typo", 1, json!({"quota": "q", "targets": ["cup"]})).await;
+    submit(&node, "j", 5, json!({"quota": "q", "targets": ["cpu"]})).await;
+    submit(&node, "permit", 1, json!({"quota": "q"})).await;
 
     let message = r#"job "lost0" needs a worker in "gpu", and none is available"#;
     let (pool, quota) = (
@@ -304,8 +304,8 @@ async fn job_limit_names_the_first_job_that_holds_up_the_others() {
     let node = node().await;
     add_worker(&node, "w", "cpu").await;
     let job = |group| json!({"limits": slots("k", 5), "targets": [group]});
-    launch(&node, "lost", 1, job("gpu")).await;
-    launch(&node, "j", 2, job("cpu")).await;
+    submit(&node, "lost", 1, job("gpu")).await;
+    submit(&node, "j", 2, job("cpu")).await;
 
     let message = "job \"lost0\" needs a worker in \"gpu\", and none is available; under a job \
                    limit, later jobs wait behind it";
@@ -328,7 +328,7 @@ async fn a_key_for_each_customer_is_no_disagreement() {
     for key in ["acme", "globex"] {
         let rate = json!({"type": "rate", "key": key, "count": 1, "per_seconds": 3600,
             "style": "sliding", "mode": "wait"});
-        launch(&node, key, 2, json!({"event": "e", "limits": [rate]})).await;
+        submit(&node, key, 2, json!({"event": "e", "limits": [rate]})).await;
     }
     let pool = get(&node, "pools/cap:k").await;
     assert_eq!(json!([pool["running"], pool["waiting"]]), json!([2, 2]));

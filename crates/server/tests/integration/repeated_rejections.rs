@@ -1,11 +1,11 @@
-//! Repeating a rejected launch can never succeed (S40), so the response suggests no retry time.
+//! Repeating a rejected submission can never succeed (S40), so the response suggests no retry time.
 
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::harness::{self, Node};
 
-fn launch() -> Value {
+fn submit() -> Value {
     json!({"executor": "caller", "limits": [
         {"type": "rate", "key": "mail", "count": 1, "per_seconds": 604_800, "style": "sliding"},
     ]})
@@ -13,7 +13,7 @@ fn launch() -> Value {
 
 async fn with_exhausted_rate() -> Node {
     let node = harness::single_node().await;
-    assert_eq!(node.post("/v1/jobs", launch()).await.status, 201);
+    assert_eq!(node.post("/v1/jobs", submit()).await.status, 201);
     node
 }
 
@@ -25,14 +25,14 @@ const FORMS: [(&str, &str); 3] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn repeated_launch_has_no_retry_after() {
+async fn repeated_submission_has_no_retry_after() {
     let node = with_exhausted_rate().await;
     for (number, (target, prefer)) in FORMS.into_iter().enumerate() {
         let key = format!("key-{number}");
-        let mut with_id = launch();
+        let mut with_id = submit();
         with_id["id"] = json!(key);
         let headers = [("prefer", prefer), ("idempotency-key", &*key)];
-        for (headers, body) in [(&headers[..], launch()), (&headers[..1], with_id)] {
+        for (headers, body) in [(&headers[..], submit()), (&headers[..1], with_id)] {
             for is_first in [true, false] {
                 let response = node.json(Method::POST, target, headers, body.clone()).await;
                 let problem = response.json();
@@ -52,7 +52,7 @@ async fn repeated_batch_has_no_retry_after() {
         let key = format!("key-{number}");
         let headers = [("prefer", prefer), ("idempotency-key", &*key)];
         for is_first in [true, false] {
-            let batch = json!({"jobs": [launch(), launch()]});
+            let batch = json!({"jobs": [submit(), submit()]});
             let response = node.json(Method::POST, target, &headers, batch).await;
             assert_eq!(response.header("retry-after"), None);
             let body = response.json();

@@ -29,8 +29,8 @@ async fn only_the_final_attempt_finishes_the_job() {
     assert_eq!(node.put("/v1/servers/s1", json!({})).await.status, 200);
     node.poll(json!({})).await;
     let limits = json!([{"type": "retry", "amount": 2, "duration": 1, "backoff": 2}]);
-    let launch = json!({"id": "j", "limits": limits});
-    let waiting = node.post("/v1/jobs?wait=end&timeout_s=25", launch);
+    let request = json!({"id": "j", "limits": limits});
+    let waiting = node.post("/v1/jobs?wait=end&timeout_s=25", request);
     let failing = async {
         for attempt in [1, 2] {
             execute(&node, attempt, 3).await;

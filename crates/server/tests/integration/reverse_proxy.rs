@@ -111,8 +111,8 @@ async fn nginx_passes_the_largest_body() {
 async fn nginx_outlasts_the_longest_poll() {
     let node = harness::single_node().await;
     let nginx = Nginx::start(&node).await;
-    let launch = ["-d", r#"{"delay_s": 600}"#];
-    nginx.json("/v1/jobs?wait=end&timeout_s=1", &launch, "202");
+    let request = ["-d", r#"{"delay_s": 600}"#];
+    nginx.json("/v1/jobs?wait=end&timeout_s=1", &request, "202");
     let timeout_s = documented_block().lines().find_map(|line| {
         let value = line.trim().strip_prefix("proxy_read_timeout ")?;
         value.split_once("s;")?.0.parse::<u64>().ok()

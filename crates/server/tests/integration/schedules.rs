@@ -15,7 +15,7 @@ const STATUS: &str = "/v1/events/stock?status=true";
 pub(crate) async fn pass_next_run(node: &Node, more_s: u64) -> Instant {
     let next = || {
         node.replica
-            .read(|pool| pool.schedule_state("stock")?.check_at)
+            .read(|state| state.schedule_state("stock")?.check_at)
     };
     let due = harness::until("the next run is known", async || {
         next().filter(|at| *at > node.replica.now())
@@ -169,7 +169,7 @@ async fn date_that_jumps_by_years_still_runs_the_latest_minute() {
     node.until(STATUS, has_jumped).await;
     let watermark = node
         .replica
-        .read(|pool| pool.schedule_state("stock").unwrap().watermark);
+        .read(|state| state.schedule_state("stock").unwrap().watermark);
     assert!(watermark.plus_s(120) > node.replica.now());
 }
 

@@ -79,7 +79,7 @@ async fn receive(
     }
 }
 
-/// A node with server `s1`, whose worker polls, and the event `e`.
+/// A node with the worker `s1`, which polls, and the event `e`.
 async fn node(action: Value, more: Value) -> Node {
     let node = harness::single_node().await;
     assert_eq!(node.put("/v1/servers/s1", json!({})).await.status, 200);
@@ -91,7 +91,7 @@ async fn node(action: Value, more: Value) -> Node {
     node
 }
 
-async fn launch(node: &Node, body: Value) {
+async fn submit(node: &Node, body: Value) {
     let response = node.post("/v1/jobs", body).await;
     assert_eq!(response.status, 201, "{:?}", response.json());
 }
@@ -105,7 +105,7 @@ async fn attempt_is_offered_after_its_action() {
     let mut receiver = Receiver::start().await;
     let action = json!({"url": receiver.url, "headers": {"x-team": "crm"}});
     let node = node(action, json!({})).await;
-    launch(&node, json!({"id": "j", "event": "e", "params": {"n": 1}})).await;
+    submit(&node, json!({"id": "j", "event": "e", "params": {"n": 1}})).await;
     let request = receiver.request().await;
     assert_eq!(request.headers["x-team"], "crm");
     assert_eq!(request.headers["content-type"], "application/json");
@@ -136,7 +136,7 @@ async fn failed_action_ends_the_job_and_refunds_the_start() {
     let mut receiver = Receiver::start().await;
     let limits = json!([{"type": "job", "rate": 2, "window": 604_800, "align": "utc"}]);
     let node = node(json!({"url": receiver.url}), json!({"limits": limits})).await;
-    launch(&node, json!({"id": "j", "event": "e"})).await;
+    submit(&node, json!({"id": "j", "event": "e"})).await;
     let request = receiver.request().await;
     let window = node.get("/v1/windows").await.json();
     assert_eq!(window["items"][0]["count"], 1, "taken before the action");
@@ -170,7 +170,7 @@ async fn timed_out_action_can_continue_the_job() {
         let node = node(action, json!({})).await;
         let settings = json!({"start_timeout_s": start_timeout_s});
         assert_eq!(node.put("/v1/settings", settings).await.status, 200);
-        launch(&node, json!({"id": "j", "event": "e"})).await;
+        submit(&node, json!({"id": "j", "event": "e"})).await;
         let request = receiver.request().await;
         let response = node.poll(json!({"wait_ms": 20_000})).await;
         let offered = &response["launches"][0];
@@ -188,7 +188,7 @@ async fn a_failure_uses_a_retry() {
     let mut receiver = Receiver::start().await;
     let limits = json!([{"type": "retry", "amount": 1, "duration": 1}]);
     let node = node(json!({"url": receiver.url}), json!({"limits": limits})).await;
-    launch(&node, json!({"id": "j", "event": "e"})).await;
+    submit(&node, json!({"id": "j", "event": "e"})).await;
     let first = receiver.request().await;
     first
         .response
@@ -209,7 +209,7 @@ async fn a_callers_confirmation_waits_for_the_action() {
     let mut receiver = Receiver::start().await;
     let node = node(json!({"url": receiver.url}), json!({})).await;
     let body = json!({"id": "j", "event": "e", "executor": "caller", "lease_s": 600});
-    launch(&node, body).await;
+    submit(&node, body).await;
     let request = receiver.request().await;
     assert_eq!(request.body.get("server"), None);
     let confirm = json!({"attempt": 1});
@@ -236,7 +236,7 @@ async fn early_confirmation_changes_nothing() {
     let receiver = Receiver::start().await;
     let node = node(json!({"url": receiver.url}), json!({})).await;
     let later = json!({"id": "j", "event": "e", "executor": "caller", "delay_s": 3_600});
-    launch(&node, later).await;
+    submit(&node, later).await;
     let applied = node.replica.status().applied;
     for (job, outcome) in [("j", (409, "stale_attempt")), ("k", (404, "unknown_job"))] {
         let started = format!("/v1/jobs/{job}/started");
@@ -257,7 +257,7 @@ async fn early_confirmation_changes_nothing() {
 async fn job_is_cancelled_during_its_action() {
     let mut receiver = Receiver::start().await;
     let node = node(json!({"url": receiver.url}), json!({})).await;
-    launch(&node, json!({"id": "j", "event": "e"})).await;
+    submit(&node, json!({"id": "j", "event": "e"})).await;
     let request = receiver.request().await;
     node.post("/v1/jobs/j/cancel", json!({})).await;
     // The receiver never responds.
@@ -281,7 +281,7 @@ async fn new_leader_repeats_the_action_for_the_next_attempt() {
     node.poll(json!({})).await;
     let event = json!({"on_start": {"url": receiver.url}});
     assert_eq!(node.put("/v1/events/e", event).await.status, 200);
-    launch(node, json!({"id": "j", "event": "e"})).await;
+    submit(node, json!({"id": "j", "event": "e"})).await;
     let first = receiver.request().await;
     assert_eq!(first.body["attempt"], 1);
     let moved = node
@@ -386,7 +386,7 @@ async fn concurrent_actions_are_limited() {
     }
     let more = timeout(Duration::from_millis(200), receiver.requests.recv()).await;
     assert!(more.is_err(), "no 33rd at the same time");
-    launch(&node, json!({"id": "k", "event": "other"})).await;
+    submit(&node, json!({"id": "k", "event": "other"})).await;
     let request = other_receiver.request().await;
     assert_eq!(request.body["job"], "k");
     request
@@ -457,7 +457,7 @@ async fn a_throttled_job_gets_a_new_notice_with_its_tenant_and_cost() {
     let limits = json!([{"type": "job", "rate": 100, "window": 60}]);
     let node = node(json!({"url": receiver.url}), json!({"limits": limits})).await;
     let cost = json!({"event:e": 7});
-    launch(
+    submit(
         &node,
         json!({"id": "j", "event": "e", "tenant": "a", "cost": cost}),
     )

@@ -95,8 +95,8 @@ async fn define(node: &Node, event: &str, mut limits: Vec<Value>) {
     assert_eq!(node.put(&path, json!({"limits": limits})).await.status, 200);
 }
 
-/// Launches the jobs `{event}0`, `{event}1` and so on, with rising priority.
-async fn launch(node: &Node, event: &str, count: usize) {
+/// Submits the jobs `{event}0`, `{event}1` and so on, with rising priority.
+async fn submit(node: &Node, event: &str, count: usize) {
     for number in 0..count {
         let job = json!({"id": format!("{event}{number}"), "event": event, "priority": number,
             "executor": "caller", "lease_s": 3600});
@@ -125,7 +125,7 @@ async fn a_pool_shows_its_queue_history_and_the_effect_of_a_reset() {
     let mut stream = Stream::open(&node, "topics=pool&pool=cap:k&limit=3").await;
     stream.until("pool", |it| it["row"].is_null()).await;
     define(&node, "a", vec![hourly("k", 5, 3)]).await;
-    launch(&node, "a", 9).await;
+    submit(&node, "a", 9).await;
     let event = stream.until("pool", |it| it["row"]["queued"] == 6).await;
     assert_eq!(ids(&event["running"]), ["a0", "a1", "a2"]);
     assert_eq!(ids(&event["queue"]), ["a8", "a7", "a6"]);
@@ -143,7 +143,7 @@ async fn a_pool_shows_its_queue_history_and_the_effect_of_a_reset() {
     assert_eq!([last("used"), last("max"), last("queued")], [2, 3, 4]);
 
     define(&node, "b", vec![hourly("k", 4, 3)]).await;
-    launch(&node, "b", 1).await;
+    submit(&node, "b", 1).await;
     let event = stream.until("pool", |it| it["row"]["queued"] == 5).await;
     let expected = json!(["jobs disagree on amount: 5 and 4"]);
     assert_eq!(event["row"]["mismatches"], expected);
@@ -169,7 +169,7 @@ async fn a_bucket_sums_the_queues_that_it_blocks() {
         "style": "token_bucket", "burst": 4, "mode": "wait"});
     for (event, limit) in [("a", hourly("a", 5, 100)), ("b", hourly("b", 0, 2))] {
         define(&node, event, vec![limit, bucket.clone()]).await;
-        launch(&node, event, 7).await;
+        submit(&node, event, 7).await;
     }
     let event = stream.until("pool", |it| it["row"]["queued"] == 10).await;
     assert_eq!(event["blocked_pools"], json!(["cap:a", "cap:b"]));
@@ -193,7 +193,7 @@ async fn rows_are_searched_sorted_and_paged() {
     node.post("/v1/jobs", json!({"jobs": jobs})).await;
     node.put("/v1/overrides/rate:r", json!({"count": 0})).await;
     define(&node, "sync", vec![hourly("k", 0, 1)]).await;
-    launch(&node, "sync", 2).await;
+    submit(&node, "sync", 2).await;
     for (query, matched, expected) in [
         ("", 602, "cap:T000 cap:T001"),
         ("order=desc", 602, "rate:r cap:k"),
@@ -219,7 +219,7 @@ async fn an_expired_window_disappears_and_then_only_heartbeats_follow() {
     let bucket = json!({"type": "rate", "key": "r", "count": 1, "per_seconds": 3,
         "style": "sliding"});
     define(&node, "a", vec![bucket]).await;
-    launch(&node, "a", 1).await;
+    submit(&node, "a", 1).await;
     let mut stream = Stream::open(&node, "").await;
     stream.until("pools", |it| it["total"] == 2).await;
     let event = stream.until("pools", |_| true).await;

@@ -41,7 +41,7 @@ fn replica_and_server_run_on_separate_runtimes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn launch_wakes_only_the_target_servers_poll() {
+async fn submission_wakes_only_the_target_workers_poll() {
     let node = harness::single_node().await;
     // Long enough that all polls are pending before the first returns.
     node.put("/v1/settings", json!({"server_timeout_s": 90}))
@@ -70,13 +70,13 @@ async fn launch_wakes_only_the_target_servers_poll() {
         .post("/v1/jobs", json!({"id": "j", "targets": ["s7"]}))
         .await;
     assert_eq!(response.json()["server"], "s7");
-    let (server, response) = polls
+    let (worker, response) = polls
         .join_next()
         .await
         .expect("a poll")
         .expect("a response");
     assert_eq!(
-        (server.as_str(), &response.json()["launches"][0]["job"]),
+        (worker.as_str(), &response.json()["launches"][0]["job"]),
         ("s7", &json!("j"))
     );
     node.until_long_polls(IDLE_POLLS - 1).await;

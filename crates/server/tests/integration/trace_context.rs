@@ -1,4 +1,4 @@
-//! A launch's `traceparent` reaches the worker (S61).
+//! A submission's `traceparent` reaches the worker (S61).
 
 use http::Method;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ async fn poll(node: &Node, started: &[Value]) -> Value {
         .json()
 }
 
-async fn launch(node: &Node, traceparents: &[&str], body: Value) -> u16 {
+async fn submit(node: &Node, traceparents: &[&str], body: Value) -> u16 {
     let headers: Vec<_> = traceparents.iter().map(|it| ("traceparent", *it)).collect();
     harness::until("a known outcome", || async {
         let response = node
@@ -43,18 +43,18 @@ async fn confirm(node: &Node, count: usize) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn followers_forward_the_context_of_launches_and_batches() {
+async fn followers_forward_the_context_of_submissions_and_batches() {
     let nodes = harness::three_nodes().await;
     add_worker(&nodes[0]).await;
-    assert_eq!(launch(&nodes[1], &[FIRST], json!({"id": "a"})).await, 201);
+    assert_eq!(submit(&nodes[1], &[FIRST], json!({"id": "a"})).await, 201);
     let batch = json!({"jobs": [{"id": "b"}, {"id": "c"}]});
-    assert_eq!(launch(&nodes[2], &[SECOND], batch).await, 200);
+    assert_eq!(submit(&nodes[2], &[SECOND], batch).await, 200);
     let expected = json!({"a": FIRST, "b": SECOND, "c": SECOND});
     assert_eq!(confirm(&nodes[1], 3).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_launch_keeps_the_first_context() {
+async fn a_repeated_submission_keeps_the_first_context() {
     let node = harness::single_node().await;
     add_worker(&node).await;
     for (id, headers) in [
@@ -64,7 +64,7 @@ async fn a_repeated_launch_keeps_the_first_context() {
         ("b", &[]),
         ("b", &[FIRST]),
     ] {
-        assert_eq!(launch(&node, headers, json!({"id": id})).await, 201);
+        assert_eq!(submit(&node, headers, json!({"id": id})).await, 201);
     }
     assert_eq!(confirm(&node, 2).await, json!({"a": FIRST}));
 }
@@ -74,7 +74,7 @@ async fn invalid_and_repeated_headers_are_ignored() {
     let node = harness::single_node().await;
     add_worker(&node).await;
     for headers in [&["nonsense"][..], &["é"], &[FIRST, SECOND]] {
-        assert_eq!(launch(&node, headers, json!({})).await, 201);
+        assert_eq!(submit(&node, headers, json!({})).await, 201);
     }
     assert_eq!(confirm(&node, 3).await, Value::Null);
 }

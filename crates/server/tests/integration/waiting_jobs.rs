@@ -13,17 +13,17 @@ async fn busy() -> Node {
     node
 }
 
-/// Launches a job for a worker, since only these have dedup keys.
-async fn launch(node: &Node, id: &str, mut body: Value) -> Value {
+/// Submits a job for a worker, since only these have dedup keys.
+async fn submit_for_worker(node: &Node, id: &str, mut body: Value) -> Value {
     body["id"] = json!(id);
     node.call(201, "POST /v1/jobs", body).await
 }
 
-/// Runs a job with retries on a new server, which reports this completion.
+/// Runs a job with retries on a new worker, which reports this completion.
 async fn run_on_worker(node: &Node, completed: Value) {
     node.call(200, "PUT /v1/servers/s1", json!({})).await;
     node.poll(json!({})).await;
-    launch(node, "worker", retried()).await;
+    submit_for_worker(node, "worker", retried()).await;
     let held = json!([{"job": "worker", "attempt": 1}]);
     node.poll(json!({"holds": held, "started": held})).await;
     node.poll(json!({"holds": held, "completed": [completed]}))
@@ -53,7 +53,7 @@ async fn join_keeps_the_backoff_of_a_retry() {
     let node = with_stock(None).await;
     run_on_worker(&node, json!({"job": "worker", "attempt": 1, "code": 1})).await;
     let due = job(&node, "worker").await["due_at"].take();
-    let joined = launch(&node, "b", retried()).await;
+    let joined = submit_for_worker(&node, "b", retried()).await;
     assert_eq!(
         json!([joined["id"], joined["state"], joined["due_at"]]),
         json!(["worker", "delayed", due])
@@ -63,9 +63,11 @@ async fn join_keeps_the_backoff_of_a_retry() {
 #[tokio::test]
 async fn join_warns_about_other_params() {
     let node = busy().await;
-    launch(&node, "a", deploy(1, false)).await;
+    submit_for_worker(&node, "a", deploy(1, false)).await;
     assert_eq!(
-        launch(&node, "b", deploy(1, false)).await.get("warnings"),
+        submit_for_worker(&node, "b", deploy(1, false))
+            .await
+            .get("warnings"),
         None
     );
 
@@ -104,10 +106,10 @@ async fn replace_cancels_the_waiting_job_of_its_own_tenant() {
     let node = busy().await;
     let mut of_tenant = deploy(0, true);
     of_tenant["tenant"] = json!("acme");
-    launch(&node, "other", of_tenant).await;
-    // The third launch repeats the first.
+    submit_for_worker(&node, "other", of_tenant).await;
+    // The third submission repeats the first.
     for (id, commit) in [("a", 1), ("b", 2), ("a", 1)] {
-        launch(&node, id, deploy(commit, true)).await;
+        submit_for_worker(&node, id, deploy(commit, true)).await;
     }
     let old = job(&node, "a").await;
     assert_eq!(
@@ -147,14 +149,17 @@ async fn replace_cancels_the_waiting_job_of_its_own_tenant() {
 async fn delay_max_bounds_the_due_time_of_a_debounce() {
     let node = busy().await;
     let debounce = |delay_max_s: u64| {
-        let mut launch = deploy(1, true);
-        (launch["delay_s"], launch["delay_max_s"]) = (json!(600), json!(delay_max_s));
-        launch
+        let mut submit_for_worker = deploy(1, true);
+        (
+            submit_for_worker["delay_s"],
+            submit_for_worker["delay_max_s"],
+        ) = (json!(600), json!(delay_max_s));
+        submit_for_worker
     };
     let due = |job: Value| job["due_at"].as_str().expect("a time").to_owned();
-    let first = due(launch(&node, "a", debounce(600)).await);
-    assert!(due(launch(&node, "b", debounce(600)).await) <= first);
-    assert!(due(launch(&node, "c", debounce(900)).await) > first);
+    let first = due(submit_for_worker(&node, "a", debounce(600)).await);
+    assert!(due(submit_for_worker(&node, "b", debounce(600)).await) <= first);
+    assert!(due(submit_for_worker(&node, "c", debounce(900)).await) > first);
     let problem = node.call(400, "POST /v1/jobs", debounce(599)).await;
     assert_eq!(problem["field"], "delay_max_s");
 }
@@ -166,10 +171,13 @@ async fn replacing_a_running_job_warns_unless_the_event_runs_one_at_a_time() {
         node.call(200, "PUT /v1/servers/s1", json!({})).await;
         node.poll(json!({})).await;
         assert_eq!(
-            launch(&node, "v1", deploy(1, true)).await.get("warnings"),
+            submit_for_worker(&node, "v1", deploy(1, true))
+                .await
+                .get("warnings"),
             None
         );
-        let warnings = launch(&node, "v2", deploy(2, true)).await["warnings"].to_string();
+        let warnings =
+            submit_for_worker(&node, "v2", deploy(2, true)).await["warnings"].to_string();
         let parts = ["v1", "fermata event set stock --max 1"];
         assert_eq!(
             parts.map(|part| warnings.contains(part)),
@@ -184,7 +192,7 @@ async fn bulk_rerun_skips_a_superseded_failure_and_a_single_one_warns() {
     let node = with_stock(None).await;
     let failure = json!({"job": "worker", "attempt": 1, "code": 1, "retry": false});
     run_on_worker(&node, failure).await;
-    launch(
+    submit_for_worker(
         &node,
         "v2",
         json!({"event": "stock", "dedup_key": "k", "replace": true}),
@@ -246,8 +254,8 @@ async fn promoted_job_starts_next_within_the_limits() {
 #[tokio::test]
 async fn completion_declines_the_retry_on_each_route() {
     let node = with_stock(None).await;
-    let launch = json!({"event": "stock", "limits": retried()["limits"]});
-    submit(&node, "caller", launch).await;
+    let submit_for_worker = json!({"event": "stock", "limits": retried()["limits"]});
+    submit(&node, "caller", submit_for_worker).await;
     let report = json!({"attempt": 1, "code": 1, "retry": false});
     node.call(200, "POST /v1/jobs/caller/completed", report)
         .await;
@@ -281,8 +289,8 @@ async fn exit_codes_separate_failure_groups() {
 #[tokio::test]
 async fn replaced_job_is_not_rerun() {
     let node = busy().await;
-    launch(&node, "old", deploy(1, false)).await;
-    launch(&node, "new", deploy(2, true)).await;
+    submit_for_worker(&node, "old", deploy(1, false)).await;
+    submit_for_worker(&node, "new", deploy(2, true)).await;
     let problem = node.call(400, "POST /v1/jobs/old/retry", json!({})).await;
     assert!(problem["detail"].to_string().contains("replaced"));
     let request = format!("POST {}", fermata_api::routes::RETRY);

@@ -36,8 +36,8 @@ fn reported(response: &Value) -> Vec<String> {
     jobs.iter().map(|job| line(job).replace('"', "")).collect()
 }
 
-/// Launches callers' jobs that share one slot.
-async fn launch(node: &Node, ids: &[&str]) {
+/// Submits callers' jobs that share one slot.
+async fn submit(node: &Node, ids: &[&str]) {
     for id in ids {
         let limits = json!([
             {"type": "job", "amount": 1, "cap_key": "k"},
@@ -64,7 +64,7 @@ async fn during_wait(node: &Node, action: impl Future<Output = ()>) -> Response 
 #[tokio::test]
 async fn each_job_is_reported_once() {
     let node = harness::single_node().await;
-    launch(&node, &["a", "b", "c"]).await;
+    submit(&node, &["a", "b", "c"]).await;
     let index = *node.replica.applied().borrow();
     let first = json!({"new": true, "start": ["a", "b"], "end": ["b", "c", "absent", "a b"]});
     let first = watch(&node, first).await;
@@ -96,7 +96,7 @@ async fn each_job_is_reported_once() {
 #[tokio::test]
 async fn next_request_ends_the_wait_and_takes_over() {
     let node = harness::single_node().await;
-    launch(&node, &["a", "b", "c"]).await;
+    submit(&node, &["a", "b", "c"]).await;
     assert_eq!(watch(&node, json!({"end": ["a"]})).await["expired"], true);
     watch(&node, json!({"new": true, "end": ["b"], "number": 1})).await;
     let change = async {
@@ -143,7 +143,7 @@ async fn job_that_a_rate_aborted_has_a_retry_delay() {
 }
 
 #[tokio::test]
-async fn joined_launch_is_reported_under_its_own_id() {
+async fn joined_submission_is_reported_under_its_own_id() {
     let node = harness::single_node().await;
     assert_eq!(node.put("/v1/events/e", json!({})).await.status, 200);
     for id in ["first", "second"] {
@@ -171,7 +171,7 @@ async fn charged_take_is_reported_after_its_retention() {
     watch(&node, json!({"new": true, "end": [id]})).await;
     node.delete("/v1/windows/cap:q").await;
     for other in ["a", "b"] {
-        launch(&node, &[other]).await;
+        submit(&node, &[other]).await;
         cancel(&node, other).await;
     }
     assert_eq!(node.get(&format!("/v1/jobs/{id}")).await.status, 404);
@@ -236,7 +236,7 @@ async fn shutdown_ends_the_wait() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn watch_is_forwarded_and_ends_with_leadership_or_quorum() {
     let nodes = harness::three_nodes().await;
-    launch(&nodes[0], &["a", "b", "c"]).await;
+    submit(&nodes[0], &["a", "b", "c"]).await;
     watch(&nodes[1], json!({"new": true, "end": ["b", "c"]})).await;
     let ended = during_wait(&nodes[2], cancel(&nodes[0], "c")).await;
     assert_eq!(reported(&ended.json()), ["c aborted 0"]);

@@ -36,10 +36,10 @@ async fn send_step(node: &Node, step: &Value) -> Response {
     }
 }
 
-/// Adds the online server `s1` with room for two jobs.
-async fn with_server(node: &Node) {
-    let server = json!({"max_jobs": 2});
-    assert_eq!(node.put("/v1/servers/s1", server).await.status, 200);
+/// Adds the online worker `s1` with room for two jobs.
+async fn with_worker(node: &Node) {
+    let worker = json!({"max_jobs": 2});
+    assert_eq!(node.put("/v1/servers/s1", worker).await.status, 200);
     let poll = json!({"incarnation": 1, "wait_ms": 0});
     assert_eq!(node.post("/v1/servers/s1/poll", poll).await.status, 200);
 }
@@ -47,7 +47,7 @@ async fn with_server(node: &Node) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn explanations_match_the_scenarios() {
     let node = harness::single_node().await;
-    with_server(&node).await;
+    with_worker(&node).await;
     let scenarios: Vec<Value> =
         serde_json::from_str(include_str!("data/why.json")).expect("the table");
     let list = |scenario: &Value, name: &str| scenario[name].as_array().expect("a list").clone();
@@ -80,10 +80,10 @@ async fn earliest_at_is_exact() {
     let node = harness::single_node().await;
     let limits = json!([{"type": "rate", "key": "k", "count": 1, "per_seconds": 600,
                          "style": "sliding", "mode": "wait"}]);
-    let launch = |id: &str| json!({"id": id, "executor": "caller", "limits": limits});
-    let first = node.post("/v1/jobs", launch("a")).await.json();
-    let predicted = node.post("/v1/jobs?dry_run=true", launch("b")).await.json();
-    assert_eq!(node.post("/v1/jobs", launch("b")).await.status, 201);
+    let submit = |id: &str| json!({"id": id, "executor": "caller", "limits": limits});
+    let first = node.post("/v1/jobs", submit("a")).await.json();
+    let predicted = node.post("/v1/jobs?dry_run=true", submit("b")).await.json();
+    assert_eq!(node.post("/v1/jobs", submit("b")).await.status, 201);
     let why = node.get("/v1/jobs/b/why").await.json();
     let earliest = &why["earliest_at"];
     assert_eq!(predicted["earliest_at"], *earliest, "{predicted}");
@@ -102,16 +102,16 @@ async fn dry_run_changes_nothing() {
     let node = harness::single_node().await;
     let limits = json!([{"type": "job", "amount": 1, "rate": 1, "window": 604_800,
                          "style": "sliding", "cap_key": "k"}]);
-    let launch = json!({"id": "j", "executor": "caller", "limits": limits});
+    let request = json!({"id": "j", "executor": "caller", "limits": limits});
     let before = node.replica.status().last_log;
     for _ in 0..3 {
         let predicted = node
-            .post("/v1/jobs?dry_run=true", launch.clone())
+            .post("/v1/jobs?dry_run=true", request.clone())
             .await
             .json();
         assert_eq!(predicted["state"], "starting", "{predicted}");
     }
-    let batch = json!({"jobs": [launch, launch]});
+    let batch = json!({"jobs": [request, request]});
     let predicted = node.post("/v1/jobs?dry_run=true", batch).await.json();
     assert_eq!(
         predicted["results"][1]["why"]["state"], "starting",
@@ -119,8 +119,8 @@ async fn dry_run_changes_nothing() {
     );
     assert_eq!(node.replica.status().last_log, before, "nothing is written");
     assert_eq!(node.get("/v1/jobs/j/why").await.status, 404);
-    let launched = node.post("/v1/jobs", launch).await;
-    assert_eq!(launched.json()["state"], "starting", "its id was not used");
+    let submitted = node.post("/v1/jobs", request).await;
+    assert_eq!(submitted.json()["state"], "starting", "its id was not used");
     let blocked = json!({"executor": "caller", "limits": limits});
     let predicted = node.post("/v1/jobs?dry_run=true", blocked).await.json();
     assert_eq!(predicted["reason"], "concurrency_limited", "{predicted}");
@@ -131,14 +131,14 @@ async fn every_node_gives_the_same_explanation() {
     let nodes = harness::three_nodes().await;
     let limits =
         json!([{"type": "job", "amount": 1, "cap_key": "k"}, {"type": "queue", "amount": 9}]);
-    let launch = |id: &str| json!({"id": id, "executor": "caller", "limits": limits});
+    let submit = |id: &str| json!({"id": id, "executor": "caller", "limits": limits});
     for id in ["a", "b"] {
-        let response = nodes[1].post_until_known("/v1/jobs", launch(id)).await;
+        let response = nodes[1].post_until_known("/v1/jobs", submit(id)).await;
         assert_eq!(response.status, 201, "{:?}", response.json());
     }
     for node in nodes.iter() {
         let predicted = node
-            .post_until_known("/v1/jobs?dry_run=true", launch("c"))
+            .post_until_known("/v1/jobs?dry_run=true", submit("c"))
             .await;
         let why = predicted.json();
         assert_eq!((predicted.status, &why["state"]), (200, &json!("queued")));

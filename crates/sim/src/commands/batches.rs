@@ -1,8 +1,8 @@
 //! A client that sends batches of takes and permits, and repeats them under another leader (S167, S168).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch, PermitBatch, TakeBatch};
+use fermata_pool::command::{Command, Executor, JobRequest, PermitBatch, TakeBatch};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Quota, QuotaUse, pool_of};
 use fermata_pool::outcome::{JobStatus, Outcome};
@@ -35,16 +35,18 @@ pub(super) async fn run(client: Client) {
 }
 
 async fn send_and_repeat(client: &Client, changes_leader: bool) -> Result<(), String> {
-    let starts = |pool: &Pool| {
-        pool.usage_totals(&pool_of(QUOTA))
+    let starts = |state: &ClusterState| {
+        state
+            .usage_totals(&pool_of(QUOTA))
             .map_or(0, |totals| totals.starts)
     };
     let (before, ids) = (client.read(starts), [(); 3].map(|()| client.new_id()));
     let batches = [takes(client), combined(ids.iter().map(|id| permit(id)))];
     let first = grants(client, &batches).await;
 
-    let claim = client.read(Pool::claim);
-    for _ in (0..TRANSFERS_MAX).take_while(|_| changes_leader && client.read(Pool::claim) == claim)
+    let term = client.read(ClusterState::term);
+    for _ in
+        (0..TRANSFERS_MAX).take_while(|_| changes_leader && client.read(ClusterState::term) == term)
     {
         client.user.send(Request::Transfer).await;
         client.pause(300..400).await;
@@ -81,14 +83,14 @@ fn takes(client: &Client) -> Command {
 }
 
 fn permit(id: &str) -> Command {
-    let launch = Launch {
+    let request = JobRequest {
         id: id.into(),
         limits: vec![Limit::quota(QUOTA)],
         executor: Some(Executor::Caller),
         lease_s: Some(3_600),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    Command::Launch(Box::new(launch)).with(vec![Attribute::Confirm])
+    Command::Submit(Box::new(request)).with(vec![Attribute::Confirm])
 }
 
 fn combined(commands: impl Iterator<Item = Command>) -> Command {
@@ -102,7 +104,7 @@ async fn grants(client: &Client, batches: &[Command]) -> Vec<bool> {
         match client.user.commit(batch.clone()).await {
             Response::Items(outcomes) => {
                 grants.extend(outcomes.iter().map(|outcome| match outcome {
-                    Outcome::Job(job) => matches!(job.standing, JobStatus::Active { .. }),
+                    Outcome::Job(job) => matches!(job.status, JobStatus::Active { .. }),
                     outcome => *outcome == Outcome::Done,
                 }));
             }

@@ -1,8 +1,8 @@
 //! A caller whose work outlasts its permit, and whose result is read several times (S160–S162).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::declaration::{Declaration, Ownership};
 use fermata_pool::format::{DECLARED_LIMITS, IMMEDIATE_CONFIRMATIONS};
 use fermata_pool::limits::Limit;
@@ -52,25 +52,26 @@ async fn declare(client: &Client) {
         .commit(Command::put_quota(quota, None, Vec::new(), Vec::new()))
         .await;
     let recorded = client.commit(Command::Declare(Box::new(declaration))).await;
-    if recorded.is_some() && !client.read(|pool| pool.declarations("declared").has("max", value)) {
+    if recorded.is_some() && !client.read(|state| state.declarations("declared").has("max", value))
+    {
         client.violate(format!("the declaration of {value:?} was lost"));
     }
 }
 
-fn counted(pool: &Pool) -> u64 {
-    let usage = pool.quota_usage(QUOTA, None, pool.stamp().at);
+fn counted(state: &ClusterState) -> u64 {
+    let usage = state.quota_usage(QUOTA, None, state.stamp().at);
     usage.map_or(0, |usage| usage.rates[0].used)
 }
 
 /// Returns what the work has cost.
 async fn call(client: &Client) -> Option<u64> {
     let (id, most) = (client.new_id(), client.pick(&[0, 100, 500]));
-    let launch = Launch {
+    let request = JobRequest {
         id: id.as_str().into(),
         limits: vec![Limit::quota(QUOTA)],
         executor: Some(Executor::Caller),
         lease_s: Some(3_600),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let mut attributes = vec![
         Attribute::Confirm,
@@ -80,7 +81,7 @@ async fn call(client: &Client) -> Option<u64> {
     let confirms = client.has_format(IMMEDIATE_CONFIRMATIONS);
     attributes.extend(confirms.then_some(Attribute::OnlyImmediate));
     client
-        .commit(Command::Launch(Box::new(launch)).with(attributes))
+        .commit(Command::Submit(Box::new(request)).with(attributes))
         .await?;
     let (attempt, usage_id) = (
         client.wait_for_start(&id).await?,

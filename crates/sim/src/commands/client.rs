@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, Holder};
 use fermata_pool::format::FORMAT_SERVED_MIN;
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
@@ -65,7 +65,7 @@ impl Client {
     }
 
     /// Reads the newest state without a request, which keeps the run short.
-    pub(super) fn read<R: Default>(&self, read: impl FnOnce(&Pool) -> R) -> R {
+    pub(super) fn read<R: Default>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         self.user.observer.replay(|replay| read(replay.pool()))
     }
 
@@ -134,7 +134,7 @@ impl Client {
     /// This checks liveness: every permit, nested or not, starts or ends once the faults stop.
     pub(super) async fn wait_for_start(&self, job: &str) -> Option<u32> {
         while !self.is_past(OVERTIME + DRAIN) {
-            match self.read(|pool| pool.standing(job))? {
+            match self.read(|state| state.job_status(job))? {
                 JobStatus::Delayed | JobStatus::Queued => sleep(WAIT_INTERVAL).await,
                 JobStatus::Starting { attempt, .. } | JobStatus::Active { attempt, .. } => {
                     return Some(attempt);

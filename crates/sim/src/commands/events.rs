@@ -2,20 +2,20 @@
 //! (S182–S192).
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Event, Holder, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Event, Holder, JobRequest, WorkerDefinition};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
 
 use super::client::{Client, completed, started};
 use crate::protocol::Request;
 
-const SERVER: &str = "nightly";
+const WORKER: &str = "nightly";
 /// The worker runs only the first. They share a pool with more slots than their `max`.
 const EVENTS: [&str; 2] = ["stock", "invoices"];
 pub(crate) const PAUSED: &str = "event:stock";
 
 pub(super) async fn run(client: Client) {
-    let worker = holder(SERVER);
+    let worker = holder(WORKER);
     while client.continues() {
         define(&client).await;
         client.user.send(Request::Poll(worker.clone())).await;
@@ -45,7 +45,7 @@ async fn define(client: &Client) {
     let if_revision = None;
     for id in EVENTS {
         let slots = JobLimit {
-            cap_key: Some(SERVER.into()),
+            cap_key: Some(WORKER.into()),
             amount: 3,
             ..JobLimit::default()
         };
@@ -57,7 +57,7 @@ async fn define(client: &Client) {
         let event = Box::new(Event {
             id: id.into(),
             enabled,
-            targets: vec![SERVER.into()],
+            targets: vec![WORKER.into()],
             limits: Vec::from(kinds.map(|kind| Limit { enabled, kind })),
             ..Event::default()
         });
@@ -65,15 +65,15 @@ async fn define(client: &Client) {
         client.commit(put.with(vec![Attribute::Max(1)])).await;
     }
     let filter = Attribute::Events(vec![EVENTS[0].into()]);
-    client.commit(put_server(SERVER).with(vec![filter])).await;
+    client.commit(put_worker(WORKER).with(vec![filter])).await;
 }
 
 async fn submit(client: &Client, event: &str, key: &str) -> String {
     let id = client.new_id();
-    let launch = Launch {
+    let request = JobRequest {
         id: id.as_str().into(),
         event: Some(event.into()),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let attributes = vec![
         Attribute::DedupKey(key.into()),
@@ -81,7 +81,7 @@ async fn submit(client: &Client, event: &str, key: &str) -> String {
         // Under an inline limit, a job without a worker would hold up its tenant's other jobs (S170).
         Attribute::Tenant(event.into()),
     ];
-    let command = Command::Launch(Box::new(launch)).with(attributes);
+    let command = Command::Submit(Box::new(request)).with(attributes);
     client.commit_audited(command).await;
     id
 }
@@ -91,11 +91,11 @@ async fn debounce(client: &Client, replaced: &str) {
     let mut last = String::new();
     for _ in 0..2 {
         last = client.new_id();
-        let launch = Launch {
+        let request = JobRequest {
             id: last.as_str().into(),
             event: Some(EVENTS[0].into()),
             delay_s: Some(2),
-            ..Launch::default()
+            ..JobRequest::default()
         };
         let attributes = vec![
             Attribute::DedupKey("debounced".into()),
@@ -103,47 +103,47 @@ async fn debounce(client: &Client, replaced: &str) {
             Attribute::DelayMax(2),
             Attribute::Tenant(EVENTS[0].into()),
         ];
-        let command = Command::Launch(Box::new(launch)).with(attributes);
+        let command = Command::Submit(Box::new(request)).with(attributes);
         client.commit(client.audited(command)).await;
     }
     let job = last.as_str().into();
     client.commit(Command::Cancel { job }).await;
     let id = client.new_id();
     let original = client.pick(&[replaced, &last, &last]);
-    let rerun = client.read(|pool| pool.rerun_of(pool.job(original)?.number, &id).ok());
-    if let Some((launch, mut attributes)) = rerun {
+    let rerun = client.read(|state| state.rerun_of(state.job(original)?.number, &id).ok());
+    if let Some((request, mut attributes)) = rerun {
         attributes.push(Attribute::UnlessSuperseded);
-        let command = Command::Launch(Box::new(launch)).with(attributes);
+        let command = Command::Submit(Box::new(request)).with(attributes);
         client.try_commit(command).await;
     }
 }
 
-pub(super) fn holder(server: &str) -> Holder {
+pub(super) fn holder(worker: &str) -> Holder {
     Holder {
-        server: server.into(),
+        worker: worker.into(),
         incarnation: "1".into(),
     }
 }
 
-pub(super) fn put_server(id: &str) -> Command {
-    let server = ServerDefinition {
+pub(super) fn put_worker(id: &str) -> Command {
+    let worker = WorkerDefinition {
         id: id.into(),
         enabled: true,
-        ..ServerDefinition::default()
+        ..WorkerDefinition::default()
     };
-    Command::PutServer {
-        server,
+    Command::PutWorker {
+        worker,
         if_revision: None,
     }
 }
 
 /// Runs the jobs that the worker is given, until it gets no more. Each exits with one of `codes`.
-pub(super) async fn work(client: &Client, worker: &Holder, codes: &[i32]) {
+pub(super) async fn work(client: &Client, holder: &Holder, codes: &[i32]) {
     while client.continues() {
-        client.user.send(Request::Poll(worker.clone())).await;
-        let next = client.read(|pool| {
-            let id = pool.held_by(&worker.server).next()?.job.id.clone();
-            match pool.standing(&id)? {
+        client.user.send(Request::Poll(holder.clone())).await;
+        let next = client.read(|state| {
+            let id = state.held_by(&holder.worker).next()?.job.id.clone();
+            match state.job_status(&id)? {
                 JobStatus::Starting { attempt, .. } | JobStatus::Active { attempt, .. } => {
                     Some((id, attempt))
                 }
@@ -153,9 +153,9 @@ pub(super) async fn work(client: &Client, worker: &Holder, codes: &[i32]) {
         let Some((job, attempt)) = next else {
             return;
         };
-        client.commit(started(&job, attempt, Some(worker))).await;
+        client.commit(started(&job, attempt, Some(holder))).await;
         client.pause(30..200).await;
-        let completion = completed(&job, attempt, client.pick(codes), Some(worker));
+        let completion = completed(&job, attempt, client.pick(codes), Some(holder));
         client
             .commit(completion.with(vec![Attribute::NoRetry]))
             .await;

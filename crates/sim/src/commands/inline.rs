@@ -1,7 +1,7 @@
 //! Clients of inline limits.
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Category, Command, Event, Executor, Launch, Override};
+use fermata_pool::command::{Category, Command, Event, Executor, JobRequest, Override};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::quota::{Take, Throttle};
 use fermata_pool::trace::TraceContext;
@@ -99,12 +99,12 @@ async fn define(client: &Client) {
 
 async fn run_job(client: &Client, attributes: Vec<Attribute>) {
     let id = client.new_id();
-    let launch = Launch {
+    let request = JobRequest {
         event: Some(NAME.into()),
         ..caller_job(&id)
     };
-    let launch = Command::Launch(Box::new(launch)).with(attributes);
-    client.commit(launch).await;
+    let request = Command::Submit(Box::new(request)).with(attributes);
+    client.commit(request).await;
     while let Some(attempt) = client.wait_for_start(&id).await {
         client.commit(started(&id, attempt, None)).await;
         client.pause(30..200).await;
@@ -144,20 +144,20 @@ async fn change_windows(client: &Client) {
     }
 }
 
-fn caller_job(id: &str) -> Launch {
-    Launch {
+fn caller_job(id: &str) -> JobRequest {
+    JobRequest {
         id: id.into(),
         executor: Some(Executor::Caller),
         lease_s: Some(LEASE_S),
-        ..Launch::default()
+        ..JobRequest::default()
     }
 }
 
 /// Renews one lease under every leader (S41).
 pub(super) async fn hold(client: Client) {
     let id = client.new_id();
-    let launch = Command::Launch(Box::new(caller_job(&id)));
-    client.commit(launch).await;
+    let request = Command::Submit(Box::new(caller_job(&id)));
+    client.commit(request).await;
     client.commit(started(&id, 1, None)).await;
     while client.continues() {
         client.pause(1_000..2_000).await;

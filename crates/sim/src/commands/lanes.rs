@@ -1,8 +1,8 @@
 //! Permits with several keys and tenants that share a pool with jobs that can never start (S169).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch, Override};
+use fermata_pool::command::{Command, Executor, JobRequest, Override};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 
 use super::client::{Client, completed, started};
@@ -15,11 +15,11 @@ const KEYS: [&str; 3] = ["one", "two", "three"];
 const LEASE_S: u64 = 3_600;
 
 /// Whether a job is one of this client's permits without a tenant, like the stuck jobs.
-pub(crate) fn is_passer(pool: &Pool, job: &str) -> bool {
+pub(crate) fn is_passer(state: &ClusterState, job: &str) -> bool {
     job.starts_with(NAME)
-        && pool
+        && state
             .job(job)
-            .is_some_and(|it| pool.launch_options(it.number).tenant.is_none())
+            .is_some_and(|it| state.job_options(it.number).tenant.is_none())
 }
 
 pub(super) async fn run(client: Client) {
@@ -30,20 +30,20 @@ pub(super) async fn run(client: Client) {
         ..Override::default()
     };
     client.commit(Command::PutOverride { scope, sizes }).await;
-    launch(&client, permit(STUCK[0], BLOCKED_KEY), None).await;
-    let without_worker = Launch {
+    submit(&client, permit(STUCK[0], BLOCKED_KEY), None).await;
+    let without_worker = JobRequest {
         executor: None,
         lease_s: None,
         targets: Some(vec!["offline".into()]),
         ..permit(STUCK[1], KEYS[0])
     };
-    launch(&client, without_worker, None).await;
+    submit(&client, without_worker, None).await;
 
     while client.continues() {
         let jobs = [(); 4].map(|()| client.new_id());
         for job in &jobs {
             let tenant = client.pick(&[None, None, Some("a")]);
-            launch(&client, permit(job, client.pick(&KEYS)), tenant).await;
+            submit(&client, permit(job, client.pick(&KEYS)), tenant).await;
         }
         let [a, b, c, d] = jobs.each_ref().map(|job| run_permit(&client, job));
         tokio::join!(a, b, c, d);
@@ -54,7 +54,7 @@ pub(super) async fn run(client: Client) {
     }
 }
 
-fn permit(id: &str, key: &str) -> Launch {
+fn permit(id: &str, key: &str) -> JobRequest {
     let kinds = [
         LimitKind::Job(JobLimit {
             cap_key: Some(NAME.into()),
@@ -72,18 +72,18 @@ fn permit(id: &str, key: &str) -> Launch {
         }),
     ];
     let enabled = true;
-    Launch {
+    JobRequest {
         id: id.into(),
         executor: Some(Executor::Caller),
         lease_s: Some(LEASE_S),
         limits: Vec::from(kinds.map(|kind| Limit { enabled, kind })),
-        ..Launch::default()
+        ..JobRequest::default()
     }
 }
 
-async fn launch(client: &Client, launch: Launch, tenant: Option<&str>) {
+async fn submit(client: &Client, request: JobRequest, tenant: Option<&str>) {
     let tenant = tenant.map(|name| Attribute::Tenant(name.into()));
-    let command = Command::Launch(Box::new(launch)).with(Vec::from_iter(tenant));
+    let command = Command::Submit(Box::new(request)).with(Vec::from_iter(tenant));
     client.commit(command).await;
 }
 

@@ -132,8 +132,9 @@ async fn send_override(client: &Client, mut request: Box<QuotaOverride>) {
 }
 
 async fn clear(client: &Client, quota: &str) {
-    let scopes: Vec<Box<str>> = client.read(|pool| {
-        pool.quota_overrides(quota)
+    let scopes: Vec<Box<str>> = client.read(|state| {
+        state
+            .quota_overrides(quota)
             .map(|(id, _)| id.into())
             .collect()
     });
@@ -173,7 +174,7 @@ async fn assign(client: &Client, tenant: &str) {
         .await;
 }
 
-/// Also stands in for the server, which counts the takes that it denies.
+/// Also stands in for the worker, which counts the takes that it denies.
 async fn credit(client: &Client, tenant: &str) {
     let mut request = Box::<QuotaCredit>::default();
     (request.quota, request.rates) = (PARENT.into(), vec![family::budget()]);

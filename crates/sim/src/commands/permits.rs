@@ -2,7 +2,7 @@
 //! (S115, S117, S128, S134, S142, S143).
 
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{VendorReading, VendorRefusal};
 use fermata_pool::quota::Throttle;
@@ -40,14 +40,14 @@ pub(super) async fn deadlock(client: Client) {
         // This deadlock needs one slot per tenant, and the operator may have raised that to two.
         operator::put(&caller.client, EMBED, 0).await;
         // Without a timeout, waiting for one while holding the other could deadlock unnoticed.
-        let hold = |tenant| caller.launch(EMBED, tenant, vec![Attribute::QueueTimeout(2)]);
+        let hold = |tenant| caller.submit(EMBED, tenant, vec![Attribute::QueueTimeout(2)]);
         let (first, second) = tokio::join!(hold(a), hold(b));
         let cross = async |outer: Option<String>, tenant| {
             let Some(outer) = outer else {
                 return;
             };
             let nesting = vec![Attribute::Borrows(outer.as_str().into())];
-            if let Some(inner) = caller.launch(EMBED, tenant, nesting).await {
+            if let Some(inner) = caller.submit(EMBED, tenant, nesting).await {
                 caller.release(&inner).await;
             }
             caller.release(&outer).await;
@@ -106,14 +106,14 @@ impl Caller {
     /// Names the outermost permit instead of the innermost, as clients of 0.4.0 do.
     async fn nest_in_holder(&self, holder: &str) {
         let quota = self.client.pick(&CHILDREN);
-        // The pool cannot tell which permit waits for this one, and may miss a deadlock. The
+        // The state machine cannot tell which permit waits for this one, and may miss a deadlock. The
         // timeout ends it.
         let nesting = vec![
             Attribute::Borrows(holder.into()),
             Attribute::NamesHolder,
             Attribute::QueueTimeout(2),
         ];
-        if let Some(inner) = self.launch(quota, self.tenant, nesting).await {
+        if let Some(inner) = self.submit(quota, self.tenant, nesting).await {
             // A throttle would requeue it, and a job that has been active has no queue timeout.
             self.release_with(&inner, Vec::new).await;
         }
@@ -133,14 +133,14 @@ impl Caller {
         };
         let attempt = lender
             .filter(|_| client.one_in(2))
-            .and_then(|lender| client.read(|pool| Some(pool.job(lender)?.job.attempt)));
+            .and_then(|lender| client.read(|state| Some(state.job(lender)?.job.attempt)));
         let attributes = attribute
             .into_iter()
             .chain(attempt.map(Attribute::BorrowsAttempt));
-        self.launch(quota, tenant, attributes.collect()).await
+        self.submit(quota, tenant, attributes.collect()).await
     }
 
-    async fn launch(
+    async fn submit(
         &self,
         quota: &str,
         tenant: Option<&str>,
@@ -153,13 +153,13 @@ impl Caller {
         if names_holder {
             id.push_str(family::UNCHECKED_BORROWER);
         }
-        let launch = Launch {
+        let request = JobRequest {
             id: id.as_str().into(),
             limits: vec![Limit::quota(quota)],
             executor: Some(Executor::Caller),
             lease_s: Some(LEASE_S),
             priority: Some(client.pick(&[-1, 0, 0, 1])),
-            ..Launch::default()
+            ..JobRequest::default()
         };
         attributes.extend([
             Attribute::Key(SUBMITTER_KEY.into()),
@@ -167,7 +167,7 @@ impl Caller {
             Attribute::Confirm,
         ]);
         attributes.extend(tenant.map(|tenant| Attribute::Tenant(tenant.into())));
-        let command = Command::Launch(Box::new(launch)).with(attributes);
+        let command = Command::Submit(Box::new(request)).with(attributes);
         if is_nested {
             // The lender may have ended.
             client.try_commit(command).await;

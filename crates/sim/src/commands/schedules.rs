@@ -2,15 +2,15 @@
 //!
 //! A run has few whole minutes, so this client also plays the leader's task for one event, every second.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event};
-use fermata_pool::server::EventFilters;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::Firing;
+use fermata_pool::worker::EventFilters;
 
 use super::client::Client;
-use super::events::{holder, put_server, work};
+use super::events::{holder, put_worker, work};
 use crate::protocol::Request;
 
 /// The events that the leader's task fires, every minute.
@@ -19,12 +19,12 @@ pub(crate) const MINUTELY: [&str; 3] = ["minutely-1", "minutely-2", "minutely-3"
 pub(crate) const RAPID: &str = "rapid";
 /// The event that the others notify.
 pub(crate) const ALERT: &str = "alert";
-const SERVER: &str = "scheduled";
+const WORKER: &str = "scheduled";
 const SECOND_US: i64 = 1_000_000;
 
 pub(super) async fn run(client: Client) {
     define(&client).await;
-    let worker = holder(SERVER);
+    let worker = holder(WORKER);
     while client.continues() {
         client.user.send(Request::Poll(worker.clone())).await;
         // A deposed leader's firing may arrive after its successor's, with another job ID.
@@ -44,7 +44,7 @@ pub(super) async fn run(client: Client) {
 
 async fn define(client: &Client) {
     let events = Vec::from_iter(MINUTELY.into_iter().chain([RAPID, ALERT]).map(Box::from));
-    let put = put_server(SERVER);
+    let put = put_worker(WORKER);
     let filters = EventFilters {
         admin: events.clone(),
         worker: events,
@@ -70,7 +70,7 @@ fn put_event(id: &str) -> Command {
     let event = Box::new(Event {
         id: id.into(),
         enabled: true,
-        targets: vec![SERVER.into()],
+        targets: vec![WORKER.into()],
         ..Event::default()
     });
     let if_revision = None;
@@ -78,14 +78,14 @@ fn put_event(id: &str) -> Command {
 }
 
 /// The next whole seconds after the watermark, as far as they have passed.
-fn rapid_firing(pool: &Pool) -> Option<Firing> {
+fn rapid_firing(state: &ClusterState) -> Option<Firing> {
     let mut firing = Firing {
         event: RAPID.into(),
-        revision: pool.event(RAPID)?.revision,
-        watermark: pool.schedule_state(RAPID)?.watermark,
+        revision: state.event(RAPID)?.revision,
+        watermark: state.schedule_state(RAPID)?.watermark,
         ..Firing::default()
     };
-    let seconds = firing.watermark.us() / SECOND_US + 1..=pool.stamp().at.us() / SECOND_US;
+    let seconds = firing.watermark.us() / SECOND_US + 1..=state.stamp().at.us() / SECOND_US;
     let due = seconds.map(|second| Instant::from_us(second * SECOND_US));
     firing.due = due.take(3).collect();
     Some(firing)

@@ -44,7 +44,8 @@ pub(super) async fn run(client: Client) {
         client
             .commit(Command::UseQuota(take).with(attributes))
             .await;
-        let is_waiting = || client.read(|pool| pool.standing(&id).is_some_and(|it| !it.is_final()));
+        let is_waiting =
+            || client.read(|state| state.job_status(&id).is_some_and(|it| !it.is_final()));
         while !is_abandoned && is_waiting() {
             client.user.send(Request::Heartbeat(id.clone())).await;
             client.pause(200..300).await;

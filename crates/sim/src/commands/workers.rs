@@ -2,7 +2,7 @@
 //! (S42, S75, S77, S100, S101, S127, S217, S218, S220).
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Event, Holder, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Event, Holder, JobRequest, WorkerDefinition};
 use fermata_pool::format::{CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
@@ -18,13 +18,15 @@ pub(super) async fn run(client: Client) {
     for ending in (0..).take_while(|_| client.continues()) {
         client.pause(200..1_000).await;
         let worker = Holder {
-            server: client.new_id().into(),
+            worker: client.new_id().into(),
             incarnation: "1".into(),
         };
         register(&client, &worker).await;
-        let job = submit(&client, &worker.server).await;
+        let job = submit(&client, &worker.worker).await;
         client.user.send(Request::Poll(worker.clone())).await;
-        if let Some(JobStatus::Starting { attempt, .. }) = client.read(|pool| pool.standing(&job)) {
+        if let Some(JobStatus::Starting { attempt, .. }) =
+            client.read(|state| state.job_status(&job))
+        {
             execute(&client, &worker, (&job, attempt), ending % ENDINGS).await;
         }
         retire(&client, &worker).await;
@@ -32,29 +34,29 @@ pub(super) async fn run(client: Client) {
     }
 }
 
-async fn register(client: &Client, worker: &Holder) {
-    let server = ServerDefinition {
-        id: (*worker.server).into(),
+async fn register(client: &Client, holder: &Holder) {
+    let worker = WorkerDefinition {
+        id: (*holder.worker).into(),
         max_jobs: Some(1),
         enabled: true,
-        ..ServerDefinition::default()
+        ..WorkerDefinition::default()
     };
     let if_revision = None;
-    let put = Command::PutServer {
-        server,
+    let put = Command::PutWorker {
+        worker,
         if_revision,
     };
     let mut attributes = vec![Attribute::Key(WORKER_KEY.into()), Attribute::SelfRegistered];
     if client.has_format(DEDICATED_EVENTS) {
-        attributes.push(Attribute::Events(vec![worker.server.clone()]));
+        attributes.push(Attribute::Events(vec![holder.worker.clone()]));
     }
     client.commit(put.with(attributes)).await;
-    let (server, key) = (worker.server.clone(), WORKER_KEY.into());
-    client.commit(Command::ClaimServer { server, key }).await;
+    let (worker, key) = (holder.worker.clone(), WORKER_KEY.into());
+    client.commit(Command::ClaimWorker { worker, key }).await;
 }
 
 /// Submits a job for a worker that is not online yet, and a duplicate that joins it.
-async fn submit(client: &Client, server: &str) -> String {
+async fn submit(client: &Client, worker: &str) -> String {
     let one_at_a_time = JobLimit {
         amount: 1,
         ..JobLimit::default()
@@ -64,9 +66,9 @@ async fn submit(client: &Client, server: &str) -> String {
         LimitKind::Queue(QueueLimit { amount: 10 }),
     ];
     let event = Box::new(Event {
-        id: server.into(),
+        id: worker.into(),
         enabled: true,
-        targets: vec![server.into()],
+        targets: vec![worker.into()],
         limits: Vec::from(kinds.map(|kind| Limit {
             enabled: true,
             kind,
@@ -79,33 +81,33 @@ async fn submit(client: &Client, server: &str) -> String {
         .await;
     let job = client.new_id();
     for id in [job.clone(), client.new_id()] {
-        let launch = Launch {
+        let request = JobRequest {
             id: id.into(),
-            event: Some(server.into()),
-            ..Launch::default()
+            event: Some(worker.into()),
+            ..JobRequest::default()
         };
         let mut attributes = vec![
-            Attribute::DedupKey(server.into()),
+            Attribute::DedupKey(worker.into()),
             Attribute::BackoffMax(1),
             Attribute::QueueTimeout(10),
         ];
         attributes.extend(client.has_format(CHOSEN_IDS).then_some(Attribute::ChosenId));
-        let command = Command::Launch(Box::new(launch)).with(attributes);
+        let command = Command::Submit(Box::new(request)).with(attributes);
         client.commit(command).await;
     }
     job
 }
 
-async fn execute(client: &Client, worker: &Holder, (job, attempt): (&str, u32), ending: u64) {
-    let start = started(job, attempt, Some(worker));
-    let failure = completed(job, attempt, 1, Some(worker));
+async fn execute(client: &Client, holder: &Holder, (job, attempt): (&str, u32), ending: u64) {
+    let start = started(job, attempt, Some(holder));
+    let failure = completed(job, attempt, 1, Some(holder));
     let commands = match ending {
         // The worker falls silent, and the leader ends its job.
         0 => vec![start],
         1 => vec![start, failure],
         2 => vec![
             start,
-            Command::ServerDraining(worker.clone()),
+            Command::WorkerDraining(holder.clone()),
             failure.with(vec![Attribute::Interrupted]),
         ],
         3 => vec![
@@ -113,7 +115,7 @@ async fn execute(client: &Client, worker: &Holder, (job, attempt): (&str, u32), 
             Command::AttemptMissing {
                 job: job.into(),
                 attempt,
-                from: worker.clone(),
+                from: holder.clone(),
             },
         ],
         // The worker is killed during its drain.
@@ -121,10 +123,10 @@ async fn execute(client: &Client, worker: &Holder, (job, attempt): (&str, u32), 
             let decline = (ending == 5).then(|| Command::DeclineRetry {
                 job: job.into(),
                 attempt,
-                from: worker.clone(),
+                from: holder.clone(),
             });
             let drain =
-                Command::ServerDraining(worker.clone()).with(vec![Attribute::RequeueIfLost]);
+                Command::WorkerDraining(holder.clone()).with(vec![Attribute::RequeueIfLost]);
             Vec::from_iter([start].into_iter().chain(decline).chain([drain]))
         }
         _ => vec![Command::StartActionFailed {
@@ -133,37 +135,38 @@ async fn execute(client: &Client, worker: &Holder, (job, attempt): (&str, u32), 
             description: "connection refused".into(),
         }],
     };
-    let told = Command::ServerTold {
-        worker: worker.clone(),
-        settings_revision: client.read(|pool| pool.stored_settings().revision),
+    let told = Command::WorkerTold {
+        holder: holder.clone(),
+        settings_revision: client.read(|state| state.stored_settings().revision),
     };
     for command in [told].into_iter().chain(commands) {
         client.commit(command).await;
     }
 }
 
-/// Drains a server, and deletes it once its job has ended.
-async fn retire(client: &Client, worker: &Holder) {
-    let server = || worker.server.clone();
-    let drain = Command::DrainServer { server: server() };
+/// Drains a worker, and deletes it once its job has ended.
+async fn retire(client: &Client, holder: &Holder) {
+    let worker = || holder.worker.clone();
+    let drain = Command::DrainWorker { worker: worker() };
     client.commit_audited(drain).await;
-    while client.continues() && client.read(|pool| pool.held_by(&worker.server).next().is_some()) {
+    while client.continues() && client.read(|state| state.held_by(&holder.worker).next().is_some())
+    {
         client.pause(100..200).await;
     }
-    let delete = Command::DeleteServer {
-        server: server(),
+    let delete = Command::DeleteWorker {
+        worker: worker(),
         if_revision: None,
     };
     client.commit_audited(delete).await;
     if client.has_format(DEDICATED_EVENTS) {
-        let event = server();
+        let event = worker();
         client.commit_audited(Command::ReleaseEvent { event }).await;
     }
 }
 
 /// Dismisses a job if it has failed, and then reruns it after all.
 async fn handle_failure(client: &Client, job: &str) {
-    let Some(number) = client.read(|pool| Some(pool.job(job)?.number)) else {
+    let Some(number) = client.read(|state| Some(state.job(job)?.number)) else {
         return;
     };
     client.commit_audited(Command::Dismiss(number)).await;

@@ -3,23 +3,23 @@
 use std::sync::Arc;
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Event, EventKind, Launch, Node};
+use fermata_pool::command::{Command, Event, EventKind, JobRequest, Node};
 use fermata_pool::format::STEPS_IN_EVENT_POOLS;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::workflow::{Graph, GraphNode};
 
 use super::client::Client;
-use super::events::{holder, put_server, work};
+use super::events::{holder, put_worker, work};
 
 /// The predecessors of each node.
 pub(crate) const AFTER: [&[u16]; 4] = [&[], &[], &[0, 1], &[2]];
 const WORKFLOW: &str = "workflow";
 const STEP: &str = "step";
-const SERVER: &str = "steps";
+const WORKER: &str = "steps";
 
 pub(super) async fn run(client: Client) {
     define(&client, false).await;
-    let worker = holder(SERVER);
+    let worker = holder(WORKER);
     let mut runs: Vec<Box<str>> = Vec::new();
     for round in (0_u64..).take_while(|_| client.continues()) {
         if client.has_format(STEPS_IN_EVENT_POOLS) {
@@ -27,14 +27,14 @@ pub(super) async fn run(client: Client) {
         }
         let id = client.new_id();
         let ended = |run: &mut Box<str>| {
-            client.read(|pool| pool.standing(run).is_none_or(|it| it.is_final()))
+            client.read(|state| state.job_status(run).is_none_or(|it| it.is_final()))
         };
         let last_ended = runs.extract_if(.., ended).last();
-        let rerun = client.read(|pool| pool.rerun_of(pool.job(&last_ended?)?.number, &id).ok());
+        let rerun = client.read(|state| state.rerun_of(state.job(&last_ended?)?.number, &id).ok());
         if rerun.is_some() || runs.len() < 2 {
-            let (launch, attributes) = rerun.unwrap_or_else(|| (launch(&id), Vec::new()));
+            let (request, attributes) = rerun.unwrap_or_else(|| (submit(&id), Vec::new()));
             client
-                .try_commit(Command::Launch(Box::new(launch)).with(attributes))
+                .try_commit(Command::Submit(Box::new(request)).with(attributes))
                 .await;
             runs.push(id.into());
         } else if client.one_in(6) {
@@ -49,16 +49,16 @@ pub(super) async fn run(client: Client) {
     }
 }
 
-fn launch(id: &str) -> Launch {
-    Launch {
+fn submit(id: &str) -> JobRequest {
+    JobRequest {
         id: id.into(),
         event: Some(WORKFLOW.into()),
-        ..Launch::default()
+        ..JobRequest::default()
     }
 }
 
 async fn define(client: &Client, has_node_pools: bool) {
-    let put = put_server(SERVER);
+    let put = put_worker(WORKER);
     client
         .commit(put.with(vec![Attribute::Events(vec![STEP.into()])]))
         .await;
@@ -103,7 +103,7 @@ fn put_event(id: &str, kind: EventKind, nodes: Vec<Node>) -> Command {
                 kind,
             })
             .into(),
-        targets: vec![SERVER.into()],
+        targets: vec![WORKER.into()],
         ..Event::default()
     });
     let if_revision = None;

@@ -7,23 +7,23 @@ use fermata_pool::outcome::JobStatus;
 use std::collections::BTreeMap;
 
 pub(super) fn check(observed: &mut Observations) {
-    let mut standings: BTreeMap<&str, &JobStatus> = BTreeMap::new();
+    let mut statuses: BTreeMap<&str, &JobStatus> = BTreeMap::new();
     let mut violations = Vec::new();
     for (index, moved) in observed.moves() {
         let Some(key) = tenant_of(&moved.job) else {
             continue;
         };
-        let waits_with_key = |job: &str, standing: &JobStatus| {
-            *standing == JobStatus::Queued && tenant_of(job) == Some(key)
+        let waits_with_key = |job: &str, status: &JobStatus| {
+            *status == JobStatus::Queued && tenant_of(job) == Some(key)
         };
-        if !standings.contains_key(&*moved.job)
+        if !statuses.contains_key(&*moved.job)
             && original_of(&moved.job).is_none()
-            && let Some((waiting, _)) = standings.iter().find(|(job, it)| waits_with_key(job, it))
+            && let Some((waiting, _)) = statuses.iter().find(|(job, it)| waits_with_key(job, it))
         {
             let job = &moved.job;
             violations.push(format!("entry {index} added {job} while {waiting} waited"));
         }
-        standings.insert(&moved.job, &moved.standing);
+        statuses.insert(&moved.job, &moved.status);
     }
     for violation in violations {
         observed.violate(violation);

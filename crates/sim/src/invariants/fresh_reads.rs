@@ -1,4 +1,4 @@
-//! A read reflects every launch, start and end that any client saw before the read began (S38). A
+//! A read reflects every submission, start and end that any client saw before the read began (S38). A
 //! partitioned leader therefore serves no stale state (F27).
 
 use super::Observations;
@@ -20,7 +20,7 @@ struct Progress {
 }
 
 impl Progress {
-    const LAUNCHED: Progress = Progress {
+    const SUBMITTED: Progress = Progress {
         is_final: false,
         attempt: 0,
         is_confirmed: false,
@@ -40,9 +40,9 @@ impl Progress {
         }
     }
 
-    fn of(standing: &JobStatus) -> Progress {
-        match standing {
-            JobStatus::Delayed | JobStatus::Queued => Progress::LAUNCHED,
+    fn of(status: &JobStatus) -> Progress {
+        match status {
+            JobStatus::Delayed | JobStatus::Queued => Progress::SUBMITTED,
             JobStatus::Starting { attempt, .. } => Progress::started(*attempt, false),
             JobStatus::Active { attempt, .. } => Progress::started(*attempt, true),
             JobStatus::Complete { .. } | JobStatus::Aborted { .. } => Progress::ENDED,
@@ -51,7 +51,7 @@ impl Progress {
 
     /// A requeued job keeps its attempt number.
     fn of_job(info: &JobInfo) -> Progress {
-        Progress::of(&info.standing).max(Progress::started(info.attempt, false))
+        Progress::of(&info.status).max(Progress::started(info.attempt, false))
     }
 }
 
@@ -99,7 +99,7 @@ pub(super) fn observe(
             let mut progress = info.as_ref().map(Progress::of_job);
             // After a throttle or a retry, a job waits again although its attempt was confirmed.
             if let Some(JobInfo {
-                standing: JobStatus::Queued | JobStatus::Delayed,
+                status: JobStatus::Queued | JobStatus::Delayed,
                 attempt,
                 ..
             }) = info
@@ -125,11 +125,11 @@ pub(super) fn observe(
         }
         // A take that did not wait leaves no job to read.
         (Request::Propose(Command::UseQuota(_)), Response::Done(Outcome::Job(take)))
-            if take.standing.is_final() => {}
+            if take.status.is_final() => {}
         (Request::Propose(_), Response::Done(Outcome::Job(job))) => {
             observed
                 .progress
-                .record(&job.job, Progress::of(&job.standing));
+                .record(&job.job, Progress::of(&job.status));
         }
         (Request::Propose(Command::Cancel { job }), Response::Refused(Refusal::Final)) => {
             observed.progress.record(job, Progress::ENDED);

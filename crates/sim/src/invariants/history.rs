@@ -1,4 +1,4 @@
-//! The recorded history passes `fermata-audit`: acknowledged launches exist, attempts run once,
+//! The recorded history passes `fermata-audit`: acknowledged submissions exist, attempts run once,
 //! limits hold, and jobs start in queue order.
 
 use super::Observations;

@@ -5,7 +5,7 @@ use super::Observations;
 
 pub(super) fn check(observed: &mut Observations) {
     let unfinished: Vec<&String> = observed
-        .launched
+        .submitted
         .iter()
         .filter(|(job, is_acknowledged)| **is_acknowledged && !observed.ended.contains(*job))
         .map(|(job, _)| job)

@@ -30,7 +30,7 @@ use crate::disk::Contents;
 use crate::protocol::{Request, Response};
 use crate::quotas::fair::Timeline;
 use fermata_audit::{History, Record, quota};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::outcome::{Applied, JobStatus, Move};
 use fermata_replica::{Leadership, Status};
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,8 +53,8 @@ pub(crate) struct Observations {
     timestamps: BTreeMap<u64, (i64, i64)>,
     /// The leader of each term.
     leaders: BTreeMap<u64, u64>,
-    /// Launched jobs, and whether each launch was acknowledged.
-    launched: BTreeMap<String, bool>,
+    /// Submitted jobs, and whether each submission was acknowledged.
+    submitted: BTreeMap<String, bool>,
     /// Jobs that a client saw finished.
     ended: BTreeSet<String>,
     progress: fresh_reads::ProgressLog,
@@ -136,14 +136,14 @@ impl Observer {
 
     /// Adds a node's state after an entry to the timelines and usage samples, unless they are
     /// further already.
-    pub(crate) fn queues(&self, index: u64, pool: &Pool) {
+    pub(crate) fn queues(&self, index: u64, state: &ClusterState) {
         let mut observed = self.lock();
         if index > observed.timelines_index {
             observed.timelines_index = index;
             for timeline in observed.timelines.values_mut() {
-                timeline.record(index, pool);
+                timeline.record(index, state);
             }
-            usage_history::observe(&mut observed, index, pool);
+            usage_history::observe(&mut observed, index, state);
         }
     }
 
@@ -177,8 +177,8 @@ impl Observer {
 
     /// Records a node's view of its leadership.
     pub(crate) fn leads(&self, node: u64, leadership: &Leadership) {
-        if let Leadership::Leader { claim } = leadership {
-            one_leader::observe(&mut self.lock(), node, claim.0);
+        if let Leadership::Leader { term } = leadership {
+            one_leader::observe(&mut self.lock(), node, term.0);
         }
     }
 
@@ -223,10 +223,10 @@ impl Observer {
         std::mem::take(&mut self.lock().stopped)
     }
 
-    /// Records a launch, and whether it was acknowledged.
-    pub(crate) fn launched(&self, job: &str, is_acknowledged: bool) {
+    /// Records a submission, and whether it was acknowledged.
+    pub(crate) fn submitted(&self, job: &str, is_acknowledged: bool) {
         let mut observed = self.lock();
-        let acknowledged = observed.launched.entry(job.to_owned()).or_default();
+        let acknowledged = observed.submitted.entry(job.to_owned()).or_default();
         *acknowledged |= is_acknowledged;
     }
 
@@ -331,7 +331,7 @@ impl Observations {
                 .iter()
                 .filter(|moved| moved.job.starts_with(pool))
             {
-                match moved.standing {
+                match moved.status {
                     JobStatus::Starting { attempt, .. } => {
                         starts.insert((&moved.job, attempt), applied.at.us());
                     }

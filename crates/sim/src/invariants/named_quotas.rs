@@ -25,12 +25,12 @@ fn grants(observed: &Observations, history: &History) -> Vec<Grant> {
             let Some(request) = history.requests.get(&*moved.job) else {
                 continue;
             };
-            match (&moved.standing, request.is_take) {
+            match (&moved.status, request.is_take) {
                 (JobStatus::Starting { .. }, false) | (JobStatus::Complete { .. }, true) => {
                     let place = LogPlace { index, ordinal };
                     grants.push(Grant::new(&moved.job, applied.at.us(), place));
                 }
-                (standing, false) if standing.is_final() => {
+                (status, false) if status.is_final() => {
                     if let Some(grant) = grants.iter_mut().rfind(|it| *it.id == *moved.job) {
                         grant.end_index.get_or_insert(index);
                     }

@@ -30,7 +30,7 @@ fn starts(observed: &Observations) -> Vec<Start> {
         // ordinals.
         let moves = (0..).zip(&applied.moves);
         for (ordinal, moved) in moves.filter(|(_, moved)| is_metered(&moved.job)) {
-            match moved.standing {
+            match moved.status {
                 JobStatus::Starting { attempt, .. } => {
                     starts.entry((&moved.job, attempt)).or_insert(Start {
                         job: moved.job.to_string(),
@@ -51,13 +51,13 @@ fn starts(observed: &Observations) -> Vec<Start> {
     starts.into_values().collect()
 }
 
-/// The rerun workload has tenants of the same names, and its starts on a scarce server use their turns
+/// The rerun workload has tenants of the same names, and its starts on a scarce worker use their turns
 /// (S70). Each becomes a job without costs in a pool of its own, which no other invariant concerns.
 fn add_other_turns(observed: &mut Observations) {
     for (&index, (_, applied)) in &observed.entries {
         for (ordinal, moved) in (0..).zip(&applied.moves) {
             let (Some(tenant), JobStatus::Starting { .. }) =
-                (reruns::tenant_of(&moved.job), &moved.standing)
+                (reruns::tenant_of(&moved.job), &moved.status)
             else {
                 continue;
             };

@@ -56,7 +56,7 @@ fn refunds(observed: &Observations, pool: &str) -> Vec<(i64, i64)> {
             unconfirmed.remove(&moved.job),
             observed.entries[&index].1.at.us(),
         );
-        match moved.standing {
+        match moved.status {
             JobStatus::Starting { .. } => {
                 unconfirmed.insert(&moved.job, at_us);
             }

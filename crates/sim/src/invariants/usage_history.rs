@@ -4,7 +4,7 @@
 use super::Observations;
 use crate::coverage::Counter;
 use crate::quotas::reruns;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::named_quota::pool_of;
 use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::query::HistoryOptions;
@@ -45,17 +45,17 @@ struct Demand<'a> {
     is_take: bool,
 }
 
-pub(super) fn observe(observed: &mut Observations, index: u64, pool: &Pool) {
+pub(super) fn observe(observed: &mut Observations, index: u64, state: &ClusterState) {
     let last = observed.usage_samples.last();
     if last.is_some_and(|last| index < last.index + SAMPLE_ENTRIES) {
         return;
     }
-    let now = pool.stamp().at;
+    let now = state.stamp().at;
     let quotas = observed.named_quotas.keys().map(String::as_str);
     for quota in quotas.chain([reruns::QUOTA]) {
         for resolution in [Resolution::Minute, Resolution::Hour] {
             let range = (Instant::EPOCH..now.plus_us(1), resolution);
-            let history = pool.usage_history(
+            let history = state.usage_history(
                 &pool_of(quota),
                 range,
                 Some(&|_| true),
@@ -137,7 +137,7 @@ fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>)
         first.get_or_insert(index);
         let tally = tallies.entry(demand.tenant.to_owned()).or_default();
         let is_admitted = !admitted.insert(&moved.job);
-        let starts = match (&moved.standing, demand.is_take) {
+        let starts = match (&moved.status, demand.is_take) {
             (JobStatus::Complete { .. }, true) => true,
             (JobStatus::Active { attempt, .. }, false) => confirmed.insert((&moved.job, *attempt)),
             (JobStatus::Complete { code }, false) => {
@@ -155,7 +155,7 @@ fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>)
             _ => false,
         };
         if matches!(
-            moved.standing,
+            moved.status,
             JobStatus::Starting { .. } | JobStatus::Active { .. }
         ) {
             offered.insert(&moved.job);
@@ -164,7 +164,7 @@ fn tally(observed: &Observations, sample: &Sample) -> (Tallies, Option<Instant>)
             tally.starts += 1;
             tally.tokens += demand.estimate;
         }
-        match moved.standing {
+        match moved.status {
             JobStatus::Starting { .. } => starting.insert(&moved.job, demand),
             _ => starting.remove(&moved.job),
         };

@@ -87,7 +87,7 @@ fn disposition_of(response: &Response) -> Option<Disposition> {
     let Response::Done(Outcome::Job(outcome)) = response else {
         return None;
     };
-    match outcome.standing {
+    match outcome.status {
         JobStatus::Complete { .. } => Some(Disposition::Complete),
         JobStatus::Delayed => Some(Disposition::Retried),
         JobStatus::Queued | JobStatus::Starting { .. } => Some(Disposition::Requeued),

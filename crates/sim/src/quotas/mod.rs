@@ -43,7 +43,7 @@ pub(crate) async fn run(user: User, has_reruns: bool) -> turmoil::Result {
     let mut clients = JoinSet::new();
     for event in &plan::EVENTS {
         for tenant in event.tenants {
-            clients.spawn(tenants::launch(client(), event, tenant));
+            clients.spawn(tenants::submit_until_end(client(), event, tenant));
         }
     }
     clients.spawn(operator::back_off(client()));

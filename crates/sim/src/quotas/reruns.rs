@@ -1,4 +1,4 @@
-//! A workload of worker jobs that often fail. Clients launch them with a `dedup_key`, and race to
+//! A workload of worker jobs that often fail. Clients submit them with a `dedup_key`, and race to
 //! rerun them (S100, S101).
 //!
 //! A job's id tells the invariants its tenant, which is also its key, and the job that it reruns.
@@ -7,7 +7,7 @@ use crate::protocol::{Offer, Request, Response, send};
 use crate::users::User;
 use crate::worker::{PROPOSAL_TIMEOUT, Worker};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Event, Launch};
+use fermata_pool::command::{Command, Event, JobRequest};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Length, Quota, QuotaRate};
 use fermata_pool::outcome::{JobStatus, Outcome};
@@ -33,7 +33,7 @@ pub(crate) fn tenant_of(job: &str) -> Option<&str> {
     job.strip_prefix(QUOTA)?.split('-').nth(1)
 }
 
-/// The launch number of the job that this one reruns.
+/// The job number of the job that this one reruns.
 pub(crate) fn original_of(job: &str) -> Option<&str> {
     Some(job.rsplit_once(RERUN_MARK)?.1)
 }
@@ -65,7 +65,7 @@ pub(super) async fn run(user: User) {
                 seed: random.random(),
                 ..user.clone()
             };
-            clients.spawn(launch_and_rerun(client, tenant, number));
+            clients.spawn(submit_and_rerun(client, tenant, number));
         }
     }
     clients.join_all().await;
@@ -76,14 +76,14 @@ fn costs(amount: u64) -> Attribute {
     Attribute::Costs(vec![Cost { window, amount }])
 }
 
-async fn launch_and_rerun(user: User, tenant: &str, client: u32) {
+async fn submit_and_rerun(user: User, tenant: &str, client: u32) {
     for number in (1..).take_while(|_: &u32| !user.faults_have_ended()) {
-        let launch = Launch {
+        let request = JobRequest {
             id: format!("{QUOTA}-{tenant}-{client}-{number}").into(),
             event: Some(QUOTA.into()),
-            ..Launch::default()
+            ..JobRequest::default()
         };
-        let command = Command::Launch(Box::new(launch)).with(vec![
+        let command = Command::Submit(Box::new(request)).with(vec![
             costs(ESTIMATE),
             Attribute::Tenant(tenant.into()),
             Attribute::DedupKey(tenant.into()),
@@ -94,10 +94,10 @@ async fn launch_and_rerun(user: User, tenant: &str, client: u32) {
         let Some(info) = user.read_end(&job, true).await else {
             return;
         };
-        // The job that the launch joined has ended, but a repeat must still find it.
+        // The job that the submission joined has ended, but a repeat must still find it.
         let repeated = job_of(&user, user.commit(command).await);
         expect_same(&user, Some(&job), repeated.as_ref());
-        if info.standing != (JobStatus::Complete { code: 0 }) {
+        if info.status != (JobStatus::Complete { code: 0 }) {
             let (one, other) = tokio::join!(
                 rerun(&user, (&job, info.number), 2 * client),
                 rerun(&user, (&job, info.number), 2 * client + 1)

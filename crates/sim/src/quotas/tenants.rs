@@ -3,10 +3,10 @@
 use super::plan::{MeteredEvent, RETRIES};
 use crate::protocol::Response;
 use crate::users::User;
-use fermata_audit::LaunchPlace;
+use fermata_audit::SubmissionPlace;
 use fermata_audit::quota::{Job, JobEnd};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::{Command, JobRequest};
 use fermata_pool::quota::Cost;
 use fermata_pool::trace::TraceContext;
 use rand::rngs::StdRng;
@@ -22,8 +22,8 @@ const TRACE: TraceContext = TraceContext {
     flags: 1,
 };
 
-/// Launches a job whenever the oldest one ends, until the faults stop.
-pub(super) async fn launch(user: User, event: &MeteredEvent, tenant: &str) {
+/// Submits a job whenever the oldest one ends, until the faults stop.
+pub(super) async fn submit_until_end(user: User, event: &MeteredEvent, tenant: &str) {
     let mut random = StdRng::seed_from_u64(user.seed);
     let mut numbers = 1..;
     let mut unfinished = VecDeque::new();
@@ -57,17 +57,17 @@ async fn submit(user: &User, event: &MeteredEvent, id: &str, job: Job) {
     });
     let mut attributes = vec![Attribute::Trace(TRACE), Attribute::Costs(costs.collect())];
     attributes.extend(job.tenant.as_deref().map(|it| Attribute::Tenant(it.into())));
-    let launch = Launch {
+    let request = JobRequest {
         id: id.into(),
         event: Some(event.id.into()),
         priority: Some(job.priority),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    let command = Command::Launch(Box::new(launch)).with(attributes);
+    let command = Command::Submit(Box::new(request)).with(attributes);
     user.observer
         .quotas(|it| it.jobs.insert(id.to_owned(), job));
     match user.commit(command).await {
-        Response::Done(_) => user.observer.launched(id, true),
+        Response::Done(_) => user.observer.submitted(id, true),
         other => user
             .observer
             .violate(format!("launch of {id} returned {other:?}")),
@@ -81,9 +81,9 @@ async fn record_end(user: &User, id: &str) {
     user.record_end(id, &info);
     user.observer.quotas(|history| {
         let job = history.jobs.get_mut(id)?;
-        job.launched = Some(LaunchPlace {
+        job.submitted = Some(SubmissionPlace {
             number: info.number,
-            at_us: info.launched_us,
+            at_us: info.submitted_us,
         });
         job.end.replace(JobEnd {
             attempts: info.attempt,

@@ -5,7 +5,7 @@
 //!
 //! Methods need no import, so calls on a type whose `impl` blocks span layers are checked too.
 //! Without type inference, that covers `self.f()`, `Self::f`, `Type::f`, and receivers named after
-//! the type, such as `pool.f()`.
+//! the type's last word, such as `state.f()`.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ const CRATES: &[Crate] = &[
             "query",
             "explain",
         ],
-        shared_types: &["Pool", "Launch"],
+        shared_types: &["ClusterState", "JobRequest"],
     },
     Crate {
         directory: "crates/replica/src/",
@@ -216,6 +216,7 @@ fn check_part_import(file: &File<'_>, at: usize, path: &[&str], findings: &mut F
 }
 
 fn check_calls(type_name: &str, files: &[File<'_>], findings: &mut Findings) {
+    let last_word = &type_name[type_name.rfind(char::is_uppercase).unwrap_or(0)..];
     let mut methods = BTreeMap::new();
     for file in files {
         for at in file.impl_tokens(type_name) {
@@ -234,7 +235,7 @@ fn check_calls(type_name: &str, files: &[File<'_>], findings: &mut Findings) {
             };
             let has_type = match receiver {
                 "self" | "Self" => in_impl.binary_search(&at).is_ok(),
-                _ => receiver.eq_ignore_ascii_case(type_name),
+                _ => receiver == type_name || receiver.eq_ignore_ascii_case(last_word),
             };
             if has_type
                 && let Some(owner) = methods.get(name)

@@ -18,7 +18,7 @@ const BOUNDARY: &[&str] = &[
     "crates/pool/src/engine/quotas/edit/plans.rs",
     "crates/pool/src/engine/quotas/edit/steps.rs",
     "crates/pool/src/engine/quotas/settlement.rs",
-    "crates/pool/src/engine/resolver/launches.rs",
+    "crates/pool/src/engine/resolver/submissions.rs",
     "crates/pool/src/engine/resolver/lenders.rs",
     "crates/pool/src/engine/timers.rs",
     "crates/pool/src/engine/usage/activity.rs",

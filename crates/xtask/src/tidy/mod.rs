@@ -8,9 +8,9 @@ mod layers;
 mod layout;
 mod legacy_imports;
 mod links;
-mod pool_methods;
 mod size;
 mod source;
+mod state_methods;
 mod test_rules;
 mod tree;
 
@@ -76,7 +76,7 @@ fn check(root: &Path) -> Findings {
             layers::check(&tree, &mut findings);
             layout::check(&tree, &mut findings);
             links::check(root, &tree, &mut findings);
-            pool_methods::check(&tree, &mut findings);
+            state_methods::check(&tree, &mut findings);
             legacy_imports::check(&tree, &mut findings);
             test_rules::check(&tree, &mut findings);
             size::check(&tree, &mut findings);

@@ -58,7 +58,7 @@ const REQUIREMENTS: &[(Group, &[&str])] = &[
 const QUICK_END_TO_END: &[&str] = &[
     "tests/end_to_end crashes::full_restart_preserves_state",
     "tests/end_to_end demo::demo_passes_its_audit",
-    "tests/end_to_end launches::concurrent_launches_respect_the_limits",
+    "tests/end_to_end submissions::concurrent_submissions_respect_the_limits",
 ];
 
 /// Tests and modules of the crates that take several seconds, by prefix of the test id.
@@ -109,7 +109,7 @@ const SLOW: &[&str] = &[
     "crates/pool/integration rate_accuracy::",
     "crates/pool/integration replay::",
     "crates/pool/integration senders::audit_records_displace",
-    "crates/pool/integration server_expiry::full_table",
+    "crates/pool/integration worker_expiry::full_table",
     "crates/pool/integration usage_history::days::daily_totals_are_bounded",
     "crates/pool/integration usage_history::tally::",
     "crates/pool/integration waiter_classes::",
@@ -145,7 +145,7 @@ const LOADS: &[(Load, &[&str])] = &[
         Load::Exclusive,
         &[
             "crates/replica/integration cluster::proposals::former_leader_reports",
-            "tests/end_to_end launches::f36_",
+            "tests/end_to_end submissions::f36_",
             "tests/end_to_end logs::f39_",
         ],
     ),

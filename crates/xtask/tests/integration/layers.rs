@@ -42,7 +42,7 @@ fn upward_imports_are_found_in_every_spelling() {
 fn layers_must_not_import_through_the_crate_root() {
     for (text, name) in [
         ("use crate::why::Why;", "why"),
-        ("use crate::{model, Pool};", "Pool"),
+        ("use crate::{model, ClusterState};", "ClusterState"),
         ("use super::super::*;", "*"),
         ("use crate as root;", "self"),
         ("use crate::{self as root};", "self"),
@@ -62,19 +62,19 @@ fn layers_must_not_call_methods_of_higher_layers() {
     let check = |path, text: &str| {
         let engine = File {
             path: "crates/pool/src/engine/apply.rs",
-            text: "impl Pool { fn apply(&self) {} }".into(),
+            text: "impl ClusterState { fn apply(&self) {} }".into(),
         };
         let text = text.into();
         tidy(&[engine, File { path, text }])
     };
     for text in [
-        "impl Pool { fn a(&self) { self\n.apply(); } }",
-        "impl Pool { fn a(&self) { Self::apply(self); } }",
-        "fn a(pool: &Pool) { pool.apply(); }",
-        "fn a() { b(Pool::apply); }",
+        "impl ClusterState { fn a(&self) { self\n.apply(); } }",
+        "impl ClusterState { fn a(&self) { Self::apply(self); } }",
+        "fn a(state: &ClusterState) { state.apply(); }",
+        "fn a() { b(ClusterState::apply); }",
     ] {
         let found = check(SCHEMA_FILE, text).expect_err(text);
-        let expected = ":1: schema must not call Pool::apply of the higher layer engine";
+        let expected = ":1: schema must not call ClusterState::apply of the higher layer engine";
         assert!(found.contains(expected), "{found}");
         assert_eq!(check("crates/pool/src/query/a.rs", text), Ok(String::new()));
     }
@@ -89,5 +89,9 @@ fn parts_import_only_what_they_are_allowed() {
     for text in ["use crate::parts::jobs::A;", "use super::super::jobs;"] {
         assert_error(path, text, "windows must not import the part jobs");
     }
-    assert_error(path, "use crate::engine::Pool;", "the higher layer engine");
+    assert_error(
+        path,
+        "use crate::engine::ClusterState;",
+        "the higher layer engine",
+    );
 }

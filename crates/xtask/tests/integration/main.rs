@@ -11,7 +11,7 @@ mod layers;
 mod layout;
 mod legacy_imports;
 mod links;
-mod pool_methods;
 mod shared_build;
 mod sizes;
+mod state_methods;
 mod test_rules;

@@ -4,7 +4,7 @@ use fermata_api::time::Timestamp;
 use fermata_e2e::{Cluster, DEADLINE, now_us, wait_for};
 use serde_json::{Value, json};
 
-use super::{first_row, items, json, launch_all, run, start_worker, text};
+use super::{first_row, items, json, run, start_worker, submit_all, text};
 
 const SMALL_TENANTS: u64 = 80;
 /// The backlog of the tenant whose name sorts last.
@@ -47,7 +47,7 @@ async fn flood(cluster: &Cluster) {
         let tenant = format!("tenant-{number}");
         json!({"event": "translate", "tenant": tenant, "cost": {"tokens": 3_000}})
     };
-    launch_all(cluster, (0..SMALL_TENANTS).map(job)).await;
+    submit_all(cluster, (0..SMALL_TENANTS).map(job)).await;
     let submit = "job submit summarize --tenant zeta --cost tokens=3000 --id flood";
     text(cluster, &format!("{submit} --count {FLOOD}")).await;
 }

@@ -6,7 +6,7 @@ use fermata_api::jobs::JobResult;
 use fermata_e2e::{Cluster, DEADLINE, wait_for};
 use serde_json::json;
 
-use super::{first_row, items, json, launch_all, start_worker, text};
+use super::{first_row, items, json, start_worker, submit_all, text};
 
 /// More than one page of `job list`.
 const FAILED: usize = 110;
@@ -69,7 +69,7 @@ async fn fail_overnight(cluster: &Cluster) {
     }
     let jobs = (0..FAILED).map(|account| json!({"event": "sync", "params": account}));
     let report = json!({"id": "report", "event": "report", "params": FAILED});
-    launch_all(cluster, jobs.chain([report, json!({"event": "ping"})])).await;
+    submit_all(cluster, jobs.chain([report, json!({"event": "ping"})])).await;
     text(cluster, "settings set retention_s=1").await;
     wait_until_idle(cluster).await;
 }

@@ -42,15 +42,15 @@ async fn items(cluster: &Cluster, line: &str) -> Vec<Value> {
     page["items"].as_array().expect("a page").clone()
 }
 
-/// Launches jobs that differ, which one command cannot.
-async fn launch_all(cluster: &Cluster, jobs: impl Iterator<Item = Value>) {
-    let launches = jobs.map(|job| serde_json::from_value(job).expect("a launch"));
-    let launched = cluster
+/// Submits jobs that differ, which one command cannot.
+async fn submit_all(cluster: &Cluster, jobs: impl Iterator<Item = Value>) {
+    let submissions = jobs.map(|job| serde_json::from_value(job).expect("a launch"));
+    let submitted = cluster
         .client()
-        .submit_batch(launches.collect())
+        .submit_batch(submissions.collect())
         .send()
         .await;
-    launched.expect("the batch is accepted");
+    submitted.expect("the batch is accepted");
 }
 
 /// The first line of a table below its header.

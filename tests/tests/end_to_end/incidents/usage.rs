@@ -145,15 +145,15 @@ async fn load(
     for kind in kinds.take_while(|_| !progress.is_stopping.load(Relaxed)) {
         let tokens = 100 + tally.starts % 7 + tenant.len() as u64;
         let fails = tally.starts.is_multiple_of(2) && !matches!(kind, Call::Take);
-        let launch = client.submit("call").tenant(tenant);
+        let request = client.submit("call").tenant(tenant);
         match kind {
             Call::Job => {
                 let code = Params::from_json(if fails { "1" } else { "0" }).expect("a number");
-                let launch = launch.cost("tokens", tokens).params(code);
-                launch.wait(Wait::End).send().await.expect("the job ends");
+                let request = request.cost("tokens", tokens).params(code);
+                request.wait(Wait::End).send().await.expect("the job ends");
             }
             Call::Permit => {
-                let permit = launch.cost("tokens", 107).permit().acquire().await;
+                let permit = request.cost("tokens", 107).permit().acquire().await;
                 let finish = permit.expect("the permit is granted").finish(fails.into());
                 let finished = finish.cost("tokens", tokens).send().await;
                 finished.expect("the completion succeeds");

@@ -2,7 +2,7 @@
 //!
 //! > S69: Each tenant has its own queue in a pool. S17, S19 and S21 apply within each queue.
 //!
-//! A job is known to wait from its launch to its first start, and from a throttle to its next start.
+//! A job is known to wait from its submission to its first start, and from a throttle to its next start.
 
 use std::cmp::Reverse;
 
@@ -21,15 +21,15 @@ pub(super) fn check(attempts: &Attempts<'_>, report: &mut Report) {
 }
 
 fn overtook(started: &Attempt<'_>, other: &Attempt<'_>) -> bool {
-    let (Some(own), Some(theirs)) = (started.job.launched, other.job.launched) else {
+    let (Some(own), Some(theirs)) = (started.job.submitted, other.job.submitted) else {
         return false;
     };
-    // Launch numbers also order what shares a timestamp.
-    let waited_since_launch = other.start.attempt == 1
+    // Job numbers also order what shares a timestamp.
+    let waited_since_submission = other.start.attempt == 1
         && theirs.number < own.number
         && other.start.place > started.start.place;
     started.shares_queue(other)
-        && (waited_since_launch || other.waited_during(started))
+        && (waited_since_submission || other.waited_during(started))
         && (Reverse(other.job.priority), theirs.number)
             < (Reverse(started.job.priority), own.number)
 }

@@ -65,11 +65,11 @@ fn waiting_tenants<'a>(first: &Attempt<'_>, later: &[Attempt<'a>]) -> BTreeMap<&
 /// `waiting` itself, or an unfinished one ahead of it.
 fn head_may_cost_more(history: &History, waiting: &Job, passing: &Attempt<'_>) -> bool {
     let at_us = passing.start.at_us;
-    let order = |job: &Job| (Reverse(job.priority), job.launched.map(|it| it.number));
+    let order = |job: &Job| (Reverse(job.priority), job.submitted.map(|it| it.number));
     let jobs = history.jobs.values();
     jobs.filter(|job| job.pool == waiting.pool && job.tenant == waiting.tenant)
         .filter(|job| order(job) <= order(waiting))
-        .filter(|job| job.launched.is_none_or(|it| it.at_us <= at_us))
+        .filter(|job| job.submitted.is_none_or(|it| it.at_us <= at_us))
         .filter(|job| job.end.is_none_or(|it| it.at_us >= at_us))
         .flat_map(|job| &job.costs)
         .any(|(window, cost)| Some(cost) > passing.job.costs.get(window))

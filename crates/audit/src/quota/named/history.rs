@@ -10,7 +10,7 @@ use crate::record::LogPlace;
 pub struct History {
     /// Its definitions, oldest first.
     pub definitions: Vec<Definition>,
-    /// Every launch and take that was sent, by ID.
+    /// Every submission and take that was sent, by ID.
     pub requests: BTreeMap<String, Request>,
     /// Every committed start of a job and charge of a take, in any order.
     pub grants: Vec<Grant>,
@@ -62,7 +62,7 @@ pub enum Window {
     Periods(Vec<i64>),
 }
 
-/// A launch or take.
+/// A submission or take.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
     /// Whether it needs no slot.

@@ -2,7 +2,7 @@
 //!
 //! # Caveats
 //!
-//! - Jobs must be launched with `confirm` and never settle, so that no charge is returned.
+//! - Jobs must be submitted with `confirm` and never settle, so that no charge is returned.
 //! - Edits may change counts, `max` and the reserve, but no rate's unit or window.
 //! - A parent's history must have its descendants' requests, and an assignment counts as an edit.
 //! - Overrides, resets and token buckets are not modelled.

@@ -30,7 +30,7 @@ fn a_backoff_blocks_takes_and_starts_that_are_later_refunded() {
     blocked().take(1, between(100, 500)).passes();
     blocked().take(1, between(500, 2_100)).passes();
     blocked()
-        .launch("a", 1)
+        .submit("a", 1)
         .refunded("a", 500)
         .violates(Backoff);
 }
@@ -84,7 +84,7 @@ fn a_throttle_uses_no_retry() {
     let throttled = || running().throttle("a", at(2), Requeued);
     fail(throttled(), Retried).passes();
     fail(throttled(), Complete).violates(Throttle);
-    // The unobserved attempt may have been lost with its server and retried.
+    // The unobserved attempt may have been lost with its worker and retried.
     fail(throttled().unobserved("a"), Complete).passes();
 }
 

@@ -4,7 +4,7 @@ use fermata_audit::quota::{
     Backoff, Clear, Completion, Disposition, History, Invariant, Job, JobEnd, Quota, Span, Start,
     Style, Take, Throttle, check,
 };
-use fermata_audit::{LaunchPlace, LogPlace};
+use fermata_audit::{LogPlace, SubmissionPlace};
 
 pub(crate) const POOL: &str = "cap:p";
 pub(crate) const WINDOW: &str = "rate:w";
@@ -23,7 +23,7 @@ pub(crate) fn unknown(ms: i64) -> Span {
     Span::since(ms * 1_000)
 }
 
-/// Launches and starts are in the order of the calls.
+/// Submissions and starts are in the order of the calls.
 #[derive(Clone)]
 pub(crate) struct Builder(pub(crate) History);
 
@@ -41,14 +41,14 @@ impl Builder {
         })
     }
 
-    /// Launches a job at time 0. The first letter of its ID is its tenant.
-    pub(crate) fn launch(mut self, id: &str, cost: u64) -> Self {
+    /// Submits a job at time 0. The first letter of its ID is its tenant.
+    pub(crate) fn submit(mut self, id: &str, cost: u64) -> Self {
         let number = self.0.jobs.len() as u64;
         let job = Job {
             pool: POOL.to_owned(),
             tenant: Some(id[..1].to_owned()),
             costs: [(WINDOW.to_owned(), cost)].into(),
-            launched: Some(LaunchPlace { number, at_us: 0 }),
+            submitted: Some(SubmissionPlace { number, at_us: 0 }),
             end: Some(JobEnd {
                 attempts: 0,
                 at_us: i64::MAX,
@@ -92,9 +92,9 @@ impl Builder {
         self
     }
 
-    /// Launches and starts a job.
+    /// Submits and starts a job.
     pub(crate) fn run(self, id: &str, cost: u64, ms: i64) -> Self {
-        self.launch(id, cost).start(id, ms)
+        self.submit(id, cost).start(id, ms)
     }
 
     /// Completes the job's latest attempt.

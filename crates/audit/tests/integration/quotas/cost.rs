@@ -45,7 +45,7 @@ fn a_refund_returns_the_cost_once() {
         let refunded = || {
             Builder::new(style)
                 .run("a", 4, 1)
-                .launch("b", 3)
+                .submit("b", 3)
                 .refunded("b", 2)
         };
         refunded().start("b", 3).run("c", 3, 4).passes();
@@ -56,16 +56,16 @@ fn a_refund_returns_the_cost_once() {
 #[test]
 fn refunded_start_must_fit_the_rate() {
     let used = Builder::new(Style::Fixed).run("a", 8, 1);
-    used.launch("b", 3).refunded("b", 2).violates(Cost);
+    used.submit("b", 3).refunded("b", 2).violates(Cost);
 }
 
 #[test]
 fn a_refund_after_a_refill_allows_more_than_one_burst() {
-    let launched = || Builder::new(BUCKET).launch("a", 5);
+    let submitted = || Builder::new(BUCKET).submit("a", 5);
     let burst = |history: Builder| history.run("b", 9, 4_001).start("a", 4_002);
-    burst(launched().refunded("a", 1)).passes();
-    burst(launched().unobserved("a")).passes();
-    burst(launched()).violates(Cost);
+    burst(submitted().refunded("a", 1)).passes();
+    burst(submitted().unobserved("a")).passes();
+    burst(submitted()).violates(Cost);
 }
 
 #[test]

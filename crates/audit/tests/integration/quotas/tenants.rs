@@ -5,9 +5,9 @@ use fermata_audit::quota::Disposition::Requeued;
 use fermata_audit::quota::Invariant::{TenantOrder, Turns};
 use fermata_audit::quota::{Style, check};
 
-fn launch(jobs: &[&str]) -> Builder {
+fn submit(jobs: &[&str]) -> Builder {
     let empty = Builder::new(Style::Fixed);
-    jobs.iter().fold(empty, |history, id| history.launch(id, 1))
+    jobs.iter().fold(empty, |history, id| history.submit(id, 1))
 }
 
 fn start(history: Builder, jobs: &[&str]) -> Builder {
@@ -17,11 +17,11 @@ fn start(history: Builder, jobs: &[&str]) -> Builder {
 
 #[test]
 fn a_tenant_keeps_its_order() {
-    let two = || launch(&["a1", "a2"]);
+    let two = || submit(&["a1", "a2"]);
     start(two(), &["a1", "a2"]).passes();
     start(two(), &["a2", "a1"]).violates(TenantOrder);
     two().start("a2", 0).start("a1", 0).violates(TenantOrder);
-    start(launch(&["a1", "b1"]), &["b1", "a1"]).passes();
+    start(submit(&["a1", "b1"]), &["b1", "a1"]).passes();
 
     let urgent = || two().edit("a2", |job| job.priority = 1);
     start(urgent(), &["a2", "a1"]).passes();
@@ -30,14 +30,14 @@ fn a_tenant_keeps_its_order() {
 
 #[test]
 fn possibly_unqueued_job_may_be_overtaken() {
-    let two = || launch(&["a1", "a2"]);
+    let two = || submit(&["a1", "a2"]);
     start(two().refunded("a1", 1), &["a2", "a1"]).passes();
     start(two().unobserved("a1"), &["a2", "a1"]).passes();
 }
 
 #[test]
 fn a_throttled_job_returns_to_its_place() {
-    let running = || launch(&["a1", "a2"]).start("a1", 1);
+    let running = || submit(&["a1", "a2"]).start("a1", 1);
     let throttled = |when| running().throttle("a1", when, Requeued);
     start(throttled(at(2)), &["a1", "a2"]).passes();
     start(throttled(at(2)), &["a2", "a1"]).violates(TenantOrder);
@@ -46,7 +46,7 @@ fn a_throttled_job_returns_to_its_place() {
 
 #[test]
 fn waiting_tenants_take_turns() {
-    let four = || launch(&["a1", "a2", "b1", "b2"]);
+    let four = || submit(&["a1", "a2", "b1", "b2"]);
     let fair = start(four(), &["a1", "b1", "a2", "b2"]);
     assert_eq!(check(&fair.0).counts.turns, 1);
     fair.passes();
@@ -55,7 +55,7 @@ fn waiting_tenants_take_turns() {
 
 #[test]
 fn skipping_a_tenant_needs_a_reason() {
-    let passed = || start(launch(&["a1", "a2", "b1"]), &["a1", "a2", "b1"]);
+    let passed = || start(submit(&["a1", "a2", "b1"]), &["a1", "a2", "b1"]);
     passed().violates(Turns);
     passed().edit("b1", |job| job.priority = -1).passes();
     let own_rate = [("rate:b".to_owned(), 1)];
@@ -63,7 +63,9 @@ fn skipping_a_tenant_needs_a_reason() {
         .edit("b1", |job| job.costs.extend(own_rate))
         .passes();
     for late in ["a2", "b1"] {
-        let history = passed().edit(late, |job| job.launched.as_mut().unwrap().at_us = 3_000_000);
+        let history = passed().edit(late, |job| {
+            job.submitted.as_mut().unwrap().at_us = 3_000_000;
+        });
         history.passes();
     }
 }
@@ -71,8 +73,8 @@ fn skipping_a_tenant_needs_a_reason() {
 #[test]
 fn only_a_cheaper_job_backfills() {
     let passed = |head_cost, next_cost| {
-        let jobs = launch(&["a1", "a2"]).launch("b1", head_cost);
-        start(jobs.launch("b2", next_cost), &["a1", "a2", "b1", "b2"])
+        let jobs = submit(&["a1", "a2"]).submit("b1", head_cost);
+        start(jobs.submit("b2", next_cost), &["a1", "a2", "b1", "b2"])
     };
     passed(2, 1).passes();
     passed(1, 2).violates(Turns);
@@ -80,7 +82,7 @@ fn only_a_cheaper_job_backfills() {
 
 #[test]
 fn any_start_may_use_a_turn() {
-    let first = || launch(&["a1", "a2", "b1", "b2"]).start("a1", 1);
+    let first = || submit(&["a1", "a2", "b1", "b2"]).start("a1", 1);
     start(first().refunded("b1", 2), &["a2", "b1", "b2"]).passes();
     start(first().unobserved("b1"), &["a2", "b1", "b2"]).passes();
     let elsewhere = first().edit("b1", |job| job.pool = "cap:other".to_owned());

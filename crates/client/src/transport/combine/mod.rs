@@ -59,7 +59,7 @@ struct Lanes {
 struct LaneKey {
     /// No caller may depend on a task of another runtime, which may be idle or shut down.
     runtime: runtime::Id,
-    /// Renewals do not queue behind launches.
+    /// Renewals do not queue behind submissions.
     class: RequestClass,
     /// A short lease cannot wait for a longer one's request to time out.
     timeout: Duration,

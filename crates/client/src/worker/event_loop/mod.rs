@@ -33,7 +33,7 @@ pub(super) struct EventLoop<F> {
     client: Client,
     options: WorkerOptions,
     recovery: Recovery,
-    /// Whether the next long poll registers the server first.
+    /// Whether the next long poll registers the worker first.
     must_register: bool,
     execute: Arc<F>,
     ledger: Ledger,
@@ -46,7 +46,7 @@ pub(super) struct EventLoop<F> {
     lease_sender: watch::Sender<Option<LeaseEnd>>,
     /// The long-poll duration, known after the first response.
     wait: Duration,
-    /// The silence after which the server is offline, known after the first response.
+    /// The silence after which the worker is offline, known after the first response.
     server_timeout: Duration,
     answer_timeout: Duration,
     long_poll: PollState,
@@ -59,7 +59,7 @@ pub(super) struct EventLoop<F> {
     failing_since: Option<Instant>,
     /// Whether the current failure has been logged.
     has_warned: bool,
-    /// Whether the last response said that the server's previous worker still drains.
+    /// Whether the last response said that the previous worker with this ID still drains.
     is_on_standby: bool,
     /// A job outside the worker's events that it was offered, and for which it drains.
     foreign_job: Option<String>,

@@ -212,14 +212,14 @@ where
         Ok(false)
     }
 
-    /// Returns whether the worker continues. Only an offline server expires (S77), so one that was
+    /// Returns whether the worker continues. Only an offline worker expires (S77), so one that was
     /// renewed recently has been deleted on purpose.
     fn on_unknown_server(&mut self, sent: Instant) -> bool {
         let Some(lease) = self.lease.filter(|_| self.recovery.registration.is_some()) else {
             return false;
         };
         if sent < lease.sent {
-            // The server may have been registered since. The next poll will tell.
+            // The worker may have been registered since. The next poll will tell.
             return true;
         }
         let was_offline = lease.sent.elapsed() >= self.server_timeout;

@@ -109,8 +109,8 @@ pub(crate) struct KnownTargets(BTreeSet<String>);
 impl KnownTargets {
     pub(crate) async fn read(client: &Client) -> Result<Self, ClientError> {
         let mut targets = BTreeSet::new();
-        let servers = async |page: PageQuery| client.list_servers(&page).await;
-        for_each_item(servers, |it| {
+        let workers = async |page: PageQuery| client.list_servers(&page).await;
+        for_each_item(workers, |it| {
             targets.extend(it.groups.into_iter().chain([it.id]));
         })
         .await?;

@@ -31,7 +31,7 @@ const STATUS_TIMEOUT_MS: u64 = 500;
 const LOG_TAIL_BYTES: usize = 2_000;
 
 pub(super) struct LocalCluster {
-    folder: TempDir,
+    directory: TempDir,
     nodes: Vec<Node>,
     workers: Vec<Process>,
     resident_kib_max: Option<u64>,
@@ -52,8 +52,9 @@ struct Process {
 
 impl LocalCluster {
     pub(super) fn new() -> Result<Self, DemoError> {
-        let folder = tempfile::Builder::new().prefix("fermata-demo-").tempdir();
-        let folder = folder.map_err(|source| system("create a temporary directory", source))?;
+        let directory = tempfile::Builder::new().prefix("fermata-demo-").tempdir();
+        let directory =
+            directory.map_err(|source| system("create a temporary directory", source))?;
         let mut ports = FreePorts::new();
         let mut nodes = Vec::new();
         for id in 1..=NODES {
@@ -65,7 +66,7 @@ impl LocalCluster {
             });
         }
         Ok(Self {
-            folder,
+            directory,
             nodes,
             workers: Vec::new(),
             resident_kib_max: None,
@@ -88,7 +89,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// Starts the workers and waits until their servers are online.
+    /// Starts the workers and waits until they are online.
     pub(super) async fn start_workers(&mut self) -> Result<(), DemoError> {
         let client = self.client()?;
         for name in WORKERS {
@@ -98,7 +99,7 @@ impl LocalCluster {
             command.args(["--url", &self.urls().join(",")]);
             command.arg("--").args(JOB);
             self.workers
-                .push(Process::start(name, command, self.folder.path())?);
+                .push(Process::start(name, command, self.directory.path())?);
         }
         for name in WORKERS {
             until("the workers to come online", async || {
@@ -112,7 +113,7 @@ impl LocalCluster {
     /// Starts a node, for the first time or after it was killed.
     pub(super) fn restart(&mut self, id: u64) -> Result<(), DemoError> {
         let first_peer = self.nodes[0].peer.to_string();
-        let folder = self.folder().to_owned();
+        let directory = self.directory().to_owned();
         let data = self.data(id);
         let node = self.node_mut(id);
         let mut command = current_binary()?;
@@ -127,7 +128,7 @@ impl LocalCluster {
         } else {
             command.args(["--join", &first_peer]);
         }
-        let process = Process::start(&format!("node-{id}"), command, &folder)?;
+        let process = Process::start(&format!("node-{id}"), command, &directory)?;
         node.process = Some(process);
         Ok(())
     }
@@ -166,7 +167,7 @@ impl LocalCluster {
     }
 
     fn data(&self, id: u64) -> PathBuf {
-        self.folder().join(format!("node-{id}"))
+        self.directory().join(format!("node-{id}"))
     }
 
     /// The leader, if a quorum confirms it.
@@ -221,12 +222,12 @@ impl LocalCluster {
         WORKERS.map(|name| self.journal(name)).to_vec()
     }
 
-    pub(super) fn folder(&self) -> &Path {
-        self.folder.path()
+    pub(super) fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     fn journal(&self, worker: &str) -> PathBuf {
-        self.folder().join(format!("{worker}.journal"))
+        self.directory().join(format!("{worker}.journal"))
     }
 
     /// Fails if a process has exited unexpectedly.
@@ -284,7 +285,7 @@ impl LocalCluster {
 
     /// Keeps the temporary directory and returns its path.
     pub(super) fn keep(self) -> PathBuf {
-        self.folder.keep()
+        self.directory.keep()
     }
 
     fn node_mut(&mut self, id: u64) -> &mut Node {
@@ -300,8 +301,8 @@ impl Node {
 }
 
 impl Process {
-    fn start(name: &str, mut command: Command, folder: &Path) -> Result<Self, DemoError> {
-        let log = folder.join(format!("{name}.log"));
+    fn start(name: &str, mut command: Command, directory: &Path) -> Result<Self, DemoError> {
+        let log = directory.join(format!("{name}.log"));
         let action = format!("start {name}");
         let output = File::options().create(true).append(true).open(&log);
         let output = output.map_err(|source| system(&action, source))?;

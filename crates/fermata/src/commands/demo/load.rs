@@ -1,4 +1,4 @@
-//! Launches the demo's jobs and records the requests and responses.
+//! Submits the demo's jobs and records the requests and responses.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -10,7 +10,7 @@ use fermata_api::events::EventDefinition;
 use fermata_api::jobs::{Job, JobState, Launch, Priority, Wait};
 use fermata_api::limits::{Align, JobLimit, QueueLimit};
 use fermata_api::params::Params;
-use fermata_audit::{Ended, Expectation, LaunchPlace, Rate, Record, Windows};
+use fermata_audit::{Ended, Expectation, Rate, Record, SubmissionPlace, Windows};
 use fermata_client::{Client, ClientError};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -25,7 +25,7 @@ const EVENTS: [&str; 2] = ["sync-contacts", "push-orders"];
 const QUEUE: u64 = 1_000;
 /// Jobs in the initial burst.
 const BURST: usize = 50;
-/// Interval between launches after the burst.
+/// Interval between submissions after the burst.
 const TRICKLE_MS: u64 = 350;
 const JOB_MS: std::ops::RangeInclusive<u32> = 200..=1_200;
 /// One job in this many gets a higher priority.
@@ -40,9 +40,9 @@ pub(super) struct Load {
 
 #[derive(Default)]
 struct Ledger {
-    launches: BTreeMap<String, fermata_audit::Launch>,
+    submissions: BTreeMap<String, fermata_audit::JobRequest>,
     ends: Vec<Ended>,
-    /// Request and response time of the most recently sent launch that succeeded.
+    /// Request and response time of the most recently sent submission that succeeded.
     last_answered: Option<(Instant, Instant)>,
     accepted: usize,
     refused: Option<ClientError>,
@@ -65,21 +65,21 @@ impl Load {
         Ok(())
     }
 
-    pub(super) async fn launch_all(self: Arc<Self>) {
-        let mut launches = JoinSet::new();
+    pub(super) async fn submit_all(self: Arc<Self>) {
+        let mut submissions = JoinSet::new();
         for number in 0..self.jobs.len() {
             if number >= BURST {
                 sleep(Duration::from_millis(TRICKLE_MS)).await;
             }
-            launches.spawn(Arc::clone(&self).launch(number));
+            submissions.spawn(Arc::clone(&self).submit(number));
         }
-        while launches.join_next().await.is_some() {}
+        while submissions.join_next().await.is_some() {}
     }
 
     /// Retries until the outcome is known. The job id makes retries idempotent.
-    async fn launch(self: Arc<Self>, number: usize) {
+    async fn submit(self: Arc<Self>, number: usize) {
         let request = self.jobs[number].clone();
-        let mut launch = fermata_audit::Launch {
+        let mut job_request = fermata_audit::JobRequest {
             job: request.id.clone().unwrap_or_default(),
             pool: fermata_ids::join(fermata_ids::CAPACITY, KEY),
             priority: request.priority.unwrap_or_default().get(),
@@ -92,19 +92,19 @@ impl Load {
         };
         let sent = Instant::now();
         self.ledger()
-            .launches
-            .insert(launch.job.clone(), launch.clone());
+            .submissions
+            .insert(job_request.job.clone(), job_request.clone());
         let response = loop {
             match self.client.submit_launch(request.clone()).send().await {
                 Err(ClientError::Unavailable { .. } | ClientError::Unknown { .. }) => {}
                 response => break response,
             }
         };
-        launch.answered_us = Some(now_us());
+        job_request.answered_us = Some(now_us());
         let mut ledger = self.ledger();
         match response {
             Ok(job) => {
-                launch.place = Some(LaunchPlace {
+                job_request.place = Some(SubmissionPlace {
                     number: job.launch_number,
                     at_us: job.launched_at.unix_us(),
                 });
@@ -112,18 +112,20 @@ impl Load {
                 ledger.last_answered = ledger.last_answered.max(Some((sent, Instant::now())));
             }
             Err(error) => {
-                launch.was_aborted = true;
+                job_request.was_aborted = true;
                 ledger.refused = Some(error);
             }
         }
-        ledger.launches.insert(launch.job.clone(), launch);
+        ledger
+            .submissions
+            .insert(job_request.job.clone(), job_request);
     }
 
     pub(super) fn accepted(&self) -> usize {
         self.ledger().accepted
     }
 
-    /// Fails if a launch was rejected, since the queue has room for every job.
+    /// Fails if a submission was rejected, since the queue has room for every job.
     pub(super) fn check(&self) -> Result<(), DemoError> {
         self.ledger()
             .refused
@@ -131,14 +133,14 @@ impl Load {
             .map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// Time from `begun` to the response to a launch sent after it, if there is one yet.
+    /// Time from `begun` to the response to a submission sent after it, if there is one yet.
     pub(super) fn answered_since(&self, begun: Instant) -> Option<Duration> {
         let (sent, answered) = self.ledger().last_answered?;
         (sent > begun).then(|| answered - begun)
     }
 
     pub(super) async fn read_ends(&self) -> Result<(), DemoError> {
-        let jobs: Vec<String> = self.ledger().launches.keys().cloned().collect();
+        let jobs: Vec<String> = self.ledger().submissions.keys().cloned().collect();
         for id in jobs {
             let hold = Duration::from_secs(STEP_S_MAX);
             let job = until("all jobs to finish", async || {
@@ -155,11 +157,11 @@ impl Load {
     /// Writes the client history for the audit.
     pub(super) fn write(&self, path: &Path) -> Result<(), DemoError> {
         let ledger = self.ledger();
-        let launches = ledger.launches.values().cloned().map(Record::Launch);
+        let submissions = ledger.submissions.values().cloned().map(Record::Launch);
         let ends = ledger.ends.iter().cloned().map(Record::Ended);
         let records = [Record::Expect(expectation())].into_iter();
         let mut text = String::new();
-        for record in records.chain(launches).chain(ends) {
+        for record in records.chain(submissions).chain(ends) {
             let line = record
                 .to_line()
                 .map_err(|error| write_error(path, error.into()))?;
@@ -220,10 +222,10 @@ fn event(id: &str) -> EventDefinition {
 fn job(number: usize, random: &mut StdRng) -> Launch {
     let ms = random.random_range(JOB_MS);
     let is_urgent = random.random_ratio(1, URGENT_ONE_OF);
-    let mut launch = Launch::default();
-    launch.id = Some(format!("job-{number:03}"));
-    launch.event = Some(EVENTS[number % EVENTS.len()].to_owned());
-    launch.priority = is_urgent.then(|| Priority::new(URGENT)).flatten();
-    launch.params = Params::from_json(&format!("{}.{:03}", ms / 1_000, ms % 1_000)).ok();
-    launch
+    let mut request = Launch::default();
+    request.id = Some(format!("job-{number:03}"));
+    request.event = Some(EVENTS[number % EVENTS.len()].to_owned());
+    request.priority = is_urgent.then(|| Priority::new(URGENT)).flatten();
+    request.params = Params::from_json(&format!("{}.{:03}", ms / 1_000, ms % 1_000)).ok();
+    request
 }

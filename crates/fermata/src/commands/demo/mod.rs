@@ -113,8 +113,8 @@ pub(crate) fn run(args: &DemoArgs, printer: Printer) -> Result<(), CommandError>
     });
     let was_interrupted = matches!(ended, Err(DemoError::Interrupted));
     if args.keep || (ended.is_err() && !was_interrupted) {
-        let folder = cluster.keep();
-        progress.print(&Update::Kept { folder: &folder })?;
+        let directory = cluster.keep();
+        progress.print(&Update::Kept { folder: &directory })?;
     }
     ended.map_err(demo_failed)
 }
@@ -159,13 +159,13 @@ async fn run_scenario(
     load.define().await?;
     cluster.start_workers().await?;
     progress.print_or_ignore(&Update::Ready {
-        folder: cluster.folder(),
+        folder: cluster.directory(),
         nodes: cluster.urls(),
         workers: cluster.workers(),
     });
-    let launching = tokio::spawn(Arc::clone(&load).launch_all());
+    let submitting = tokio::spawn(Arc::clone(&load).submit_all());
     let watched = watch(cluster, progress, &load).await;
-    launching.abort();
+    submitting.abort();
     let recovery = watched?;
     let memory_kib = cluster.resident_kib_max();
     load.read_ends().await?;
@@ -255,7 +255,7 @@ fn line(journals: &Journals, load: &Load, from_us: i64, leader: Option<u64>) -> 
     }
 }
 
-/// Kills the leader, then waits for a new leader and a successful launch.
+/// Kills the leader, then waits for a new leader and a successful submission.
 async fn kill_leader(
     cluster: &mut LocalCluster,
     progress: &mut Progress,
@@ -270,11 +270,11 @@ async fn kill_leader(
     })
     .await?;
     let leads_after = begun.elapsed();
-    let what = "a launch to succeed after the failover";
+    let what = "a submission to succeed after the failover";
     let answered = until(what, async || load.answered_since(begun)).await?;
     progress.print_or_ignore(&Update::NewLeader {
         node: next,
-        // Polling can notice the leader only after it has already accepted a launch.
+        // Polling can notice the leader only after it has already accepted a submission.
         after_ms: leads_after.min(answered).as_millis(),
         launch_after_ms: answered.as_millis(),
     });
@@ -349,7 +349,7 @@ async fn transfer_leadership(
 
 /// Checks the client and worker histories against every invariant.
 fn audit(cluster: &LocalCluster, load: &Load) -> Result<Report, DemoError> {
-    let record = cluster.folder().join("clients.journal");
+    let record = cluster.directory().join("clients.journal");
     load.write(&record)?;
     let mut history = History::default();
     for path in cluster.journals().into_iter().chain([record]) {

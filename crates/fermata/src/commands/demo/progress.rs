@@ -182,7 +182,7 @@ fn text(printer: Printer, update: &Update<'_>) -> String {
     match update {
         Update::Opening { seed } => opening(printer, *seed),
         Update::Ready {
-            folder,
+            folder: directory,
             nodes,
             workers,
         } => {
@@ -196,7 +196,7 @@ fn text(printer: Printer, update: &Update<'_>) -> String {
                 "  nodes    {}\n  workers  {}\n  data     {}\n\n  dashboard: {dashboard}/\n",
                 nodes.join("   "),
                 workers.join(", "),
-                folder.display()
+                directory.display()
             )
         }
         Update::Window(line) => {
@@ -235,10 +235,10 @@ fn text(printer: Printer, update: &Update<'_>) -> String {
         Update::NewLeader {
             node,
             after_ms,
-            launch_after_ms,
+            launch_after_ms: submit_after_ms,
         } => format!(
             "        {good} node {node} became leader after {after_ms} ms; the next submission \
-             succeeded {launch_after_ms} ms after the kill\n"
+             succeeded {submit_after_ms} ms after the kill\n"
         ),
         Update::Restarted {
             node,
@@ -263,7 +263,7 @@ fn text(printer: Printer, update: &Update<'_>) -> String {
             format!("\n{jobs} jobs finished in {seconds} s{memory}\n")
         }
         Update::Audit { report, recovery } => audit(printer, report, recovery),
-        Update::Kept { folder } => format!("kept: {}\n", folder.display()),
+        Update::Kept { folder: directory } => format!("kept: {}\n", directory.display()),
     }
 }
 
@@ -319,7 +319,7 @@ fn as_findings<S: serde::Serializer>(report: &&Report, serializer: S) -> Result<
     let pool = report.pools.values().next();
     let findings = Findings {
         holds: report.holds(),
-        launches: report.counts.launches,
+        launches: report.counts.submissions,
         accepted: report.counts.accepted,
         begins: report.counts.begins,
         ends: report.counts.ends,

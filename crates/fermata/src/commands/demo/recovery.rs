@@ -50,7 +50,7 @@ impl Recovery {
         event.limits = vec![limit.into()];
         client.save_event(EVENT, &event).await?;
         for number in 1..=RATE {
-            client.submit_launch(launch(number)).send().await?;
+            client.submit_launch(submit(number)).send().await?;
             if number < RATE {
                 run(client, &id(number)).await?;
             }
@@ -81,7 +81,7 @@ impl Recovery {
         }
         self.attempt = job.attempt;
         self.count_after = client.get_window(WINDOW).await?.count;
-        self.refused_after = match client.submit_launch(launch(RATE + 1)).send().await {
+        self.refused_after = match client.submit_launch(submit(RATE + 1)).send().await {
             Err(error) if error.code() == Some(ErrorCode::RateLimited) => true,
             response => response.map(|_| false)?,
         };
@@ -135,12 +135,12 @@ fn id(number: u64) -> String {
     format!("invoice-{number}")
 }
 
-fn launch(number: u64) -> Launch {
-    let mut launch = Launch::default();
-    launch.id = Some(id(number));
-    launch.event = Some(EVENT.to_owned());
-    launch.executor = Some(Executor::Caller);
-    launch
+fn submit(number: u64) -> Launch {
+    let mut request = Launch::default();
+    request.id = Some(id(number));
+    request.event = Some(EVENT.to_owned());
+    request.executor = Some(Executor::Caller);
+    request
 }
 
 /// Confirms and completes the job's current attempt, whichever that is after a failover.

@@ -1,4 +1,4 @@
-//! Converts the flags of `fermata exec` to launch limits (S2, S4).
+//! Converts the flags of `fermata exec` to inline limits (S2, S4).
 
 use std::time::Duration;
 
@@ -107,7 +107,7 @@ impl LimitArgs {
         })
     }
 
-    /// The limits for the launch. With `--skip` there is no queue, and with `--quota` no limit.
+    /// The limits for the submission. With `--skip` there is no queue, and with `--quota` no limit.
     pub(super) fn limits(&self, is_skipping: bool) -> Vec<Limit> {
         let Some(key) = &self.key else {
             return Vec::new();

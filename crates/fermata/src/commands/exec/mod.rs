@@ -30,8 +30,8 @@ use tracing::{info, warn};
 use crate::config::arguments::id;
 use crate::config::duration::seconds;
 use crate::config::grace::GraceArgs;
-use crate::config::launch::{LaunchArgs, WORKFLOW_VARIABLE};
 use crate::config::remote::RemoteArgs;
+use crate::config::submit::{JobArgs, WORKFLOW_VARIABLE};
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
 use crate::output::logging::LogArgs;
@@ -157,7 +157,7 @@ pub(crate) struct ExecArgs {
     #[command(flatten)]
     limits: LimitArgs,
     #[command(flatten)]
-    launch: LaunchArgs,
+    launch: JobArgs,
     /// Maximum time to wait for a permit, such as 90s, 10m or 2h [default: no limit]
     #[arg(long, value_name = "DURATION", value_parser = seconds(1..=DURATION_S_MAX))]
     wait: Option<u64>,
@@ -214,11 +214,11 @@ pub(crate) fn run(args: &ExecArgs) -> Result<ExitCode, CommandError> {
     if args.no_borrow {
         enclosing.stop_lending();
     }
-    let launch = args.launch(&enclosing).map_err(CommandError::for_exec)?;
+    let request = args.submit(&enclosing).map_err(CommandError::for_exec)?;
     check_executable(&args.command).map_err(|error| CommandError::from(error).for_exec())?;
     let ran = check_available()
         .and_then(|()| args.remote.client().map(with_inherited_trace))
-        .and_then(|client| block_on(args.run(client, launch, &enclosing)));
+        .and_then(|client| block_on(args.run(client, request, &enclosing)));
     match ran {
         Ok(code) => Ok(ExitCode::from(code)),
         Err(error) => Err(error.for_exec()),
@@ -229,7 +229,7 @@ impl ExecArgs {
     async fn run(
         &self,
         client: Client,
-        launch: Launch,
+        request: Launch,
         enclosing: &Enclosing,
     ) -> Result<u8, CommandError> {
         let mut signals = ForwardedSignals::new()?;
@@ -240,7 +240,7 @@ impl ExecArgs {
             let given_up = async { interrupt = Some(signals.interruption().await) };
             let permit = match requeued.take() {
                 Some(requeued) => requeued.acquire_until(given_up).await,
-                None => self.acquire(&client, &launch, enclosing, given_up).await,
+                None => self.acquire(&client, &request, enclosing, given_up).await,
             };
             let permit = match (permit, interrupt) {
                 (Ok(permit), None) => Some(permit),
@@ -266,7 +266,7 @@ impl ExecArgs {
             let job = permit.as_ref().map(Permit::started_job);
             let nested = enclosing.with(job);
             let workflow = job.map(|job| job.id.clone());
-            let tenant = job.map_or(&launch.tenant, |job| &job.tenant).clone();
+            let tenant = job.map_or(&request.tenant, |job| &job.tenant).clone();
             let mut variables = vec![
                 ("FERMATA_TENANT", tenant.as_deref()),
                 (ENCLOSING_VARIABLE, nested.as_deref()),
@@ -295,11 +295,11 @@ impl ExecArgs {
     async fn acquire(
         &self,
         client: &Client,
-        launch: &Launch,
+        job_request: &Launch,
         enclosing: &Enclosing,
         given_up: impl Future<Output = ()>,
     ) -> Result<Permit, AcquireError> {
-        let request = || client.submit_launch(launch.clone());
+        let request = || client.submit_launch(job_request.clone());
         let options = self.permit_options(client);
         let has_given_up = Cell::new(false);
         let mut given_up = pin!(async {
@@ -381,18 +381,18 @@ impl ExecArgs {
         running.supervise(permit, signals).await
     }
 
-    fn launch(&self, enclosing: &Enclosing) -> Result<Launch, CommandError> {
-        let mut launch = Launch::default();
-        launch.event.clone_from(&self.event);
-        launch.limits = self.limits.limits(self.skip);
-        launch.params = Some(self.holder()?);
-        let mut launch = self.launch.apply(launch)?;
-        enclosing.pass_tenant_to(&mut launch);
-        if self.skip && (launch.quota.is_some() || launch.event.is_some()) {
+    fn submit(&self, enclosing: &Enclosing) -> Result<Launch, CommandError> {
+        let mut request = Launch::default();
+        request.event.clone_from(&self.event);
+        request.limits = self.limits.limits(self.skip);
+        request.params = Some(self.holder()?);
+        let mut request = self.launch.apply(request)?;
+        enclosing.pass_tenant_to(&mut request);
+        if self.skip && (request.quota.is_some() || request.event.is_some()) {
             // Otherwise the job would join their queue, and hold up others until withdrawn.
-            launch.queue_timeout_s = Some(0);
+            request.queue_timeout_s = Some(0);
         }
-        Ok(launch)
+        Ok(request)
     }
 
     /// Identifies the permit holder. Arguments are omitted because they may contain secrets.

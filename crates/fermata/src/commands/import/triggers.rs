@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::convert::{is_set, text};
 use super::input::Object;
 
-/// The types that launch jobs, or that change neither when nor whether a scheduled one runs. Any other
+/// The types that submit jobs, or that change neither when nor whether a scheduled one runs. Any other
 /// counts as a modifier, so that one from a newer xyOps is not lost.
 const HARMLESS: [&str; 9] = [
     "schedule", "interval", "single", "manual", "magic", "keyboard", "startup", "catchup", "quiet",

@@ -86,8 +86,8 @@ async fn cancel_matching(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let mut request = CancelRequest::default();
-    let pool = pool_filter(client, args.pool.as_deref()).await?;
-    request.pool.clone_from(&pool);
+    let state = pool_filter(client, args.pool.as_deref()).await?;
+    request.pool.clone_from(&state);
     request.event.clone_from(&args.event);
     request.state = args.state.map(Into::into);
     request.tenant.clone_from(&args.filters.tenant);
@@ -102,7 +102,7 @@ async fn cancel_matching(
     let report = |jobs| printer.aside(&format!("{} {verb} so far\n", plural(jobs, "job")));
     let cancelled = cancel_all(client, request.clone(), report).await?;
     if cancelled == 0 {
-        warn_of_unknown(client, pool.as_deref(), args.event.as_deref(), printer).await?;
+        warn_of_unknown(client, state.as_deref(), args.event.as_deref(), printer).await?;
     }
     if args.state.is_none() {
         hint_at_running(client, request, printer).await;

@@ -54,13 +54,13 @@ pub(super) async fn list(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let Filters {
-        pool,
+        pool: state,
         event,
         common,
     } = filters;
-    let pool = pool_filter(client, pool.as_deref()).await?;
+    let state = pool_filter(client, state.as_deref()).await?;
     let mut query = FailuresQuery::default();
-    (query.pool, query.event, query.tenant) = (pool.clone(), event.clone(), common.tenant.clone());
+    (query.pool, query.event, query.tenant) = (state.clone(), event.clone(), common.tenant.clone());
     (query.since, query.until) = (common.since, common.until);
     let failures = client.failures(&query).await?;
     printer.show(&failures, |printer| {
@@ -72,7 +72,7 @@ pub(super) async fn list(
         )
     })?;
     if failures.groups.is_empty() {
-        warn_of_unknown(client, pool.as_deref(), event.as_deref(), printer).await?;
+        warn_of_unknown(client, state.as_deref(), event.as_deref(), printer).await?;
     }
     if failures.other > 0 {
         printer.aside(&format!(
@@ -102,14 +102,14 @@ pub(super) async fn dismiss(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let Filters {
-        pool,
+        pool: state,
         event,
         common,
     } = &args.filters;
-    let pool = pool_filter(client, pool.as_deref()).await?;
+    let state = pool_filter(client, state.as_deref()).await?;
     let mut request = DismissRequest::default();
     (request.pool, request.event, request.tenant) =
-        (pool.clone(), event.clone(), common.tenant.clone());
+        (state.clone(), event.clone(), common.tenant.clone());
     (request.since, request.until) = (common.since, common.until);
     (request.error_group, request.dry_run) = (args.group.clone(), args.dry_run);
     let mut total = DismissProgress::default();
@@ -122,7 +122,7 @@ pub(super) async fn dismiss(
         }
     }
     if total.dismissed == 0 {
-        warn_of_unknown(client, pool.as_deref(), event.as_deref(), printer).await?;
+        warn_of_unknown(client, state.as_deref(), event.as_deref(), printer).await?;
     }
     let verb = if args.dry_run {
         "would be dismissed"

@@ -219,8 +219,8 @@ async fn show_list(
         table(printer, view::HEADING, &rows)
     })?;
     if page.items.is_empty() {
-        let (pool, event) = (search.pool.as_deref(), filters.event.as_deref());
-        warn_of_unknown(client, pool, event, printer).await?;
+        let (state, event) = (search.pool.as_deref(), filters.event.as_deref());
+        warn_of_unknown(client, state, event, printer).await?;
     }
     hint_at_rejected(client, search, printer).await;
     Ok(())

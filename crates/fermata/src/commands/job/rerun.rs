@@ -101,8 +101,8 @@ async fn retry_matching(
     printer: Printer,
 ) -> Result<(), CommandError> {
     let mut request = RetryRequest::default();
-    let pool = pool_filter(client, args.pool.as_deref()).await?;
-    request.pool.clone_from(&pool);
+    let state = pool_filter(client, args.pool.as_deref()).await?;
+    request.pool.clone_from(&state);
     request.event.clone_from(&args.event);
     request.tenant.clone_from(&args.filters.tenant);
     (request.result, request.reason) = (args.ended.result(), args.ended.reason);
@@ -133,7 +133,7 @@ async fn retry_matching(
         + total.rejected
         + total.not_retryable;
     if matched == 0 {
-        warn_of_unknown(client, pool.as_deref(), args.event.as_deref(), printer).await?;
+        warn_of_unknown(client, state.as_deref(), args.event.as_deref(), printer).await?;
     }
     printer.show(&total, |_| summary(&total, args.dry_run))?;
     if total.may_time_out > 0 {

@@ -18,7 +18,7 @@ use super::{view, why};
 use crate::config::arguments::{id, key, number};
 use crate::config::definitions::{invalid_json, read_params};
 use crate::config::duration::seconds;
-use crate::config::launch::{LaunchArgs, WORKFLOW_VARIABLE};
+use crate::config::submit::{JobArgs, WORKFLOW_VARIABLE};
 use crate::error::CommandError;
 use crate::error::exit_code::refusal_exit_code;
 use crate::output::logging::warn;
@@ -58,7 +58,7 @@ pub(super) struct SubmitArgs {
     #[arg(long, value_name = "JSON")]
     limits: Option<String>,
     #[command(flatten)]
-    launch: LaunchArgs,
+    launch: JobArgs,
     /// Worker or group that may run the job, replacing the event's targets; may be repeated
     #[arg(long = "target", value_name = "WORKER|GROUP", value_parser = id)]
     targets: Vec<String>,
@@ -128,27 +128,27 @@ pub(super) async fn run(
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let launch = launch(args)?;
+    let request = submit(args)?;
     match args.count {
-        None if args.dry_run => dry_run(client, launch, args, printer).await,
-        Some(count) => launch_many(client, &launch, count, printer).await,
-        None => launch_one(client, launch, args, printer).await,
+        None if args.dry_run => dry_run(client, request, args, printer).await,
+        Some(count) => submit_many(client, &request, count, printer).await,
+        None => submit_one(client, request, args, printer).await,
     }
 }
 
-async fn launch_one(
+async fn submit_one(
     client: &Client,
-    launch: Launch,
+    request: Launch,
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
     let is_awaited_step = args.node.is_some() && args.wait.is_some();
     let signals = is_awaited_step.then(ShutdownSignals::new).transpose()?;
     let mut job = client
-        .submit_launch(launch)
+        .submit_launch(request)
         .send()
         .await
-        .map_err(not_launched)?;
+        .map_err(not_submitted)?;
     let warnings = job.warnings.clone();
     for warning in &warnings {
         warn(printer.format, warning);
@@ -196,12 +196,12 @@ async fn interruption(signals: Option<ShutdownSignals>) {
 
 async fn dry_run(
     client: &Client,
-    launch: Launch,
+    request: Launch,
     args: &SubmitArgs,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let why = client.submit_launch(launch).dry_run().await?;
-    // Repeating a launch returns the existing job, whose state is no prediction.
+    let why = client.submit_launch(request).dry_run().await?;
+    // Repeating a submission returns the existing job, whose state is no prediction.
     let is_known = async || {
         let known = client.get_job(&why.id).await;
         known.is_ok_and(|job| job.state == why.state && job.reason == why.reason)
@@ -222,13 +222,13 @@ async fn dry_run(
     Ok(())
 }
 
-async fn launch_many(
+async fn submit_many(
     client: &Client,
-    launch: &Launch,
+    request: &Launch,
     count: u32,
     printer: Printer,
 ) -> Result<(), CommandError> {
-    let name = launch
+    let name = request
         .id
         .clone()
         .unwrap_or_else(|| Uuid::now_v7().to_string());
@@ -238,23 +238,23 @@ async fn launch_many(
         given: name.clone(),
         allowed: format!("{allowed}, including the job number suffix"),
     })?;
-    let launches = (1..=count).map(|number| {
-        let mut launch = launch.clone();
-        launch.id = Some(name_of(number));
-        launch
+    let submissions = (1..=count).map(|number| {
+        let mut request = request.clone();
+        request.id = Some(name_of(number));
+        request
     });
     let mut exit_codes = Vec::new();
     let mut is_begun = false;
     let mut warned = BTreeSet::new();
-    for batch in split_batches(launches) {
+    for batch in split_batches(submissions) {
         let batch = client
             .submit_batch(batch)
-            .generated_ids(launch.id.is_none());
+            .generated_ids(request.id.is_none());
         let response = batch.send().await.map_err(|error| {
             if !is_begun && !matches!(error, ClientError::Unknown { .. }) {
                 return error.into();
             }
-            CommandError::SomeNotLaunched {
+            CommandError::SomeNotSubmitted {
                 id: name.clone(),
                 count,
                 source: Box::new(error),
@@ -286,29 +286,29 @@ fn refusal(problem: &ProblemDetails, printer: Printer) -> String {
     format!("{id}  {}  {text}\n", printer.paint(Tone::Bad, "refused"))
 }
 
-fn launch(args: &SubmitArgs) -> Result<Launch, CommandError> {
+fn submit(args: &SubmitArgs) -> Result<Launch, CommandError> {
     let params = args.params.as_deref().map(read_params).transpose()?;
-    let mut launch = limits(args.limits.as_deref())?;
-    launch.id.clone_from(&args.id);
-    launch.event.clone_from(&args.event);
-    launch.params = params;
-    launch.targets.clone_from(&args.targets);
-    launch.workflow = args
+    let mut request = limits(args.limits.as_deref())?;
+    request.id.clone_from(&args.id);
+    request.event.clone_from(&args.event);
+    request.params = params;
+    request.targets.clone_from(&args.targets);
+    request.workflow = args
         .node
         .as_deref()
         .map(|node| step(args, node))
         .transpose()?;
-    launch.delay_s = args.delay_s;
-    launch.delay_max_s = args.delay_max;
-    launch.dedup_key.clone_from(&args.dedup_key);
-    launch.replace = args.replace;
-    launch.executor = args.executor.map(|executor| match executor {
+    request.delay_s = args.delay_s;
+    request.delay_max_s = args.delay_max;
+    request.dedup_key.clone_from(&args.dedup_key);
+    request.replace = args.replace;
+    request.executor = args.executor.map(|executor| match executor {
         ExecutorArg::Server => Executor::Server,
         ExecutorArg::Caller => Executor::Caller,
     });
-    let mut launch = args.launch.apply(launch)?;
-    Enclosing::from_environment().pass_tenant_to(&mut launch);
-    Ok(launch)
+    let mut request = args.launch.apply(request)?;
+    Enclosing::from_environment().pass_tenant_to(&mut request);
+    Ok(request)
 }
 
 fn step(args: &SubmitArgs, node: &str) -> Result<WorkflowNode, CommandError> {
@@ -327,7 +327,7 @@ fn step(args: &SubmitArgs, node: &str) -> Result<WorkflowNode, CommandError> {
     })
 }
 
-/// Decodes the limits as part of a launch request, so that errors have the same field paths.
+/// Decodes the limits as part of a submission request, so that errors have the same field paths.
 fn limits(given: Option<&str>) -> Result<Launch, CommandError> {
     let Some(limits) = given else {
         return Ok(Launch::default());
@@ -342,13 +342,16 @@ fn limits(given: Option<&str>) -> Result<Launch, CommandError> {
 }
 
 /// If the outcome is unknown, adds the job id to retry with.
-fn not_launched(error: ClientError) -> CommandError {
+fn not_submitted(error: ClientError) -> CommandError {
     let id = match &error {
-        ClientError::Unknown { launched, .. } => launched.first().cloned(),
+        ClientError::Unknown {
+            launched: submitted,
+            ..
+        } => submitted.first().cloned(),
         _ => None,
     };
     match id {
-        Some(id) => CommandError::LaunchUnknown {
+        Some(id) => CommandError::SubmissionUnknown {
             id,
             source: Box::new(error),
         },

@@ -60,9 +60,9 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
             ahead => format!("{ahead} ahead"),
         }),
         JobState::Starting | JobState::Active => {
-            let server = executor(job.server.as_deref(), job.run);
+            let worker = executor(job.server.as_deref(), job.run);
             let stopping = if job.cancel { ", stop requested" } else { "" };
-            Some(format!("attempt {} on {server}{stopping}", job.attempt))
+            Some(format!("attempt {} on {worker}{stopping}", job.attempt))
         }
         JobState::Complete | JobState::Aborted => result(job),
     };
@@ -78,10 +78,10 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
 }
 
 /// Where an attempt runs.
-pub(super) fn executor(server: Option<&str>, run: Option<Runner>) -> &str {
+pub(super) fn executor(worker: Option<&str>, run: Option<Runner>) -> &str {
     match run {
         Some(Runner::Cluster) => "the cluster",
-        _ => server.unwrap_or("its caller"),
+        _ => worker.unwrap_or("its caller"),
     }
 }
 

@@ -109,6 +109,6 @@ pub(super) fn succeeded(job: Job) -> Result<(), CommandError> {
 
 /// The fields whose change triggers a new status line.
 fn status_key(job: &Job) -> (JobState, u32, Option<u64>, Option<&str>, bool) {
-    let server = job.server.as_deref();
-    (job.state, job.attempt, job.position, server, job.cancel)
+    let worker = job.server.as_deref();
+    (job.state, job.attempt, job.position, worker, job.cancel)
 }

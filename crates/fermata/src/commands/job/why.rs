@@ -57,8 +57,8 @@ async fn cause_outside_gates(
             None => delay_cause(&client.get_job(&why.id).await?),
         },
         (JobState::Active, Some(id)) => {
-            let server = unless_refused(client.get_server(id).await)?;
-            server.filter(|it| !it.online).map(|_| {
+            let worker = unless_refused(client.get_server(id).await)?;
+            worker.filter(|it| !it.online).map(|_| {
                 format!("worker {id} is offline; the job keeps its slot until the lease expires, or until `fermata job cancel --force`")
             })
         }
@@ -98,8 +98,8 @@ pub(super) fn prediction(why: &Explanation, printer: Printer) -> String {
             why.reason.as_ref().map(json_name),
         ),
         JobState::Starting | JobState::Active | JobState::Complete => {
-            let server = view::executor(why.server.as_deref(), why.run);
-            (Tone::Good, "would start", Some(format!("on {server}")))
+            let worker = view::executor(why.server.as_deref(), why.run);
+            (Tone::Good, "would start", Some(format!("on {worker}")))
         }
     };
     with_gates(line(why, &printer.paint(tone, verdict), more), why, printer)
@@ -181,9 +181,9 @@ fn earliest(why: &Explanation) -> String {
 /// tell, because it names a closed rate first.
 fn lacks_worker(why: &Explanation) -> bool {
     let has_none = |gate: &GateStatus| match &gate.what {
-        GateDetail::Server { servers, .. } => {
-            !gate.open && !servers.iter().any(|it| it.online && it.enabled)
-        }
+        GateDetail::Server {
+            servers: workers, ..
+        } => !gate.open && !workers.iter().any(|it| it.online && it.enabled),
         _ => false,
     };
     why.state == JobState::Queued && (has_cause(why, "no_server") || why.gates.iter().any(has_none))
@@ -209,9 +209,9 @@ fn status_line(why: &Explanation, printer: Printer) -> String {
         JobState::Delayed => (Tone::Plain, None),
         JobState::Queued => (Tone::Plain, Some(queue_position(why))),
         JobState::Starting | JobState::Active => {
-            let server = view::executor(why.server.as_deref(), why.run);
+            let worker = view::executor(why.server.as_deref(), why.run);
             let attempt = why.attempt.unwrap_or_default();
-            (Tone::Busy, Some(format!("attempt {attempt} on {server}")))
+            (Tone::Busy, Some(format!("attempt {attempt} on {worker}")))
         }
         JobState::Complete => {
             let is_success = why.code == Some(0);
@@ -302,8 +302,11 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
             };
             (name, details)
         }
-        GateDetail::Server { weight, servers } => {
-            let rooms: Vec<_> = servers.iter().map(room).collect();
+        GateDetail::Server {
+            weight,
+            servers: workers,
+        } => {
+            let rooms: Vec<_> = workers.iter().map(room).collect();
             let details = if rooms.is_empty() {
                 "no worker matches the job's targets and takes its event".to_owned()
             } else if gate.oversized {
@@ -319,7 +322,7 @@ fn row(gate: &GateStatus) -> [Cell; 4] {
         details.push_str(&format!("; reserved by {job}"));
     }
     if let Some(pause) = &gate.pause {
-        details.push_str(&format!("; {}", pauses::standing(pause)));
+        details.push_str(&format!("; {}", pauses::job_status(pause)));
     }
     [
         cell(gate.name.clone().unwrap_or(name)),
@@ -404,13 +407,13 @@ fn counted(window: &Window, gate: &GateStatus) -> String {
     format!("{count} in {length}{expires}")
 }
 
-fn room(server: &ServerRoom) -> String {
+fn room(worker: &ServerRoom) -> String {
     let ServerRoom {
         id, room, missing, ..
-    } = server;
-    if !server.online {
+    } = worker;
+    if !worker.online {
         format!("{id} is offline")
-    } else if !server.enabled {
+    } else if !worker.enabled {
         format!("{id} is disabled")
     } else if *room == Some(0) {
         format!("{id} is full")

@@ -83,8 +83,8 @@ async fn list(client: &Client, args: &ListArgs, printer: Printer) -> Result<(), 
 fn row(key: &KeyView) -> [Cell; 7] {
     let events = key.events.iter().map(|id| ids::join(ids::EVENT, id));
     let capacity_keys = key.capacity_keys.iter().cloned();
-    let server = key.server.iter().map(|id| format!("server:{id}"));
-    let bindings: Vec<_> = events.chain(capacity_keys).chain(server).collect();
+    let worker = key.server.iter().map(|id| format!("server:{id}"));
+    let bindings: Vec<_> = events.chain(capacity_keys).chain(worker).collect();
     [
         cell(&key.id),
         cell(key.role),

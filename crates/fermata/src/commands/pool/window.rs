@@ -13,7 +13,7 @@ use crate::commands::impact::unless_refused;
 use crate::error::CommandError;
 use crate::output::flow;
 use crate::output::limits::{counted, length};
-use crate::output::pauses::standing;
+use crate::output::pauses::job_status;
 use crate::output::printer::{Format, Printer};
 use crate::output::table::{Cell, cell, fields};
 use crate::text::json_name;
@@ -39,7 +39,7 @@ pub(super) async fn show(client: &Client, id: &str, printer: Printer) -> Result<
         _ => None,
     };
     let pause = pause_of(client, id).await?;
-    let status = pause.as_ref().map(|it| cell(standing(it)));
+    let status = pause.as_ref().map(|it| cell(job_status(it)));
     let error = match window {
         Ok(window) => {
             return printer.show(&window, |printer| {

@@ -304,7 +304,7 @@ fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 8] {
         rates_in_use(&limits.rates, &usage.rates),
         maybe(usage.plan.as_ref()),
         maybe(usage.backoff_until),
-        maybe(usage.pause.as_ref().map(pauses::standing)),
+        maybe(usage.pause.as_ref().map(pauses::job_status)),
         maybe(usage.starts_on),
     ]
 }

@@ -35,7 +35,7 @@ const CODE_SIGKILL: u8 = 137;
 
 #[derive(Debug)]
 pub(crate) struct Execution {
-    pub(crate) server: String,
+    pub(crate) worker: String,
     pub(crate) spawner: Spawner,
     pub(crate) journal: Option<Journal>,
     pub(crate) echo: Option<Echo>,
@@ -56,7 +56,7 @@ impl Execution {
         // The confirmation itself may have renewed an expired lease.
         self.set_deadline(run.lease());
         if let Some(journal) = &self.journal
-            && let Err(error) = journal.record_begin(&self.server, &run).await
+            && let Err(error) = journal.record_begin(&self.worker, &run).await
         {
             return self.give_up(&run, error);
         }
@@ -83,7 +83,7 @@ impl Execution {
             self.fatal_error.send_replace(Some(error.into()));
         }
         if let Some(journal) = &self.journal
-            && let Err(error) = journal.record_end(&self.server, &run, ending.code).await
+            && let Err(error) = journal.record_end(&self.worker, &run, ending.code).await
         {
             // The job has run, so report its result anyway.
             error!(
@@ -131,7 +131,7 @@ impl Execution {
         let mut tail = Tail::new(output, echo);
         let report_file = ReportFile::new();
         run.decline_retry_if(report_file.retry_probe());
-        let request = request(&self.server, run, &report_file);
+        let request = request(&self.worker, run, &report_file);
         let input = feed(input, &request, &run.assignment);
         let mut stopping = Stopping::default();
         let waited = {
@@ -194,7 +194,7 @@ impl Execution {
 }
 
 /// Builds the job's environment variables.
-fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
+fn request(worker: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
     let offer = &run.assignment;
     let place = offer.start_index;
     let mut request = ExecRequest::default();
@@ -210,7 +210,7 @@ fn request(server: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
         ("FERMATA_ATTEMPT", Some(&*attempt)),
         ("FERMATA_POOL", Some(&*offer.pool)),
         ("FERMATA_PRIORITY", Some(&*priority)),
-        ("FERMATA_SERVER", Some(server)),
+        ("FERMATA_SERVER", Some(worker)),
         ("FERMATA_START_AT", Some(&*start_at)),
         ("FERMATA_START_AT_US", Some(&*start_at_us)),
         ("FERMATA_START_INDEX", Some(&*start_index)),

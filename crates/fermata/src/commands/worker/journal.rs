@@ -47,13 +47,13 @@ impl Journal {
         })
     }
 
-    pub(super) async fn record_begin(&self, server: &str, run: &Run) -> Result<(), CommandError> {
+    pub(super) async fn record_begin(&self, worker: &str, run: &Run) -> Result<(), CommandError> {
         let offer = &run.assignment;
         self.append(Record::Begin(Begin {
             job: offer.job.clone(),
             attempt: offer.attempt,
             pool: offer.pool.clone(),
-            worker: server.to_owned(),
+            worker: worker.to_owned(),
             incarnation: run.incarnation,
             start_us: offer.start_at_us,
             start_index: LogPlace {
@@ -67,14 +67,14 @@ impl Journal {
 
     pub(super) async fn record_end(
         &self,
-        server: &str,
+        worker: &str,
         run: &Run,
         code: i32,
     ) -> Result<(), CommandError> {
         self.append(Record::End(End {
             job: run.assignment.job.clone(),
             attempt: run.assignment.attempt,
-            worker: server.to_owned(),
+            worker: worker.to_owned(),
             incarnation: run.incarnation,
             at_us: now_us(),
             code,

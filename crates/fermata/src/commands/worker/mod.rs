@@ -1,4 +1,4 @@
-//! `fermata worker`: executes a server's jobs, one process per job.
+//! `fermata worker`: executes jobs, one process per job.
 //!
 //! [`fermata_client::worker`] handles polling, confirmations and the lease. The worker runs on a
 //! single thread, because the parent-death signal fires when the *thread* that spawned a process
@@ -7,9 +7,9 @@
 mod echo;
 pub(super) mod execution;
 mod journal;
-mod server_id;
 mod stopping;
 mod tail;
+mod worker_id;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -42,7 +42,7 @@ use crate::process::{notify, open_files};
 use echo::Echo;
 use execution::Execution;
 use journal::Journal;
-use server_id::default_id;
+use worker_id::default_id;
 
 const DRAIN_TIMEOUT_S_DEFAULT: u64 = 3_600;
 
@@ -210,10 +210,10 @@ pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
     block_on(async {
         let mut signals = ShutdownSignals::new()?;
         notify::limit_start("waiting for the cluster");
-        let server = match args.server {
-            Some(server) => server,
+        let worker_id = match args.server {
+            Some(worker_id) => worker_id,
             None => tokio::select! {
-                server = default_id(&client) => server?,
+                worker_id = default_id(&client) => worker_id?,
                 _ = signals.next() => return Ok(()),
             },
         };
@@ -221,14 +221,14 @@ pub(crate) fn run(args: WorkerArgs) -> Result<(), CommandError> {
             drain_timeout,
             // --grace-s already bounds each command.
             stop_timeout: None,
-            ..WorkerOptions::new(&server)
+            ..WorkerOptions::new(&worker_id)
         };
         let worker = client
             .worker(options)
             .requeue_interrupted(args.requeue_interrupted);
         let handle = worker.handle();
         let execution = Execution {
-            server,
+            worker: worker_id,
             spawner,
             journal,
             echo: echo.clone(),
@@ -275,7 +275,7 @@ fn definition(args: &WorkerArgs) -> ServerDefinition {
     body
 }
 
-/// Registers the server and executes jobs until a handle or the cluster stops the worker. Capacity
+/// Registers the worker and executes jobs until a handle or the cluster stops it. Capacity
 /// defaults to the number of CPUs. Dropping the future kills running jobs.
 pub(crate) async fn work(
     client: &Client,
@@ -285,11 +285,11 @@ pub(crate) async fn work(
 ) -> Result<(), CommandError> {
     let mut handle = worker.handle();
     let body = tokio::select! {
-        registered = register(client, &execution.server, body) => registered?,
+        registered = register(client, &execution.worker, body) => registered?,
         () = handle.told_to_end() => return Ok(()),
     };
     execution.spawner.prepare();
-    notify::ready(&format!("registered as {}", execution.server));
+    notify::ready(&format!("registered as {}", execution.worker));
     let execution = Arc::new(execution);
     let (mut fatal_error, mut has_failed) = (execution.fatal_error.subscribe(), false);
     let executing = (Arc::clone(&execution), handle.clone());
@@ -328,20 +328,23 @@ pub(crate) async fn work(
     }
 }
 
-/// Registers the server, retrying while the cluster is unreachable. A disabled server stays
+/// Registers the worker, retrying while the cluster is unreachable. A disabled worker stays
 /// disabled. Returns the definition with its capacity.
 async fn register(
     client: &Client,
-    server: &str,
+    worker: &str,
     mut body: ServerDefinition,
 ) -> Result<ServerDefinition, CommandError> {
     let cpu_count = || std::thread::available_parallelism().map_or(1, NonZero::get);
     let cpu_count = || u64::try_from(cpu_count()).unwrap_or(1);
     let max_jobs = body.max_jobs.unwrap_or_else(cpu_count);
     body.max_jobs = Some(open_files::job_capacity(max_jobs));
-    let view = client.register_worker(server, &body).await?;
+    let view = client.register_worker(worker, &body).await?;
     if !view.enabled {
-        warn!(server, "the server is disabled and will receive no jobs");
+        warn!(
+            server = worker,
+            "the server is disabled and will receive no jobs"
+        );
     }
     for event in body.events.iter().flatten() {
         if event_is_missing(client, event).await {

@@ -69,11 +69,11 @@ fn a_backup_under_load_restores_the_state_and_fencing_tokens_keep_rising() {
     assert_eq!(nodes.get(follower, "/v1/backup"), "401");
     as_viewer(&nodes, &["backup", &file]).assert_exit(4, "admin");
 
-    let (launched, mut backup) = (AtomicUsize::new(0), nodes.client(follower));
+    let (submitted, mut backup) = (AtomicUsize::new(0), nodes.client(follower));
     let acknowledged = std::thread::scope(|scope| {
         let saving = scope.spawn(|| {
             let before = wait_for("load", || {
-                Some(launched.load(Ordering::SeqCst)).filter(|it| *it >= 3)
+                Some(submitted.load(Ordering::SeqCst)).filter(|it| *it >= 3)
             });
             capture(backup.args(["backup", &file])).assert_exit(0, "Saved");
             before
@@ -86,7 +86,7 @@ fn a_backup_under_load_restores_the_state_and_fencing_tokens_keep_rising() {
                     &["job", "submit", "load", "--id", &id, "--count", "10"],
                 )
                 .assert_exit(0, "");
-            launched.store(batch, Ordering::SeqCst);
+            submitted.store(batch, Ordering::SeqCst);
         }
         saving.join().expect("a backup")
     });

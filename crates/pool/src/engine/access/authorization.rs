@@ -1,6 +1,6 @@
-//! Decides which launches, takes and charges an API key may send (S58, S59).
+//! Decides which submissions, takes and charges an API key may send (S58, S59).
 //!
-//! The HTTP server checks launches before it proposes. They are checked again when they are applied,
+//! The HTTP server checks submissions before it proposes. They are checked again when they are applied,
 //! because a concurrent command may have taken the id.
 
 use super::Authorizer;
@@ -17,7 +17,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// What a new job takes from the key that sent its launch.
+/// What a new job takes from the key that sent its submission.
 #[derive(Default)]
 pub(crate) struct Sender {
     pub(crate) owner: Option<Arc<str>>,
@@ -36,18 +36,20 @@ impl Sender {
 }
 
 impl Authorizer<'_> {
-    /// Checks that a submitter key may make these launches, in order.
+    /// Checks that a submitter key may make these submissions, in order.
     pub(crate) fn authorize_submissions(
         self,
         key: &ApiKey,
         submissions: &[(usize, Submission<'_>)],
     ) -> Result<(), (usize, InvalidField)> {
-        let has_children = submissions.iter().any(|(_, it)| it.launch.parent.is_some());
+        let has_children = submissions
+            .iter()
+            .any(|(_, it)| it.request.parent.is_some());
         let mut pending = PendingSpecs::new();
         for (position, submission) in submissions {
-            self.authorize_launch(key, submission, Some(&pending))
+            self.authorize_request(key, submission, Some(&pending))
                 .and_then(|()| self.authorize_isolation(key, submission, Some(&pending)))
-                .and_then(|()| self.authorize_lease(key, submission.launch))
+                .and_then(|()| self.authorize_lease(key, submission.request))
                 .and_then(|()| self.authorize_steps(key, submission, Some(&pending)))
                 .map_err(|field| (*position, field))?;
             if has_children {
@@ -57,7 +59,7 @@ impl Authorizer<'_> {
         Ok(())
     }
 
-    pub(super) fn authorize_launch(
+    pub(super) fn authorize_request(
         self,
         key: &ApiKey,
         submission: &Submission<'_>,
@@ -67,16 +69,16 @@ impl Authorizer<'_> {
             return Ok(());
         }
         let Submission {
-            launch, options, ..
+            request, options, ..
         } = submission;
-        key.authorize_limits(&launch.limits)?;
+        key.authorize_limits(&request.limits)?;
         if options.drops_inherited_rates && !key.limits {
             let allowed = "true, because the key lacks the `limits` right";
             return Err(InvalidField::new("inherit_rates", false, allowed));
         }
         if key.is_bound()
             && !key.limits
-            && launch.targets.as_ref().is_some_and(|it| !it.is_empty())
+            && request.targets.as_ref().is_some_and(|it| !it.is_empty())
             && self
                 .access
                 .restrictions(key)
@@ -85,22 +87,22 @@ impl Authorizer<'_> {
             let allowed = "none, because the key is bound and lacks the `limits` right";
             return Err(InvalidField::new("targets", "targets", allowed));
         }
-        // A repeated launch creates nothing, and must succeed even if the event has changed since.
-        if self.is_own_job(key, "id", &launch.id)? {
+        // A repeated submission creates nothing, and must succeed even if the event has changed since.
+        if self.is_own_job(key, "id", &request.id)? {
             return Ok(());
         }
-        self.authorize_id(key, &launch.id)?;
-        if let Some(parent) = &launch.parent {
+        self.authorize_id(key, &request.id)?;
+        if let Some(parent) = &request.parent {
             self.is_own_job(key, "workflow.job", &parent.job)?;
         }
-        // The launch itself fails with the same error.
-        let Ok(definition) = self.resolver.definition_of(launch, pending) else {
+        // The submission itself fails with the same error.
+        let Ok(definition) = self.resolver.definition_of(request, pending) else {
             return Ok(());
         };
         let Some(event) = definition.event else {
             let is_covered = !key.is_bound()
                 || definition.node.is_some()
-                || launch.limits.iter().any(|limit| key.has_key_of(limit));
+                || request.limits.iter().any(|limit| key.has_key_of(limit));
             let allowed = "a quota, event or capacity key that the key is bound to";
             return is_covered
                 .then_some(())
@@ -120,7 +122,7 @@ impl Authorizer<'_> {
         if !key.limits && definition.node.is_some() && own_node.is_none() {
             return deny("the workflow node's own event, unless the key has the `limits` right");
         }
-        // The launch's own limits do not count, or naming a bound key would unlock every event.
+        // The submission's own limits do not count, or naming a bound key would unlock every event.
         let node_limits = own_node.map_or(&[][..], |node| &node.limits);
         let inherited = || {
             self.gates
@@ -130,7 +132,7 @@ impl Authorizer<'_> {
         if key.is_bound() && !key.events.contains(&event.id) && !key.has_pool_of(&inherited()) {
             return deny("an event that the key is bound to, directly or by its capacity key");
         }
-        if let Some(quota) = launch.limits.iter().find_map(Limit::quota_name)
+        if let Some(quota) = request.limits.iter().find_map(Limit::quota_name)
             && !key.limits
             && leaves_limits(quota, &inherited())
         {
@@ -140,14 +142,14 @@ impl Authorizer<'_> {
         Ok(())
     }
 
-    /// Checks the key that sent a launch, if any.
+    /// Checks the key that sent a submission, if any.
     pub(crate) fn authorize_sender(self, submission: &Submission<'_>) -> Result<Sender, Refusal> {
         let mut sender = Sender::default();
         let Some(id) = find_attribute!(submission.attributes, Key) else {
             return Ok(sender);
         };
         let check = |key: &ApiKey| {
-            self.authorize_launch(key, submission, None)?;
+            self.authorize_request(key, submission, None)?;
             if self.gates.features().isolates_keys() {
                 self.authorize_isolation(key, submission, None)?;
             }

@@ -2,7 +2,7 @@
 //!
 //! A key yields the same id for everybody, `key-HASH`. If another owner has that job, the request
 //! uses the *owner's form* of the id, `key-HASH-OWNER`. A retry looks for both, so it also finds a
-//! job that was launched on an older format or without an API key.
+//! job that was submitted on an older format or without an API key.
 
 use super::Authorizer;
 use crate::collections::digest::hash_of;

@@ -1,4 +1,4 @@
-//! Keeps a key's launch in the pool and buckets that it inherits, where its binding or an admin requires
+//! Keeps a key's submission in the pool and buckets that it inherits, where its binding or an admin requires
 //! that (S107).
 
 use super::Authorizer;
@@ -16,7 +16,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Authorizer<'_> {
-    /// Checks a launch whose own limits may take it out of the pool or buckets that it inherits.
+    /// Checks a submission whose own limits may take it out of the pool or buckets that it inherits.
     pub(super) fn authorize_own_limits(
         self,
         key: &ApiKey,
@@ -24,10 +24,11 @@ impl Authorizer<'_> {
         definition: &Definition<'_>,
     ) -> Result<(), InvalidField> {
         let Submission {
-            launch, options, ..
+            request, options, ..
         } = submission;
         let (event, node) = (definition.event, definition.node);
-        let is_plain = launch.limits.is_empty() && node.is_none() && !options.drops_inherited_rates;
+        let is_plain =
+            request.limits.is_empty() && node.is_none() && !options.drops_inherited_rates;
         if is_plain || (event.is_none() && node.is_none()) {
             return Ok(());
         }
@@ -40,7 +41,7 @@ impl Authorizer<'_> {
                 ..JobSpec::default()
             }));
             (
-                pool_name(&spec, parent, &launch.id).into_owned(),
+                pool_name(&spec, parent, &request.id).into_owned(),
                 spec.rules,
             )
         };
@@ -52,18 +53,18 @@ impl Authorizer<'_> {
                 own_node.map_or(&[][..], |node| &node.limits),
                 self.gates.header,
             ),
-            own_node.and(launch.parent.as_ref()),
+            own_node.and(request.parent.as_ref()),
         );
         let node_limits = node.map_or(&[][..], |node| &node.limits);
         let (pool, rules) = resolve(
             self.gates.definitions.resolve_for(
                 options,
-                &launch.limits,
+                &request.limits,
                 event,
                 node_limits,
                 self.gates.header,
             ),
-            launch.parent.as_ref(),
+            request.parent.as_ref(),
         );
         let is_listed = rules.cap_key.as_deref().is_some_and(|it| key.lists_key(it));
         let is_unbinding = key.is_bound() && inherited.cap_key.is_some() && !is_listed;

@@ -5,8 +5,8 @@ pub(super) mod derived_ids;
 mod inherited_limits;
 mod ownership;
 mod restrictions;
-mod servers;
 mod steps;
+mod workers;
 
 pub(crate) use self::authorization::Sender;
 use crate::engine::quotas::QuotaView;

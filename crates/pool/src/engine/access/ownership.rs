@@ -11,7 +11,7 @@ use crate::model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 use alloc::format;
 
 impl Authorizer<'_> {
-    /// Whether a key may act as the launcher of a job. A job without an owner belongs to every key
+    /// Whether a key may act as the submitter of a job. A job without an owner belongs to every key
     /// whose bindings cover it, unless the cluster submitted it (S201).
     pub(crate) fn owns_job(self, key: &ApiKey, job: JobNumber) -> bool {
         if key.role != Role::Submitter {
@@ -27,7 +27,7 @@ impl Authorizer<'_> {
             .gates
             .jobs
             .get(job)
-            .and_then(|job| self.gates.jobs.spec(job.terms));
+            .and_then(|job| self.gates.jobs.spec(job.spec));
         spec.is_some_and(|spec| match &spec.event {
             _ if !key.is_bound() => true,
             Some(event) => key.events.contains(event) || key.has_pool_of(&spec.limits),
@@ -53,7 +53,7 @@ impl Authorizer<'_> {
             .access
             .restrictions(key)
             .map_or(&Restrictions::NONE, |it| it);
-        let tenant = self.gates.jobs.launch_options(job).tenant.as_deref();
+        let tenant = self.gates.jobs.job_options(job).tenant.as_deref();
         let checked = restrictions.authorize_work(tenant, priority.unwrap_or(PRIORITY_MIN));
         checked.map_err(Refusal::Invalid)?;
         Ok(restrictions.cap_priority(PRIORITY_MAX))

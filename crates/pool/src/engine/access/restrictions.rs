@@ -1,13 +1,13 @@
-//! Keeps launches within the restrictions of their key (S106).
+//! Keeps submissions within the restrictions of their key (S106).
 //!
-//! The HTTP server fills in what a launch omits, so that a dry run sees the same launch. `apply`
+//! The HTTP server fills in what a submission omits, so that a dry run sees the same submission. `apply`
 //! only checks.
 
 use super::Authorizer;
 use crate::engine::resolver::{Definition, PendingSpecs};
 use crate::model::access::{ApiKey, Role};
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::{Executor, Launch};
+use crate::model::command::{Executor, JobRequest};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
 use crate::model::quota::Cost;
@@ -21,27 +21,27 @@ use alloc::vec::Vec;
 const LEASE_S_MAX: u64 = 3_600;
 
 impl Authorizer<'_> {
-    /// Gives launches, in order, the tenant, priority and targets that their key implies.
-    pub(crate) fn restrict_launches(
+    /// Gives submissions, in order, the tenant, priority and targets that their key implies.
+    pub(crate) fn restrict_requests(
         self,
         key: &ApiKey,
-        batch: &mut [(&mut Launch, &mut Vec<Attribute>)],
+        batch: &mut [(&mut JobRequest, &mut Vec<Attribute>)],
     ) {
-        let has_children = batch.iter().any(|(launch, _)| launch.parent.is_some());
+        let has_children = batch.iter().any(|(request, _)| request.parent.is_some());
         let mut pending = PendingSpecs::new();
-        for (launch, attributes) in batch {
-            self.restrict_launch(key, launch, attributes, Some(&pending));
+        for (request, attributes) in batch {
+            self.restrict_request(key, request, attributes, Some(&pending));
             if has_children {
                 self.resolver
-                    .add_pending(&Submission::new(launch, attributes), &mut pending);
+                    .add_pending(&Submission::new(request, attributes), &mut pending);
             }
         }
     }
 
-    pub(super) fn restrict_launch(
+    pub(super) fn restrict_request(
         self,
         key: &ApiKey,
-        launch: &mut Launch,
+        request: &mut JobRequest,
         attributes: &mut Vec<Attribute>,
         pending: Option<&PendingSpecs>,
     ) {
@@ -51,16 +51,16 @@ impl Authorizer<'_> {
         if find_attribute!(attributes, Tenant).is_none() {
             attributes.extend(restrictions.default_tenant().map(Attribute::Tenant));
         }
-        self.confine_costs_max(key, launch, attributes, pending);
-        // The launch itself fails with the same error.
-        let Ok(definition) = self.resolver.definition_of(launch, pending) else {
+        self.confine_costs_max(key, request, attributes, pending);
+        // The submission itself fails with the same error.
+        let Ok(definition) = self.resolver.definition_of(request, pending) else {
             return;
         };
-        let inherited = definition.priority(launch);
-        if launch.priority.is_none() && restrictions.cap_priority(inherited) != inherited {
-            launch.priority = restrictions.priority_max;
+        let inherited = definition.priority(request);
+        if request.priority.is_none() && restrictions.cap_priority(inherited) != inherited {
+            request.priority = restrictions.priority_max;
         }
-        if definition.is_callers(launch) {
+        if definition.is_callers(request) {
             return;
         }
         // The worker's key reports a refusal by the vendor, so the job must carry this key's limit.
@@ -71,9 +71,9 @@ impl Authorizer<'_> {
         // A run narrows the targets of each step instead.
         if let Some(allowed) = &restrictions.targets
             && definition.graph.is_none()
-            && launch.targets.as_ref().is_none_or(Vec::is_empty)
+            && request.targets.as_ref().is_none_or(Vec::is_empty)
         {
-            let inherited = definition.targets(launch);
+            let inherited = definition.targets(request);
             let mut narrowed = if inherited.is_empty() {
                 allowed.clone()
             } else {
@@ -81,7 +81,7 @@ impl Authorizer<'_> {
             };
             narrowed.retain(|it| allowed.contains(it));
             if narrowed != inherited {
-                launch.targets = Some(narrowed);
+                request.targets = Some(narrowed);
             }
         }
     }
@@ -90,7 +90,7 @@ impl Authorizer<'_> {
     fn confine_costs_max(
         self,
         key: &ApiKey,
-        launch: &Launch,
+        request: &JobRequest,
         attributes: &mut Vec<Attribute>,
         pending: Option<&PendingSpecs>,
     ) {
@@ -102,8 +102,8 @@ impl Authorizer<'_> {
             return;
         };
         attributes.retain(|attribute| !matches!(attribute, Attribute::CostsMax(_)));
-        let submission = Submission::new(launch, attributes);
-        if let Ok(resolved) = self.resolver.resolve_launch(&submission, pending) {
+        let submission = Submission::new(request, attributes);
+        if let Ok(resolved) = self.resolver.resolve_request(&submission, pending) {
             let job = self.resolver.applicant_for(&submission, &resolved);
             attributes.push(Attribute::CostsMax(
                 self.quota_view().confine_costs_max(&job, &costs),
@@ -119,39 +119,39 @@ impl Authorizer<'_> {
         self.quota_view().check_confined_costs(costs)
     }
 
-    /// Checks the key's restrictions, and that the launch may leave the pool that it inherits. A
-    /// repeated launch creates nothing, and so passes.
+    /// Checks the key's restrictions, and that the submission may leave the pool that it inherits. A
+    /// repeated submission creates nothing, and so passes.
     pub(super) fn authorize_isolation(
         self,
         key: &ApiKey,
         submission: &Submission<'_>,
         pending: Option<&PendingSpecs>,
     ) -> Result<(), InvalidField> {
-        let (launch, restrictions) = (submission.launch, self.access.restrictions(key));
+        let (request, restrictions) = (submission.request, self.access.restrictions(key));
         // A key needs no right to name a quota for an event that has no `job` limit (S79).
         let names_quota = key.role != Role::Admin
-            && !launch.limits.is_empty()
-            && (launch.event.is_some() || launch.parent.is_some())
+            && !request.limits.is_empty()
+            && (request.event.is_some() || request.parent.is_some())
             && self.gates.features().guards_inherited_scopes();
         let may_leave = key.limits || names_quota;
         if (restrictions.is_none() && !may_leave)
             || self
                 .gates
                 .jobs
-                .holder_of_id(&launch.id, self.gates.header)
+                .holder_of_id(&request.id, self.gates.header)
                 .is_some()
         {
             return Ok(());
         }
-        let Ok(definition) = self.resolver.definition_of(launch, pending) else {
+        let Ok(definition) = self.resolver.definition_of(request, pending) else {
             return Ok(());
         };
         if let Some(restrictions) = restrictions {
             let tenant = submission.options.tenant.as_deref();
-            restrictions.authorize_work(tenant, definition.priority(launch))?;
+            restrictions.authorize_work(tenant, definition.priority(request))?;
             self.authorize_costs(key, &submission.options.costs)?;
             if let Some(allowed) = &restrictions.targets {
-                authorize_targets(allowed, launch, &definition)?;
+                authorize_targets(allowed, request, &definition)?;
             }
         }
         if may_leave {
@@ -163,19 +163,23 @@ impl Authorizer<'_> {
 
     /// Bounds how long a key with `unfinished_max` can hold a slot after it is revoked. `apply` does
     /// not repeat this check, because it does not depend on other commands.
-    pub(super) fn authorize_lease(self, key: &ApiKey, launch: &Launch) -> Result<(), InvalidField> {
+    pub(super) fn authorize_lease(
+        self,
+        key: &ApiKey,
+        request: &JobRequest,
+    ) -> Result<(), InvalidField> {
         let is_limited = || {
             self.access
                 .restrictions(key)
                 .is_some_and(|it| it.unfinished_max.is_some())
         };
-        match launch.lease_s.filter(|lease_s| *lease_s > LEASE_S_MAX) {
+        match request.lease_s.filter(|lease_s| *lease_s > LEASE_S_MAX) {
             Some(lease_s)
                 if is_limited()
                     && self
                         .gates
                         .jobs
-                        .holder_of_id(&launch.id, self.gates.header)
+                        .holder_of_id(&request.id, self.gates.header)
                         .is_none() =>
             {
                 let allowed =
@@ -217,20 +221,20 @@ impl Authorizer<'_> {
 
 fn authorize_targets(
     allowed: &[Box<str>],
-    launch: &Launch,
+    request: &JobRequest,
     definition: &Definition<'_>,
 ) -> Result<(), InvalidField> {
-    let targets = if definition.executor(launch) != Executor::Server {
-        launch.targets.as_deref().unwrap_or_default()
+    let targets = if definition.executor(request) != Executor::Worker {
+        request.targets.as_deref().unwrap_or_default()
     } else if allowed.is_empty() {
         let allowed = "a permit (executor `caller`), because the key's `targets` are empty";
         return Err(InvalidField::new("executor", "a job for a worker", allowed));
-    } else if definition.targets(launch).is_empty() {
+    } else if definition.targets(request).is_empty() {
         return Err(InvalidField::new("targets", "any server", one_of(allowed)));
     } else {
-        definition.targets(launch)
+        definition.targets(request)
     };
-    let is_inherited = launch.targets.as_ref().is_none_or(Vec::is_empty);
+    let is_inherited = request.targets.as_ref().is_none_or(Vec::is_empty);
     let check = |target: &str| {
         check_listed("targets", target, allowed).map_err(|error| {
             if !is_inherited {

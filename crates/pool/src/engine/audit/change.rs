@@ -9,7 +9,7 @@ use crate::model::access::{ApiKey, Restrictions};
 use crate::model::attribute::Attribute;
 use crate::model::audit::Field;
 use crate::model::command::MemberChange;
-use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
+use crate::model::definitions::{Category, Event, Override, Settings, WorkerDefinition};
 use crate::model::ledger::QuotaCredit;
 use crate::model::named_quota::{Quota, QuotaRate};
 use crate::model::pause::Pause;
@@ -26,8 +26,8 @@ pub(super) type Assigned = (Option<Box<str>>, Option<u8>);
 
 pub(super) type EventVersion<'a> = (&'a Event, &'a [Attribute]);
 
-/// A server and its event filter.
-pub(super) type ServerVersion<'a> = (&'a ServerDefinition, Vec<Box<str>>);
+/// A worker and its event filter.
+pub(super) type WorkerVersion<'a> = (&'a WorkerDefinition, Vec<Box<str>>);
 
 /// The affected object before and after the command. `None` means that it does not exist.
 pub(super) enum Change<'a> {
@@ -45,7 +45,7 @@ pub(super) enum Change<'a> {
     Promotion(i8, i8),
     /// The ID of the job that replaces another.
     Replacement(&'a str),
-    Server(Option<ServerVersion<'a>>, Option<ServerVersion<'a>>),
+    Worker(Option<WorkerVersion<'a>>, Option<WorkerVersion<'a>>),
     Settings(&'a Settings, &'a Settings),
     Setting(Field, u64, u64),
     Key(Option<KeyVersion<'a>>, Option<KeyVersion<'a>>),
@@ -59,7 +59,7 @@ pub(super) enum Change<'a> {
     /// The end of the backoff that is cleared, if there is one.
     ClearBackoff(Option<Instant>),
     Time(Instant, Instant),
-    Drain(&'a ServerDefinition),
+    Drain(&'a WorkerDefinition),
     Members(&'a MemberChange),
     /// A reset of windows, from format 4.
     Discard(Discards),

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 
 use super::change::Defined;
 use crate::engine::audit::change::{
-    Assigned, Change, CountedOverride, EventVersion, KeyVersion, ServerVersion,
+    Assigned, Change, CountedOverride, EventVersion, KeyVersion, WorkerVersion,
 };
 use crate::model::access::Restrictions;
 use crate::model::attribute::{Attribute, find_attribute};
@@ -93,7 +93,7 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
             one(Field::ReplacedBy, Value::Unset),
             one(Field::ReplacedBy, text(job)),
         ),
-        Change::Server(ref old, ref new) => (old.as_ref().map(server), new.as_ref().map(server)),
+        Change::Worker(ref old, ref new) => (old.as_ref().map(worker), new.as_ref().map(worker)),
         Change::Settings(old, new) => (Some(settings(old)), Some(settings(new))),
         Change::Override(old, new, defined) => [old, new]
             .map(|side| Some(override_fields(side?, defined)))
@@ -111,8 +111,8 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
         Change::Flag(field, old, new) => {
             (one(field, Value::Bool(old)), one(field, Value::Bool(new)))
         }
-        Change::Drain(server) => (
-            one(Field::Enabled, Value::Bool(server.enabled)),
+        Change::Drain(worker) => (
+            one(Field::Enabled, Value::Bool(worker.enabled)),
             one(Field::Enabled, Value::Bool(false)),
         ),
         Change::Members(MemberChange::Added { peer, .. }) => {
@@ -271,12 +271,12 @@ fn pause(pause: &Pause) -> Fields {
     ]
 }
 
-fn server((server, events): &ServerVersion<'_>) -> Fields {
+fn worker((worker, events): &WorkerVersion<'_>) -> Fields {
     let events = (!events.is_empty()).then(|| events.to_vec());
     vec![
-        (Field::Groups, Value::Texts(server.groups.clone())),
-        (Field::MaxJobs, optional(server.max_jobs, number)),
-        (Field::Enabled, Value::Bool(server.enabled)),
+        (Field::Groups, Value::Texts(worker.groups.clone())),
+        (Field::MaxJobs, optional(worker.max_jobs, number)),
+        (Field::Enabled, Value::Bool(worker.enabled)),
         (Field::Events, optional(events, Value::Texts)),
     ]
 }
@@ -285,7 +285,7 @@ fn settings(settings: &Settings) -> Fields {
     vec![
         (Field::StartTimeout, number(settings.start_timeout_s)),
         (Field::MaxStartAttempts, number(settings.max_start_attempts)),
-        (Field::ServerTimeout, number(settings.server_timeout_s)),
+        (Field::WorkerTimeout, number(settings.server_timeout_s)),
         (Field::JobTimeout, number(settings.job_timeout_s)),
         (Field::Lease, number(settings.lease_s)),
         (Field::Retention, number(settings.retention_s)),
@@ -325,7 +325,7 @@ fn api_key((key, restrictions, reads_bound): KeyVersion<'_>) -> Fields {
         ),
         (Field::Owner, text(&key.owner)),
         (Field::Limits, Value::Bool(key.may_set_limits())),
-        (Field::Server, optional(key.server.as_deref(), text)),
+        (Field::Worker, optional(key.worker.as_deref(), text)),
         (Field::ExpiresAt, optional(key.expires_at, Value::Instant)),
         (Field::Events, Value::Texts(key.events.clone())),
         (Field::CapacityKeys, Value::Texts(key.capacity_keys.clone())),

@@ -6,15 +6,15 @@ use alloc::vec::Vec;
 
 use crate::engine::audit::change::Change;
 use crate::model::command::MemberChange;
-use crate::model::definitions::{Category, Event, Override, ServerDefinition, Settings};
+use crate::model::definitions::{Category, Event, Override, Settings, WorkerDefinition};
 use crate::model::legacy::quote::quote;
 
 pub(super) fn describe(change: &Change<'_>) -> String {
     match *change {
         Change::Event(old, Some((new, _))) => event_change(old.map(|(old, _)| old), new),
         Change::Category(old, Some(new)) => category_change(old, new),
-        Change::Server(ref old, Some((new, _))) => {
-            server_change(old.as_ref().map(|(old, _)| *old), new)
+        Change::Worker(ref old, Some((new, _))) => {
+            worker_change(old.as_ref().map(|(old, _)| *old), new)
         }
         Change::Settings(old, new) => settings_change(old, new),
         Change::Override(_, Some((new, _)), _) => override_text(new),
@@ -86,7 +86,7 @@ fn category_change(old: Option<&Category>, new: &Category) -> String {
     ])
 }
 
-fn server_change(old: Option<&ServerDefinition>, new: &ServerDefinition) -> String {
+fn worker_change(old: Option<&WorkerDefinition>, new: &WorkerDefinition) -> String {
     let Some(old) = old else {
         return "new".into();
     };

@@ -3,7 +3,7 @@
 //! Records are replicated state. The HTTP server names the actor by wrapping a command in
 //! [`Command::By`]. Raft changes the membership itself; [`Command::MembersChanged`] only records it.
 //!
-//! Redefining a server without a change leaves no record, because workers do that at every start.
+//! Redefining a worker without a change leaves no record, because each does that at every start.
 
 mod change;
 mod diff;
@@ -23,8 +23,8 @@ use crate::model::ledger::QuotaCredit;
 use crate::model::legacy::commands::legacy_command;
 use crate::model::named_quota::{Assignment, Quota, pool_of};
 use crate::model::pause::Pause;
-use crate::model::server::event_filter_of;
 use crate::model::time_change::TimeChange;
+use crate::model::worker::event_filter_of;
 use crate::parts::access::{Access, AuditDraft};
 use crate::parts::gates::Gates;
 use crate::parts::windows::FullOverride;
@@ -288,9 +288,9 @@ impl<'a> Auditor<'a> {
             Command::SetMemoryBudget { .. } | Command::SetFailedRetention { .. } => {
                 self.audit_setting(command)?
             }
-            Command::PutServer { .. }
-            | Command::DeleteServer { .. }
-            | Command::DrainServer { .. } => self.audit_server(command, attributes)?,
+            Command::PutWorker { .. }
+            | Command::DeleteWorker { .. }
+            | Command::DrainWorker { .. } => self.audit_worker(command, attributes)?,
             Command::PutOverride {
                 scope,
                 sizes: r#override,
@@ -311,7 +311,7 @@ impl<'a> Auditor<'a> {
             }
             Command::MembersChanged(change) => audit_membership(change),
             Command::Takeover
-            | Command::Launch(_)
+            | Command::Submit(_)
             | Command::CountDenials(_)
             | Command::Take(_)
             | Command::UseQuota(_)
@@ -327,20 +327,20 @@ impl<'a> Auditor<'a> {
             | Command::OverrideQuota(_)
             | Command::ClearQuotaOverride(_)
             | Command::EndSession { .. }
-            | Command::ClaimServer { .. }
+            | Command::ClaimWorker { .. }
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }
-            | Command::ServerSeen(_)
-            | Command::ServerOffline(_)
-            | Command::ServerLost(_)
+            | Command::WorkerSeen(_)
+            | Command::WorkerOffline(_)
+            | Command::WorkerLost(_)
             | Command::AttemptMissing { .. }
             | Command::DeclineRetry { .. }
             | Command::Declare(_)
             | Command::CallerSeen { .. }
             | Command::LeaseExpired { .. }
-            | Command::ServerDraining(_)
-            | Command::ServerTold { .. }
+            | Command::WorkerDraining(_)
+            | Command::WorkerTold { .. }
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }
             | Command::By { .. }
@@ -352,38 +352,38 @@ impl<'a> Auditor<'a> {
         })
     }
 
-    fn audit_server(
+    fn audit_worker(
         self,
         command: &'a Command,
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
-        let server_of = |id: &str| {
-            let (number, server) = self.gates.fleet.server_named(id).ok()?;
+        let worker_of = |id: &str| {
+            let (number, worker) = self.gates.fleet.worker_named(id).ok()?;
             Some((
-                &server.definition,
+                &worker.definition,
                 self.gates.fleet.events_of(number).to_vec(),
             ))
         };
         Some(match command {
-            Command::PutServer { server, .. } => {
+            Command::PutWorker { worker, .. } => {
                 let events = event_filter_of(attributes);
-                let (old, new) = (server_of(&server.id), Some((server, events)));
+                let (old, new) = (worker_of(&worker.id), Some((worker, events)));
                 if old == new {
                     return None;
                 }
                 (
-                    Action::PutServer,
-                    Box::from(&*server.id),
-                    Change::Server(old, new),
+                    Action::PutWorker,
+                    Box::from(&*worker.id),
+                    Change::Worker(old, new),
                 )
             }
-            Command::DeleteServer { server, .. } => {
-                let change = Change::Server(server_of(server), None);
-                (Action::DeleteServer, server.clone(), change)
+            Command::DeleteWorker { worker, .. } => {
+                let change = Change::Worker(worker_of(worker), None);
+                (Action::DeleteWorker, worker.clone(), change)
             }
-            Command::DrainServer { server } => {
-                let change = Change::Drain(server_of(server)?.0);
-                (Action::DrainServer, server.clone(), change)
+            Command::DrainWorker { worker } => {
+                let change = Change::Drain(worker_of(worker)?.0);
+                (Action::DrainWorker, worker.clone(), change)
             }
             _ => return None,
         })

@@ -1,64 +1,64 @@
 //! Keeps the jobs of an event that a worker has named from the workers that take any job (S218).
 //!
-//! Those would run their own command in its place. The mark is on the event, because the naming worker's
-//! server may expire or be deleted while that worker is down.
+//! Those would run their own command in its place. The mark is on the event, because the naming worker
+//! may expire or be deleted while it is down.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::attribute::Attribute;
-use crate::model::job::ServerNumber;
+use crate::model::job::WorkerNumber;
 use crate::model::outcome::{Outcome, Refusal};
 
-impl Pool {
+impl ClusterState {
     /// Call this when a worker registers, with the attributes of that command.
     pub(super) fn dedicate_for_registration(
         &mut self,
-        server: ServerNumber,
+        worker: WorkerNumber,
         attributes: &[Attribute],
     ) {
         let owner = self
             .resolver()
             .owner_of_sender(attributes)
             .map(Box::<str>::from);
-        for event in self.fleet.events_of(server).to_vec() {
-            self.dedicate(&event, server, owner.as_deref());
+        for event in self.fleet.events_of(worker).to_vec() {
+            self.dedicate(&event, worker, owner.as_deref());
         }
     }
 
-    /// Call this at a worker's first poll, and for each server at the rise of the format.
-    pub(in crate::engine) fn dedicate_events_of(&mut self, server: ServerNumber) {
-        for event in self.fleet.events_of(server).to_vec() {
-            self.dedicate_for_poller(&event, server);
+    /// Call this at a worker's first poll, and for each one at the rise of the format.
+    pub(in crate::engine) fn dedicate_events_of(&mut self, worker: WorkerNumber) {
+        for event in self.fleet.events_of(worker).to_vec() {
+            self.dedicate_for_poller(&event, worker);
         }
     }
 
     /// Call this when an event is created, since a worker can name it before that.
     pub(in crate::engine) fn dedicate_if_named(&mut self, event: &str) {
-        for server in Vec::from_iter(self.fleet.dedicated_to(&Arc::from(event))) {
-            self.dedicate_for_poller(event, server);
+        for worker in Vec::from_iter(self.fleet.dedicated_to(&Arc::from(event))) {
+            self.dedicate_for_poller(event, worker);
         }
     }
 
-    /// A server has its owner only from its worker's first poll.
-    fn dedicate_for_poller(&mut self, event: &str, server: ServerNumber) {
-        if let Some(stored) = self.fleet.get(server).filter(|it| it.incarnation.is_some()) {
+    /// A worker has its owner only from its first poll.
+    fn dedicate_for_poller(&mut self, event: &str, worker: WorkerNumber) {
+        if let Some(stored) = self.fleet.get(worker).filter(|it| it.incarnation.is_some()) {
             let owner = self
                 .fleet
-                .server_owner(&stored.definition.id)
+                .worker_owner(&stored.definition.id)
                 .map(Box::<str>::from);
-            self.dedicate(event, server, owner.as_deref());
+            self.dedicate(event, worker, owner.as_deref());
         }
     }
 
-    /// `event` is in the server's filter, and `owner` is that of its worker's key.
-    fn dedicate(&mut self, event: &str, server: ServerNumber, owner: Option<&str>) {
+    /// `event` is in the worker's filter, and `owner` is that of its key.
+    fn dedicate(&mut self, event: &str, worker: WorkerNumber, owner: Option<&str>) {
         if self.features().dedicates_events()
             && !self.fleet.is_dedicated(event)
             && self.definitions.event(event).is_some()
-            && self.fleet.is_filtered_by_worker(server)
+            && self.fleet.is_filtered_by_worker(worker)
             && owner.is_none_or(|owner| self.authorizer().may_dedicate(owner, event))
         {
             self.fleet.set_dedicated(event, true);

@@ -1,34 +1,34 @@
-//! Server lifecycle: defined, online, offline, lost, draining and deleted (S42).
+//! Worker lifecycle: defined, online, offline, lost, draining and deleted (S42).
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Holder;
-use crate::model::definitions::ServerDefinition;
+use crate::model::definitions::WorkerDefinition;
 use crate::model::id::check_id;
-use crate::model::job::{JobNumber, RequeueCause, ServerNumber, State};
+use crate::model::job::{JobNumber, RequeueCause, State, WorkerNumber};
 use crate::model::outcome::{Outcome, Reason, Refusal};
 use crate::model::preconditions::check_revision;
-use crate::model::server::event_filter_of;
-use crate::parts::fleet::ServerChange;
+use crate::model::worker::event_filter_of;
+use crate::parts::fleet::WorkerChange;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-impl Pool {
-    /// Drains a server and disables it until it is enabled again.
-    pub(crate) fn drain_server(
+impl ClusterState {
+    /// Drains a worker and disables it until it is enabled again.
+    pub(crate) fn drain_worker(
         &mut self,
-        server: &str,
+        worker: &str,
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
-        let (number, _) = self.fleet.server_named(server)?;
-        self.fleet.pin_server(number);
+        let (number, _) = self.fleet.worker_named(worker)?;
+        self.fleet.pin_worker(number);
         self.fleet
-            .apply(number, ServerChange::Disable, &self.header);
+            .apply(number, WorkerChange::Disable, &self.header);
         Ok(self.drain(number, context))
     }
 
-    pub(crate) fn server_draining(
+    pub(crate) fn worker_draining(
         &mut self,
         holder: &Holder,
         attributes: &[Attribute],
@@ -42,19 +42,19 @@ impl Pool {
     }
 
     /// Stops new assignments and requeues unconfirmed jobs.
-    fn drain(&mut self, number: ServerNumber, context: &mut ApplyContext) -> Outcome {
-        self.fleet.apply(number, ServerChange::Drain, &self.header);
-        self.requeue_starting(number, RequeueCause::ServerDraining, context);
+    fn drain(&mut self, number: WorkerNumber, context: &mut ApplyContext) -> Outcome {
+        self.fleet.apply(number, WorkerChange::Drain, &self.header);
+        self.requeue_starting(number, RequeueCause::WorkerDraining, context);
         Outcome::Done
     }
 
     fn requeue_starting(
         &mut self,
-        server: ServerNumber,
+        worker: WorkerNumber,
         cause: RequeueCause,
         context: &mut ApplyContext,
     ) {
-        for number in Vec::from_iter(self.jobs.states().on_server(server)) {
+        for number in Vec::from_iter(self.jobs.states().on_worker(worker)) {
             if self
                 .jobs
                 .get(number)
@@ -65,88 +65,88 @@ impl Pool {
         }
     }
 
-    /// The server's active jobs, in launch order.
-    fn active_at(&self, server: ServerNumber) -> impl Iterator<Item = JobNumber> {
+    /// The worker's active jobs, in submission order.
+    fn active_at(&self, worker: WorkerNumber) -> impl Iterator<Item = JobNumber> {
         let is_active = |number: &JobNumber| {
             let job = self.jobs.get(*number);
             job.is_some_and(|job| matches!(job.state, State::Active(_)))
         };
-        self.jobs.states().on_server(server).filter(is_active)
+        self.jobs.states().on_worker(worker).filter(is_active)
     }
 
     /// Ends the attempts of a worker that is gone.
-    fn end_active(&mut self, server: ServerNumber, context: &mut ApplyContext) {
-        let requeues = self.fleet.requeues_if_lost(server);
-        self.fleet.set_requeues_if_lost(server, false);
-        for number in Vec::from_iter(self.active_at(server)) {
+    fn end_active(&mut self, worker: WorkerNumber, context: &mut ApplyContext) {
+        let requeues = self.fleet.requeues_if_lost(worker);
+        self.fleet.set_requeues_if_lost(worker, false);
+        for number in Vec::from_iter(self.active_at(worker)) {
             if requeues {
                 self.interrupt_lost(number, context);
             } else {
-                self.end(number, Err(Reason::ServerLost), "".into(), context);
+                self.end(number, Err(Reason::WorkerLost), "".into(), context);
             }
         }
     }
 
-    pub(crate) fn server_seen(
+    pub(crate) fn worker_seen(
         &mut self,
         holder: &Holder,
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
         check_id("incarnation", &holder.incarnation).map_err(Refusal::Invalid)?;
-        let (number, server) = self.fleet.server_named(&holder.server)?;
-        if server.superseded.contains(&holder.incarnation) {
+        let (number, worker) = self.fleet.worker_named(&holder.worker)?;
+        if worker.superseded.contains(&holder.incarnation) {
             return Err(Refusal::Superseded);
         }
-        let is_new = server.incarnation.as_ref() != Some(&holder.incarnation);
+        let is_new = worker.incarnation.as_ref() != Some(&holder.incarnation);
         if is_new {
             // Go offline first, so that requeued jobs are not assigned to the old incarnation.
             self.fleet
-                .apply(number, ServerChange::Offline, &self.header);
-            self.requeue_starting(number, RequeueCause::ServerOffline, context);
+                .apply(number, WorkerChange::Offline, &self.header);
+            self.requeue_starting(number, RequeueCause::WorkerOffline, context);
             self.end_active(number, context);
         }
         let incarnation = &holder.incarnation;
         self.fleet
-            .apply(number, ServerChange::Seen { incarnation }, &self.header);
+            .apply(number, WorkerChange::Seen { incarnation }, &self.header);
         if is_new {
             self.dedicate_events_of(number);
         }
-        self.scheduler().offer_server(number);
+        self.scheduler().offer_worker(number);
         Ok(Outcome::Done)
     }
 
-    pub(crate) fn server_offline(
+    pub(crate) fn worker_offline(
         &mut self,
         holder: &Holder,
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
         let number = self.fleet.check_incarnation(holder)?;
         self.fleet
-            .apply(number, ServerChange::Offline, &self.header);
-        self.requeue_starting(number, RequeueCause::ServerOffline, context);
+            .apply(number, WorkerChange::Offline, &self.header);
+        self.requeue_starting(number, RequeueCause::WorkerOffline, context);
         Ok(Outcome::Done)
     }
 
-    pub(crate) fn server_lost(
+    pub(crate) fn worker_lost(
         &mut self,
         holder: &Holder,
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
-        self.server_offline(holder, context)?;
+        self.worker_offline(holder, context)?;
         let number = self.fleet.check_incarnation(holder)?;
         self.end_active(number, context);
         Ok(Outcome::Done)
     }
 
-    /// Deletes a server unless it has active jobs. Its worker may be unreachable, so those jobs
+    /// Deletes a worker unless it has active jobs. It may be unreachable, so those jobs
     /// keep their slots until the lease expires (S42).
-    pub(crate) fn delete_server(
+    pub(crate) fn delete_worker(
         &mut self,
-        server: &str,
+        worker: &str,
         if_revision: Option<u64>,
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
-        let (number, stored) = self.fleet.server_named(server)?;
+        let (number, stored) = self.fleet.worker_named(worker)?;
         check_revision(if_revision, stored.revision)?;
         if let Some(job) = self.active_at(number).next() {
             let job = self.jobs.get(job).map(|job| Box::from(&*job.id));
@@ -155,15 +155,15 @@ impl Pool {
             });
         }
         self.fleet
-            .apply(number, ServerChange::Offline, &self.header);
-        self.requeue_starting(number, RequeueCause::ServerOffline, context);
-        self.fleet.remove_server(number, &mut self.header);
+            .apply(number, WorkerChange::Offline, &self.header);
+        self.requeue_starting(number, RequeueCause::WorkerOffline, context);
+        self.fleet.remove_worker(number, &mut self.header);
         Ok(Outcome::Done)
     }
 
-    pub(crate) fn put_server(
+    pub(crate) fn put_worker(
         &mut self,
-        definition: &ServerDefinition,
+        definition: &WorkerDefinition,
         if_revision: Option<u64>,
         attributes: &[Attribute],
     ) -> Result<Outcome, Refusal> {
@@ -172,21 +172,21 @@ impl Pool {
         let before = known.and_then(|number| self.fleet.get(number));
         let revision = self
             .header
-            .next_revision(before.map(|server| server.revision), if_revision)?;
-        let is_draining = before.is_some_and(|server| server.draining && server.online);
+            .next_revision(before.map(|worker| worker.revision), if_revision)?;
+        let is_draining = before.is_some_and(|worker| worker.draining && worker.online);
         let source = self.authorizer().authorize_groups(definition, attributes)?;
         let takes_name = self.fleet.takes_name(definition);
         let may_expire = attributes.contains(&Attribute::SelfRegistered);
         let number = match known {
             Some(number) => number,
-            None => self.fleet.add_server(may_expire, &mut self.header)?,
+            None => self.fleet.add_worker(may_expire, &mut self.header)?,
         };
         let filters = find_attribute!(attributes, EventFilters).map(|it| &**it);
         self.fleet
             .set_events(number, &event_filter_of(attributes), filters);
         self.fleet.apply(
             number,
-            ServerChange::Define {
+            WorkerChange::Define {
                 definition,
                 revision,
             },
@@ -194,31 +194,31 @@ impl Pool {
         );
         // Without the drain, the registering worker would supersede the one that is finishing its jobs.
         if is_draining && may_expire && self.header.features().registration_keeps_drain() {
-            self.fleet.apply(number, ServerChange::Drain, &self.header);
+            self.fleet.apply(number, WorkerChange::Drain, &self.header);
         }
         self.fleet.set_group_source(number, source);
         if takes_name {
-            self.reserve_server_name(&definition.id);
+            self.reserve_worker_name(&definition.id);
         }
         if may_expire {
             self.dedicate_for_registration(number, attributes);
         } else {
-            self.fleet.pin_server(number);
+            self.fleet.pin_worker(number);
         }
-        self.scheduler().offer_server(number);
+        self.scheduler().offer_worker(number);
         Ok(Outcome::Stored { revision })
     }
 
     /// Records that a worker now uses the lease of this settings revision.
     pub(crate) fn acknowledge_settings(
         &mut self,
-        worker: &Holder,
+        holder: &Holder,
         settings_revision: u64,
     ) -> Result<Outcome, Refusal> {
-        let number = self.fleet.check_incarnation(worker)?;
+        let number = self.fleet.check_incarnation(holder)?;
         check_revision(Some(settings_revision), self.header.settings_revision)?;
         self.fleet
-            .apply(number, ServerChange::SettingsAcknowledged, &self.header);
+            .apply(number, WorkerChange::SettingsAcknowledged, &self.header);
         Ok(Outcome::Done)
     }
 }

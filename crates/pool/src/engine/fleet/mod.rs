@@ -1,4 +1,4 @@
-//! Commands about servers.
+//! Commands about workers.
 
 mod dedicated_events;
 mod lifecycle;

@@ -1,17 +1,17 @@
 //! Starts, queues or aborts a new or due job, as Waiters decides (S15–S17).
 //!
-//! A launch gets here through `launch.rs`, which recognizes a repeat, and `creation.rs`, which stores the
+//! A submission gets here through `launch.rs`, which recognizes a repeat, and `creation.rs`, which stores the
 //! job. One that is queued starts later from `scheduling.rs`.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::job::{JobNumber, Note};
 use crate::model::outcome::{RateOutcome, Reason};
 use crate::parts::gates::{Applicant, Blocked};
 use crate::parts::waiters::{Blocker, Decision};
 
-impl Pool {
-    /// [`Pool::admit`] for a job of which only the number is at hand, such as a retry that is due (S49).
+impl ClusterState {
+    /// [`ClusterState::admit`] for a job of which only the number is at hand, such as a retry that is due (S49).
     pub(super) fn admit_stored(&mut self, number: JobNumber, context: &mut ApplyContext) {
         self.job_quotas().request_loans(number);
         if let Some(job) = self.gates().applicant(number) {
@@ -28,15 +28,15 @@ impl Pool {
         let view = self.waiters_view();
         let found = view.check_gates(job, context.seed(), self.now());
         let decision = view.decide(job, found, |head| view.closed_gate(head));
-        if matches!(decision, Decision::Start(it) if self.gates().should_await_other_server(job, it))
+        if matches!(decision, Decision::Start(it) if self.gates().should_await_other_worker(job, it))
         {
-            return self.await_other_server(job.number(), context);
+            return self.await_other_worker(job.number(), context);
         }
         self.waiters.count_arrival(job, decision, self.now());
         match decision {
-            Decision::Start(server) => {
+            Decision::Start(worker) => {
                 self.scheduler().account_for_start(job);
-                self.start(job, server, context);
+                self.start(job, worker, context);
             }
             Decision::Abort(reason) => {
                 self.record_abort(job, reason, found.err(), context);
@@ -56,9 +56,9 @@ impl Pool {
     }
 
     /// Delays a last attempt that is in no queue, so that it holds nothing and later jobs pass (S204).
-    pub(super) fn await_other_server(&mut self, number: JobNumber, context: &mut ApplyContext) {
+    pub(super) fn await_other_worker(&mut self, number: JobNumber, context: &mut ApplyContext) {
         self.job_quotas().end_loans(number);
-        self.jobs.await_other_server(number, self.now());
+        self.jobs.await_other_worker(number, self.now());
         self.notify(number, context);
     }
 

@@ -3,7 +3,7 @@
 //! A confirmation names its attempt. If a takeover has requeued the job first, it gets `StaleAttempt`, and the
 //! executor must not run the job. A refunded start therefore never runs.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::Attribute;
 use crate::model::command::{CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, Holder};
@@ -25,7 +25,7 @@ pub(in crate::engine) struct Completion<'a> {
     pub(in crate::engine) description: &'a str,
 }
 
-impl Pool {
+impl ClusterState {
     /// Asks the executor to stop an active job, and clears its deadline. A cancellation replaces a
     /// time limit as the reason.
     pub(crate) fn stop(&mut self, number: JobNumber, reason: Reason, context: &mut ApplyContext) {
@@ -52,7 +52,7 @@ impl Pool {
             return Err(Refusal::StaleAttempt);
         }
         match (sender, job.current()) {
-            (Some(server), Some(current)) if current.server != Some(server) => {
+            (Some(worker), Some(current)) if current.worker != Some(worker) => {
                 Err(Refusal::StaleAttempt)
             }
             _ => Ok(number),
@@ -175,7 +175,7 @@ impl Pool {
         let number = self.attempt_of(job, attempt, Some(from))?;
         match self.jobs.get(number).map(|job| &job.state) {
             Some(State::Active(_)) => {
-                self.end(number, Err(Reason::ServerLost), "".into(), context);
+                self.end(number, Err(Reason::WorkerLost), "".into(), context);
                 Ok(PendingOutcome::first(number))
             }
             Some(State::Ended(_)) => Err(Refusal::Final),
@@ -291,7 +291,7 @@ impl Pool {
             self.settle_unreported(number);
             self.requeue(number, RequeueCause::Interrupted, context);
         } else {
-            self.end(number, Err(Reason::ServerLost), "".into(), context);
+            self.end(number, Err(Reason::WorkerLost), "".into(), context);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Completes, aborts and retries jobs (S46–S49).
 
 use crate::collections::violations::{self, Required};
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, State};
@@ -11,7 +11,7 @@ use crate::model::refund::RefundCause;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
-impl Pool {
+impl ClusterState {
     /// Finishes a job in any state, or schedules its retry (S49).
     pub(crate) fn end(
         &mut self,
@@ -53,11 +53,11 @@ impl Pool {
             Some((retry, Failure::new(made, result, &description)))
         });
         if let Some((retry, failure)) = retry {
-            self.record_failed_server(number, attempt.as_deref());
-            let server = attempt.and_then(|attempt| attempt.server);
+            self.record_failed_worker(number, attempt.as_deref());
+            let worker = attempt.and_then(|attempt| attempt.worker);
             self.job_quotas().end_loans(number);
             self.jobs.delay_retry(number, retry, failure, self.now());
-            self.notify_with_server(number, server, context);
+            self.notify_with_worker(number, worker, context);
         } else {
             self.finish(number, &interned, result, description, attempt, context);
         }
@@ -73,15 +73,15 @@ impl Pool {
         context: &mut ApplyContext,
     ) {
         let now = self.now();
-        let server = attempt.as_ref().and_then(|attempt| attempt.server);
+        let worker = attempt.as_ref().and_then(|attempt| attempt.worker);
         let last = attempt.map(|attempt| LastAttempt {
             at: attempt.at,
             index: attempt.index,
             ordinal: attempt.ordinal,
-            server: attempt
-                .server
-                .and_then(|server| self.fleet.get(server))
-                .map(|server| Arc::clone(&server.definition.id)),
+            worker: attempt
+                .worker
+                .and_then(|worker| self.fleet.get(worker))
+                .map(|worker| Arc::clone(&worker.definition.id)),
             confirmed_at: attempt.confirmed_at,
         });
         let end = End {
@@ -115,17 +115,17 @@ impl Pool {
                 }
             }
         }
-        self.notify_with_server(number, server, context);
+        self.notify_with_worker(number, worker, context);
     }
 
-    /// Remembers the server of an attempt that ran and will be retried (S76).
-    fn record_failed_server(&mut self, number: JobNumber, attempt: Option<&Attempt>) {
-        if !self.features().retries_on_another_server() {
+    /// Remembers the worker of an attempt that ran and will be retried (S76).
+    fn record_failed_worker(&mut self, number: JobNumber, attempt: Option<&Attempt>) {
+        if !self.features().retries_on_another_worker() {
             return;
         }
         let confirmed = attempt.filter(|it| it.confirmed_at.is_some());
-        if let Some(server) = confirmed.and_then(|attempt| self.fleet.get(attempt.server?)) {
-            self.jobs.add_failed_server(number, &server.definition.id);
+        if let Some(worker) = confirmed.and_then(|attempt| self.fleet.get(attempt.worker?)) {
+            self.jobs.add_failed_worker(number, &worker.definition.id);
         }
     }
 }

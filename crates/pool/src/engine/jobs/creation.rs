@@ -1,11 +1,11 @@
 //! Creates jobs, and admits them now or after their delay.
 
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::access::Sender;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::{Executor, Launch};
+use crate::model::command::{Executor, JobRequest};
 use crate::model::definitions::{Event, ResolveLimits};
 use crate::model::interned_spec::{InternedSpec, pool_name, pool_parent};
 use crate::model::job::{Job, JobNumber, Lease, Note, ScopeNumber, SpecNumber};
@@ -13,10 +13,10 @@ use crate::model::job_spec::JobSpec;
 use crate::model::limits::Limit;
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::queue_order::order;
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::rate::saturate;
-use crate::model::server::wildcards_of;
 use crate::model::submission::Submission;
+use crate::model::worker::wildcards_of;
 use crate::parts::definitions::Definitions;
 use crate::parts::jobs::{NewJob, NewParams};
 use alloc::borrow::Cow;
@@ -24,8 +24,8 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-impl Pool {
-    /// Creates and admits the job of an authorized launch whose id is free.
+impl ClusterState {
+    /// Creates and admits the job of an authorized submission whose id is free.
     pub(crate) fn create_job(
         &mut self,
         submission: &Submission<'_>,
@@ -33,9 +33,9 @@ impl Pool {
         sender: Sender,
         context: &mut ApplyContext,
     ) -> Result<JobNumber, Refusal> {
-        let launch = submission.launch;
+        let request = submission.request;
         let resolver = self.resolver();
-        let definition = resolver.check_launch(submission, None)?;
+        let definition = resolver.check_request(submission, None)?;
         if let Err(refusal) = self.authorizer().check_sender_room(submission.attributes)
             && !resolver.replaces_waiting_job(submission)
         {
@@ -53,20 +53,20 @@ impl Pool {
             self.recorder().record_oversized(&job);
             return Err(refusal);
         }
-        let priority = definition.priority(launch);
+        let priority = definition.priority(request);
         let timeout_s = resolver.queue_timeout_of(submission, definition.event);
-        let unresolved = definition.unresolved(launch);
+        let unresolved = definition.unresolved(request);
         let of_run = definition.attributes_of_run();
         let isolated_owner = sender.owner.as_ref().filter(|owner| {
             self.features().isolates_workers()
                 && self.access.has_isolated_worker(owner)
-                && definition.executor(launch) == Executor::Server
-                && definition.targets(launch).is_empty()
+                && definition.executor(request) == Executor::Worker
+                && definition.targets(request).is_empty()
         });
         let inherits_all = definition
             .event
             .filter(|event| inherits_everything(submission, event) && isolated_owner.is_none());
-        // Most launches of an event have the same spec, which is then resolved only once.
+        // Most submissions of an event have the same spec, which is then resolved only once.
         let cached = inherits_all.and_then(|event| self.definitions.inherited_spec(&event.id));
         let spec = match cached.filter(|spec| self.jobs.interner().get(*spec).is_some()) {
             Some(cached) => cached,
@@ -90,7 +90,7 @@ impl Pool {
                 spec
             }
         };
-        let mut job = Job::new(&launch.id, spec, fingerprint, self.now());
+        let mut job = Job::new(&request.id, spec, fingerprint, self.now());
         (job.priority, job.unresolved) = (priority, unresolved);
         let options = resolved.and_then(|resolved| resolved.options);
         let owner = sender.owner;
@@ -98,49 +98,49 @@ impl Pool {
             return Ok(self.insert_and_admit(submission, job, owner, options, timeout_s, context));
         }
         let attributes = [submission.attributes, &of_run].concat();
-        let submission = Submission::new(launch, &attributes);
+        let submission = Submission::new(request, &attributes);
         let number = self.insert_and_admit(&submission, job, owner, options, timeout_s, context);
         self.jobs.set_step_targets(number, sender.step_targets);
         Ok(number)
     }
 
-    /// Whether a launch has a lender, costs or a tenant that its limits may reject.
+    /// Whether a submission has a lender, costs or a tenant that its limits may reject.
     fn needs_limit_check(&self, submission: &Submission<'_>) -> bool {
         find_attribute!(submission.attributes, Borrows).is_some()
             || submission.has_costs()
             || (submission.options.tenant.is_some() && self.windows.has_tenant_rows())
     }
 
-    /// Stores a validated job, and admits or delays it. `options` are the launch's, if already copied.
+    /// Stores a validated job, and admits or delays it. `options` are the submission's, if already copied.
     fn insert_and_admit(
         &mut self,
         submission: &Submission<'_>,
         mut job: Job,
         owner: Option<Arc<str>>,
-        options: Option<Arc<LaunchOptions>>,
+        options: Option<Arc<JobOptions>>,
         timeout_s: Option<u64>,
         context: &mut ApplyContext,
     ) -> JobNumber {
-        let (launch, spec, priority) = (submission.launch, job.terms, job.priority);
+        let (request, spec, priority) = (submission.request, job.spec, job.priority);
         let borrows = find_attribute!(submission.attributes, Borrows).is_some();
-        self.header.stats.launched += 1;
-        job.parent = launch.parent.clone().map(Box::new);
+        self.header.stats.submitted += 1;
+        job.parent = request.parent.clone().map(Box::new);
         let interned = self.jobs.interned(&job);
         context.spec = job.unresolved.is_none().then(|| Arc::clone(&interned));
-        job.lease = self.first_lease(launch, &interned);
+        job.lease = self.first_lease(request, &interned);
         let pool = job
             .unresolved
             .is_none()
-            .then(|| self.assign_pool(&mut job, &interned, &launch.limits, submission.attributes));
+            .then(|| self.assign_pool(&mut job, &interned, &request.limits, submission.attributes));
         // Only a job with options can be in a queue other than its pool's.
         let has_options = borrows || !submission.options.is_default();
         let options = options.or_else(|| has_options.then(|| Arc::new(submission.options.clone())));
-        let delay_s = launch.delay_s.unwrap_or(0);
+        let delay_s = request.delay_s.unwrap_or(0);
         let mut attributes = self.with_timeout(submission.attributes, timeout_s, delay_s);
-        if self.features().marks_inherited_targets() && inherits_targets(launch, &interned.spec) {
+        if self.features().marks_inherited_targets() && inherits_targets(request, &interned.spec) {
             attributes.to_mut().push(Attribute::InheritedTargets);
         }
-        let params = params_for(launch, &interned.spec, &self.definitions);
+        let params = params_for(request, &interned.spec, &self.definitions);
         let new = NewJob {
             job,
             owner,
@@ -156,14 +156,14 @@ impl Pool {
             self.admit_stored(number, context);
         } else if let Some(pool) = pool.filter(|_| delay_s == 0) {
             let own_pool_spec = interned
-                .has_own_pool(launch.parent.as_ref())
+                .has_own_pool(request.parent.as_ref())
                 .then_some(spec);
             let order = order(priority, number);
             let gates = self.gates();
             let arrival = gates.new_applicant(pool, interned, options, own_pool_spec, order);
             let mut arrival = gates.with_attributes(arrival, submission.attributes);
             arrival.may_wait = timeout_s != Some(0);
-            arrival.is_step = launch.parent.is_some();
+            arrival.is_step = request.parent.is_some();
             let replaced = self
                 .resolver()
                 .claim_replaced_place(&mut arrival, submission);
@@ -184,13 +184,13 @@ impl Pool {
     }
 
     /// The lease of a new job, if its caller executes it (S46).
-    fn first_lease(&self, launch: &Launch, interned: &InternedSpec) -> Option<Box<Lease>> {
+    fn first_lease(&self, request: &JobRequest, interned: &InternedSpec) -> Option<Box<Lease>> {
         let is_permit = interned.spec.executor == Executor::Caller && !interned.is_take;
         let default_s = self.header.settings.lease_s;
-        is_permit.then(|| self.new_lease(launch.lease_s.map_or(default_s, saturate)))
+        is_permit.then(|| self.new_lease(request.lease_s.map_or(default_s, saturate)))
     }
 
-    /// A launch's attributes with the queue timeout in effect, which may be its event's.
+    /// A submission's attributes with the queue timeout in effect, which may be its event's.
     fn with_timeout<'a>(
         &self,
         attributes: &'a [Attribute],
@@ -214,7 +214,7 @@ impl Pool {
         })
     }
 
-    /// Puts a job that is about to be inserted in its pool. `own` are the limits of its launch.
+    /// Puts a job that is about to be inserted in its pool. `own` are the limits of its submission.
     pub(crate) fn assign_pool(
         &mut self,
         job: &mut Job,
@@ -224,7 +224,7 @@ impl Pool {
     ) -> ScopeNumber {
         let parent = pool_parent(job.parent.as_deref(), attributes);
         let name = pool_name(interned, parent, &job.id);
-        let (pool, warnings) = self.join_pool(&name, job.terms, interned, own);
+        let (pool, warnings) = self.join_pool(&name, job.spec, interned, own);
         job.assign_pool(pool, self.now(), warnings);
         pool
     }
@@ -260,7 +260,7 @@ impl Pool {
         if let Some(spec) = self.late_spec(number, job) {
             let interned = self.jobs.interner().describe(spec);
             let name = self.jobs.pool_name(number, job, &interned);
-            let own = job.unresolved.as_ref().map(|it| it.launch.clone());
+            let own = job.unresolved.as_ref().map(|it| it.request.clone());
             let spec = self
                 .jobs
                 .intern(Cow::Borrowed(&interned.spec), &mut self.header);
@@ -292,10 +292,10 @@ impl Pool {
             .event
             .as_ref()
             .and_then(|id| Some(&self.definitions.event(id)?.event));
-        let options = self.jobs.launch_options(number);
+        let options = self.jobs.job_options(number);
         spec.limits = self.definitions.resolve_for(
             options,
-            &unresolved.launch,
+            &unresolved.request,
             event,
             &unresolved.node,
             &self.header,
@@ -306,33 +306,33 @@ impl Pool {
 }
 
 fn params_for<'a>(
-    launch: &'a Launch,
+    request: &'a JobRequest,
     spec: &JobSpec,
     definitions: &'a Definitions,
 ) -> Option<NewParams<'a>> {
-    if let Some(own) = &launch.params {
+    if let Some(own) = &request.params {
         return Some(NewParams::Own(own));
     }
     let stored = definitions.event(spec.event.as_ref()?)?;
     stored.event.params.as_deref().map(NewParams::Inherited)
 }
 
-/// Whether a job that can be rerun has targets that its launch did not give.
-fn inherits_targets(launch: &Launch, spec: &JobSpec) -> bool {
+/// Whether a job that can be rerun has targets that its submission did not give.
+fn inherits_targets(request: &JobRequest, spec: &JobSpec) -> bool {
     spec.executor != Executor::Caller
         && !spec.named_targets().is_empty()
-        && launch.targets.as_ref().is_none_or(Vec::is_empty)
+        && request.targets.as_ref().is_none_or(Vec::is_empty)
 }
 
-/// Whether a launch inherits its whole spec from the event.
+/// Whether a submission inherits its whole spec from the event.
 fn inherits_everything(submission: &Submission<'_>, event: &Event) -> bool {
     let Submission {
-        launch, options, ..
+        request, options, ..
     } = submission;
-    launch.limits.is_empty()
+    request.limits.is_empty()
         && !options.drops_inherited_rates
-        && launch.targets.is_none()
-        && launch.parent.is_none()
-        && launch.executor.is_none()
-        && event.resolve == ResolveLimits::Launch
+        && request.targets.is_none()
+        && request.parent.is_none()
+        && request.executor.is_none()
+        && event.resolve == ResolveLimits::Submission
 }

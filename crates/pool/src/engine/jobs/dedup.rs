@@ -1,14 +1,14 @@
-//! Lets a launch join a waiting job that has the same `dedup_key`, or replace it (S101, S186, S189–S192).
+//! Lets a submission join a waiting job that has the same `dedup_key`, or replace it (S101, S186, S189–S192).
 //!
-//! A launch that joins leaves a finished row under its own id, so that a retry or a read by that id finds the
+//! A submission that joins leaves a finished row under its own id, so that a retry or a read by that id finds the
 //! job that it joined, even after that has started.
 
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::access::Sender;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
-use crate::model::command::Launch;
+use crate::model::command::JobRequest;
 use crate::model::job::{Attempt, End, Job, JobNumber, Note, State};
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::rerun::JobLink;
@@ -19,25 +19,25 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-impl Pool {
-    /// Gives a waiting job the time and priority of a launch that joined it, where those are more
+impl ClusterState {
+    /// Gives a waiting job the time and priority of a submission that joined it, where those are more
     /// urgent.
     pub(super) fn expedite(
         &mut self,
         joined: JobNumber,
-        launch: &Launch,
+        request: &JobRequest,
         context: &mut ApplyContext,
     ) {
         if !self.features().expedites_for_duplicates() {
             return;
         }
-        let definition = self.resolver().definition_of(launch, None).ok();
-        let priority = definition.map(|definition| definition.priority(launch));
+        let definition = self.resolver().definition_of(request, None).ok();
+        let priority = definition.map(|definition| definition.priority(request));
         let Some((job, priority)) = self.jobs.get(joined).zip(priority).required() else {
             return;
         };
-        let wanted = self.now().plus_s(launch.delay_s.unwrap_or(0));
-        // Each launch would otherwise spend a retry at once.
+        let wanted = self.now().plus_s(request.delay_s.unwrap_or(0));
+        // Each submission would otherwise spend a retry at once.
         let keeps_backoff = job.retries > 0 && self.features().has_event_controls();
         let is_due_later =
             !keeps_backoff && matches!(job.state, State::Delayed { due } if due > wanted);
@@ -62,7 +62,7 @@ impl Pool {
         }
     }
 
-    /// Creates the job of a launch with `replace`, which then replaces the others with its key.
+    /// Creates the job of a submission with `replace`, which then replaces the others with its key.
     pub(super) fn replace(
         &mut self,
         submission: &Submission<'_>,
@@ -78,7 +78,7 @@ impl Pool {
         );
         let bounded = resolver.with_bounded_delay(submission, self.now());
         let submission = Submission::new(
-            bounded.as_ref().unwrap_or(submission.launch),
+            bounded.as_ref().unwrap_or(submission.request),
             submission.attributes,
         );
         let new = self.create_job(&submission, fingerprint, sender, context)?;
@@ -160,7 +160,7 @@ impl Pool {
         }
     }
 
-    /// Records that a launch joined `joined`.
+    /// Records that a submission joined `joined`.
     pub(super) fn store_duplicate(
         &mut self,
         submission: &Submission<'_>,
@@ -168,11 +168,11 @@ impl Pool {
         owner: Option<Arc<str>>,
         joined: JobNumber,
     ) {
-        let Some(spec) = self.jobs.get(joined).map(|job| job.terms).required() else {
+        let Some(spec) = self.jobs.get(joined).map(|job| job.spec).required() else {
             return;
         };
-        let mut job = Job::new(&submission.launch.id, spec, fingerprint, self.now());
-        job.parent = submission.launch.parent.clone().map(Box::new);
+        let mut job = Job::new(&submission.request.id, spec, fingerprint, self.now());
+        job.parent = submission.request.parent.clone().map(Box::new);
         job.state = State::Ended(End::immediate(self.now()));
         let mut attributes = Vec::from([Attribute::DuplicateOf(joined)]);
         if submission.attributes.contains(&Attribute::ChosenId) {

@@ -1,11 +1,10 @@
-//! The commands of a job's life, from its launch to its end.
+//! The commands of a job's life, from its submission to its end.
 
 mod admission;
 mod attempts;
 mod completion;
 mod creation;
 mod dedup;
-mod launch;
 mod promotion;
 mod queue_timeouts;
 mod reached_limit;
@@ -15,5 +14,6 @@ mod reports;
 mod reruns;
 mod scheduling;
 mod start;
+mod submit;
 
 pub(super) use attempts::Completion;

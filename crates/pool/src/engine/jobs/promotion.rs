@@ -3,7 +3,7 @@
 use alloc::format;
 
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::Attribute;
 use crate::model::job::{JobNumber, Note, State};
@@ -11,7 +11,7 @@ use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
 use crate::model::validation::check_priority;
 
-impl Pool {
+impl ClusterState {
     pub(crate) fn promote(
         &mut self,
         id: &str,

@@ -3,14 +3,14 @@
 use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::Note;
 use crate::model::outcome::Reason;
 use crate::parts::gates::Applicant;
 
-impl Pool {
+impl ClusterState {
     /// The attributes of a job with this queue timeout that is due after `delay_s`.
     pub(crate) fn timeout_attributes(
         &self,

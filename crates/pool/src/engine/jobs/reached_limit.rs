@@ -2,14 +2,14 @@
 
 use alloc::boxed::Box;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::id::ScopeId;
 use crate::model::job::{JobNumber, Note, ScopeNumber};
 use crate::model::reached_limit::{Allowance, ReachedLimit};
 use crate::model::scope::Gate;
 use crate::parts::gates::{Applicant, Gates};
 
-impl Pool {
+impl ClusterState {
     /// Logs the limit of `gate`, which is closed for `blocked`: the job itself, or one ahead of it.
     pub(super) fn log_closed_gate(&mut self, number: JobNumber, blocked: &Applicant, gate: Gate) {
         if self.features().logs_reached_limits()
@@ -34,7 +34,7 @@ impl Pool {
     }
 }
 
-/// `None` if the job lacks a server, which is not a limit.
+/// `None` if the job lacks a worker, which is not a limit.
 fn gate_limit(gates: Gates<'_>, job: &Applicant, gate: Gate) -> Option<ReachedLimit> {
     // A pause is the reason even if another gate comes first.
     if let Some((scope, pause)) = gates.pause_for(job) {

@@ -6,12 +6,12 @@
 
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::job::{Attempt, JobNumber, Note};
 use crate::model::refund::{Refund, RefundCause};
 use crate::parts::gates::JobWindow;
 
-impl Pool {
+impl ClusterState {
     pub(super) fn refund(&mut self, number: JobNumber, attempt: &Attempt, cause: RefundCause) {
         let Some(job) = self.gates().applicant(number) else {
             return;

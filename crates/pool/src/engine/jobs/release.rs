@@ -1,18 +1,18 @@
 //! Releases what an attempt holds, and requeues jobs (S15).
 //!
-//! Every transition out of `starting` or `active` goes through [`Pool::release`]. The parts record what
+//! Every transition out of `starting` or `active` goes through [`ClusterState::release`]. The parts record what
 //! it frees, and the scheduler offers that to waiting jobs after the command.
 
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::job::{JobNumber, RequeueCause};
 use crate::model::refund::RefundCause;
-use crate::parts::fleet::ServerChange;
+use crate::parts::fleet::WorkerChange;
 use crate::parts::jobs::Released;
 
-impl Pool {
-    /// Frees a running job's slot and server. Its rates stay charged, unless the start was never
+impl ClusterState {
+    /// Frees a running job's slot and worker. Its rates stay charged, unless the start was never
     /// confirmed (S31). Returns `None` if the job is not running.
     pub(super) fn release(&mut self, number: JobNumber, cause: RefundCause) -> Option<Released> {
         let Released { attempt, pool } = self.jobs.release(number)?;
@@ -20,11 +20,11 @@ impl Pool {
         if !self.jobs.is_format_4_borrower(number) {
             self.windows.count_running(pool, -1);
         }
-        if let Some(server) = attempt.server {
+        if let Some(worker) = attempt.worker {
             let weight = attempt.weight;
             self.fleet
-                .apply(server, ServerChange::AttemptEnded { weight }, &self.header);
-            self.scheduler().offer_server(server);
+                .apply(worker, WorkerChange::AttemptEnded { weight }, &self.header);
+            self.scheduler().offer_worker(worker);
         }
         self.job_quotas().release(number, &attempt);
         if !attempt.is_confirmed() {
@@ -47,9 +47,9 @@ impl Pool {
         if self.jobs.is_replaced(number) {
             return self.cancel_replaced(number, Some(attempt), context);
         }
-        self.header.stats.put_back += 1;
+        self.header.stats.requeued += 1;
         self.jobs.mark_requeued(number, cause, self.now());
-        self.notify_with_server(number, attempt.server, context);
+        self.notify_with_worker(number, attempt.worker, context);
         self.job_quotas().request_loans(number);
         self.scopes().enqueue(number, pool);
     }

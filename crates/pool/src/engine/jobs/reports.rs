@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::engine::scopes::BackoffSender;
 use crate::model::attribute::{Attribute, find_attribute};
@@ -43,7 +43,7 @@ impl<'a> JobWindows<'a> {
     }
 }
 
-impl Pool {
+impl ClusterState {
     /// A job and the ID of its pool. A finished job has left its pool, but its completion may be repeated.
     fn reporting_job(&self, number: JobNumber) -> Option<(Applicant, Box<str>)> {
         let row = self.jobs.get(number)?;
@@ -63,11 +63,11 @@ impl Pool {
         let Some(number) = self.jobs.number_of_job(job) else {
             return Ok(());
         };
-        // An edit of the quota may have removed a rate that the launch named.
-        let launched = &self.jobs.launch_options(number).costs;
-        let is_new = |cost: &&Cost| launched.iter().all(|it| it.window != cost.window);
+        // An edit of the quota may have removed a rate that the submission named.
+        let submitted = &self.jobs.job_options(number).costs;
+        let is_new = |cost: &&Cost| submitted.iter().all(|it| it.window != cost.window);
         let mut costs = report.costs.iter().filter(is_new).peekable();
-        // Most reports settle only what the launch named, and listing a job's windows is costly.
+        // Most reports settle only what the submission named, and listing a job's windows is costly.
         if costs.peek().is_none() && report.throttle.is_none() {
             return Ok(());
         }

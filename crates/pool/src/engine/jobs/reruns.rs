@@ -1,17 +1,17 @@
 //! Reruns and dismisses finished jobs (S100, S127).
 //!
-//! A rerun is an ordinary launch that names the original job. The original then links to it, which
+//! A rerun is an ordinary submission that names the original job. The original then links to it, which
 //! makes a repeated request harmless for as long as the original is retained.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::access::Sender;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::access::Role;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::{Executor, Launch};
+use crate::model::command::{Executor, JobRequest};
 use crate::model::definitions::ResolveLimits;
 use crate::model::job::{Job, JobNumber, Note};
 use crate::model::job_spec::Source;
@@ -26,7 +26,7 @@ fn not_retryable(given: &str, allowed: &str) -> Refusal {
     Refusal::Invalid(InvalidField::new("retry_of", given, allowed))
 }
 
-impl Pool {
+impl ClusterState {
     /// The current id of a linked job, or the one that it had if it is no longer retained.
     #[must_use]
     pub fn linked_id<'a>(&'a self, link: &'a JobLink) -> &'a str {
@@ -75,26 +75,29 @@ impl Pool {
         }
     }
 
-    /// The launch that reruns a job as `id`. It has the job's own limits, and inherits today's.
+    /// The submission that reruns a job as `id`. It has the job's own limits, and inherits today's.
     ///
     /// # Errors
-    /// The job cannot be rerun, or its event or workflow does not accept launches.
+    /// The job cannot be rerun, or its event or workflow does not accept submissions.
     pub fn rerun_of(
         &self,
         number: JobNumber,
         id: &str,
-    ) -> Result<(Launch, Vec<Attribute>), Refusal> {
+    ) -> Result<(JobRequest, Vec<Attribute>), Refusal> {
         let job = self.retryable(number)?;
         let spec = &self.jobs.interned(job).spec;
-        let own = spec.limits.iter().filter(|it| it.source == Source::Launch);
-        let mut launch = Launch {
+        let own = spec
+            .limits
+            .iter()
+            .filter(|it| it.source == Source::Submission);
+        let mut request = JobRequest {
             id: id.into(),
             event: spec.event.clone(),
             limits: own.map(|it| it.limit.clone()).collect(),
             parent: job.parent.as_deref().cloned(),
-            ..Launch::default()
+            ..JobRequest::default()
         };
-        let definition = self.resolver().definition_of(&launch, None)?;
+        let definition = self.resolver().definition_of(&request, None)?;
         let event = definition.event;
         if spec.executor == Executor::Cluster && definition.graph.is_none() {
             let allowed = "a job of a workflow that still has `run: cluster`";
@@ -114,19 +117,19 @@ impl Pool {
             return Err(not_retryable(given, "a job whose limits are known"));
         }
         // A value that would be inherited anyway is left out, since a key may not be allowed to set it.
-        let priority = Some(job.priority).filter(|it| *it != definition.priority(&launch));
+        let priority = Some(job.priority).filter(|it| *it != definition.priority(&request));
         let stored = self.jobs.attributes(number);
         let has_own_targets = !spec.named_targets().is_empty()
             && !stored.contains(&Attribute::InheritedTargets)
-            && *spec.targets != *definition.targets(&launch);
+            && *spec.targets != *definition.targets(&request);
         let inherited = event.and_then(|it| it.params.as_deref());
         let params = self
             .jobs
             .params_of(number)
             .filter(|it| Some(*it) != inherited);
-        launch.priority = priority;
-        launch.targets = has_own_targets.then(|| spec.targets.clone());
-        launch.params = params.map(Box::from);
+        request.priority = priority;
+        request.targets = has_own_targets.then(|| spec.targets.clone());
+        request.params = params.map(Box::from);
 
         let is_kept = |it: &&Attribute| {
             matches!(
@@ -140,7 +143,7 @@ impl Pool {
             )
         };
         let mut attributes = Vec::from_iter(stored.iter().filter(is_kept).cloned());
-        let options = self.jobs.launch_options(number);
+        let options = self.jobs.job_options(number);
         attributes
             .extend((!options.costs.is_empty()).then(|| Attribute::Costs(options.costs.clone())));
         attributes.extend(options.tenant.clone().map(Attribute::Tenant));
@@ -150,7 +153,7 @@ impl Pool {
                 .then_some(Attribute::NoInheritedRates),
         );
         attributes.extend(self.jobs.link_to(number).map(Attribute::RetryOf));
-        Ok((launch, attributes))
+        Ok((request, attributes))
     }
 
     pub(super) fn rerun(
@@ -194,13 +197,13 @@ impl Pool {
         Ok(PendingOutcome::first(number))
     }
 
-    /// Rejects a launch that admission would abort, so that it leaves no job behind.
+    /// Rejects a submission that admission would abort, so that it leaves no job behind.
     fn check_admission(
         &self,
         submission: &Submission<'_>,
         context: &ApplyContext,
     ) -> Result<(), Refusal> {
-        let resolved = self.resolver().resolve_launch(submission, None)?;
+        let resolved = self.resolver().resolve_request(submission, None)?;
         match self.waiters_view().decide_now(
             &self.resolver().applicant_for(submission, &resolved),
             context.seed(),

@@ -1,12 +1,12 @@
 //! Starts or aborts the heads that the scheduler hands out (S20).
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::outcome::{RateOutcome, Reason};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::{Pass, Verdict};
 
-impl Pool {
+impl ClusterState {
     /// Evaluates due heads until none remain or the entry's budget is spent.
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
         // A pass may abort a run's last step, and the end of the run frees its slots for another pass.
@@ -20,9 +20,9 @@ impl Pool {
     }
 
     fn schedule_once(&mut self, context: &mut ApplyContext) {
-        // Before the pass, or a backlog would take each free place on the servers that these jobs wait for.
+        // Before the pass, or a backlog would take each free place on the workers that these jobs wait for.
         while context.budget > 0
-            && let Some(waiter) = self.gates().next_server_waiter()
+            && let Some(waiter) = self.gates().next_worker_waiter()
         {
             context.budget -= 1;
             self.consume_changes();
@@ -79,15 +79,15 @@ impl Pool {
             .waiters_view()
             .check_gates(job, context.seed(), self.now())
         {
-            Ok(server) if self.gates().should_await_other_server(job, server) => {
+            Ok(worker) if self.gates().should_await_other_worker(job, worker) => {
                 self.scopes().dequeue(number, job.pool);
-                self.await_other_server(number, context);
+                self.await_other_worker(number, context);
                 Verdict::Removed
             }
-            Ok(server) => {
+            Ok(worker) => {
                 self.scheduler().account_for_start(job);
                 self.scopes().dequeue(number, job.pool);
-                self.start(job, server, context);
+                self.start(job, worker, context);
                 Verdict::Started
             }
             Err(blocked) if self.gates().skips_head(job, blocked) => {

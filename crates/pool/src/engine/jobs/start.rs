@@ -1,33 +1,33 @@
-//! Starts a job: takes its slot, its rates and its server in one step (S12, S13).
+//! Starts a job: takes its slot, its rates and its worker in one step (S12, S13).
 //!
 //! The job is then *starting*. It becomes *active* when its executor confirms the start, and only then
 //! may it run. Until that, the start can be refunded (`refund.rs`).
 
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
 use crate::model::command::Executor;
-use crate::model::job::{Attempt, ServerNumber, Tickets};
+use crate::model::job::{Attempt, Tickets, WorkerNumber};
 use crate::model::outcome::RateOutcome;
 use crate::model::window::meter::Charge;
-use crate::parts::fleet::ServerChange;
+use crate::parts::fleet::WorkerChange;
 use crate::parts::gates::Applicant;
 
-impl Pool {
+impl ClusterState {
     /// Starts a job whose gates are all open. Without a `server`, its caller or the cluster executes it.
     pub(super) fn start(
         &mut self,
         job: &Applicant,
-        server: Option<ServerNumber>,
+        worker: Option<WorkerNumber>,
         context: &mut ApplyContext,
     ) {
         let (number, pool, interned) = (job.number(), job.pool, &*job.interned);
         let (now, weight, ordinal) = (self.now(), interned.rules.weight, context.starts);
         self.waiters.count_start(pool, job, now);
-        let server = server.map(|usual| {
-            let preferred = self.gates().server_for_retry(job, context.seed());
+        let worker = worker.map(|usual| {
+            let preferred = self.gates().worker_for_retry(job, context.seed());
             preferred.unwrap_or(usual)
         });
         let tickets = self.charge_start(job, context);
@@ -37,12 +37,12 @@ impl Pool {
             return self.finish(number, interned, Ok(0), "".into(), None, context);
         }
         self.windows.count_running(pool, job.needs_slot.into());
-        let server_id = server.and_then(|server| self.occupy_server(server, job));
+        let worker_id = worker.and_then(|worker| self.occupy_worker(worker, job));
         let attempt = Attempt {
             at: now,
             index: context.index,
             ordinal,
-            server,
+            worker,
             weight,
             deadline: Some(now.plus_s(self.header.settings.start_timeout_s.into())),
             confirmed_at: None,
@@ -50,7 +50,7 @@ impl Pool {
             taken: tickets,
         };
         self.header.stats.started += 1;
-        let started = self.jobs.start(number, attempt, server_id);
+        let started = self.jobs.start(number, attempt, worker_id);
         context.moves.extend(started);
         // Nobody would confirm a run, and a failover must not refund it once it has steps.
         let is_run = interned.spec.executor == Executor::Cluster;
@@ -98,15 +98,15 @@ impl Pool {
         tickets
     }
 
-    /// Adds the job's weight to a server's load, and returns the server's id.
-    fn occupy_server(&mut self, server: ServerNumber, job: &Applicant) -> Option<Arc<str>> {
+    /// Adds the job's weight to a worker's load, and returns the worker's id.
+    fn occupy_worker(&mut self, worker: WorkerNumber, job: &Applicant) -> Option<Arc<str>> {
         let weight = job.interned.rules.weight;
         self.fleet.apply(
-            server,
-            ServerChange::AttemptStarted { weight },
+            worker,
+            WorkerChange::AttemptStarted { weight },
             &self.header,
         );
-        let id = &self.fleet.get(server)?.definition.id;
+        let id = &self.fleet.get(worker)?.definition.id;
         self.definitions
             .record_pick(&job.interned.spec, id, &mut self.header);
         Some(Arc::clone(id))

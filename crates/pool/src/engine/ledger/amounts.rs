@@ -8,17 +8,17 @@ use super::Bookkeeper;
 use crate::model::calendar::Period;
 use crate::model::ledger::{Amounts, Column, Entries, Sums};
 use crate::model::named_quota::UNIT_DEFAULT;
-use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::quota::{Cost, JobOptions};
 use crate::parts::gates::{Applicant, Need};
 
 /// The cost that names a unit, or else the window of its first rate. A cost by window ID can be a
 /// reservation that mirrors a vendor's limiter, so the unit's goes first.
 fn named_cost(job: &Applicant, costs: &[Cost], unit: &str) -> Option<u64> {
-    LaunchOptions::named_cost(costs, unit, unit).or_else(|| {
+    JobOptions::named_cost(costs, unit, unit).or_else(|| {
         costs.iter().find(|cost| cost.names_window())?;
         let mut needs = job.quota_needs().chain(job.tenant_costs());
         let window = needs.find(|need| *need.rate.unit == *unit)?.id();
-        LaunchOptions::named_cost(costs, &window, &window)
+        JobOptions::named_cost(costs, &window, &window)
     })
 }
 
@@ -131,7 +131,7 @@ impl Bookkeeper<'_> {
                 let before = keeper.counted_before(job, number, unit, charged, target);
                 match (target, actual) {
                     (Target::Rate(need, _), _) => {
-                        let named = LaunchOptions::named_cost(reported.confined, &need.id(), unit);
+                        let named = JobOptions::named_cost(reported.confined, &need.id(), unit);
                         named.map_or(before, u64::cast_signed)
                     }
                     (Target::Future(of), Some(actual)) if reported.is_confined => {

@@ -60,7 +60,7 @@ impl Bookkeeper<'_> {
         let Some(charge) = self.ledger.take_charge(job) else {
             return Vec::new();
         };
-        let tenant = self.jobs.launch_options(job).tenant.as_ref();
+        let tenant = self.jobs.job_options(job).tenant.as_ref();
         self.correct(charge.position, tenant, &charge.amounts.negated());
         charge.ancestors
     }

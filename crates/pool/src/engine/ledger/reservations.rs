@@ -19,7 +19,7 @@ impl Bookkeeper<'_> {
         if let Some(costs) = find_attribute!(self.jobs.attributes(job), CostsMax)
             && let Some(mut charge) = self.ledger.take_charge(job)
         {
-            let tenant = self.jobs.launch_options(job).tenant.as_ref();
+            let tenant = self.jobs.job_options(job).tenant.as_ref();
             self.release_adjustments(&mut charge, tenant, |unit| {
                 costs.iter().any(|cost| *cost.window == *unit)
             });

@@ -4,22 +4,22 @@
 //! One row says how far that has come, and `Gates::queue_of` derives each job's queue from it.
 
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::Mode;
 use crate::model::queue::{LaneMigration, QueueKey};
 
-/// More than one entry can launch, so that the migration ends under any load. Part of the format.
+/// More than one entry can submit, so that the migration ends under any load. Part of the format.
 const JOBS_PER_STEP: usize = 2_000;
 
-pub(super) fn begin(state: &mut Pool) {
+pub(super) fn begin(state: &mut ClusterState) {
     let queue = QueueKey::without_tenant(ScopeNumber(0));
     state
         .jobs
         .set_lane_migration(Some(LaneMigration { queue, order: 0 }));
 }
 
-pub(in crate::engine) fn migrate_lanes(state: &mut Pool) {
+pub(in crate::engine) fn migrate_lanes(state: &mut ClusterState) {
     for moved in 0.. {
         let Some(from) = state.jobs.lane_migration().map(|next| next.queue.clone()) else {
             return;
@@ -41,7 +41,7 @@ pub(in crate::engine) fn migrate_lanes(state: &mut Pool) {
     }
 }
 
-fn move_into_lane(state: &mut Pool, mut next: LaneMigration, pool: ScopeNumber) {
+fn move_into_lane(state: &mut ClusterState, mut next: LaneMigration, pool: ScopeNumber) {
     let number = state.jobs.job_at(next.order);
     state.scheduler().split_off(number, pool);
     next.order += 1;

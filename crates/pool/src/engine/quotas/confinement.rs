@@ -12,7 +12,7 @@ use super::QuotaView;
 use crate::model::job::ScopeNumber;
 use crate::model::limits::InvalidField;
 use crate::model::named_quota::{Quota, QuotaRate};
-use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::quota::{Cost, JobOptions};
 use crate::parts::gates::{Applicant, Need};
 
 impl<'a> QuotaView<'a> {
@@ -119,7 +119,7 @@ impl<'a> QuotaView<'a> {
         let mut costs = reported.to_vec();
         costs.retain(|cost| self.required_unit(cost).is_none());
         for need in job.quota_needs() {
-            let actual = LaunchOptions::named_cost(&costs, &need.id(), &need.rate.unit);
+            let actual = JobOptions::named_cost(&costs, &need.id(), &need.rate.unit);
             let most = self.inner_room(job, &need).map(|room| need.cost + room);
             if let Some(most) = most.filter(|most| actual > Some(*most)) {
                 set_cost(&mut costs, &need, most);

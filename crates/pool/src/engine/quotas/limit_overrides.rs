@@ -55,8 +55,8 @@ impl<'a> QuotaView<'a> {
         let mut changes = Vec::new();
         if let Some(max) = request.max {
             within("max", max.into(), 0, AMOUNT_MAX).map_err(Refusal::Invalid)?;
-            let pool = pool_of(&quota.name);
-            changes.push(change(pool, OverriddenLimit::Max, Some(max), None)?);
+            let state = pool_of(&quota.name);
+            changes.push(change(state, OverriddenLimit::Max, Some(max), None)?);
         }
         for rate in &request.rates {
             let id = quota.window_id(rate, tenant);

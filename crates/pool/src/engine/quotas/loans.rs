@@ -51,7 +51,7 @@ impl JobQuotas<'_> {
         self.jobs.set_nesting(number, Some(nesting));
     }
 
-    /// A job and the queued and running jobs that use its slot, directly or not, in launch order.
+    /// A job and the queued and running jobs that use its slot, directly or not, in submission order.
     pub(crate) fn lender_and_borrowers(&self, lender: JobNumber) -> Vec<JobNumber> {
         let mut found = Vec::from([lender]);
         let job = self.jobs.get(lender);
@@ -66,7 +66,7 @@ impl JobQuotas<'_> {
                 .chain(self.waiters.queued_in(pool, self.jobs))
         });
         let mut lenders = BTreeSet::from([&job.id]);
-        // A borrower is launched after its lender, so one pass finds all.
+        // A borrower is submitted after its lender, so one pass finds all.
         for number in BTreeSet::from_iter(jobs.filter(|number| *number > lender)) {
             let lender_id = find_attribute!(self.jobs.attributes(number), Borrows);
             if lender_id.is_some_and(|id| lenders.contains(id)) {

@@ -10,7 +10,7 @@ use crate::engine::scopes::BackoffSender;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::{Attempt, JobNumber, ScopeNumber};
 use crate::model::named_quota::{QuotaRate, UNIT_DEFAULT, pool_of};
-use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::quota::{Cost, JobOptions};
 use crate::model::slowdown::{OwnRates, Policy, Slowdown, VendorRefusal, start_interval_us};
 use crate::model::time::Instant;
 use crate::model::vendor::{Call, VendorLimit, VendorReading};
@@ -27,7 +27,7 @@ fn short_needs<'a>(job: &'a Applicant, unit: &str) -> impl Iterator<Item = Need<
 }
 
 fn cost_of(need: &Need<'_>, actual: &[Cost]) -> u64 {
-    LaunchOptions::named_cost(actual, &need.id(), &need.rate.unit).unwrap_or(need.cost)
+    JobOptions::named_cost(actual, &need.id(), &need.rate.unit).unwrap_or(need.cost)
 }
 
 /// What the vendor's limiter counts of a unit: the `actual` cost, or else the estimate.
@@ -36,9 +36,9 @@ fn limiter_cost(job: &Applicant, unit: &str, actual: &[Cost]) -> u64 {
         .map(|need| cost_of(&need, actual))
         .max();
     of_rates
-        .or_else(|| LaunchOptions::named_cost(actual, unit, unit))
+        .or_else(|| JobOptions::named_cost(actual, unit, unit))
         .unwrap_or_else(|| {
-            let estimate = LaunchOptions::named_cost(&job.options().costs, unit, unit);
+            let estimate = JobOptions::named_cost(&job.options().costs, unit, unit);
             estimate.unwrap_or((unit == UNIT_DEFAULT).into()) * u64::from(job.count)
         })
 }
@@ -236,11 +236,11 @@ impl JobQuotas<'_> {
         };
         let confirmed_s = self.windows.change_slowdown(job.pool, now, follow);
         if let Some((confirmed_s, stored)) = confirmed_s.zip(job.quota.as_ref()) {
-            let pool = pool_of(&stored.quota.name);
+            let state = pool_of(&stored.quota.name);
             // If there is no room for a backoff, the slowdown's own pause still holds.
             let _ = self
                 .scopes()
-                .back_off(&pool, confirmed_s.min(pause_s_max), sender);
+                .back_off(&state, confirmed_s.min(pause_s_max), sender);
         }
     }
 

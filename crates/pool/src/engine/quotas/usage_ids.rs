@@ -8,7 +8,7 @@ use crate::engine::ledger::{Reported, units_of};
 use crate::model::job::Attempt;
 use crate::model::ledger::{DeferredUsage, UsageKey, charged_usage_key, usage_key};
 use crate::model::named_quota::UNIT_DEFAULT;
-use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::quota::{Cost, JobOptions};
 use crate::parts::gates::Applicant;
 
 /// What reports usage under an ID.
@@ -20,7 +20,7 @@ pub(crate) enum Reporter {
 }
 
 fn amount_of(costs: &[Cost], unit: &str) -> u64 {
-    LaunchOptions::named_cost(costs, unit, unit).unwrap_or(0)
+    JobOptions::named_cost(costs, unit, unit).unwrap_or(0)
 }
 
 fn with_amounts(costs: &[Cost], amount: impl Fn(&Cost) -> u64) -> Vec<Cost> {
@@ -153,7 +153,7 @@ impl JobQuotas<'_> {
             .retain(|old| settled.iter().all(|new| new.window != old.window));
         usage.costs.extend(settled);
 
-        job.options = Some(Arc::new(LaunchOptions {
+        job.options = Some(Arc::new(JobOptions {
             costs: charged,
             ..job.options().clone()
         }));
@@ -174,7 +174,7 @@ impl JobQuotas<'_> {
     /// stands for the vendor's limiter, which does not count this work now.
     fn charge_long_rates(&mut self, job: &Applicant, actual: &[Cost]) {
         for window in self.gates().windows_of(job, "") {
-            let named = |unit| LaunchOptions::named_cost(actual, &window.name, unit);
+            let named = |unit| JobOptions::named_cost(actual, &window.name, unit);
             let cost = window.unit().and_then(named).unwrap_or(0);
             if cost > window.cost && window.is_long() && !window.is_budget() {
                 self.scopes()

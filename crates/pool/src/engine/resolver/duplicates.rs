@@ -1,8 +1,8 @@
-//! Finds the jobs that a launch joins or replaces through its `dedup_key` (S101, S186, S189–S191).
+//! Finds the jobs that a submission joins or replaces through its `dedup_key` (S101, S186, S189–S191).
 
 use super::Resolver;
 use crate::model::attribute::find_attribute;
-use crate::model::command::Launch;
+use crate::model::command::JobRequest;
 use crate::model::job::JobNumber;
 use crate::model::outcome::Refusal;
 use crate::model::submission::Submission;
@@ -15,13 +15,13 @@ fn identity_of<'a>(submission: &Submission<'a>, owner: Option<&'a str>) -> Optio
     let key = find_attribute!(submission.attributes, DedupKey)?;
     Some((
         owner,
-        submission.launch.event.as_deref().unwrap_or_default(),
+        submission.request.event.as_deref().unwrap_or_default(),
         key,
     ))
 }
 
 impl<'a> Resolver<'a> {
-    /// The oldest waiting job that this owner's launch would join. Before format 8, it may be another tenant's (S222).
+    /// The oldest waiting job that this owner's submission would join. Before format 8, it may be another tenant's (S222).
     pub(crate) fn job_to_join(
         self,
         submission: &Submission<'_>,
@@ -31,12 +31,12 @@ impl<'a> Resolver<'a> {
         else {
             return Ok(None);
         };
-        let launch = submission.launch;
-        launch
+        let request = submission.request;
+        request
             .check(self.gates.header.settings.params_bytes_max)
             .and_then(|()| submission.check_attributes())
             .map_err(Refusal::Invalid)?;
-        self.definition_of(launch, None)?;
+        self.definition_of(request, None)?;
         let jobs = self.gates.jobs;
         let own = jobs
             .unreplaced_with(identity, submission.options.tenant.as_deref())
@@ -48,7 +48,7 @@ impl<'a> Resolver<'a> {
         Ok(own.or_else(|| jobs.waiting_with(identity)))
     }
 
-    /// The waiting and running jobs that a launch replaces. Once it has its own job, that is among them.
+    /// The waiting and running jobs that a submission replaces. Once it has its own job, that is among them.
     pub(crate) fn jobs_to_replace(self, submission: &Submission<'_>) -> Vec<JobNumber> {
         if !submission.replaces() {
             return Vec::new();
@@ -59,7 +59,7 @@ impl<'a> Resolver<'a> {
         jobs.into_iter().flatten().collect()
     }
 
-    /// The waiting jobs whose wait a launch that has no job yet would continue.
+    /// The waiting jobs whose wait a submission that has no job yet would continue.
     fn waits_to_continue(self, submission: &Submission<'_>) -> Vec<JobNumber> {
         let mut replaced = self.jobs_to_replace(submission);
         let continues = self.gates.features().continues_replaced_waits();
@@ -67,12 +67,12 @@ impl<'a> Resolver<'a> {
         replaced
     }
 
-    /// Whether a launch ends a waiting job, and so leaves no more unfinished jobs than there are (S191).
+    /// Whether a submission ends a waiting job, and so leaves no more unfinished jobs than there are (S191).
     pub(crate) fn replaces_waiting_job(self, submission: &Submission<'_>) -> bool {
         !self.waits_to_continue(submission).is_empty()
     }
 
-    /// When the first of the launches that have replaced each other without running was made (S190).
+    /// When the first of the submissions that have replaced each other without running was made (S190).
     pub(crate) fn waiting_since(self, submission: &Submission<'_>) -> Option<Instant> {
         let jobs = self.gates.jobs;
         let replaced = self.waits_to_continue(submission).into_iter();
@@ -85,20 +85,20 @@ impl<'a> Resolver<'a> {
         times.min()
     }
 
-    /// The launch with the delay that its `delay_max_s` leaves at `at`, if that is shorter (S190).
+    /// The submission with the delay that its `delay_max_s` leaves at `at`, if that is shorter (S190).
     pub(crate) fn with_bounded_delay(
         self,
         submission: &Submission<'_>,
         at: Instant,
-    ) -> Option<Launch> {
+    ) -> Option<JobRequest> {
         let max_s = find_attribute!(submission.attributes, DelayMax)?;
-        // An invalid launch must be rejected as it was sent.
+        // An invalid submission must be rejected as it was sent.
         submission.check_attributes().ok()?;
         let latest = self.waiting_since(submission)?.plus_s(*max_s);
         let delay_s = Some(latest.since_us(at).max(0).cast_unsigned() / 1_000_000);
-        (delay_s < submission.launch.delay_s).then(|| Launch {
+        (delay_s < submission.request.delay_s).then(|| JobRequest {
             delay_s,
-            ..submission.launch.clone()
+            ..submission.request.clone()
         })
     }
 
@@ -119,19 +119,19 @@ impl<'a> Resolver<'a> {
         in_pool.retain(|old| old.pool == job.pool);
         job.is_requeued = !in_pool.is_empty();
         let takes_place = self.gates.features().continues_replaced_waits()
-            && submission.launch.delay_s.unwrap_or(0) == 0;
+            && submission.request.delay_s.unwrap_or(0) == 0;
         in_pool.retain(|old| takes_place && old.priority() == job.priority());
         in_pool.into_iter().min_by_key(|old| old.order)
     }
 
-    /// The id of the job that a launch has joined or would join, instead of creating one (S101).
+    /// The id of the job that a submission has joined or would join, instead of creating one (S101).
     pub(crate) fn duplicate_of(self, submission: &Submission<'_>) -> Option<&'a str> {
         find_attribute!(submission.attributes, DedupKey)?;
         let owner = self.owner_of_sender(submission.attributes);
         let joined = match self
             .gates
             .jobs
-            .holder_of_id(&submission.launch.id, self.gates.header)
+            .holder_of_id(&submission.request.id, self.gates.header)
         {
             Some(known) => *find_attribute!(self.gates.jobs.attributes(known), DuplicateOf)?,
             None => self.job_to_join(submission, owner).ok()??,

@@ -14,13 +14,16 @@ use crate::model::mismatch;
 use crate::model::rate::Rate;
 
 impl Resolver<'_> {
-    /// Gives a launch's own `rate` limits the settings of another job, where the key has too many counts. Rejecting the
-    /// launch would break programs that compute their counts, which earlier formats accept.
+    /// Gives a submission's own `rate` limits the settings of another job, where the key has too many counts. Rejecting the
+    /// submission would break programs that compute their counts, which earlier formats accept.
     pub(crate) fn bound_key_counts(self, limits: &mut [SourcedLimit]) {
         if !self.gates.features().counts_keys_per_job() {
             return;
         }
-        for own in limits.iter_mut().filter(|it| it.source == Source::Launch) {
+        for own in limits
+            .iter_mut()
+            .filter(|it| it.source == Source::Submission)
+        {
             if let LimitKind::Rate(limit) = &mut own.limit.kind
                 && let Some((_, rate)) = (self.gates.jobs)
                     .substitute_at_key(&bucket_name(&limit.key), Rate::of_bucket(limit))
@@ -31,7 +34,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// A warning for each key whose settings may not apply to a job. `own` are the limits of its launch.
+    /// A warning for each key whose settings may not apply to a job. `own` are the limits of its submission.
     pub(crate) fn key_warnings(self, job: &InternedSpec, own: &[Limit]) -> Vec<Note> {
         if !self.gates.features().counts_keys_per_job() {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! The launches that released formats reject, and later ones accept.
+//! The submissions that released formats reject, and later ones accept.
 
 use alloc::format;
 
@@ -22,7 +22,7 @@ pub(super) fn check_queue_has_gate(limits: &[SourcedLimit]) -> Result<(), Refusa
     if let (Some(queue), false) = (queue, has_gate) {
         // Name the source, because the limit may be inherited.
         let from = match queue.source {
-            Source::Launch => "from the launch request",
+            Source::Submission => "from the launch request",
             Source::Event => "from its event",
             Source::Node => "from its workflow node",
             Source::Category => "from its event's category",

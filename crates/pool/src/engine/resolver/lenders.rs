@@ -1,6 +1,6 @@
 //! Checks the lender that a nested permit names, and what it inherits from it (S115, S142, S196).
 
-use super::{ResolvedLaunch, Resolver, legacy};
+use super::{ResolvedSubmission, Resolver, legacy};
 use crate::model::attribute::find_attribute;
 use crate::model::command::Executor;
 use crate::model::job::{Job, JobNumber, State};
@@ -16,10 +16,10 @@ impl<'a> Resolver<'a> {
             .gates
             .jobs
             .number_of_job(find_attribute!(submission.attributes, Borrows)?)?;
-        let tenant = self.gates.jobs.launch_options(lender).tenant.clone();
+        let tenant = self.gates.jobs.job_options(lender).tenant.clone();
         let tenant = tenant.filter(|_| self.gates.features().lends_single_slots())?;
-        // The lender's owner is checked with the launch.
-        let definition = self.definition_of(submission.launch, None).ok()?;
+        // The lender's owner is checked with the submission.
+        let definition = self.definition_of(submission.request, None).ok()?;
         let spec = self
             .gates
             .jobs
@@ -32,11 +32,11 @@ impl<'a> Resolver<'a> {
             .then_some(tenant)
     }
 
-    /// Checks that a launch which borrows is a permit, and that its lender may lend to it.
+    /// Checks that a submission which borrows is a permit, and that its lender may lend to it.
     pub(crate) fn check_lender(
         self,
         submission: &Submission<'_>,
-        resolved: &ResolvedLaunch,
+        resolved: &ResolvedSubmission,
     ) -> Result<(), InvalidField> {
         // The copy of a dry run has no owners.
         let lender = find_attribute!(submission.attributes, Borrows).filter(|_| !self.is_partial);
@@ -58,8 +58,8 @@ impl<'a> Resolver<'a> {
             let is_own = gates.jobs.job_owner(number) == owner;
             // A process that outlives its attempt must not use the slot of the next one.
             let names_attempt = attempt == Some(job.attempt);
-            if let Some(server) = running.server.and_then(|it| gates.fleet.get(it)) {
-                let runs_on_own_worker = gates.fleet.server_owner(&server.definition.id) == owner;
+            if let Some(worker) = running.worker.and_then(|it| gates.fleet.get(it)) {
+                let runs_on_own_worker = gates.fleet.worker_owner(&worker.definition.id) == owner;
                 return names_attempt && (is_own || runs_on_own_worker);
             }
             let has_lendable_quota = job.pool.zip(quota_pool).is_some_and(|(own, pool)| {

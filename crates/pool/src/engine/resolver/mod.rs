@@ -1,10 +1,10 @@
-//! Works out what a launch would create, without changing the state. `apply` and dry runs share it.
+//! Works out what a submission would create, without changing the state. `apply` and dry runs share it.
 
 mod duplicates;
 mod key_counts;
-mod launches;
 mod legacy;
 mod lenders;
+mod submissions;
 
 use alloc::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::parts::access::Access;
 use crate::parts::gates::Gates;
 use crate::parts::waiters::Waiters;
 
-pub(crate) use launches::{Definition, PendingSpecs, ResolvedLaunch};
+pub(crate) use submissions::{Definition, PendingSpecs, ResolvedSubmission};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Resolver<'a> {

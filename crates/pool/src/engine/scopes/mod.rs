@@ -40,7 +40,7 @@ pub(crate) struct Scopes<'a> {
     pub(super) header: &'a mut Header,
     pub(super) windows: &'a mut Windows,
     pub(super) waiters: &'a mut Waiters,
-    /// For the scheduler, which reserves servers.
+    /// For the scheduler, which reserves workers.
     pub(super) fleet: &'a mut Fleet,
     pub(super) usage: &'a mut Usage,
     pub(super) definitions: &'a Definitions,

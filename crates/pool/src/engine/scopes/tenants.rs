@@ -49,7 +49,7 @@ impl Scopes<'_> {
     /// Expands the tenant of a job that is about to be queued, if it has one.
     pub(crate) fn expand_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
         if (self.windows.has_tenant_rows() || self.ledger.account_count() > 0)
-            && let Some(tenant) = &self.jobs.launch_options(job).tenant
+            && let Some(tenant) = &self.jobs.job_options(job).tenant
         {
             self.expand_tenant(pool, tenant);
         }
@@ -67,7 +67,7 @@ impl Scopes<'_> {
 
     pub(super) fn release_tenant_of(&mut self, job: JobNumber, pool: ScopeNumber) {
         if self.windows.has_tenant_scopes()
-            && let Some(tenant) = &self.jobs.launch_options(job).tenant
+            && let Some(tenant) = &self.jobs.job_options(job).tenant
         {
             self.release_tenant(pool, tenant);
         }

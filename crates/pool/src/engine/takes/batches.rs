@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::receipts::KeyedUse;
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::batch::TakeBatch;
@@ -13,7 +13,7 @@ use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::receipt::Grants;
 
-impl Pool {
+impl ClusterState {
     /// An error concerns every take.
     pub(crate) fn take_batch(
         &mut self,
@@ -39,20 +39,23 @@ impl Pool {
         }
 
         let mut job = self.quota_view().describe_use(&shared)?;
-        let mut take =
-            |pool: &mut Pool, tenant: Option<&Arc<str>>, amounts, context: &mut ApplyContext| {
-                pool.authorizer()
-                    .authorize_use(&shared, tenant.map(|name| &**name), restricted)?;
-                pool.gates().reuse_applicant(&mut job, tenant, amounts);
-                job.options().check().map_err(Refusal::Invalid)?;
-                pool.admit_use(&job, false, context)?;
-                pool.grant_use(&job, false, context);
-                Ok(())
-            };
-        let outcomes = self.with_deferred_totals(|pool| {
+        let mut take = |state: &mut ClusterState,
+                        tenant: Option<&Arc<str>>,
+                        amounts,
+                        context: &mut ApplyContext| {
+            state
+                .authorizer()
+                .authorize_use(&shared, tenant.map(|name| &**name), restricted)?;
+            state.gates().reuse_applicant(&mut job, tenant, amounts);
+            job.options().check().map_err(Refusal::Invalid)?;
+            state.admit_use(&job, false, context)?;
+            state.grant_use(&job, false, context);
+            Ok(())
+        };
+        let outcomes = self.with_deferred_totals(|state| {
             Vec::from_iter(batch.iter().map(|(tenant, amounts)| {
-                let result = take(pool, tenant, amounts, context);
-                pool.schedule(context);
+                let result = take(state, tenant, amounts, context);
+                state.schedule(context);
                 result.map_or_else(Outcome::Refused, |()| Outcome::Done)
             }))
         });

@@ -1,13 +1,13 @@
 //! Charges a bucket without a job (S72, S89).
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::id::bucket_name;
 use crate::model::outcome::{Outcome, RateOutcome, Refusal};
 use crate::model::quota::Take;
 use crate::model::window::meter::Charge;
 
-impl Pool {
+impl ClusterState {
     pub(crate) fn take_from_bucket(
         &mut self,
         take: &Take,

@@ -1,13 +1,13 @@
 //! Counts the takes that the leader has denied without a log entry (S154).
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::model::id::check_key;
 use crate::model::ledger::{DENIALS_PER_COMMAND_MAX, Denials};
 use crate::model::limits::within;
 use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{Outcome, Refusal};
 
-impl Pool {
+impl ClusterState {
     /// A quota may have been deleted since, so an unknown one is skipped.
     pub(crate) fn count_denials(&mut self, all: &[Denials]) -> Result<Outcome, Refusal> {
         within(

@@ -4,7 +4,7 @@
 //! One that passes at once leaves a receipt if it has an id. Format 3 stores that as a job too.
 
 use crate::collections::digest::hash_of;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::engine::takes::receipts::KeyedUse;
 use crate::model::attribute::{Attribute, find_attribute};
@@ -17,7 +17,7 @@ use crate::parts::waiters::Decision;
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 
-impl Pool {
+impl ClusterState {
     fn use_quota(
         &mut self,
         request: &QuotaUse,

@@ -1,7 +1,7 @@
 //! Recognizes the repeat of a take or charge that did not wait (S119).
 
 use crate::collections::digest::hash_of;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::access::derived_ids::shared_form;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::{Attribute, find_attribute};
@@ -71,13 +71,13 @@ impl KeyedUse {
         }
         Outcome::Job(JobOutcome {
             job: Arc::clone(&self.id),
-            standing: JobStatus::Complete { code: 0 },
+            status: JobStatus::Complete { code: 0 },
             repeated,
         })
     }
 }
 
-impl Pool {
+impl ClusterState {
     /// How many takes the request with this id was granted without waiting, if that is still known.
     /// `sender` has the request's [`Attribute::Key`], if any (S114, S119).
     #[must_use]
@@ -93,14 +93,14 @@ impl Pool {
         (self.receipts.bytes() > 0).then(|| self.receipts.find(key()))?
     }
 
-    /// Rejects a launch whose id a take or charge has used.
+    /// Rejects a submission whose id a take or charge has used.
     pub(crate) fn check_no_receipt(
         &self,
         submission: &Submission<'_>,
         at: Instant,
     ) -> Result<(), Refusal> {
         let retention_s = self.header.settings.retention_s;
-        match self.receipt_of(&submission.launch.id, submission.attributes) {
+        match self.receipt_of(&submission.request.id, submission.attributes) {
             Some((receipt, kind)) if at < receipt.expires_at(kind, retention_s) => {
                 Err(Refusal::IdConflict)
             }
@@ -136,7 +136,7 @@ impl Pool {
         );
         context.moves.push(Move {
             job: Arc::clone(&keyed.id),
-            standing: JobStatus::Complete { code: 0 },
+            status: JobStatus::Complete { code: 0 },
             left: None,
         });
         keyed.outcome(granted, false)

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::quotas::usage_ids::Reporter;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::ledger::{DeferredUsage, UsageKey};
@@ -11,7 +11,7 @@ use crate::model::named_quota::QuotaUse;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::quota::{Cost, check_units};
 
-impl Pool {
+impl ClusterState {
     pub(crate) fn charge_usage(
         &mut self,
         request: &QuotaUse,

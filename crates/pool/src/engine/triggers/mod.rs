@@ -6,11 +6,11 @@ mod workflows;
 
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::access::Sender;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
-use crate::model::command::{Executor, Launch};
+use crate::model::command::{Executor, JobRequest};
 use crate::model::id::check_id;
 use crate::model::job::JobNumber;
 use crate::model::outcome::{Outcome, Refusal};
@@ -18,15 +18,16 @@ use crate::model::submission::Submission;
 use crate::model::triggers::EventTriggers;
 use crate::parts::jobs::fingerprint;
 
-impl Pool {
+impl ClusterState {
     /// Runs a command that stores or deletes an event, and then makes the event's records follow it.
     pub(super) fn edit_event(
         &mut self,
         id: &str,
-        edit: impl FnOnce(&mut Pool) -> Result<Outcome, Refusal>,
+        edit: impl FnOnce(&mut ClusterState) -> Result<Outcome, Refusal>,
     ) -> Result<Outcome, Refusal> {
-        let is_enabled =
-            |pool: &Pool| (pool.definitions.event(id)).is_some_and(|it| it.event.enabled);
+        let is_enabled = |cluster_state: &ClusterState| {
+            (cluster_state.definitions.event(id)).is_some_and(|it| it.event.enabled)
+        };
         let (was_enabled, old) = (
             is_enabled(self),
             self.definitions.event_attributes(id).to_vec(),
@@ -68,18 +69,21 @@ impl Pool {
         }
     }
 
-    /// Launches a job for a worker, or a run, with the owner and tenant that its event names (S201).
-    fn launch_triggered(
+    /// Submits a job for a worker, or a run, with the owner and tenant that its event names (S201).
+    fn submit_triggered(
         &mut self,
-        mut launch: Launch,
+        mut request: JobRequest,
         trigger: Attribute,
         context: &mut ApplyContext,
     ) -> Result<JobNumber, Refusal> {
-        // Nobody would hold the job of a workflow that needs a caller, so this makes its launch invalid.
-        launch.executor = Some(Executor::Server);
-        let event = launch.event.as_deref().unwrap_or_default();
-        let (owner, attributes) = self.definitions.event_triggers(event).for_launch(trigger);
-        let submission = Submission::new(&launch, &attributes);
+        // Nobody would hold the job of a workflow that needs a caller, so this makes its submission invalid.
+        request.executor = Some(Executor::Worker);
+        let event = request.event.as_deref().unwrap_or_default();
+        let (owner, attributes) = self
+            .definitions
+            .event_triggers(event)
+            .for_submission(trigger);
+        let submission = Submission::new(&request, &attributes);
         let sender = Sender::for_owner(owner);
         self.create_job(&submission, fingerprint(&submission), sender, context)
     }

@@ -4,10 +4,10 @@
 
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::Launch;
+use crate::model::command::JobRequest;
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
@@ -16,7 +16,7 @@ use crate::model::triggers::{
     Case, Cause, NOTIFICATION_INTERVAL_S, Notification, NotificationState,
 };
 
-impl Pool {
+impl ClusterState {
     /// Adds `count` cases, of which `case` is the last, to the next notification of their event.
     pub(super) fn report(&mut self, case: Case, count: u64) {
         if let Some(target) = self.definitions.event_triggers(&case.event).notify {
@@ -52,7 +52,7 @@ impl Pool {
         workflow.is_some_and(|workflow| target(workflow) == target(event))
     }
 
-    /// Submits a notification. A launch that is rejected still uses up the minute, so the outcome is `Done`.
+    /// Submits a notification. A submission that is rejected still uses up the minute, so the outcome is `Done`.
     pub(crate) fn submit_notification(
         &mut self,
         notification: &Notification,
@@ -69,13 +69,13 @@ impl Pool {
             return Err(Refusal::Invalid(InvalidField::new("last", last, allowed)));
         }
         self.check_unused_id(&notification.job)?;
-        let launch = Launch {
+        let request = JobRequest {
             id: notification.job.clone(),
             event: Some(event.into()),
             params: notification.params.clone(),
-            ..Launch::default()
+            ..JobRequest::default()
         };
-        let job = self.launch_triggered(launch, Attribute::Notification, context);
+        let job = self.submit_triggered(request, Attribute::Notification, context);
         let job = job.ok();
         let unfinished = job.filter(|number| self.jobs.is_unfinished(*number));
         self.triggers.change_notifications(event, |state| {

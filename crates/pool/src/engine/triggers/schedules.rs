@@ -1,14 +1,14 @@
 //! Turns each due time of a schedule into one job, or one record of why not (S199, S200).
 //!
-//! The watermark moves in the same command as the launch. A firing that is repeated, or that a deposed
+//! The watermark moves in the same command as the submission. A firing that is repeated, or that a deposed
 //! leader computed, therefore no longer matches it.
 
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::Launch;
+use crate::model::command::JobRequest;
 use crate::model::job::{JobNumber, State};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::time::Instant;
@@ -18,7 +18,7 @@ use crate::schema::tables::Tables;
 /// A run this late is submitted even if its queue timeout is shorter, so that a failover loses none.
 const LATENESS_S_MIN: u64 = 60;
 
-impl Pool {
+impl ClusterState {
     /// Prepares a state for a new cluster. The old one may have run what was due since, so the next firings
     /// only record it (S200).
     pub fn mark_restored(&mut self) {
@@ -76,7 +76,7 @@ impl Pool {
         timeout_s.is_some_and(|timeout_s| due.plus_s(LATENESS_S_MIN.max(*timeout_s)) < self.now())
     }
 
-    /// Launches the job of a due time, or records why not.
+    /// Submits the job of a due time, or records why not.
     fn run(
         &mut self,
         firing: &Firing,
@@ -88,22 +88,22 @@ impl Pool {
             self.record_not_run(self.case(event, due, Some(previous), Cause::Skipped), 1);
             return None;
         }
-        let launched = (firing.job.clone().ok_or(Refusal::ClusterFull)).and_then(|id| {
-            let launch = Launch {
+        let submitted = (firing.job.clone().ok_or(Refusal::ClusterFull)).and_then(|id| {
+            let request = JobRequest {
                 id,
                 event: Some(event.into()),
-                ..Launch::default()
+                ..JobRequest::default()
             };
-            self.launch_triggered(launch, Attribute::ScheduledAt(due), context)
+            self.submit_triggered(request, Attribute::ScheduledAt(due), context)
         });
-        let rejection = match &launched {
+        let rejection = match &submitted {
             Err(refusal) => Some(refusal.code()),
             Ok(number) => match &self.jobs.get(*number)?.state {
                 State::Ended(end) => end.result.err().map(|reason| reason.code()),
                 _ => None,
             },
         };
-        let job = launched.ok();
+        let job = submitted.ok();
         if let Some(code) = rejection {
             self.record_not_run(self.case(event, due, job, Cause::Rejected(code.into())), 1);
         } else {

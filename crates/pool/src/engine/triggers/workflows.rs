@@ -1,6 +1,6 @@
 //! Submits the steps of runs, and stops and ends the runs (S207–S209).
 //!
-//! A step's job is launched in the same command that enters it in the run's record. A launch that is
+//! A step's job is submitted in the same command that enters it in the run's record. A submission that is
 //! repeated, or that a deposed leader computed, therefore finds the step no longer due.
 
 use alloc::boxed::Box;
@@ -8,17 +8,17 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::collections::violations::Required;
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::access::Sender;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::Attribute;
-use crate::model::command::{Launch, Parent};
+use crate::model::command::{JobRequest, Parent};
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Reason, Refusal};
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
-use crate::model::workflow::{Run, StepEnd, StepLaunch, StepState};
+use crate::model::workflow::{Run, StepEnd, StepRequest, StepState};
 use crate::parts::jobs::fingerprint;
 
 /// The exit code of a run with a step that did not succeed.
@@ -27,11 +27,11 @@ const CODE_STEP_FAILED: i32 = 1;
 /// A delay needs an end, so a step is delayed again after this long if its workflow is still paused.
 const PAUSE_DELAY_S_MAX: u64 = 7 * 86_400;
 
-impl Pool {
-    /// A launch that is rejected fails the step, so the outcome is then `Done`. Only a full cluster leaves it due.
-    pub(crate) fn launch_step(
+impl ClusterState {
+    /// A submission that is rejected fails the step, so the outcome is then `Done`. Only a full cluster leaves it due.
+    pub(crate) fn submit_step(
         &mut self,
-        request: &StepLaunch,
+        request: &StepRequest,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let id = request.step;
@@ -46,9 +46,9 @@ impl Pool {
             return Ok(PendingOutcome::first(paused));
         }
         self.check_unused_id(&request.job)?;
-        let found = self.launch_of_step(request).required();
-        let (launch, attributes) = found.ok_or(Refusal::UnknownJob)?;
-        let submission = Submission::new(&launch, &attributes);
+        let found = self.request_of_step(request).required();
+        let (job_request, attributes) = found.ok_or(Refusal::UnknownJob)?;
+        let submission = Submission::new(&job_request, &attributes);
         let owner = self.jobs.owner(id.run).cloned();
         let sender = Sender::for_owner(owner);
         match self.create_job(&submission, fingerprint(&submission), sender, context) {
@@ -62,12 +62,12 @@ impl Pool {
         }
     }
 
-    /// A step's launch, with all that it inherits from its run except the owner.
-    fn launch_of_step(&self, request: &StepLaunch) -> Option<(Launch, Vec<Attribute>)> {
+    /// A step's submission, with all that it inherits from its run except the owner.
+    fn request_of_step(&self, request: &StepRequest) -> Option<(JobRequest, Vec<Attribute>)> {
         let id = request.step;
         let (run, targets) = (self.jobs.get(id.run)?, &self.jobs.step(id)?.targets);
-        let node = self.jobs.spec(run.terms)?.nodes.get(id.position())?;
-        let launch = Launch {
+        let node = self.jobs.spec(run.spec)?.nodes.get(id.position())?;
+        let job_request = JobRequest {
             id: request.job.clone(),
             parent: Some(Parent {
                 job: Box::from(&*run.id),
@@ -76,7 +76,7 @@ impl Pool {
             priority: Some(run.priority),
             params: request.params.clone(),
             targets: (!targets.is_empty()).then(|| targets.clone()),
-            ..Launch::default()
+            ..JobRequest::default()
         };
         let is_inherited = |it: &&Attribute| {
             matches!(
@@ -96,7 +96,7 @@ impl Pool {
         };
         let tenant = self
             .jobs
-            .launch_options(id.run)
+            .job_options(id.run)
             .tenant
             .clone()
             .or_else(of_event);
@@ -105,7 +105,10 @@ impl Pool {
         let event_pool = (self.definitions)
             .uses_event_pool(node, self.jobs.attributes(id.run), &self.header)
             .then_some(Attribute::EventPool);
-        Some((launch, attributes.chain(own).chain(event_pool).collect()))
+        Some((
+            job_request,
+            attributes.chain(own).chain(event_pool).collect(),
+        ))
     }
 
     /// Delays a step that is in no queue, so that it holds nothing while its workflow is paused.

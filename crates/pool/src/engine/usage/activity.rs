@@ -192,12 +192,12 @@ impl Recorder<'_> {
                 failures: 1,
                 ..Activity::default()
             };
-            let tenant = self.jobs.launch_options(number).tenant.clone();
+            let tenant = self.jobs.job_options(number).tenant.clone();
             self.record_with_ancestors(pool, tenant.as_ref(), &activity);
         }
         if let Some(job) = denied {
             self.record_last_denials(&job);
-            let tenant = self.jobs.launch_options(number).tenant.clone();
+            let tenant = self.jobs.job_options(number).tenant.clone();
             self.record_denials(pool, tenant.as_ref(), 1);
         }
     }

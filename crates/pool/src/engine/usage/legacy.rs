@@ -7,7 +7,7 @@ use super::activity::Amount;
 use crate::model::format::Features;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{RATES_MAX, UNIT_DEFAULT};
-use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::quota::{Cost, JobOptions};
 use crate::model::series::Activity;
 use crate::model::time::Instant;
 use crate::parts::gates::{Applicant, Level};
@@ -68,7 +68,7 @@ fn quota_units<'a>(
                 (window, unit)
             };
             let estimate = job.cost_of_rate(preferred, fallback);
-            let actual = LaunchOptions::named_cost(actual, preferred, fallback);
+            let actual = JobOptions::named_cost(actual, preferred, fallback);
             units[count] = (unit, amount(estimate, actual));
             count += 1;
         }

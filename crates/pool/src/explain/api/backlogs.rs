@@ -1,12 +1,12 @@
 //! How fast a backlog drains, and when its jobs are likely to start.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::explain::estimate::Estimator;
 use crate::explain::outlook::{Flow, JobOutlook};
 use crate::model::submission::Submission;
 use crate::model::time::{Calendar, Instant};
 
-impl Pool {
+impl ClusterState {
     /// The flow of a pool, or of a bucket while jobs wait for it.
     #[must_use]
     pub fn flow(&self, name: &str, at: Instant, calendar: Calendar<'_>) -> Option<Flow> {
@@ -37,14 +37,19 @@ impl Pool {
         Estimator::new(self.query_view()).job_outlook(id, at, calendar)
     }
 
-    /// The outlook of the job that a launch would queue.
+    /// The outlook of the job that a submission would queue.
     #[must_use]
-    pub fn launch_outlook(
+    pub fn submission_outlook(
         &self,
         submission: &Submission<'_>,
         at: Instant,
         calendar: Calendar<'_>,
     ) -> Option<JobOutlook<'_>> {
-        Estimator::new(self.query_view()).launch_outlook(self.resolver(), submission, at, calendar)
+        Estimator::new(self.query_view()).submission_outlook(
+            self.resolver(),
+            submission,
+            at,
+            calendar,
+        )
     }
 }

@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::explain::condition::Conditions;
 use crate::explain::events::event_reasons;
 use crate::explain::holdup::{Holdup, holdup};
@@ -13,7 +13,7 @@ use crate::explain::reason::StatusReason;
 use crate::explain::stall::Stalls;
 use crate::model::time::Instant;
 
-impl Pool {
+impl ClusterState {
     /// What holds up or endangers the work of a pool or bucket, or of one tenant of a quota's pool. What the
     /// next job waits for comes first.
     #[must_use]
@@ -22,7 +22,7 @@ impl Pool {
     }
 
     /// The pauses, backoffs and overrides that stop an event's jobs, and what its first queued jobs wait for.
-    /// `scopes` come from [`Pool::scopes_of_event`].
+    /// `scopes` come from [`ClusterState::scopes_of_event`].
     #[must_use]
     pub fn event_reasons(
         &self,
@@ -41,10 +41,10 @@ impl Pool {
         Stalls::new(self.query_view()).stall(name, at)
     }
 
-    /// Why a queued job has no server.
+    /// Why a queued job has no worker.
     #[must_use]
-    pub fn server_reason(&self, job: &str) -> Option<StatusReason> {
-        Stalls::new(self.query_view()).server_reason(job)
+    pub fn worker_reason(&self, job: &str) -> Option<StatusReason> {
+        Stalls::new(self.query_view()).worker_reason(job)
     }
 
     /// The earlier job that holds back a queued job, or its queue's head, although its gates are open.

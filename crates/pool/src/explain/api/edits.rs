@@ -4,13 +4,13 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::explain::edits::EditPreview;
 use crate::model::named_quota::{Quota, QuotaRate, TenantLimits};
 use crate::model::outcome::Refusal;
 use crate::model::time::Instant;
 
-impl Pool {
+impl ClusterState {
     /// Checks a definition against the quota's parents, assignments and overrides.
     ///
     /// # Errors
@@ -30,7 +30,7 @@ impl Pool {
         EditPreview::new(self.query_view()).budget_use((quota, tenant), None, rate, at)
     }
 
-    /// Like [`Pool::budget_use`], once `rates` have replaced the owner's. A budget then has the resets of
+    /// Like [`ClusterState::budget_use`], once `rates` have replaced the owner's. A budget then has the resets of
     /// the one that it replaces.
     #[must_use]
     pub fn budget_use_under(
@@ -61,7 +61,7 @@ impl Pool {
         EditPreview::new(self.query_view()).oversized_under(quota, moved)
     }
 
-    /// Like [`Pool::oversized_under`], for the tenants in `moved` alone.
+    /// Like [`ClusterState::oversized_under`], for the tenants in `moved` alone.
     #[must_use]
     pub fn oversized_for<'a>(
         &'a self,

@@ -1,4 +1,4 @@
-//! The public methods of `Pool` that explain and predict. Each delegates to one of the types in the
+//! The public methods of `ClusterState` that explain and predict. Each delegates to one of the types in the
 //! [parent module](super).
 
 mod backlogs;

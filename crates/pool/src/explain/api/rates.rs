@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::explain::reason::StatusReason;
 use crate::explain::retry_after::RetryAdvisor;
 use crate::explain::scarcest_rate::RateLeft;
@@ -12,7 +12,7 @@ use crate::model::quota::Take;
 use crate::model::time::{Calendar, Instant};
 use crate::query::JobRate;
 
-impl Pool {
+impl ClusterState {
     /// The first time at or after `at` when the scope's rate allows a start, if only time passes.
     /// Accounts for backoffs and override expiry. Returns `None` if a permanent override blocks the rate.
     #[must_use]
@@ -25,7 +25,7 @@ impl Pool {
         self.rate_allows_at(name, 1, at, calendar)
     }
 
-    /// Like [`Pool::rate_opens_at`], for this many units.
+    /// Like [`ClusterState::rate_opens_at`], for this many units.
     #[must_use]
     pub fn rate_allows_at(
         &self,
@@ -85,7 +85,7 @@ impl Pool {
         RetryAdvisor::new(self.query_view()).rate_resets_at(name, at, calendar)
     }
 
-    /// The first time at or after `at` when a relaunch of an aborted job would start, or
+    /// The first time at or after `at` when a resubmission of an aborted job would start, or
     /// queue if it has no queue timeout.
     /// Returns `None` if waiting alone does not help, or if other jobs compete for the capacity.
     #[must_use]

@@ -1,4 +1,4 @@
-//! Launches of permits, or completions, that differ only in their ids, tenants and amounts.
+//! Submissions of permits, or completions, that differ only in their ids, tenants and amounts.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -16,7 +16,7 @@ use crate::model::quota::Cost;
 /// Fits the error types and statuses that clients report.
 const BATCHED_DESCRIPTION_BYTES_MAX: usize = 256;
 
-/// Consecutive launches of permits, or consecutive completions by callers (S168).
+/// Consecutive submissions of permits, or consecutive completions by callers (S168).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PermitBatch {
     template: Template,
@@ -42,8 +42,8 @@ pub(super) struct Item {
 /// Parameters and long descriptions are left out, because an entry's size must bound what it adds to the state.
 fn is_batchable(command: &Command, attributes: &[Attribute]) -> bool {
     match command {
-        Command::Launch(launch) => {
-            launch.params.is_none() && attributes.contains(&Attribute::Confirm)
+        Command::Submit(request) => {
+            request.params.is_none() && attributes.contains(&Attribute::Confirm)
         }
         Command::Completed {
             from, description, ..
@@ -84,9 +84,9 @@ impl Template {
     /// Writes an item's values, and returns those that the template had.
     fn replace(&mut self, mut item: Item) -> Item {
         match &mut self.command {
-            Command::Launch(launch) => {
-                mem::swap(&mut launch.id, &mut item.id);
-                mem::swap(&mut launch.request_hash, &mut item.request_hash);
+            Command::Submit(request) => {
+                mem::swap(&mut request.id, &mut item.id);
+                mem::swap(&mut request.request_hash, &mut item.request_hash);
             }
             Command::Completed { job, .. } => mem::swap(job, &mut item.id),
             _ => {}
@@ -157,8 +157,8 @@ impl PermitBatch {
         formats.fold(self.template.command.format(), u32::max)
     }
 
-    pub(crate) fn has_launches(&self) -> bool {
-        matches!(self.template.command, Command::Launch(_))
+    pub(crate) fn has_submissions(&self) -> bool {
+        matches!(self.template.command, Command::Submit(_))
     }
 
     /// Passes each item as a command with its attributes, unless the batch is invalid.
@@ -171,7 +171,7 @@ impl PermitBatch {
             return Err(InvalidField::new(
                 "command",
                 "another command",
-                "a permit's launch or completion",
+                "a permit's submission or completion",
             ));
         }
         check_attributes(&template.command, &template.attributes)?;

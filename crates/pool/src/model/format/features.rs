@@ -41,7 +41,7 @@ impl Features {
         self.format >= QUOTAS
     }
 
-    /// There are named quotas, confirmed launches and queue timeouts (S78–S88).
+    /// There are named quotas, confirmed submissions and queue timeouts (S78–S88).
     #[must_use]
     pub fn has_named_quotas(self) -> bool {
         self.format >= NAMED_QUOTAS
@@ -105,7 +105,7 @@ impl Features {
         self.format >= FAIR_SCHEDULING
     }
 
-    /// The state holds API keys, and jobs and servers have owners (S58, S59).
+    /// The state holds API keys, and jobs and workers have owners (S58, S59).
     #[must_use]
     pub fn has_api_keys(self) -> bool {
         self.format >= API_KEYS
@@ -122,7 +122,7 @@ impl Features {
         self.format >= SHARED_CLUSTERS
     }
 
-    /// A job keeps the trace context of its launch (S61).
+    /// A job keeps the trace context of its submission (S61).
     #[must_use]
     pub fn keeps_trace_context(self) -> bool {
         self.format >= TRACE_CONTEXT
@@ -134,14 +134,14 @@ impl Features {
         self.format >= WORKER_CHURN
     }
 
-    /// A retry prefers a server on which the job has not failed (S76).
-    pub(crate) fn retries_on_another_server(self) -> bool {
+    /// A retry prefers a worker on which the job has not failed (S76).
+    pub(crate) fn retries_on_another_worker(self) -> bool {
         self.format >= WORKER_CHURN
     }
 
-    /// Idle servers that no admin configured expire (S77).
+    /// Idle workers that no admin configured expire (S77).
     #[must_use]
-    pub fn expires_servers(self) -> bool {
+    pub fn expires_workers(self) -> bool {
         self.format >= WORKER_CHURN
     }
 
@@ -178,8 +178,8 @@ impl Features {
         self.format >= STOPPED_EXIT_CODE
     }
 
-    /// A server that misses a start is offline until it polls again (S55).
-    pub(crate) fn avoids_server_after_missed_start(self) -> bool {
+    /// A worker that misses a start is offline until it polls again (S55).
+    pub(crate) fn avoids_worker_after_missed_start(self) -> bool {
         self.format >= MISSED_START
     }
 
@@ -193,9 +193,9 @@ impl Features {
         self.format >= MEMORY_BUDGET
     }
 
-    /// A scheduling pass offers a server again to the waiter classes that a start unparks, even if
-    /// the server already has a candidate.
-    pub(crate) fn reoffers_servers_to_unparked_classes(self) -> bool {
+    /// A scheduling pass offers a worker again to the waiter classes that a start unparks, even if
+    /// the worker already has a candidate.
+    pub(crate) fn reoffers_workers_to_unparked_classes(self) -> bool {
         self.format >= QUOTAS
     }
 
@@ -339,14 +339,14 @@ impl Features {
         self.format >= VENDOR_CALLS
     }
 
-    /// Jobs that need different gates wait in different queues, and a heavy job reserves a server
+    /// Jobs that need different gates wait in different queues, and a heavy job reserves a worker
     /// without a quota too (S169–S173).
     pub(crate) fn has_lanes(self) -> bool {
         self.format >= LANES
     }
 
-    /// A mode, a `rate` limit or a `queue` limit alone lets a job wait for a server (S174).
-    pub(crate) fn waits_for_servers(self) -> bool {
+    /// A mode, a `rate` limit or a `queue` limit alone lets a job wait for a worker (S174).
+    pub(crate) fn waits_for_workers(self) -> bool {
         self.format >= LANES
     }
 
@@ -387,7 +387,7 @@ impl Features {
         self.format >= REFUND_RECORDS
     }
 
-    /// Events keep their last results, and a job that a launch joins keeps the backoff of its retry
+    /// Events keep their last results, and a job that a submission joins keeps the backoff of its retry
     /// (S101, S185).
     #[must_use]
     pub fn has_event_controls(self) -> bool {
@@ -411,7 +411,7 @@ impl Features {
         self.format >= CLOSED_LEAKS
     }
 
-    /// A key's launch escapes no pause, and no override of a parent, a tenant or a further rate (S107).
+    /// A key's submission escapes no pause, and no override of a parent, a tenant or a further rate (S107).
     pub(crate) fn guards_inherited_scopes(self) -> bool {
         self.format >= CLOSED_LEAKS
     }
@@ -462,8 +462,8 @@ impl Features {
         self.format >= TENANT_MONTHS
     }
 
-    /// A job's last attempt waits for a server on which it has not failed (S204).
-    pub(crate) fn last_attempt_awaits_other_server(self) -> bool {
+    /// A job's last attempt waits for a worker on which it has not failed (S204).
+    pub(crate) fn last_attempt_awaits_other_worker(self) -> bool {
         self.format >= WORKER_SAFEGUARDS
     }
 
@@ -482,7 +482,7 @@ impl Features {
         self.format >= KEPT_RESULTS
     }
 
-    /// A server keeps the event filters of its admin and its worker apart (S205).
+    /// A worker's own event filter is kept apart from an admin's (S205).
     #[must_use]
     pub fn separates_event_filters(self) -> bool {
         self.format >= WORKER_SAFEGUARDS
@@ -510,7 +510,7 @@ impl Features {
         self.format >= STEPS_IN_EVENT_POOLS
     }
 
-    /// A launch joins only a job of its own tenant (S222).
+    /// A submission joins only a job of its own tenant (S222).
     pub(crate) fn joins_within_tenant(self) -> bool {
         self.format >= SEPARATE_TENANTS
     }

@@ -33,7 +33,7 @@ pub const AUDIT_VALUES: u32 = 2;
 /// From this format on, a job that was told to stop keeps its exit code (S54).
 pub const STOPPED_EXIT_CODE: u32 = 2;
 
-/// From this format on, a server that misses a start is offline until it polls again (S55).
+/// From this format on, a worker that misses a start is offline until it polls again (S55).
 pub const MISSED_START: u32 = 2;
 
 /// From this format on, jobs that inherit their parameters share one copy (S56).
@@ -45,10 +45,10 @@ pub const MEMORY_BUDGET: u32 = 2;
 /// From this format on, a start action may have an `https://` URL.
 pub const HTTPS_START_ACTIONS: u32 = 2;
 
-/// From this format on, the state holds API keys, and jobs and servers have owners (S58, S59).
+/// From this format on, the state holds API keys, and jobs and workers have owners (S58, S59).
 pub const API_KEYS: u32 = 2;
 
-/// From this format on, a job keeps the trace context of its launch (S61).
+/// From this format on, a job keeps the trace context of its submission (S61).
 pub const TRACE_CONTEXT: u32 = 2;
 
 /// From this format on, there are costs, backoffs, tenants, takes and large counts (S62–S73).
@@ -57,7 +57,7 @@ pub const QUOTAS: u32 = 2;
 /// From this format on, commands, jobs and definitions have attribute lists (S74).
 pub const ATTRIBUTES: u32 = 3;
 
-/// From this format on, interrupted jobs can be requeued, retries prefer another server, and servers
+/// From this format on, interrupted jobs can be requeued, retries prefer another worker, and workers
 /// expire (S75–S77).
 pub const WORKER_CHURN: u32 = 3;
 
@@ -79,7 +79,7 @@ pub const SHARED_CLUSTERS: u32 = 3;
 /// From this format on, the state holds a usage history (S102–S104).
 pub const USAGE_HISTORY: u32 = 3;
 
-/// From this format on, failed jobs are kept longer and can be rerun, launches can be deduplicated,
+/// From this format on, failed jobs are kept longer and can be rerun, submissions can be deduplicated,
 /// and bulk actions are audited (S98, S100, S101).
 pub const FAILED_JOBS: u32 = 3;
 
@@ -180,8 +180,8 @@ const COUNTS_PER_JOB: u32 = 7;
 /// From this format on, events have schedules and notifications (S198–S203).
 pub const TRIGGERS: u32 = 7;
 
-/// From this format on, a last attempt waits for another server, a server keeps its admin's event filter
-/// apart from its worker's, and a registration keeps a drain (S42, S204, S205).
+/// From this format on, a last attempt waits for another worker, a worker's own event filter is kept
+/// apart from an admin's, and a registration keeps a drain (S42, S204, S205).
 pub(crate) const WORKER_SAFEGUARDS: u32 = 7;
 
 /// From this format on, the cluster can run a workflow's steps (S206–S211).
@@ -209,7 +209,7 @@ pub const STEPS_IN_EVENT_POOLS: u32 = 8;
 /// From this format on, an ID that its sender chose is held for longer than `retention_s` (S220).
 pub const CHOSEN_IDS: u32 = 8;
 
-/// From this format on, a launch can ask that only an immediate start be confirmed for it (S221).
+/// From this format on, a submission can ask that only an immediate start be confirmed for it (S221).
 pub const IMMEDIATE_CONFIRMATIONS: u32 = 8;
 
 /// From this format on, no dedup key, usage ID, step or reset confuses or misses a tenant (S222–S225).
@@ -262,7 +262,7 @@ impl Command {
                 _ => FORMAT_FIRST,
             },
             Command::Takeover
-            | Command::Launch(_)
+            | Command::Submit(_)
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }
@@ -270,11 +270,11 @@ impl Command {
             | Command::PutCategory { .. }
             | Command::DeleteCategory { .. }
             | Command::PutSettings { .. }
-            | Command::PutServer { .. }
-            | Command::DeleteServer { .. }
-            | Command::ServerSeen(_)
-            | Command::ServerOffline(_)
-            | Command::ServerLost(_)
+            | Command::PutWorker { .. }
+            | Command::DeleteWorker { .. }
+            | Command::WorkerSeen(_)
+            | Command::WorkerOffline(_)
+            | Command::WorkerLost(_)
             | Command::AttemptMissing { .. }
             | Command::CallerSeen { .. }
             | Command::LeaseExpired { .. }
@@ -284,11 +284,11 @@ impl Command {
             | Command::DeleteOverride { .. }
             | Command::ResetStats
             | Command::MembersChanged(_)
-            | Command::DrainServer { .. }
-            | Command::ServerDraining(_)
+            | Command::DrainWorker { .. }
+            | Command::WorkerDraining(_)
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }
-            | Command::ServerTold { .. } => FORMAT_FIRST,
+            | Command::WorkerTold { .. } => FORMAT_FIRST,
             Command::SetFailedRetention { .. } | Command::AuditBulk(_) => FAILED_JOBS,
             Command::Dismiss(_) | Command::OverrideQuota(_) | Command::ResetQuota(_) => {
                 QUOTA_CONTROLS
@@ -309,12 +309,12 @@ impl Command {
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,
             Command::EndSession { .. } => SEPARATE_SENDERS,
-            Command::LaunchWith { .. }
+            Command::SubmitWith { .. }
             | Command::CreateKey(_)
             | Command::RevokeKey { .. }
             | Command::RequireKeys(_)
-            | Command::ClaimServer { .. } => API_KEYS,
-            Command::LaunchWithOptions { .. }
+            | Command::ClaimWorker { .. } => API_KEYS,
+            Command::SubmitWithOptions { .. }
             | Command::CompletedWithReport { .. }
             | Command::BackOff { .. }
             | Command::ClearBackoff { .. }
@@ -332,7 +332,7 @@ impl Command {
     fn large_count(&self) -> Option<InvalidField> {
         match self {
             Command::By { command, .. } => command.large_count(),
-            Command::Launch(launch) => large_count("limits", &launch.limits),
+            Command::Submit(request) => large_count("limits", &request.limits),
             Command::PutEvent { event, .. } => large_count("limits", &event.limits).or_else(|| {
                 event.nodes.iter().enumerate().find_map(|(at, node)| {
                     Some(large_count("limits", &node.limits)?.under(&format!("nodes[{at}]")))
@@ -371,7 +371,7 @@ fn large_count(path: &str, limits: &[Limit]) -> Option<InvalidField> {
 }
 
 fn require(needed: u32, current: u32) -> Result<(), Refusal> {
-    // `Pool::default()` has format 0 and behaves as format 1.
+    // `ClusterState::default()` has format 0 and behaves as format 1.
     if needed <= current.max(FORMAT_FIRST) {
         return Ok(());
     }

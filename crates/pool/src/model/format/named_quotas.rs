@@ -14,12 +14,12 @@ impl Command {
                 command,
                 attributes,
             } => command.has_named_quota_values() || attributes.iter().any(in_attribute),
-            Command::Launch(launch) | Command::LaunchWith { launch, .. } => {
-                in_limits(&launch.limits)
+            Command::Submit(request) | Command::SubmitWith { request, .. } => {
+                in_limits(&request.limits)
             }
-            Command::LaunchWithOptions {
-                launch, options, ..
-            } => in_limits(&launch.limits) || in_costs(&options.costs),
+            Command::SubmitWithOptions {
+                request, options, ..
+            } => in_limits(&request.limits) || in_costs(&options.costs),
             Command::CompletedWithReport { report, .. } => {
                 in_costs(&report.costs) || report.throttle.as_ref().is_some_and(in_throttle)
             }

@@ -3,7 +3,7 @@
 use crate::model::attribute::{Attribute, check_attributes, find_attribute};
 use crate::model::command::Command;
 use crate::model::format::Features;
-use crate::model::quota::{LaunchOptions, Report};
+use crate::model::quota::{JobOptions, Report};
 use crate::model::submission::Submission;
 use crate::model::trace::TraceContext;
 use alloc::boxed::Box;
@@ -13,8 +13,8 @@ use alloc::vec::Vec;
 /// A pattern for the commands that attributes replace.
 macro_rules! legacy_command {
     () => {
-        Command::LaunchWith { .. }
-            | Command::LaunchWithOptions { .. }
+        Command::SubmitWith { .. }
+            | Command::SubmitWithOptions { .. }
             | Command::CompletedWithReport { .. }
             | Command::PutEventWith { .. }
             | Command::PutLargeOverride { .. }
@@ -47,15 +47,17 @@ impl Command {
 /// Replaces a legacy command by its form with attributes.
 pub(crate) fn upgrade(command: Command) -> Command {
     match command {
-        Command::LaunchWith { launch, key, trace } => {
-            Command::Launch(launch).with(launch_attributes(LaunchOptions::NONE, key, trace))
-        }
-        Command::LaunchWithOptions {
-            launch,
+        Command::SubmitWith {
+            request,
+            key,
+            trace,
+        } => Command::Submit(request).with(job_attributes(JobOptions::NONE, key, trace)),
+        Command::SubmitWithOptions {
+            request,
             options,
             key,
             trace,
-        } => Command::Launch(launch).with(launch_attributes(*options, key, trace)),
+        } => Command::Submit(request).with(job_attributes(*options, key, trace)),
         Command::CompletedWithReport {
             job,
             attempt,
@@ -88,8 +90,8 @@ pub(crate) fn upgrade(command: Command) -> Command {
     }
 }
 
-pub(crate) fn launch_attributes(
-    options: LaunchOptions,
+pub(crate) fn job_attributes(
+    options: JobOptions,
     key: Option<Arc<str>>,
     trace: Option<TraceContext>,
 ) -> Vec<Attribute> {
@@ -115,7 +117,7 @@ fn fits_format_2(command: &Command, attributes: &[Attribute]) -> bool {
                 | Attribute::Count(_)
         ) || matches!(
             (attribute, command),
-            (Attribute::Key(_), Command::Launch(_))
+            (Attribute::Key(_), Command::Submit(_))
         )
     };
     attributes.iter().all(is_known) && check_attributes(command, attributes).is_ok()
@@ -124,15 +126,19 @@ fn fits_format_2(command: &Command, attributes: &[Attribute]) -> bool {
 fn downgrade(command: Command, attributes: &[Attribute]) -> Command {
     match (command, attributes) {
         (command, []) => command,
-        (Command::Launch(launch), _) => {
-            let options = Submission::new(&launch, attributes).options;
+        (Command::Submit(request), _) => {
+            let options = Submission::new(&request, attributes).options;
             let key = find_attribute!(attributes, Key).cloned();
             let trace = find_attribute!(attributes, Trace).copied();
             if options.is_default() {
-                return Command::LaunchWith { launch, key, trace };
+                return Command::SubmitWith {
+                    request,
+                    key,
+                    trace,
+                };
             }
-            Command::LaunchWithOptions {
-                launch,
+            Command::SubmitWithOptions {
+                request,
                 options: Box::new(options),
                 key,
                 trace,

@@ -17,7 +17,7 @@ use crate::model::calendar::{Period, split_calendar_name};
 use crate::model::format::Features;
 use crate::model::id::{ScopeId, check_id, check_key, check_unit};
 use crate::model::limits::{AMOUNT_MAX, DURATION_S_MAX, InvalidField, Style, within};
-use crate::model::quota::{Cost, LaunchOptions, check_tenant_and_costs};
+use crate::model::quota::{Cost, JobOptions, check_tenant_and_costs};
 use crate::model::validation::check_priority;
 
 pub use options::{
@@ -307,8 +307,8 @@ impl QuotaUse {
         }
     }
 
-    pub(crate) fn options(&self) -> LaunchOptions {
-        LaunchOptions {
+    pub(crate) fn options(&self) -> JobOptions {
+        JobOptions {
             costs: self.costs.clone(),
             tenant: self.tenant.clone(),
             drops_inherited_rates: false,

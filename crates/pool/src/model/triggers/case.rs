@@ -50,7 +50,7 @@ pub enum Cause {
     Restored,
     /// The previous scheduled job was unfinished.
     Skipped,
-    /// The launch was rejected, or admission aborted the job. This is the stable code of the error.
+    /// The submission was rejected, or admission aborted the job. This is the stable code of the error.
     Rejected(Box<str>),
 }
 

@@ -26,7 +26,7 @@ pub struct RunCounts {
     pub missed: u64,
     /// The previous job was unfinished.
     pub skipped: u64,
-    /// Their launches were rejected, or their jobs aborted at admission.
+    /// Their submissions were rejected, or their jobs aborted at admission.
     pub rejected: u64,
 }
 

@@ -37,7 +37,7 @@ pub struct Window {
     pub number: u64,
     /// The settings of the job that opened the window, or of a newer job that replaced them (S26).
     pub settings: RateSettings,
-    /// The newest job, by launch order, that has started in it.
+    /// The newest job, by submission order, that has started in it.
     pub newest: JobNumber,
     /// The counter.
     pub shape: Shape,

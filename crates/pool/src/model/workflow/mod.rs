@@ -1,10 +1,10 @@
 //! Workflows whose steps the cluster submits (S206–S211). Stored since format 7.
 //!
 //! A *run* is a job of such a workflow. `apply` keeps the record of its steps, and a task on the leader
-//! proposes a [`StepLaunch`] for each step that is due, which is accepted only while that is still so.
+//! proposes a [`StepRequest`] for each step that is due, which is accepted only while that is still so.
 
 mod graph;
 mod run;
 
 pub use graph::{Graph, GraphNode, NODE_PARAMS_BYTES_MAX};
-pub use run::{Run, Step, StepEnd, StepId, StepLaunch, StepState};
+pub use run::{Run, Step, StepEnd, StepId, StepRequest, StepState};

@@ -28,7 +28,7 @@ pub struct Run {
 pub struct Step {
     /// How far it has come.
     pub state: StepState,
-    /// `None` while it is pending, and if its launch was rejected.
+    /// `None` while it is pending, and if its submission was rejected.
     pub job: Option<JobLink>,
     /// The targets that the submitter's key allows it. If empty, it inherits them.
     pub targets: Vec<Box<str>>,
@@ -70,9 +70,9 @@ pub struct StepId {
     pub node: u16,
 }
 
-/// Launches the job of a step that is due, or admits again one that a pause has delayed.
+/// Submits the job of a step that is due, or admits again one that a pause has delayed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StepLaunch {
+pub struct StepRequest {
     /// The step that is due.
     pub step: StepId,
     /// The ID for the job.
@@ -151,7 +151,7 @@ impl Run {
         count == graph.nodes.len() && count <= NODES_MAX && positions.all(|at| at < count)
     }
 
-    /// Whether a step needs a [`StepLaunch`], provided that the run is active.
+    /// Whether a step needs a [`StepRequest`], provided that the run is active.
     pub(crate) fn is_due(&self, graph: &Graph, node: usize) -> bool {
         match self.steps[node].state {
             StepState::Pending => self.awaited(graph, node).next().is_none(),

@@ -28,13 +28,13 @@ impl ApiKey {
     /// Checks that the key may name a quota, take from it or charge it (S79, S86).
     ///
     /// # Errors
-    /// The key may not launch jobs, or is bound to other events and keys.
+    /// The key may not submit jobs, or is bound to other events and keys.
     pub fn authorize_quota(&self, quota: &str) -> Result<(), InvalidField> {
         let allowed = match self.role {
             Role::Admin => return Ok(()),
             Role::Submitter if !self.is_bound() || self.lists_key(quota) => return Ok(()),
             Role::Submitter => "a quota that the key is bound to",
-            Role::Viewer | Role::Worker => "none, because the key may not launch jobs",
+            Role::Viewer | Role::Worker => "none, because the key may not submit jobs",
         };
         Err(InvalidField::new("quota", format!("{quota:?}"), allowed))
     }

@@ -124,11 +124,11 @@ impl Access {
         self.tables.key_restrictions.get(key?)?.backoff_max_s
     }
 
-    /// Whether another owner's key is bound to the server. Without this check, an unbound key could
-    /// take the server while its worker restarts.
-    pub(crate) fn is_reserved_from(&self, key: &ApiKey, server: &str) -> bool {
+    /// Whether another owner's key is bound to the worker. Without this check, an unbound key could
+    /// take the ID while its worker restarts.
+    pub(crate) fn is_reserved_from(&self, key: &ApiKey, worker: &str) -> bool {
         self.keys("")
-            .any(|it| it.key.server.as_deref() == Some(server) && it.key.owner != key.owner)
+            .any(|it| it.key.worker.as_deref() == Some(worker) && it.key.owner != key.owner)
     }
 
     /// The key that a command names, or `None` for the bootstrap key.

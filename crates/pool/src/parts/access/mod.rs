@@ -1,7 +1,7 @@
 //! API keys, ended browser sessions and the audit log.
 //!
 //! This part knows who a key is, and what its role and bindings allow. The checks that also depend on
-//! jobs, servers and definitions are in `engine/access`.
+//! jobs, workers and definitions are in `engine/access`.
 
 mod audit_log;
 mod bindings;

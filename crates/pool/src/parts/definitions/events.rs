@@ -275,12 +275,12 @@ impl Definitions {
         header.settings_revision
     }
 
-    /// Remembers the server that a job got, if it picks them by `round_robin`.
-    pub(crate) fn record_pick(&mut self, spec: &JobSpec, server: &Arc<str>, header: &mut Header) {
+    /// Remembers the worker that a job got, if it picks them by `round_robin`.
+    pub(crate) fn record_pick(&mut self, spec: &JobSpec, worker: &Arc<str>, header: &mut Header) {
         if spec.algo != Algo::RoundRobin {
             return;
         }
-        let pick = Some(Arc::clone(server));
+        let pick = Some(Arc::clone(worker));
         match &spec.event {
             Some(event) => {
                 self.tables

@@ -1,7 +1,7 @@
 //! What admins define: events, categories, quotas and the calendars of their periods.
 //!
 //! The settings are edited here too, although the header stores them. A job copies its event's limits
-//! once, at launch or when it is first due. It reads its quota's at every check, so only a quota's
+//! once, at submission or when it is first due. It reads its quota's at every check, so only a quota's
 //! edit changes the limits of queued jobs.
 
 mod calendars;
@@ -48,7 +48,7 @@ pub(crate) struct Definitions {
     quota_scopes: SortedSet<ScopeNumber>,
     /// The spec of each quota's takes, built on first use.
     take_specs: SortedMap<ScopeNumber, OnceBox<Arc<InternedSpec>>>,
-    /// By event, the spec of a launch that inherits everything. An edit that could change one clears it.
+    /// By event, the spec of a submission that inherits everything. An edit that could change one clears it.
     inherited_specs: SortedMap<Box<str>, SpecNumber>,
     /// The `max` of each event that has one.
     event_maxes: SortedMap<Box<str>, u32>,

@@ -1,21 +1,21 @@
-//! Combines the limits of a launch with those that it inherits (S7).
+//! Combines the limits of a submission with those that it inherits (S7).
 
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::definitions::{Event, EventKind, Node};
 use crate::model::job::SpecNumber;
 use crate::model::job_spec::{Source, SourcedLimit, by_precedence};
 use crate::model::limits::{Limit, LimitKind};
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::parts::definitions::Definitions;
 use crate::schema::header::Header;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 impl Definitions {
-    /// The first limit of each type from the launch, event, workflow node, category and settings.
+    /// The first limit of each type from the submission, event, workflow node, category and settings.
     pub(crate) fn resolve(
         &self,
-        launch: &[Limit],
+        request: &[Limit],
         event: Option<&Event>,
         node: &[Limit],
         header: &Header,
@@ -30,7 +30,7 @@ impl Definitions {
             _ => &settings.universal_event_limits,
         };
         let mut limits = by_precedence(&[
-            (Source::Launch, launch),
+            (Source::Submission, request),
             (Source::Event, event.map_or(&[][..], |event| &event.limits)),
             (Source::Node, node),
             (Source::Category, category),
@@ -42,18 +42,18 @@ impl Definitions {
         limits
     }
 
-    /// Like `resolve`, for a launch that may drop inherited rates.
+    /// Like `resolve`, for a submission that may drop inherited rates.
     pub(crate) fn resolve_for(
         &self,
-        options: &LaunchOptions,
-        launch: &[Limit],
+        options: &JobOptions,
+        request: &[Limit],
         event: Option<&Event>,
         node: &[Limit],
         header: &Header,
     ) -> Vec<SourcedLimit> {
-        let mut limits = self.resolve(launch, event, node, header);
+        let mut limits = self.resolve(request, event, node, header);
         if options.drops_inherited_rates {
-            drop_rates_after(Source::Launch, &mut limits);
+            drop_rates_after(Source::Submission, &mut limits);
         }
         limits
     }
@@ -79,7 +79,7 @@ impl Definitions {
         })
     }
 
-    /// The cached spec of a launch that inherits everything. Its last job may have been evicted since.
+    /// The cached spec of a submission that inherits everything. Its last job may have been evicted since.
     pub(crate) fn inherited_spec(&self, event: &str) -> Option<SpecNumber> {
         self.inherited_specs.get(event).copied()
     }

@@ -101,8 +101,8 @@ impl Definitions {
         if first.is_none_or(|rate| rate.bucket_id(&quota.name, None) != id) {
             return Ok(());
         }
-        let pool = pool_of(&quota.name);
-        let allowed = format!("{pool:?}, which is the window of the quota's first rate");
+        let state = pool_of(&quota.name);
+        let allowed = format!("{state:?}, which is the window of the quota's first rate");
         Err(Refusal::Invalid(InvalidField::new(
             "id",
             format!("{id:?}"),

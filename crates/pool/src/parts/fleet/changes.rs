@@ -1,25 +1,25 @@
-//! Adds servers and changes their rows (S42).
+//! Adds workers and changes their rows (S42).
 
 use crate::collections::violations::Required;
 use crate::model::access::GroupSource;
 use crate::model::change::Change;
-use crate::model::definitions::{SERVERS_MAX, ServerDefinition};
-use crate::model::job::ServerNumber;
+use crate::model::definitions::{WORKERS_MAX, WorkerDefinition};
+use crate::model::job::WorkerNumber;
 use crate::model::outcome::Refusal;
 use crate::model::preconditions::check_count;
-use crate::model::server::{SUPERSEDED_MAX, Server};
 use crate::model::time::Instant;
+use crate::model::worker::{SUPERSEDED_MAX, Worker};
 use crate::parts::fleet::Fleet;
 use crate::schema::header::Header;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// Something that happens to a server.
+/// Something that happens to a worker.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum ServerChange<'a> {
+pub(crate) enum WorkerChange<'a> {
     Define {
-        definition: &'a ServerDefinition,
+        definition: &'a WorkerDefinition,
         revision: u64,
     },
     LeaveGroup(&'a str),
@@ -43,127 +43,127 @@ pub(crate) enum ServerChange<'a> {
     },
 }
 
-impl ServerChange<'_> {
-    fn apply_to(self, server: &mut Server, header: &Header) {
+impl WorkerChange<'_> {
+    fn apply_to(self, worker: &mut Worker, header: &Header) {
         match self {
             Self::Define {
                 definition,
                 revision,
             } => {
-                server.definition = definition.clone();
-                server.revision = revision;
+                worker.definition = definition.clone();
+                worker.revision = revision;
                 // Enabling cancels a drain. A worker that is shutting down will report it again.
-                server.draining &= !definition.enabled;
+                worker.draining &= !definition.enabled;
             }
             Self::LeaveGroup(name) => {
-                server.definition.groups.retain(|group| **group != *name);
-                server.revision += 1;
+                worker.definition.groups.retain(|group| **group != *name);
+                worker.revision += 1;
             }
             Self::Disable => {
-                server.revision += u64::from(server.definition.enabled);
-                server.definition.enabled = false;
+                worker.revision += u64::from(worker.definition.enabled);
+                worker.definition.enabled = false;
             }
             Self::Isolation => {}
-            Self::Drain => server.draining = true,
-            Self::Offline => server.online = false,
+            Self::Drain => worker.draining = true,
+            Self::Offline => worker.online = false,
             Self::Seen { incarnation } => {
-                if server.incarnation.as_deref() != Some(incarnation) {
-                    server.draining = false;
-                    server.told_until = Instant::EPOCH;
-                    let earlier = server.incarnation.replace(incarnation.into());
-                    server.superseded.extend(earlier);
-                    let surplus = server.superseded.len().saturating_sub(SUPERSEDED_MAX);
-                    server.superseded.drain(..surplus);
+                if worker.incarnation.as_deref() != Some(incarnation) {
+                    worker.draining = false;
+                    worker.told_until = Instant::EPOCH;
+                    let earlier = worker.incarnation.replace(incarnation.into());
+                    worker.superseded.extend(earlier);
+                    let surplus = worker.superseded.len().saturating_sub(SUPERSEDED_MAX);
+                    worker.superseded.drain(..surplus);
                 }
-                server.online = true;
-                server.seen_under = header.takeovers;
-                server.heard_at = header.now();
+                worker.online = true;
+                worker.seen_under = header.takeovers;
+                worker.heard_at = header.now();
             }
-            Self::SettingsAcknowledged => server.told_until = Instant::EPOCH,
+            Self::SettingsAcknowledged => worker.told_until = Instant::EPOCH,
             Self::AttemptStarted { weight } => {
-                server.jobs += 1;
-                server.used = server.used.saturating_add(weight);
+                worker.jobs += 1;
+                worker.used = worker.used.saturating_add(weight);
             }
             Self::AttemptEnded { weight } => {
-                server.jobs = server.jobs.checked_sub(1).required().unwrap_or(0);
-                server.used = server.used.saturating_sub(weight);
+                worker.jobs = worker.jobs.checked_sub(1).required().unwrap_or(0);
+                worker.used = worker.used.saturating_sub(weight);
             }
         }
     }
 }
 
 impl Fleet {
-    /// Adds a blank server, which the caller must define. At the limit, it replaces the next to expire.
-    pub(crate) fn add_server(
+    /// Adds a blank worker, which the caller must define. At the limit, it replaces the next to expire.
+    pub(crate) fn add_worker(
         &mut self,
         may_expire: bool,
         header: &mut Header,
-    ) -> Result<ServerNumber, Refusal> {
-        if self.len() >= SERVERS_MAX {
-            self.expire_next_server(header);
+    ) -> Result<WorkerNumber, Refusal> {
+        if self.len() >= WORKERS_MAX {
+            self.expire_next_worker(header);
         }
-        check_count(false, self.len(), SERVERS_MAX)?;
-        header.last.server += 1;
-        let number = ServerNumber(header.last.server);
-        self.tables.servers.insert(number, Box::default());
+        check_count(false, self.len(), WORKERS_MAX)?;
+        header.last.worker += 1;
+        let number = WorkerNumber(header.last.worker);
+        self.tables.workers.insert(number, Box::default());
         if may_expire {
-            self.tables.server_expiries.insert(number, None);
+            self.tables.worker_expiries.insert(number, None);
         }
         Ok(number)
     }
 
-    /// Changes a server's row, and with it the indexes and its expiry.
+    /// Changes a worker's row, and with it the indexes and its expiry.
     pub(crate) fn apply(
         &mut self,
-        number: ServerNumber,
-        change: ServerChange<'_>,
+        number: WorkerNumber,
+        change: WorkerChange<'_>,
         header: &Header,
     ) {
-        self.changes.push(Change::Server(number));
-        let (capacity, events) = (&mut self.capacity, &self.tables.server_events);
-        let is_edit = matches!(change, ServerChange::Define { .. });
+        self.changes.push(Change::Worker(number));
+        let (capacity, events) = (&mut self.capacity, &self.tables.worker_events);
+        let is_edit = matches!(change, WorkerChange::Define { .. });
         let may_regroup = is_edit
             || matches!(
                 change,
-                ServerChange::LeaveGroup(_) | ServerChange::Isolation
+                WorkerChange::LeaveGroup(_) | WorkerChange::Isolation
             );
         let is_withdrawn = matches!(
             change,
-            ServerChange::Disable | ServerChange::Drain | ServerChange::Offline
+            WorkerChange::Disable | WorkerChange::Drain | WorkerChange::Offline
         );
         if may_regroup || is_withdrawn {
-            self.changes.push(Change::ServerWithdrawn);
+            self.changes.push(Change::WorkerWithdrawn);
         }
-        let restarts_expiry = self.tables.servers.change(&number, |server| {
-            let was_idle = server.is_idle();
-            let old_groups = may_regroup.then(|| server.definition.groups.clone());
-            change.apply_to(server, header);
+        let restarts_expiry = self.tables.workers.change(&number, |worker| {
+            let was_idle = worker.is_idle();
+            let old_groups = may_regroup.then(|| worker.definition.groups.clone());
+            change.apply_to(worker, header);
             if let Some(old_groups) = old_groups {
                 let events = events.get(&number).map_or(&[][..], |it| it);
-                capacity.define(number, &old_groups, server, events);
+                capacity.define(number, &old_groups, worker, events);
             }
-            capacity.reindex(&server.definition.id, number, Some(server));
-            is_edit || server.is_idle() != was_idle
+            capacity.reindex(&worker.definition.id, number, Some(worker));
+            is_edit || worker.is_idle() != was_idle
         });
         if restarts_expiry.required() == Some(true) {
-            self.reset_server_expiry(number, header.now());
+            self.reset_worker_expiry(number, header.now());
         }
     }
 
-    /// Sets weight aside on a server, which may be gone, or with `None` ends that.
-    pub(crate) fn set_reserved(&mut self, number: ServerNumber, weight: Option<u32>) {
-        let server = self.tables.servers.get(&number).map(|server| &**server);
-        self.capacity.reserve(number, weight, server);
+    /// Sets weight aside on a worker, which may be gone, or with `None` ends that.
+    pub(crate) fn set_reserved(&mut self, number: WorkerNumber, weight: Option<u32>) {
+        let worker = self.tables.workers.get(&number).map(|worker| &**worker);
+        self.capacity.reserve(number, weight, worker);
     }
 
-    pub(crate) fn set_owner(&mut self, number: ServerNumber, owner: Arc<str>) {
-        self.tables.server_owners.insert(number, owner);
+    pub(crate) fn set_owner(&mut self, number: WorkerNumber, owner: Arc<str>) {
+        self.tables.worker_owners.insert(number, owner);
     }
 
-    /// Limits a server to its owner's jobs and those that target it, or lifts that (S229).
+    /// Limits a worker to its owner's jobs and those that target it, or lifts that (S229).
     pub(crate) fn set_isolated(
         &mut self,
-        number: ServerNumber,
+        number: WorkerNumber,
         is_isolated: bool,
         header: &Header,
     ) {
@@ -173,13 +173,13 @@ impl Fleet {
         }
         self.capacity.isolate(number, owner.as_deref());
         match owner {
-            Some(owner) => self.tables.isolated_servers.insert(number, owner),
-            None => drop(self.tables.isolated_servers.remove(&number)),
+            Some(owner) => self.tables.isolated_workers.insert(number, owner),
+            None => drop(self.tables.isolated_workers.remove(&number)),
         }
-        self.apply(number, ServerChange::Isolation, header);
+        self.apply(number, WorkerChange::Isolation, header);
     }
 
-    pub(crate) fn set_requeues_if_lost(&mut self, number: ServerNumber, requeues: bool) {
+    pub(crate) fn set_requeues_if_lost(&mut self, number: WorkerNumber, requeues: bool) {
         if requeues {
             self.tables.requeues_if_lost.insert(number, ());
         } else {
@@ -187,7 +187,7 @@ impl Fleet {
         }
     }
 
-    pub(crate) fn set_group_source(&mut self, number: ServerNumber, source: Option<GroupSource>) {
+    pub(crate) fn set_group_source(&mut self, number: WorkerNumber, source: Option<GroupSource>) {
         self.tables.group_sources.remove(&number);
         if let Some(source) = source {
             self.tables.group_sources.insert(number, source);
@@ -196,12 +196,12 @@ impl Fleet {
 
     /// Keeps existing worker leases valid until `until` when the settings shorten them.
     pub(crate) fn preserve_granted_leases(&mut self, until: Instant) {
-        let told = self.tables.servers.iter();
-        let told = told.filter(|(_, server)| server.incarnation.is_some());
-        let told: Vec<ServerNumber> = told.map(|(number, _)| *number).collect();
+        let told = self.tables.workers.iter();
+        let told = told.filter(|(_, worker)| worker.incarnation.is_some());
+        let told: Vec<WorkerNumber> = told.map(|(number, _)| *number).collect();
         for number in told {
-            self.tables.servers.change(&number, |server| {
-                server.told_until = server.told_until.max(until);
+            self.tables.workers.change(&number, |worker| {
+                worker.told_until = worker.told_until.max(until);
             });
         }
     }
@@ -210,11 +210,11 @@ impl Fleet {
     pub(crate) fn restart_leases(&mut self, takeover: u64, now: Instant) {
         let seen = self
             .iter()
-            .filter(|(_, server)| server.seen_under == takeover);
+            .filter(|(_, worker)| worker.seen_under == takeover);
         for number in Vec::from_iter(seen.map(|(number, _)| number)) {
             self.tables
-                .servers
-                .change(&number, |server| server.heard_at = now);
+                .workers
+                .change(&number, |worker| worker.heard_at = now);
         }
     }
 }

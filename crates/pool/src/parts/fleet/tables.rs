@@ -2,9 +2,9 @@
 
 use crate::collections::table::Table;
 use crate::model::access::GroupSource;
-use crate::model::job::ServerNumber;
-use crate::model::server::{EventFilters, Server};
+use crate::model::job::WorkerNumber;
 use crate::model::time::Instant;
+use crate::model::worker::{EventFilters, Worker};
 use crate::parts::fleet::Fleet;
 use crate::schema::tables::tables;
 use alloc::borrow::Cow;
@@ -14,39 +14,39 @@ use alloc::sync::Arc;
 tables! {
     struct FleetTables of Fleet {}
 
-    servers: Table<ServerNumber, Box<Server>> as Server(number, server),
+    workers: Table<WorkerNumber, Box<Worker>> as Worker(number, worker),
         write |number, row| (*number, Cow::Borrowed(row)),
-        read (number, Box::new(server.into_owned()));
+        read (number, Box::new(worker.into_owned()));
 
-    server_owners: Table<ServerNumber, Arc<str>> as ServerOwner(server, owner),
-        write |server, owner| (*server, Arc::clone(owner)),
-        read (server, owner);
+    worker_owners: Table<WorkerNumber, Arc<str>> as WorkerOwner(worker, owner),
+        write |worker, owner| (*worker, Arc::clone(owner)),
+        read (worker, owner);
 
-    server_expiries: Table<ServerNumber, Option<Instant>> as ServerExpiry(server, at),
-        write |server, at| (*server, *at),
-        read (server, at);
+    worker_expiries: Table<WorkerNumber, Option<Instant>> as WorkerExpiry(worker, at),
+        write |worker, at| (*worker, *at),
+        read (worker, at);
 
-    group_sources: Table<ServerNumber, GroupSource> as GroupSource(server, source),
-        write |server, source| (*server, *source),
-        read (server, source);
+    group_sources: Table<WorkerNumber, GroupSource> as GroupSource(worker, source),
+        write |worker, source| (*worker, *source),
+        read (worker, source);
 
-    server_events: Table<ServerNumber, Arc<[Box<str>]>> as ServerEvents(server, events),
-        write |server, events| (*server, Arc::clone(events)),
-        read (server, events);
+    worker_events: Table<WorkerNumber, Arc<[Box<str>]>> as WorkerEvents(worker, events),
+        write |worker, events| (*worker, Arc::clone(events)),
+        read (worker, events);
 
-    event_filters: Table<ServerNumber, EventFilters> as EventFilters(server, filters),
-        write |server, filters| (*server, Cow::Borrowed(filters)),
-        read (server, filters.into_owned());
+    event_filters: Table<WorkerNumber, EventFilters> as EventFilters(worker, filters),
+        write |worker, filters| (*worker, Cow::Borrowed(filters)),
+        read (worker, filters.into_owned());
 
-    requeues_if_lost: Table<ServerNumber, ()> as RequeueIfLost(server),
-        write |server, ()| (*server),
-        read (server, ());
+    requeues_if_lost: Table<WorkerNumber, ()> as RequeueIfLost(worker),
+        write |worker, ()| (*worker),
+        read (worker, ());
 
     dedicated_events: Table<Arc<str>, ()> as DedicatedEvent(event),
         write |event, ()| (Arc::clone(event)),
         read (event, ());
 
-    isolated_servers: Table<ServerNumber, Arc<str>> as IsolatedServer(server, owner),
-        write |server, owner| (*server, Arc::clone(owner)),
-        read (server, owner);
+    isolated_workers: Table<WorkerNumber, Arc<str>> as IsolatedWorker(worker, owner),
+        write |worker, owner| (*worker, Arc::clone(owner)),
+        read (worker, owner);
 }

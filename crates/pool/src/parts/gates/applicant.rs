@@ -10,7 +10,7 @@ use crate::model::named_quota::QuotaRate;
 use crate::model::nesting::Slot;
 use crate::model::queue::{FlowKey, QueueKey, QueueOwner, Rank, Tagged, Turn};
 use crate::model::queue_order::{Age, order, priority_of, ticket_of};
-use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::quota::{Cost, JobOptions};
 use crate::model::triggers::is_triggered;
 use crate::parts::gates::Gates;
 use crate::schema::header::StoredQuota;
@@ -22,7 +22,7 @@ pub(crate) struct Applicant {
     /// A pool that does not exist yet has number 0.
     pub(crate) pool: ScopeNumber,
     pub(crate) interned: Arc<InternedSpec>,
-    pub(crate) options: Option<Arc<LaunchOptions>>,
+    pub(crate) options: Option<Arc<JobOptions>>,
     pub(crate) queue: QueueKey,
     /// False for a take, and for a permit that borrowed a whole slot on format 4.
     pub(crate) needs_slot: bool,
@@ -42,7 +42,7 @@ pub(crate) struct Applicant {
     pub(crate) plan: Option<usize>,
     /// The quota's ancestors, nearest first.
     pub(crate) ancestors: Vec<Ancestor>,
-    /// Whether it was launched from a workflow's node.
+    /// Whether it was submitted from a workflow's node.
     pub(crate) is_step: bool,
     /// Whether the cluster submitted it. Nobody would submit it again, so it waits even without a queue (S201).
     pub(crate) is_triggered: bool,
@@ -72,7 +72,7 @@ impl Applicant {
         self.age.ticket
     }
 
-    /// Describes a launch in the place of the queued job that it would replace, for a dry run (S189).
+    /// Describes a submission in the place of the queued job that it would replace, for a dry run (S189).
     pub(crate) fn in_place_of(self, old: &Applicant) -> Applicant {
         let is_same_lane = self.queue == old.queue;
         Applicant {
@@ -121,13 +121,13 @@ impl Applicant {
         borrowed.any(|slot| slot.event().is_some())
     }
 
-    /// Whether the job has launch options, such as a cost or tenant, or a quota (S64, S80).
+    /// Whether the job has job options, such as a cost or tenant, or a quota (S64, S80).
     pub(crate) fn is_ranked(&self) -> bool {
         self.options.is_some() || self.quota.is_some()
     }
 
-    pub(crate) fn options(&self) -> &LaunchOptions {
-        static NONE: LaunchOptions = LaunchOptions::NONE;
+    pub(crate) fn options(&self) -> &JobOptions {
+        static NONE: JobOptions = JobOptions::NONE;
         self.options.as_deref().unwrap_or(&NONE)
     }
 
@@ -141,7 +141,7 @@ impl Applicant {
     }
 
     fn cost_max_of(&self, unit: &str) -> Option<u64> {
-        LaunchOptions::named_cost(self.costs_max.as_deref()?, unit, unit)
+        JobOptions::named_cost(self.costs_max.as_deref()?, unit, unit)
     }
 
     /// The units that a start takes from a rate: its cost, or for a budget its maximum cost (S160).
@@ -187,7 +187,7 @@ impl Gates<'_> {
         self,
         pool: ScopeNumber,
         interned: Arc<InternedSpec>,
-        options: Option<Arc<LaunchOptions>>,
+        options: Option<Arc<JobOptions>>,
         own_pool_spec: Option<SpecNumber>,
         order: u64,
     ) -> Applicant {
@@ -231,7 +231,7 @@ impl Gates<'_> {
         job
     }
 
-    /// Adds the trigger and the maximum costs among a launch's attributes.
+    /// Adds the trigger and the maximum costs among a submission's attributes.
     pub(crate) fn with_attributes(self, mut job: Applicant, attributes: &[Attribute]) -> Applicant {
         job.is_triggered = is_triggered(attributes);
         if let Some(costs) = find_attribute!(attributes, CostsMax) {
@@ -279,12 +279,12 @@ impl Gates<'_> {
         let options = self.jobs.options(number).cloned();
         let spec = interned
             .has_own_pool(job.parent.as_deref())
-            .then_some(job.terms);
+            .then_some(job.spec);
         let attributes = self.jobs.attributes(number);
         let job = Applicant {
             number,
             age: self.jobs.age_of(number),
-            is_requeued: job.put_back,
+            is_requeued: job.requeued,
             is_step: job.parent.is_some(),
             may_wait: !attributes.contains(&Attribute::QueueTimeout(0)),
             ..self.new_applicant(

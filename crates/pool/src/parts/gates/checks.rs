@@ -1,14 +1,14 @@
 //! Checks a job's gates in their fixed order (S12).
 //!
 //! Admission calls `check_own_gates`, for the event and the pool's slot and window, and then `check_shared_gates`, for the
-//! buckets and a server. `is_open_for` tests one rate. Most of the rest concerns quotas.
+//! buckets and a worker. `is_open_for` tests one rate. Most of the rest concerns quotas.
 
 use crate::model::command::Executor;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::job::{ScopeNumber, WorkerNumber};
 use crate::model::limits::Mode;
 use crate::model::outcome::Reason;
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
@@ -35,7 +35,7 @@ impl Blocked {
             | Gate::ParentTenantSlot(_)
             | Gate::Event => Reason::ConcurrencyLimited,
             Gate::Rate(_) => Reason::RateLimited,
-            Gate::Server => Reason::NoServer,
+            Gate::Worker => Reason::NoWorker,
         }
     }
 }
@@ -61,22 +61,22 @@ impl<'a> Gates<'a> {
         Ok(())
     }
 
-    /// Checks the buckets, then picks a server if the job needs one.
+    /// Checks the buckets, then picks a worker if the job needs one.
     pub(crate) fn check_shared_gates(
         self,
         interned: &InternedSpec,
-        options: Option<&LaunchOptions>,
+        options: Option<&JobOptions>,
         seed: u64,
         at: Instant,
-    ) -> Result<Option<ServerNumber>, Blocked> {
+    ) -> Result<Option<WorkerNumber>, Blocked> {
         self.check_buckets(interned, options, at)?;
-        if interned.spec.executor != Executor::Server {
+        if interned.spec.executor != Executor::Worker {
             return Ok(None);
         }
         match self.pick(interned, seed) {
-            Some(server) => Ok(Some(server)),
+            Some(worker) => Ok(Some(worker)),
             None => Err(Blocked {
-                gate: Gate::Server,
+                gate: Gate::Worker,
                 mode: None,
             }),
         }
@@ -85,7 +85,7 @@ impl<'a> Gates<'a> {
     pub(crate) fn check_buckets(
         self,
         interned: &InternedSpec,
-        options: Option<&LaunchOptions>,
+        options: Option<&JobOptions>,
         at: Instant,
     ) -> Result<(), Blocked> {
         for (bucket, rate) in interned.bucket_rules() {
@@ -218,7 +218,7 @@ impl<'a> Gates<'a> {
                 self.own_rate(interned, scope),
                 self.header.now(),
             ),
-            Gate::Server => self.fleet.server_for(interned).is_some(),
+            Gate::Worker => self.fleet.worker_for(interned).is_some(),
         }
     }
 
@@ -297,11 +297,11 @@ impl<'a> Gates<'a> {
 
     fn lacks_only_slots(self, job: &Applicant) -> bool {
         let now = self.header.now();
-        let needs_server = job.interned.spec.executor == Executor::Server;
+        let needs_worker = job.interned.spec.executor == Executor::Worker;
         self.closed_tenant_rates(job, now).next().is_none()
             && self
                 .shared_rates_of(job)
                 .all(|scope| self.is_open_for(job, scope, now))
-            && (!needs_server || self.fleet.server_for(&job.interned).is_some())
+            && (!needs_worker || self.fleet.worker_for(&job.interned).is_some())
     }
 }

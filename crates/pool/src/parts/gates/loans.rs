@@ -43,7 +43,7 @@ impl Gates<'_> {
         job
     }
 
-    /// Adds the slots that a launch's job would borrow from its enclosing permits.
+    /// Adds the slots that a submission's job would borrow from its enclosing permits.
     pub(crate) fn with_lender(self, job: Applicant, attributes: &[Attribute]) -> Applicant {
         if find_attribute!(attributes, Borrows).is_none() {
             return job;
@@ -55,7 +55,7 @@ impl Gates<'_> {
         self.with_nesting(job, Some(&nesting))
     }
 
-    /// The innermost permit around a launch.
+    /// The innermost permit around a submission.
     pub(crate) fn enclosing_permit(
         self,
         job: &Applicant,
@@ -111,6 +111,6 @@ impl Gates<'_> {
         }
         let pool = self.jobs.get(job).and_then(|job| job.pool);
         pool.is_some_and(|pool| self.definitions.is_under(pool, slot.pool))
-            && (slot.tenant.is_none() || self.jobs.launch_options(job).tenant == slot.tenant)
+            && (slot.tenant.is_none() || self.jobs.job_options(job).tenant == slot.tenant)
     }
 }

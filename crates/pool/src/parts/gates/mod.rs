@@ -1,7 +1,7 @@
 //! Whether one job could start, if no other job were waiting (S12).
 //!
 //! A *gate* is a condition for starting. A job's *own* gates are its event's, its tenant's slot and rates, its pool's
-//! slot, and the rates of its pool or quota. Its *shared* gates are its buckets and then a server. They
+//! slot, and the rates of its pool or quota. Its *shared* gates are its buckets and then a worker. They
 //! are checked in that order. A quota's ancestors add their tenant's gates to the tenant's, and the rest
 //! after the quota's own.
 
@@ -16,13 +16,13 @@ mod paces;
 mod queues;
 mod rates;
 mod room;
-mod servers;
 mod slots;
+mod workers;
 
 use alloc::sync::Arc;
 
 use crate::model::format::Features;
-use crate::model::job::{Job, ServerNumber, State};
+use crate::model::job::{Job, State, WorkerNumber};
 use crate::model::outcome::JobStatus;
 use crate::model::time::Instant;
 use crate::parts::definitions::Definitions;
@@ -59,21 +59,21 @@ impl Gates<'_> {
     }
 
     pub(crate) fn status_of(self, job: &Job) -> JobStatus {
-        let server_id = |number: Option<ServerNumber>| {
+        let worker_id = |number: Option<WorkerNumber>| {
             number
                 .and_then(|it| self.fleet.get(it))
-                .map(|server| Arc::clone(&server.definition.id))
+                .map(|worker| Arc::clone(&worker.definition.id))
         };
         match &job.state {
             State::Delayed { .. } => JobStatus::Delayed,
             State::Queued => JobStatus::Queued,
             State::Starting(attempt) => JobStatus::Starting {
                 attempt: job.attempt,
-                server: server_id(attempt.server),
+                worker: worker_id(attempt.worker),
             },
             State::Active(attempt) => JobStatus::Active {
                 attempt: job.attempt,
-                server: server_id(attempt.server),
+                worker: worker_id(attempt.worker),
             },
             State::Ended(end) => match end.result {
                 Ok(code) => JobStatus::Complete { code },

@@ -396,7 +396,7 @@ impl<'a> Gates<'a> {
                 job.interned.slot_mode().filter(|_| applies)
             }
             Gate::Event => Some(Mode::Wait),
-            Gate::Due | Gate::Server => None,
+            Gate::Due | Gate::Worker => None,
         }
     }
 

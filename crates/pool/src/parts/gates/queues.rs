@@ -17,7 +17,7 @@ impl Gates<'_> {
         let job = self.jobs.get(number)?;
         let mut queue = QueueKey::without_tenant(job.pool?);
         if self.uses_lane(&queue, self.jobs.queue_order(number, job)) {
-            let gates = self.jobs.interner().get(job.terms)?.gates;
+            let gates = self.jobs.interner().get(job.spec)?.gates;
             queue.owner = QueueOwner::Lane(job.pool?, Lane { class: 0, gates });
         }
         Some(queue)

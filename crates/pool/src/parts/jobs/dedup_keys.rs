@@ -1,4 +1,4 @@
-//! Finds the jobs that a launch joins, replaces or supersedes through its `dedup_key` (S101, S186, S192).
+//! Finds the jobs that a submission joins, replaces or supersedes through its `dedup_key` (S101, S186, S192).
 
 use crate::collections::digest::hash_of;
 use crate::model::attribute::find_attribute;
@@ -123,12 +123,12 @@ impl Jobs {
     }
 
     fn tenant_of(&self, number: JobNumber) -> Option<&str> {
-        self.launch_options(number).tenant.as_deref()
+        self.job_options(number).tenant.as_deref()
     }
 
     fn dedup_identity(&self, number: JobNumber) -> Option<Identity<'_>> {
         let key = find_attribute!(self.attributes(number), DedupKey)?;
-        let spec = self.spec(self.get(number)?.terms)?;
+        let spec = self.spec(self.get(number)?.spec)?;
         Some((self.job_owner(number), spec.event.as_deref()?, &**key))
     }
 

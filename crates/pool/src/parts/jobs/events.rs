@@ -15,9 +15,7 @@ impl Jobs {
 
     /// Call this when a job begins or ceases to run.
     pub(super) fn count_for_event(&mut self, number: JobNumber, is_running: bool) {
-        let interned = self
-            .get(number)
-            .and_then(|job| self.interner.get(job.terms));
+        let interned = self.get(number).and_then(|job| self.interner.get(job.spec));
         let Some(event) = interned.and_then(|interned| interned.event.clone()) else {
             return;
         };

@@ -25,7 +25,7 @@ struct Listed {
     is_plain_permit: bool,
 }
 
-/// The time by which a job is filtered: its end, or its launch while it is unfinished.
+/// The time by which a job is filtered: its end, or its submission while it is unfinished.
 pub(crate) fn listed_time(job: &Job) -> Instant {
     match &job.state {
         State::Ended(end) => end.at,
@@ -61,7 +61,7 @@ impl Jobs {
 
     fn listed(&self, number: JobNumber) -> Option<Listed> {
         let job = self.get(number)?;
-        let interned = self.interner.get(job.terms)?;
+        let interned = self.interner.get(job.spec)?;
         let (result, attributes) = (JobResult::of(job), self.attributes(number));
         // Finished takes and duplicates are kept only to answer a repeated request (S86, S101).
         if result.is_some()
@@ -74,7 +74,7 @@ impl Jobs {
         let labels = Labels::new([
             interned.spec.event.as_deref(),
             pool.as_deref(),
-            self.launch_options(number).tenant.as_deref(),
+            self.job_options(number).tenant.as_deref(),
             self.job_owner(number),
         ]);
         let end = match &job.state {

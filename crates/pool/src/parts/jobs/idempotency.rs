@@ -1,4 +1,4 @@
-//! Tells a retried launch from a different request that reuses the job id (S40).
+//! Tells a retried submission from a different request that reuses the job id (S40).
 
 use crate::collections::digest::hash_of;
 use crate::model::id::ID_BYTES_MAX;
@@ -14,21 +14,21 @@ use alloc::format;
 
 /// Distinguishes requests that use the same job id (S40).
 pub(crate) fn fingerprint(submission: &Submission<'_>) -> u64 {
-    let launch = submission.launch;
-    launch.request_hash.unwrap_or_else(|| {
+    let request = submission.request;
+    request.request_hash.unwrap_or_else(|| {
         let mut hash = hash_of(&(
             (
-                &launch.event,
-                launch.priority,
-                &launch.params,
-                &launch.limits,
-                &launch.targets,
+                &request.event,
+                request.priority,
+                &request.params,
+                &request.limits,
+                &request.targets,
             ),
             (
-                launch.delay_s,
-                &launch.parent,
-                launch.executor,
-                launch.lease_s,
+                request.delay_s,
+                &request.parent,
+                request.executor,
+                request.lease_s,
             ),
         ));
         if !submission.options.is_default() {
@@ -43,11 +43,11 @@ pub(crate) fn fingerprint(submission: &Submission<'_>) -> u64 {
 impl Jobs {
     /// Whether a different request already used this job id (S40).
     pub(crate) fn conflicts_with_job(&self, submission: &Submission<'_>, header: &Header) -> bool {
-        let known = self.holder_of_id(&submission.launch.id, header);
+        let known = self.holder_of_id(&submission.request.id, header);
         known.is_some_and(|row| self.repeated_job(row, fingerprint(submission)).is_err())
     }
 
-    /// The earlier launch or take that a request with this id would repeat or conflict with.
+    /// The earlier submission or take that a request with this id would repeat or conflict with.
     pub(crate) fn holder_of_id(&self, id: &str, header: &Header) -> Option<JobNumber> {
         self.row_with_id(id)
             .filter(|row| self.holds_id(*row, header.now(), header))
@@ -69,7 +69,7 @@ impl Jobs {
             || (class.has_chosen_id && at < job.launched_at.plus_s(CHOSEN_ID_S))
     }
 
-    /// The job to report for a launch whose id this row holds.
+    /// The job to report for a submission whose id this row holds.
     pub(crate) fn repeated_job(
         &self,
         row: JobNumber,

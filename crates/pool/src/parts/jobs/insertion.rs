@@ -8,7 +8,7 @@ use crate::model::format::Features;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{Difference, Job, JobNumber, Note, ScopeNumber, SpecNumber, State};
 use crate::model::job_spec::JobSpec;
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::rate::Rate;
 use crate::model::resource::CountClass;
 use crate::parts::jobs::Jobs;
@@ -20,14 +20,14 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// How many different counts launches can give one key. A start there takes time for each pair of counts that wait.
+/// How many different counts submissions can give one key. A start there takes time for each pair of counts that wait.
 /// Part of the format.
 const COUNTS_PER_KEY_MAX: usize = 16;
 
 pub(crate) struct NewJob<'a> {
     pub(crate) job: Job,
     pub(crate) owner: Option<Arc<str>>,
-    pub(crate) options: Option<Arc<LaunchOptions>>,
+    pub(crate) options: Option<Arc<JobOptions>>,
     pub(crate) params: Option<NewParams<'a>>,
     pub(crate) attributes: &'a [Attribute],
 }
@@ -38,8 +38,8 @@ impl Jobs {
         if let Some(number) = self.interner.find(&spec) {
             return number;
         }
-        header.last.terms += 1;
-        let (number, spec) = (SpecNumber(header.last.terms), Arc::new(spec.into_owned()));
+        header.last.spec += 1;
+        let (number, spec) = (SpecNumber(header.last.spec), Arc::new(spec.into_owned()));
         self.tables.specs.insert(number, Arc::clone(&spec));
         self.interner.insert(number, spec);
         number
@@ -51,7 +51,7 @@ impl Jobs {
         header.unfinished += u64::from(!matches!(new.job.state, State::Ended(_)));
         let (number, features) = (JobNumber(header.last.job), header.features());
         // First, because the old row may be the only other user of the spec.
-        self.interner.acquire_spec(new.job.terms).required();
+        self.interner.acquire_spec(new.job.spec).required();
         self.free_id(&new.job.id);
         self.tables.jobs.insert(number, new.job);
         if let Some(params) = new.params {
@@ -103,9 +103,9 @@ impl Jobs {
             tenant,
         );
         if let Some(pool) = job.pool
-            && let Some(spec) = self.interner.get(job.terms).required()
+            && let Some(spec) = self.interner.get(job.spec).required()
         {
-            self.members.join(pool, job.terms, spec, number);
+            self.members.join(pool, job.spec, spec, number);
         }
         if job.current().is_some() {
             self.count_for_event(number, true);

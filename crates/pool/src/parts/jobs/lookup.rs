@@ -8,7 +8,7 @@ use crate::model::interned_spec::{InternedSpec, pool_name, pool_parent};
 use crate::model::job::State;
 use crate::model::job::{Job, JobNumber, SpecNumber};
 use crate::model::job_spec::JobSpec;
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::rerun::JobLink;
 use crate::model::retention::{JobResult, RetentionClass, Tier};
 use crate::model::time::Instant;
@@ -41,7 +41,7 @@ impl Jobs {
         &self.interner
     }
 
-    /// Unfinished jobs by state, deadline and server.
+    /// Unfinished jobs by state, deadline and worker.
     pub(crate) fn states(&self) -> &StateIndex {
         &self.states
     }
@@ -55,12 +55,12 @@ impl Jobs {
         self.tables.job_origins.get(&job)?.owner.as_ref()
     }
 
-    /// The owner of the key that launched a job.
+    /// The owner of the key that submitted a job.
     pub(crate) fn job_owner(&self, job: JobNumber) -> Option<&str> {
         self.owner(job).map(|owner| &**owner)
     }
 
-    /// The job with this id, or the one that the launch with this id joined by `dedup_key` (S101).
+    /// The job with this id, or the one that the submission with this id joined by `dedup_key` (S101).
     pub(crate) fn number_of_job(&self, id: &str) -> Option<JobNumber> {
         self.job_behind(self.row_with_id(id)?)
     }
@@ -79,7 +79,7 @@ impl Jobs {
     }
 
     pub(crate) fn interned(&self, job: &Job) -> Arc<InternedSpec> {
-        match self.interner.get(job.terms) {
+        match self.interner.get(job.spec) {
             Some(interned) => Arc::clone(interned),
             // Every job holds a reference to its spec; see `check_invariants`.
             None => unreachable!("a job's spec is missing"),
@@ -87,7 +87,7 @@ impl Jobs {
     }
 
     pub(crate) fn event_of(&self, job: JobNumber) -> Option<&Arc<str>> {
-        self.interner.get(self.get(job)?.terms)?.event.as_ref()
+        self.interner.get(self.get(job)?.spec)?.event.as_ref()
     }
 
     pub(crate) fn link_to(&self, job: JobNumber) -> Option<JobLink> {
@@ -107,7 +107,7 @@ impl Jobs {
 
     pub(super) fn retention_class(&self, number: JobNumber, job: &Job) -> RetentionClass {
         let is_kept = self.references_to(number) > 0;
-        let spec = self.interner.get(job.terms).required().map(|it| &*it.spec);
+        let spec = self.interner.get(job.spec).required().map(|it| &*it.spec);
         // Neither a permit's ID nor that of a rejected job stands for work that must not be repeated (S220).
         let has_chosen_id = spec.is_some_and(|spec| spec.executor != Executor::Caller)
             && self.attributes(number).contains(&Attribute::ChosenId)
@@ -120,18 +120,18 @@ impl Jobs {
         }
     }
 
-    /// The costs and tenant that a job was launched with.
-    pub(crate) fn launch_options(&self, job: JobNumber) -> &LaunchOptions {
-        static NONE: LaunchOptions = LaunchOptions::NONE;
+    /// The costs and tenant that a job was submitted with.
+    pub(crate) fn job_options(&self, job: JobNumber) -> &JobOptions {
+        static NONE: JobOptions = JobOptions::NONE;
         self.options(job).map_or(&NONE, |options| options)
     }
 
-    pub(crate) fn options(&self, job: JobNumber) -> Option<&Arc<LaunchOptions>> {
+    pub(crate) fn options(&self, job: JobNumber) -> Option<&Arc<JobOptions>> {
         let is_used = self.tables.job_options.len() > 0;
         is_used.then(|| self.tables.job_options.get(&job))?
     }
 
-    /// The attributes of a job, except those in `launch_options`.
+    /// The attributes of a job, except those in `job_options`.
     pub(crate) fn attributes(&self, job: JobNumber) -> &[Attribute] {
         if self.tables.job_attributes.len() == 0 {
             return &[];
@@ -142,7 +142,7 @@ impl Jobs {
             .map_or(&[], |list| list)
     }
 
-    /// The trace context of a job's launch (S61).
+    /// The trace context of a job's submission (S61).
     pub(crate) fn trace_context(&self, job: JobNumber) -> Option<TraceContext> {
         let listed = find_attribute!(self.attributes(job), Trace).copied();
         listed.or_else(|| self.tables.job_origins.get(&job)?.trace)

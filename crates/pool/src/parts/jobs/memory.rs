@@ -117,7 +117,7 @@ impl Jobs {
             && self.budget_for_jobs(features).is_some_and(fits)
     }
 
-    /// Whether launches must be rejected, because eviction cannot make room.
+    /// Whether submissions must be rejected, because eviction cannot make room.
     pub(crate) fn is_memory_full(&self, features: Features) -> bool {
         self.budget_for_jobs(features)
             .is_some_and(|budget| self.unfinished_bytes(features) >= budget)
@@ -209,13 +209,13 @@ impl Jobs {
     }
 
     fn lane_row(&self, number: JobNumber, job: &Job) -> SharedRow {
-        let tenant = self.launch_options(number).tenant.as_deref();
-        SharedRow::Lane(job.terms, tenant.map_or(0, hash_of))
+        let tenant = self.job_options(number).tenant.as_deref();
+        SharedRow::Lane(job.spec, tenant.map_or(0, hash_of))
     }
 
     fn footprint(&self, number: JobNumber) -> Option<Footprint> {
         let job = self.get(number)?;
-        let interned = self.interner.get(job.terms)?;
+        let interned = self.interner.get(job.spec)?;
         let params_bytes = match self.params_of(number) {
             Some(params) => params.len() as u64,
             None => {
@@ -243,12 +243,12 @@ impl Jobs {
                 + run.unwrap_or(0),
             is_run: run.is_some(),
             shared: [
-                Some((SharedRow::Spec(job.terms), interned.bytes)),
+                Some((SharedRow::Spec(job.spec), interned.bytes)),
                 shared_params,
             ],
             lane: [
                 (!is_finished).then(|| (self.lane_row(number, job), LANE_BYTES)),
-                (!is_finished && awaited > 0).then_some((SharedRow::Spec(job.terms), awaited)),
+                (!is_finished && awaited > 0).then_some((SharedRow::Spec(job.spec), awaited)),
             ],
             group: is_finished.then(|| interned.group.clone()),
             owner: self

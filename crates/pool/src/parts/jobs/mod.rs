@@ -1,6 +1,6 @@
 //! The jobs: their rows, ids, states, listings and retention.
 //!
-//! Jobs that were launched alike share one job spec, so a queued job takes under 400 bytes plus its params
+//! Jobs that were submitted alike share one job spec, so a queued job takes under 400 bytes plus its params
 //! (`scripts/bench/pool weigh`).
 //!
 //! ```text
@@ -12,7 +12,7 @@
 //!
 //! This part records each step, and decides none but eviction. `queued` is also the state of a job
 //! between two steps of one command. Waiters knows whether it is really in a queue. A row that
-//! only records a request, such as a launch that joined another job, is inserted as `ended`.
+//! only records a request, such as a submission that joined another job, is inserted as `ended`.
 
 mod dedup_keys;
 mod events;
@@ -30,11 +30,11 @@ mod places;
 mod results;
 mod retention;
 mod runs;
-mod server_waits;
 mod tables;
 #[cfg(test)]
 mod tests;
 mod transitions;
+mod worker_waits;
 
 use crate::collections::number_index::NumberIndex;
 use crate::collections::sorted::{SortedMap, SortedSet};
@@ -68,7 +68,7 @@ pub(crate) use params::params_key;
 pub(crate) use transitions::Released;
 
 /// Invariants:
-/// - Job numbers rise in launch order and are never reused. An id names at most one row.
+/// - Job numbers rise in submission order and are never reused. An id names at most one row.
 /// - A spec or shared parameters are stored exactly while a job refers to them.
 /// - A job has a pool from when its limits are resolved until it ends.
 /// - A run has a record of its steps, and is active exactly while one of them is unfinished or due.
@@ -96,7 +96,7 @@ pub(crate) struct Jobs {
     ticket_holders: SortedMap<JobNumber, JobNumber>,
     /// The number of starting and active jobs of each event that has any.
     running_by_event: SortedMap<Arc<str>, u32>,
-    server_waiters: server_waits::ServerWaiters,
+    worker_waiters: worker_waits::WorkerWaiters,
     runs: runs::RunIndex,
     sizes: Sizes,
     /// What tenants and receipts took of the budget at the end of the last entry.
@@ -110,12 +110,12 @@ impl Jobs {
         for (number, spec) in self.tables.specs.iter() {
             self.interner.insert(*number, Arc::clone(spec));
         }
-        for (number, spec) in Vec::from_iter(self.iter().map(|(number, job)| (number, job.terms))) {
+        for (number, spec) in Vec::from_iter(self.iter().map(|(number, job)| (number, job.spec))) {
             self.interner.acquire_spec(spec).required();
             self.index_job(number);
         }
         self.nestings = self.derive_nestings();
-        self.server_waiters = self.derive_server_waiters();
+        self.worker_waiters = self.derive_worker_waiters();
         self.runs = self.derive_runs();
         let tickets = self.tables.tickets.iter();
         self.ticket_holders
@@ -125,7 +125,7 @@ impl Jobs {
     /// Checks that the rows which a snapshot row refers to have been loaded.
     pub(crate) fn check_references(&self, row: &Row<'_>) -> Result<(), &'static str> {
         match row {
-            Row::Job(_, job) if self.spec(job.terms).is_none() => Err("a job's spec is missing"),
+            Row::Job(_, job) if self.spec(job.spec).is_none() => Err("a job's spec is missing"),
             Row::ParamsKey(_, key) if self.tables.shared_params.get(key).is_none() => {
                 Err("a job's parameters are missing")
             }
@@ -149,8 +149,8 @@ impl Jobs {
                 .map(|options| Row::JobOptions(number, Arc::clone(options))),
             attributes.map(|list| Row::JobAttributes(number, Arc::clone(list))),
             past.map(|past| Row::PastAttempts(number, Cow::Borrowed(past))),
-            self.server_wait(number)
-                .map(|it| Row::ServerWait(number, it)),
+            self.worker_wait(number)
+                .map(|it| Row::WorkerWait(number, it)),
             self.promotion(number).map(|it| Row::Promotion(number, it)),
             self.inherited_ticket(number)
                 .map(|it| Row::Ticket(number, it)),
@@ -166,7 +166,7 @@ impl Jobs {
     pub(crate) fn check_invariants(&self) -> Result<(), String> {
         let mut states = StateIndex::default();
         for (number, job) in self.iter() {
-            if self.spec(job.terms).is_none() || self.interner.get(job.terms).is_none() {
+            if self.spec(job.spec).is_none() || self.interner.get(job.spec).is_none() {
                 return Err(format!("{} has no job spec", job.id));
             }
             if self.row_with_id(&job.id) != Some(number) {
@@ -198,7 +198,7 @@ impl Jobs {
         if holders.count() != self.tables.tickets.len() {
             return Err("the holders do not match the inherited tickets".into());
         }
-        self.check_server_waiters()?;
+        self.check_worker_waiters()?;
         self.check_running_by_event()?;
         self.check_nestings()?;
         self.check_runs()?;

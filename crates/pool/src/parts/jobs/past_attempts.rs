@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use crate::model::attribute::Attribute;
 use crate::model::format::Features;
 use crate::model::job::{
-    FAILED_SERVERS_MAX, INTERRUPTIONS_MAX, JobNumber, Note, PastAttempts, State,
+    FAILED_WORKERS_MAX, INTERRUPTIONS_MAX, JobNumber, Note, PastAttempts, State,
 };
 use crate::model::quota::THROTTLES_MAX;
 use crate::model::time::Instant;
@@ -70,14 +70,14 @@ impl Jobs {
         may_requeue
     }
 
-    /// Remembers a server on which the job failed, so that its retry can prefer another.
-    pub(crate) fn add_failed_server(&mut self, number: JobNumber, server: &Arc<str>) {
+    /// Remembers a worker on which the job failed, so that its retry can prefer another.
+    pub(crate) fn add_failed_worker(&mut self, number: JobNumber, worker: &Arc<str>) {
         let mut past = self.past_attempts_of(number).cloned().unwrap_or_default();
-        past.failed_on.retain(|other| other != server);
-        if past.failed_on.len() == FAILED_SERVERS_MAX {
+        past.failed_on.retain(|other| other != worker);
+        if past.failed_on.len() == FAILED_WORKERS_MAX {
             past.failed_on.remove(0);
         }
-        past.failed_on.push(Arc::clone(server));
+        past.failed_on.push(Arc::clone(worker));
         self.tables.past_attempts.insert(number, past);
     }
 

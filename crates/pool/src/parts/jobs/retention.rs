@@ -125,7 +125,7 @@ impl Jobs {
     pub(super) fn index_finished(&mut self, number: JobNumber, is_listed: bool) {
         if let Some(job) = self.tables.jobs.get(&number)
             && let State::Ended(end) = &job.state
-            && let Some(interned) = self.interner.get(job.terms).required()
+            && let Some(interned) = self.interner.get(job.spec).required()
         {
             let (class, ending) = (self.retention_class(number, job), (end.at, number));
             if is_listed {
@@ -156,7 +156,7 @@ impl Jobs {
             return;
         };
         self.job_ids.remove(hash_of(&*job.id), number.0);
-        self.release_spec(job.terms);
+        self.release_spec(job.spec);
     }
 
     fn exceeds_finished_max(&self, header: &Header) -> bool {
@@ -190,7 +190,7 @@ impl Jobs {
     }
 }
 
-/// Whether a job ended long enough ago that its launcher has read the result.
+/// Whether a job ended long enough ago that its submitter has read the result.
 fn is_past_grace((ended, _): Ending, header: &Header) -> bool {
     ended.plus_s(GRACE_S) <= header.now()
 }

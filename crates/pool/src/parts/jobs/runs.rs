@@ -39,7 +39,7 @@ impl Jobs {
         self.run(id.run)?.steps.get(id.position())
     }
 
-    /// The steps that need a launch. A run has none unless it is active and was not told to stop.
+    /// The steps that need a submission. A run has none unless it is active and was not told to stop.
     pub(crate) fn due_steps(&self, number: JobNumber) -> impl Iterator<Item = StepId> {
         let state = self.get(number).map(|job| &job.state);
         let continues = matches!(state, Some(State::Active(attempt)) if attempt.stop.is_none());
@@ -161,7 +161,7 @@ impl Jobs {
 
     /// Gives a rerun the successes and targets of the original's steps that have the same ID and event.
     pub(super) fn inherit_steps(&mut self, original: JobNumber, rerun: JobNumber) {
-        let spec = |number| Some(Arc::clone(self.spec(self.get(number)?.terms)?));
+        let spec = |number| Some(Arc::clone(self.spec(self.get(number)?.spec)?));
         let (Some(old), Some(old_spec), Some(spec)) =
             (self.run(original).cloned(), spec(original), spec(rerun))
         else {

@@ -8,7 +8,7 @@ use crate::model::job_spec::JobSpec;
 use crate::model::nesting::Nesting;
 use crate::model::queue::LaneMigration;
 use crate::model::queue_order::Promotion;
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::rerun::{JobLink, ReplacedKey};
 use crate::model::time::Instant;
 use crate::model::workflow::Run;
@@ -20,7 +20,7 @@ use alloc::sync::Arc;
 tables! {
     struct JobsTables of Jobs {}
 
-    specs: Table<SpecNumber, Arc<JobSpec>> as Terms(number, spec),
+    specs: Table<SpecNumber, Arc<JobSpec>> as Spec(number, spec),
         write |number, row| (*number, Cow::Borrowed(row)),
         read (number, Arc::new(spec.into_owned()));
 
@@ -48,7 +48,7 @@ tables! {
         write |job, origin| (*job, origin.clone()),
         read (job, origin);
 
-    job_options: PagedTable<JobNumber, Arc<LaunchOptions>> as JobOptions(job, options),
+    job_options: PagedTable<JobNumber, Arc<JobOptions>> as JobOptions(job, options),
         write |job, options| (*job, Arc::clone(options)),
         read (job, options);
 
@@ -84,7 +84,7 @@ tables! {
         write |job, ticket| (*job, *ticket),
         read (job, ticket);
 
-    server_waits: Table<JobNumber, Instant> as ServerWait(job, until),
+    worker_waits: Table<JobNumber, Instant> as WorkerWait(job, until),
         write |job, until| (*job, *until),
         read (job, until);
 

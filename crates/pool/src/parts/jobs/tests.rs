@@ -1,8 +1,8 @@
-//! Tests of this part without `Pool`.
+//! Tests of this part without `ClusterState`.
 
 use super::*;
 use crate::model::job::{Attempt, End, ScopeNumber, Tickets};
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::time::Instant;
 use crate::parts::fixtures::{header, new_job, reloaded, second};
 use crate::schema::tables::Tables;
@@ -27,9 +27,9 @@ fn indexes_follow_a_job_from_insertion_to_eviction() {
     let mut new = new_job("a", &[], &mut jobs, &mut header);
     new.job.pool = Some(POOL);
     new.params = Some(NewParams::Inherited(b"{}"));
-    new.options = Some(Arc::new(LaunchOptions {
+    new.options = Some(Arc::new(JobOptions {
         tenant: Some("t".into()),
-        ..LaunchOptions::NONE
+        ..JobOptions::NONE
     }));
     let interned = jobs.interned(&new.job);
     let job = jobs.insert(new, &mut header);
@@ -41,7 +41,7 @@ fn indexes_follow_a_job_from_insertion_to_eviction() {
         at: second(5),
         index: 1,
         ordinal: 0,
-        server: None,
+        worker: None,
         weight: 1,
         deadline: Some(second(9)),
         confirmed_at: None,

@@ -72,12 +72,12 @@ impl Jobs {
 
     /// Gives a delayed job an earlier time.
     pub(crate) fn bring_forward(&mut self, number: JobNumber, due: Instant) {
-        self.shorten_server_wait(number, due);
+        self.shorten_worker_wait(number, due);
         self.transition(number, |job| {
             job.state = State::Delayed { due };
             // Exempt the job from queue limits and `skip`, because an abort at the earlier time
             // would lose the run that was due later.
-            job.put_back = true;
+            job.requeued = true;
         });
     }
 
@@ -92,33 +92,33 @@ impl Jobs {
         self.transition(number, |job| {
             job.retries = retry;
             job.timeouts = 0;
-            job.put_back = true;
+            job.requeued = true;
             job.state = State::Delayed { due };
             job.log(now, Note::Failed(Box::new(failure)));
             job.log(now, Note::Retry { retry, due });
         });
     }
 
-    /// Delays a job that has left its queue, until another server has room or its wait is over (S204).
-    pub(crate) fn await_other_server(&mut self, number: JobNumber, now: Instant) {
-        let earlier = self.server_wait(number);
-        let due = earlier.unwrap_or_else(|| now.plus_s(self.new_server_wait_s(number)));
+    /// Delays a job that has left its queue, until another worker has room or its wait is over (S204).
+    pub(crate) fn await_other_worker(&mut self, number: JobNumber, now: Instant) {
+        let earlier = self.worker_wait(number);
+        let due = earlier.unwrap_or_else(|| now.plus_s(self.new_worker_wait_s(number)));
         self.transition(number, |job| {
             job.state = State::Delayed { due };
             if earlier.is_none() {
-                job.log(now, Note::AwaitsOtherServer);
+                job.log(now, Note::AwaitsOtherWorker);
             }
         });
-        self.add_server_waiter(number, due);
+        self.add_worker_waiter(number, due);
     }
 
     /// Delays a step that has left its queue, while its workflow is paused (S209).
     pub(crate) fn pause_step(&mut self, number: JobNumber, due: Instant, now: Instant) {
-        self.forget_server_wait(number);
+        self.forget_worker_wait(number);
         self.transition(number, |job| {
             job.state = State::Delayed { due };
             // A full queue or `skip` at the end of the pause would otherwise abort it.
-            job.put_back = true;
+            job.requeued = true;
             job.log(now, Note::WorkflowPaused);
         });
         if let Some(id) = self.step_id(number) {
@@ -130,11 +130,11 @@ impl Jobs {
         if let Some(id) = self.step_id(number) {
             self.set_step_state(id, StepState::Submitted);
         }
-        self.remove_server_waiter(number);
+        self.remove_worker_waiter(number);
         self.transition(number, |job| job.state = State::Queued);
     }
 
-    /// Gives a job that was launched without resolved limits its final spec and its pool (S8).
+    /// Gives a job that was submitted without resolved limits its final spec and its pool (S8).
     pub(crate) fn assign_spec(
         &mut self,
         number: JobNumber,
@@ -149,7 +149,7 @@ impl Jobs {
         let old = self.transition(number, |job| {
             job.unresolved = None;
             job.assign_pool(pool, now, warnings);
-            core::mem::replace(&mut job.terms, spec)
+            core::mem::replace(&mut job.spec, spec)
         });
         if let Some(old) = old {
             self.release_spec(old);
@@ -157,12 +157,12 @@ impl Jobs {
         self.count_and_list(number);
     }
 
-    /// `server` is the id of the attempt's server. Returns the change of status.
+    /// `server` is the id of the attempt's worker. Returns the change of status.
     pub(crate) fn start(
         &mut self,
         number: JobNumber,
         attempt: Attempt,
-        server: Option<Arc<str>>,
+        worker: Option<Arc<str>>,
     ) -> Option<Move> {
         self.transition(number, |job| {
             let now = attempt.at;
@@ -173,12 +173,12 @@ impl Jobs {
                 now,
                 Note::Started {
                     attempt,
-                    server: server.clone(),
+                    worker: worker.clone(),
                 },
             );
             Move {
                 job: Arc::clone(&job.id),
-                standing: JobStatus::Starting { attempt, server },
+                status: JobStatus::Starting { attempt, worker },
                 left: None,
             }
         })
@@ -188,7 +188,7 @@ impl Jobs {
     pub(crate) fn confirm(&mut self, number: JobNumber, now: Instant) {
         let time_s = self
             .get(number)
-            .and_then(|job| self.interner.get(job.terms)?.rules.time_s);
+            .and_then(|job| self.interner.get(job.spec)?.rules.time_s);
         self.transition(number, |job| {
             if let Some(mut attempt) = take_attempt(job).required() {
                 attempt.confirmed_at = Some(now);
@@ -238,10 +238,10 @@ impl Jobs {
 
     pub(crate) fn mark_requeued(&mut self, number: JobNumber, cause: RequeueCause, now: Instant) {
         self.transition(number, |job| {
-            job.put_back = true;
+            job.requeued = true;
             job.log(
                 now,
-                Note::PutBack {
+                Note::Requeued {
                     attempt: job.attempt,
                     cause,
                 },
@@ -251,7 +251,7 @@ impl Jobs {
 
     /// Lets a queued job wait at a limit in `skip` mode, as a requeued job does.
     pub(crate) fn exempt_from_skip(&mut self, number: JobNumber) {
-        self.tables.jobs.change(&number, |job| job.put_back = true);
+        self.tables.jobs.change(&number, |job| job.requeued = true);
     }
 
     /// The first queued job that has not moved into its lane since the rise to format 6.
@@ -281,10 +281,10 @@ impl Jobs {
             job.lease = None;
             job.unresolved = None;
             job.log(now, Note::Ended);
-            (job.pool.take(), job.terms)
+            (job.pool.take(), job.spec)
         })?;
         self.count_and_list(number);
-        self.forget_server_wait(number);
+        self.forget_worker_wait(number);
         self.forget_past_attempts(number);
         self.forget_place(number);
         self.index_finished(number, true);

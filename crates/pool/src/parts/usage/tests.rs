@@ -1,4 +1,4 @@
-//! Tests of this part without `Pool`.
+//! Tests of this part without `ClusterState`.
 
 use super::*;
 use crate::model::series::{Activity, Step};

@@ -1,10 +1,10 @@
 //! Decides whether a new or due job starts, queues or is aborted (S15–S17, S80, S88).
 //!
-//! The decision has no side effects, so dry runs use the same code as launches.
+//! The decision has no side effects, so dry runs use the same code as submissions.
 
 use alloc::borrow::Cow;
 
-use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::job::{ScopeNumber, WorkerNumber};
 use crate::model::limits::Mode;
 use crate::model::named_quota::QUEUE_DEFAULT;
 use crate::model::outcome::Reason;
@@ -16,8 +16,8 @@ use crate::parts::waiters::WaitersView;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// Start on this server, or at the caller.
-    Start(Option<ServerNumber>),
+    /// Start on this worker, or at the caller.
+    Start(Option<WorkerNumber>),
     /// Queue at this gate, or behind other jobs.
     Queue(Option<Blocked>),
     Abort(Reason),
@@ -33,7 +33,7 @@ pub(crate) struct Blocker<'a> {
 }
 
 impl WaitersView<'_> {
-    /// `seed` is the start's position in the log, for the `random` choice of a server.
+    /// `seed` is the start's position in the log, for the `random` choice of a worker.
     pub(crate) fn decide_now(self, applicant: &Applicant, seed: u64) -> Decision {
         let found = self.check_gates(applicant, seed, self.now());
         self.decide(applicant, found, |head| self.closed_gate(head))
@@ -45,12 +45,12 @@ impl WaitersView<'_> {
     pub(crate) fn decide(
         self,
         job: &Applicant,
-        found: Result<Option<ServerNumber>, Blocked>,
+        found: Result<Option<WorkerNumber>, Blocked>,
         mut head_blocker: impl FnMut(&Applicant) -> Option<Blocked>,
     ) -> Decision {
         let ahead = self.first_ahead(job);
         let blocked = match found {
-            Ok(server) if ahead.is_none() => return Decision::Start(server),
+            Ok(worker) if ahead.is_none() => return Decision::Start(worker),
             found if job.is_requeued => return Decision::Queue(found.err()),
             Err(blocked) if blocked.mode == Some(Mode::Skip) => {
                 return Decision::Abort(blocked.reason());
@@ -59,14 +59,14 @@ impl WaitersView<'_> {
         };
         let mut head_blocker = || {
             let head = self.gates.applicant(self.gates.jobs.job_at(ahead?))?;
-            // A head whose own gates are open waits for another lane's first job to get a server (S170).
-            let behind = || self.first_lacking_server(&head);
+            // A head whose own gates are open waits for another lane's first job to get a worker (S170).
+            let behind = || self.first_lacking_worker(&head);
             head_blocker(&head)
-                .or_else(|| behind().map(|_| self.gates.blocked_at(job, Gate::Server)))
+                .or_else(|| behind().map(|_| self.gates.blocked_at(job, Gate::Worker)))
         };
         let features = self.gates.header.features();
         let is_at_wait = |blocked: Blocked| match blocked.gate {
-            Gate::Server => job.interned.waits_for_server(features),
+            Gate::Worker => job.interned.waits_for_worker(features),
             gate => self.gates.mode_at(job, gate) == Some(Mode::Wait),
         };
         // The rate may be open for this job but not for a costlier head in front of it, so `wait`
@@ -95,29 +95,29 @@ impl WaitersView<'_> {
         }
     }
 
-    /// Returns the chosen server (`None` if the caller executes the job), or the first blocking
+    /// Returns the chosen worker (`None` if the caller executes the job), or the first blocking
     /// gate (S12).
     pub(crate) fn check_gates(
         self,
         job: &Applicant,
         seed: u64,
         at: Instant,
-    ) -> Result<Option<ServerNumber>, Blocked> {
+    ) -> Result<Option<WorkerNumber>, Blocked> {
         self.gates.check_own_gates(job, at)?;
-        let server =
+        let worker =
             match self
                 .gates
                 .check_shared_gates(&job.interned, job.options.as_deref(), seed, at)
             {
-                Err(blocked) if blocked.gate == Gate::Server => {
-                    Some(self.reserved_server_for(job).ok_or(blocked)?)
+                Err(blocked) if blocked.gate == Gate::Worker => {
+                    Some(self.reserved_worker_for(job).ok_or(blocked)?)
                 }
                 found => found?,
             };
         let held = self.blocking_hold(job, at).map(|(_, gate)| gate);
         match held.or_else(|| self.key_of_delayed_waiter(job, at).map(Gate::Rate)) {
             Some(gate) => Err(self.gates.blocked_at(job, gate)),
-            None => Ok(server),
+            None => Ok(worker),
         }
     }
 

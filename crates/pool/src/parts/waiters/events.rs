@@ -1,4 +1,4 @@
-//! Updates the heads of an event whose gate or dedicated servers have changed (S182, S184).
+//! Updates the heads of an event whose gate or dedicated workers have changed (S182, S184).
 //!
 //! Each event has its own lanes, so this visits one head per lane and none of the backlog.
 

@@ -120,15 +120,15 @@ impl WaitersView<'_> {
         // A reservation of a later head wakes nobody when it is made: neither a head that awaits an
         // offer, nor those behind its hold.
         let managed = &self.waiters.managed;
-        let servers = self.resources_of(head).into_iter();
-        let servers = servers.filter(|(resource, _)| resource.is_servers());
-        let holders = servers.filter_map(|(resource, _)| managed.lines.holder(&resource));
+        let workers = self.resources_of(head).into_iter();
+        let workers = workers.filter(|(resource, _)| resource.is_workers());
+        let holders = workers.filter_map(|(resource, _)| managed.lines.holder(&resource));
         let awaits_offer = (holders.map(|holder| holder.job).chain([head.number()]))
             .any(|job| managed.get(job).is_some_and(ManagedHead::awaits_offer))
-            && self.gates.fleet.server_for(&head.interned).is_none();
+            && self.gates.fleet.worker_for(&head.interned).is_none();
         if self.waiters.has_leftover_heads()
             || self.check_gates(head, 0, self.now()).is_err()
-            || self.first_lacking_server(head).is_some()
+            || self.first_lacking_worker(head).is_some()
             || awaits_offer
         {
             return Ok(());
@@ -225,7 +225,7 @@ impl WaitersView<'_> {
         Ok(())
     }
 
-    /// Checks that only queue heads have finish tags, held gates and server reservations, and that
+    /// Checks that only queue heads have finish tags, held gates and worker reservations, and that
     /// only tenants with queued work have fair queueing accounts (S93–S95).
     fn check_head_rows(self) -> Result<(), String> {
         let managed = &self.waiters.managed;
@@ -248,7 +248,7 @@ impl WaitersView<'_> {
             else {
                 return Err(format!("the kept gates of {job:?} are indexed wrongly"));
             };
-            reservations.extend(stored.reservation.map(|it| (head.rank, it.server)));
+            reservations.extend(stored.reservation.map(|it| (head.rank, it.worker)));
         }
         if !managed.reservations().eq(reservations) {
             return Err("the reservations do not match their index".into());

@@ -1,8 +1,8 @@
 //! Finds the lanes of a tenant, and the one case in which a lane waits for another (S169, S170).
 //!
-//! In xyOps, a pool's first job stays in front while it lacks a server. Under an inline `job` limit, such a
+//! In xyOps, a pool's first job stays in front while it lacks a worker. Under an inline `job` limit, such a
 //! head therefore holds `Resource::Workers`, which its tenant's other lanes need. With only one lane it holds
-//! `Resource::Servers` like any head, so that the heads of many tenants and pools wait as one group.
+//! `Resource::Workers` like any head, so that the heads of many tenants and pools wait as one group.
 
 use alloc::sync::Arc;
 use core::ops::RangeInclusive;
@@ -121,34 +121,34 @@ impl Applicant {
     fn keeps_worker_order(&self) -> bool {
         self.quota.is_none()
             && self.interned.has_job_limit
-            && self.interned.spec.executor == Executor::Server
+            && self.interned.spec.executor == Executor::Worker
     }
 }
 
 impl WaitersView<'_> {
-    /// The resource behind the job's server gate, if the exception of xyOps links its lane to others.
-    pub(super) fn workers_of(self, job: &Applicant) -> Option<Resource> {
+    /// The resource behind the job's worker gate, if the exception of xyOps links its lane to others.
+    pub(super) fn worker_gate_of(self, job: &Applicant) -> Option<Resource> {
         (job.keeps_worker_order() && self.waiters.other_lanes(&job.queue).next().is_some())
-            .then(|| Resource::Workers(job.pool, job.queue.tenant.clone()))
+            .then(|| Resource::WorkerGate(job.pool, job.queue.tenant.clone()))
     }
 
-    /// Whether no available server could run a head, which then holds none of its other gates. That does
-    /// not apply under the exception of xyOps, where waiting for a server would hold up other lanes.
-    pub(super) fn has_no_usable_server(self, head: &Applicant) -> bool {
-        head.queue.owner.is_lane() && !head.keeps_worker_order() && self.lacks_usable_server(head)
+    /// Whether no available worker could run a head, which then holds none of its other gates. That does
+    /// not apply under the exception of xyOps, where waiting for a worker would hold up other lanes.
+    pub(super) fn has_no_usable_worker(self, head: &Applicant) -> bool {
+        head.queue.owner.is_lane() && !head.keeps_worker_order() && self.lacks_usable_worker(head)
     }
 
-    /// Whether this head keeps its tenant's other lanes waiting while it lacks a server.
+    /// Whether this head keeps its tenant's other lanes waiting while it lacks a worker.
     pub(crate) fn holds_up_other_lanes(self, head: &Applicant) -> bool {
         let holder = self
-            .workers_of(head)
+            .worker_gate_of(head)
             .and_then(|it| self.waiters.managed.holder(&it));
         holder.is_some_and(|holder| holder.job == head.number())
     }
 
-    /// The order of the job in another lane that lacks only a server, and so keeps this one waiting.
-    pub(crate) fn first_lacking_server(self, job: &Applicant) -> Option<u64> {
-        let (managed, workers) = (&self.waiters.managed, self.workers_of(job)?);
+    /// The order of the job in another lane that lacks only a worker, and so keeps this one waiting.
+    pub(crate) fn first_lacking_worker(self, job: &Applicant) -> Option<u64> {
+        let (managed, workers) = (&self.waiters.managed, self.worker_gate_of(job)?);
         let first = match managed.holder(&workers) {
             Some(holder) => {
                 managed
@@ -170,7 +170,7 @@ impl WaitersView<'_> {
                 let head = self
                     .gates
                     .applicant(head)
-                    .filter(|_| gate == Gate::Server)?;
+                    .filter(|_| gate == Gate::Worker)?;
                 (head.keeps_worker_order() && head.order < job.order).then_some(head.order)?
             }
         };
@@ -192,7 +192,7 @@ impl Scheduler<'_> {
         drop(others);
         let head = self.waiters.managed_head_of(&other);
         if head.is_some_and(|head| head.job.keeps_worker_order()) {
-            self.reindex_server_need(&other);
+            self.reindex_worker_need(&other);
         }
     }
 }

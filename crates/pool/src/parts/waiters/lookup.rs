@@ -141,7 +141,7 @@ impl Waiters {
             .flat_map(|known| [&known.queue, &known.other_jobs])
     }
 
-    /// The queued jobs of a pool, of all tenants, by priority and launch order.
+    /// The queued jobs of a pool, of all tenants, by priority and submission order.
     pub(crate) fn queued_in<'a>(
         &'a self,
         pool: ScopeNumber,
@@ -237,7 +237,7 @@ impl Waiters {
         Vec::from_iter(self.tables.queues.iter().map(|(_, it)| it.clone()))
     }
 
-    /// Whether a head holds a gate besides the one that it waits for, or has reserved a server.
+    /// Whether a head holds a gate besides the one that it waits for, or has reserved a worker.
     pub(crate) fn keeps_gates(&self, job: JobNumber) -> bool {
         let stored = self.tables.head_gates.get(&job);
         stored.is_some_and(|it| !it.kept.is_empty() || it.reservation.is_some())
@@ -319,12 +319,12 @@ impl WaitersView<'_> {
         let first = self.waiters.jobs_in(queue)?.first()?;
         let options = gates.jobs.options(self.gates.jobs.job_at(first));
         let has_costs = options.is_some_and(|options| !options.costs.is_empty());
-        // Only a managed head can reserve a server against lighter jobs. A waiter class mixes events,
-        // so it cannot wait for the gate or the servers of one.
+        // Only a managed head can reserve a worker against lighter jobs. A waiter class mixes events,
+        // so it cannot wait for the gate or the workers of one.
         let needs_holds = || {
             let job = gates.jobs.get(gates.jobs.job_at(first));
             let is_step = job.is_some_and(|job| job.parent.is_some());
-            let spec = job.and_then(|job| gates.jobs.interner().get(job.terms));
+            let spec = job.and_then(|job| gates.jobs.interner().get(job.spec));
             spec.is_some_and(|spec| {
                 // Only a managed head can pass a key that another head keeps (S195).
                 let passes_kept_keys =

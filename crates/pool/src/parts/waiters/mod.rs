@@ -4,7 +4,7 @@
 //! never waits behind work that cannot. A nested permit that has *borrowed* a slot has a queue to itself.
 //! A tenant's jobs that each have a pool to themselves share one queue for their spec.
 //!
-//! A queue is sorted by *order*, one integer made of priority and launch number. Only its first job, the
+//! A queue is sorted by *order*, one integer made of priority and job number. Only its first job, the
 //! *head*, is evaluated, so no pass scans the backlog. A blocked head waits for one gate, and is *due* when
 //! that opens. A due head is evaluated in the next pass, unless an earlier head *holds it back*.
 //!
@@ -12,7 +12,7 @@
 //!
 //! | Folder | Heads | Across queues |
 //! |---|---|---|
-//! | `managed` | Those with a cost, tenant, weight, promotion, event gate or dedicated server, and all heads of a pool with a quota or several queues | By rank. A blocked head *holds* its gate against later jobs of either kind |
+//! | `managed` | Those with a cost, tenant, weight, promotion, event gate or dedicated worker, and all heads of a pool with a quota or several queues | By rank. A blocked head *holds* its gate against later jobs of either kind |
 //! | `plain` | All others | By order. They hold nothing, and those alike move together |
 //!
 //! | File | Job |
@@ -35,7 +35,7 @@
 //! | `wake_rate_waiters`, `override_changed`, `detach_event_heads` | They decide which scopes and classes remain |
 //! | `suspend_heads`, `resume_heads` | Holds refer to the rates that an edit replaces |
 //! | `quota_charged`, `recheck_plain_head` | The rest of the start moves the same heads |
-//! | `offer_server` | On format 1, an outdated candidate affects who is offered the server next |
+//! | `offer_worker` | On format 1, an outdated candidate affects who is offered the worker next |
 //!
 //! Methods are on three types, by what they need: [`Waiters`] alone, [`WaitersView`] to read other parts
 //! too, and [`Scheduler`] to change them.
@@ -78,7 +78,7 @@ use crate::parts::ledger::Ledger;
 use crate::parts::waiters::managed::index::ManagedHeads;
 use crate::parts::waiters::plain::WakeSource;
 use crate::parts::waiters::plain::class_index::WaiterClasses;
-use crate::parts::waiters::plain::server_waiters::ServerWaiters;
+use crate::parts::waiters::plain::worker_waiters::WorkerWaiters;
 use crate::parts::waiters::statistics::costs::QueuedCosts;
 use crate::parts::waiters::statistics::demand::DemandIndex;
 use crate::parts::waiters::statistics::queue_ages::QueueAges;
@@ -131,8 +131,8 @@ pub(crate) struct Waiters {
     rate_waiters: SortedSet<(ScopeNumber, u64, ScopeNumber)>,
     /// Those that wait for a key, by count (S197).
     key_waiters: SortedSet<(ScopeNumber, CountClass, u64, ScopeNumber)>,
-    /// The same for servers.
-    server_waiters: ServerWaiters,
+    /// The same for workers.
+    worker_waiters: WorkerWaiters,
     /// Plain heads to evaluate, as (order, pool, cause). An entry may be out of date.
     candidates: SortedSet<(u64, ScopeNumber, WakeSource)>,
     /// The number of queued jobs and takes of each tenant, by pool.
@@ -180,7 +180,7 @@ pub(crate) struct Scheduler<'a> {
     pub(crate) waiters: &'a mut Waiters,
     /// To store a pool's plain head, and to create and remove scopes.
     pub(crate) windows: &'a mut Windows,
-    /// To reserve servers.
+    /// To reserve workers.
     pub(crate) fleet: &'a mut Fleet,
     /// For sequence numbers and the count of throttles.
     pub(crate) header: &'a mut Header,

@@ -45,14 +45,14 @@ impl Scheduler<'_> {
             }
             let managed = self.next_managed();
             let plain = self.waiters.candidates.first().map(|(order, ..)| *order);
-            let holder = self.next_server_holder();
+            let holder = self.next_worker_holder();
             if let Some(rank) = managed.into_iter().chain(holder).min()
                 && plain.is_none_or(|order| rank.order_bound() <= order)
             {
                 self.unpark_all(pass, rank.order_bound());
                 self.visit(budget);
                 if holder == Some(rank) {
-                    self.wake_server_holder(rank.job);
+                    self.wake_worker_holder(rank.job);
                     continue;
                 }
                 self.update_job(rank.job);

@@ -48,7 +48,7 @@ impl Scheduler<'_> {
             self.refresh_heads(pool, queue, *first);
         }
         if self.definitions.quota_at(pool).is_some() {
-            let tenant = self.jobs.launch_options(number).tenant.clone();
+            let tenant = self.jobs.job_options(number).tenant.clone();
             self.close_accounts(number, &(pool, priority, tenant));
         }
         left.is_some()

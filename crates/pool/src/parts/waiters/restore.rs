@@ -42,10 +42,10 @@ impl Scheduler<'_> {
         self.update_stale_spares();
         // Sets aside the heads that are held back, so that they do not count as leftover work.
         self.waiters.managed.lines.next();
-        for server in Vec::from_iter(self.fleet.iter().map(|(number, _)| number)) {
-            self.offer_server(server);
+        for worker in Vec::from_iter(self.fleet.iter().map(|(number, _)| number)) {
+            self.offer_worker(worker);
         }
-        self.next_server_holder();
+        self.next_worker_holder();
         // Every command ends with its rechecks done, and more of them could wake a head earlier.
         self.waiters.managed.to_recheck = SortedSet::default();
     }

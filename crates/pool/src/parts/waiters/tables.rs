@@ -14,7 +14,7 @@ use crate::schema::tables::tables;
 tables! {
     struct WaitersTables of Waiters {}
 
-    segments: Table<(ClassNumber, u64), Gate> as Stretch(class, begin, gate),
+    segments: Table<(ClassNumber, u64), Gate> as ClassSegment(class, begin, gate),
         write |(class, begin), gate| (*class, *begin, *gate),
         read ((class, begin), gate);
 

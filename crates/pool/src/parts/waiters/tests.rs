@@ -1,10 +1,10 @@
-//! Tests of this part without `Pool`.
+//! Tests of this part without `ClusterState`.
 
 use super::*;
 use crate::model::change::Change;
 use crate::model::job::End;
 use crate::model::limits::{JobLimit, LimitKind};
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::parts::fixtures::{header, new_job, reloaded, second};
 use alloc::string::String;
 
@@ -37,9 +37,9 @@ impl Parts {
             let mut new = new_job(id, &limits, &mut parts.jobs, &mut parts.header);
             new.job.pool = Some(pool);
             new.options = tenant.map(|tenant| {
-                Arc::new(LaunchOptions {
+                Arc::new(JobOptions {
                     tenant: Some(tenant.into()),
-                    ..LaunchOptions::NONE
+                    ..JobOptions::NONE
                 })
             });
             let job = parts.jobs.insert(new, &mut parts.header);

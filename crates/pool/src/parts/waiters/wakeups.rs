@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use crate::collections::sorted::SortedSet;
 use crate::model::change::Change;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::job::{ScopeNumber, WorkerNumber};
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::window::Opening;
@@ -32,12 +32,12 @@ impl Scheduler<'_> {
             Change::SlotFreed(pool, tenant) => self.offer_slot(pool, tenant.as_ref()),
             Change::EventSlotFreed(event) => self.offer_event_slot(event),
             Change::Event(event) => self.reindex_event(&event),
-            Change::ServerWithdrawn => self.recheck_server_watchers(),
-            Change::Server(server) => {
+            Change::WorkerWithdrawn => self.recheck_worker_watchers(),
+            Change::Worker(worker) => {
                 let managed = &mut self.waiters.managed;
                 managed
                     .to_recheck
-                    .extend(managed.reserver(server).map(|head| head.job));
+                    .extend(managed.reserver(worker).map(|head| head.job));
             }
         }
     }
@@ -129,22 +129,22 @@ impl Scheduler<'_> {
         self.waiters.openings.reschedule(number, before, opening);
     }
 
-    /// Makes the first head that fits on the server a candidate. Returns whether there was one.
-    pub(crate) fn offer_server(&mut self, number: ServerNumber) -> bool {
-        let Some(server) = self.fleet.get(number) else {
+    /// Makes the first head that fits on the worker a candidate. Returns whether there was one.
+    pub(crate) fn offer_worker(&mut self, number: WorkerNumber) -> bool {
+        let Some(worker) = self.fleet.get(number) else {
             return false;
         };
         let may_reserve = self.header.features().schedules_fairly();
         let names = || self.fleet.target_names(number);
         self.waiters
             .managed
-            .offer_server(server, names, may_reserve);
-        let Some((order, pool)) = self.waiters.server_waiters.best_fit(self.fleet, number) else {
+            .offer_worker(worker, names, may_reserve);
+        let Some((order, pool)) = self.waiters.worker_waiters.best_fit(self.fleet, number) else {
             return false;
         };
         self.waiters
             .candidates
-            .insert((order, pool, WakeSource::Server(number)));
+            .insert((order, pool, WakeSource::Worker(number)));
         true
     }
 

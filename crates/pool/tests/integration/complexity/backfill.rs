@@ -57,8 +57,8 @@ impl Layout {
     }
 }
 
-fn launch_all(cluster: &mut Cluster, jobs: impl Iterator<Item = Job>) {
-    for batch in Vec::from_iter(jobs.map(Job::launch)).chunks(1_000) {
+fn submit_all(cluster: &mut Cluster, jobs: impl Iterator<Item = Job>) {
+    for batch in Vec::from_iter(jobs.map(Job::submit)).chunks(1_000) {
         cluster.apply_all(batch.to_vec());
     }
 }
@@ -67,7 +67,7 @@ fn launch_all(cluster: &mut Cluster, jobs: impl Iterator<Item = Job>) {
 fn steps_per_backfill(layout: Layout, tenants: u64) -> f64 {
     let mut cluster = layout.cluster(1_000_000, 86_400);
     for (id, cost) in [("first", 300_000), ("second", 400_000)] {
-        cluster.apply(layout.job(id, "earlier", cost).launch());
+        cluster.apply(layout.job(id, "earlier", cost).submit());
         cluster.finish(id, Report::default());
         cluster.now = cluster.now.plus_s(3_600);
     }
@@ -86,12 +86,12 @@ fn steps_per_backfill(layout: Layout, tenants: u64) -> f64 {
         job.0.priority = Some(priority);
         job
     });
-    launch_all(&mut cluster, large);
+    submit_all(&mut cluster, large);
     let before = steps::taken();
-    // Of each four jobs, two start at their launch and two after a completion.
+    // Of each four jobs, two start at their submission and two after a completion.
     for first in (0..STARTS).step_by(4) {
         let ids = Vec::from_iter((first..first + 4).map(|number| format!("c{number}")));
-        launch_all(&mut cluster, ids.iter().map(|id| layout.job(id, "c", 10)));
+        submit_all(&mut cluster, ids.iter().map(|id| layout.job(id, "c", 10)));
         for id in &ids {
             cluster.finish(id, Report::default());
         }
@@ -108,7 +108,7 @@ fn steps_per_turn(layout: Layout, tenants: u64) -> f64 {
         let (id, tenant) = (format!("j{number}"), format!("t{}", number % tenants));
         layout.job(&id, &tenant, 2_000 + number * 7_919 % 18_000)
     });
-    launch_all(&mut cluster, jobs);
+    submit_all(&mut cluster, jobs);
     let before = steps::taken();
     for next in 0..STARTS {
         while next == cluster.starts.len() {

@@ -1,4 +1,4 @@
-//! Checks by counting steps that operations stay cheap as jobs, pools and servers grow.
+//! Checks by counting steps that operations stay cheap as jobs, pools and workers grow.
 //! `scripts/bench/pool` times the same operations.
 
 use super::workload::{Cluster, LARGE, OPERATIONS, SMALL};
@@ -25,7 +25,7 @@ fn steps_of(cluster: &mut Cluster) -> Vec<f64> {
         .collect()
 }
 
-/// F36: 200,000 waiting jobs made every launch slow. This compares 1,000 with 1,000,000.
+/// F36: 200,000 waiting jobs made every submission slow. This compares 1,000 with 1,000,000.
 #[test]
 fn command_cost_is_independent_of_backlog() {
     let name = "complexity::backlog::command_cost_is_independent_of_backlog";
@@ -37,7 +37,7 @@ fn compare_steps() {
     let mut cluster = Cluster::new(LARGE);
     let large = steps_of(&mut cluster);
     // `restore` and `inspect` run this check, which must not scan a queue for each job.
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
     let mut too_slow = Vec::new();
     for (it, (small, large)) in OPERATIONS.iter().zip(small.iter().zip(&large)) {
         let ratio = large / small;

@@ -13,24 +13,27 @@ fn count(run: &mut dyn FnMut()) -> u64 {
 
 fn largest_steps(tenants: usize) -> Vec<(&'static str, u64)> {
     let mut cluster = waiting(tenants);
-    let (pool, now) = (&cluster.pool, cluster.now);
+    let (state, now) = (&cluster.state, cluster.now);
     let calendar = |at| Stamp::utc(at).boundaries;
     let mut largest = vec![
         (
             "preview a reset",
-            count(&mut || assert!(pool.dry_run_reset(&reset(), now, &calendar).is_ok())),
+            count(&mut || assert!(state.dry_run_reset(&reset(), now, &calendar).is_ok())),
         ),
         (
             "list the overrides",
-            count(&mut || assert_eq!(pool.quota_overrides("llm").count(), 0)),
+            count(&mut || assert_eq!(state.quota_overrides("llm").count(), 0)),
         ),
     ];
     for (name, edit) in edits() {
         largest.push((name, largest_step(&mut cluster, &edit, count)));
     }
-    let usage = cluster.pool.quota_usage("llm", None, now).expect("a quota");
+    let usage = cluster
+        .state
+        .quota_usage("llm", None, now)
+        .expect("a quota");
     assert_eq!((usage.running, usage.queued), (10, tenants as u64 - 10));
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
     largest
 }
 

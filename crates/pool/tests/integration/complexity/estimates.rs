@@ -9,23 +9,23 @@ fn steps_of(jobs: usize) -> f64 {
     let mut cluster = Cluster::new(LATEST);
     cluster.define("e", vec![bucket("k", 10_000, 60, Style::Sliding)]);
     // One tenant has half of the jobs, and the others have two each.
-    let launches = Vec::from_iter((0..jobs).map(|number| {
+    let submissions = Vec::from_iter((0..jobs).map(|number| {
         let tenant = if number % 2 == 1 { 0 } else { 1 + number / 4 };
         let job = job(&format!("j{number}")).of("e");
         let job = job.cost("rate:k", 100 + number as u64 % 97);
-        job.tenant(&format!("t{tenant}")).launch()
+        job.tenant(&format!("t{tenant}")).submit()
     }));
-    for batch in launches.chunks(1_000) {
+    for batch in submissions.chunks(1_000) {
         cluster.apply_all(batch.to_vec());
     }
-    let (pool, now, last) = (&cluster.pool, cluster.now, format!("j{}", jobs - 1));
+    let (state, now, last) = (&cluster.state, cluster.now, format!("j{}", jobs - 1));
     let before = steps::taken();
-    let why = pool.why(&last, now, &Boundaries::utc);
+    let why = state.why(&last, now, &Boundaries::utc);
     assert!(why.and_then(|it| it.earliest) > Some(now.plus_s(120)));
-    let outlook = pool.job_outlook(&last, now, &Boundaries::utc);
+    let outlook = state.job_outlook(&last, now, &Boundaries::utc);
     assert!(outlook.is_some_and(|it| it.starts_at.is_some()));
-    assert!(pool.flow("event:e", now, &Boundaries::utc).is_some());
-    let largest = pool.tenants_by_backlog("event:e", None).next();
+    assert!(state.flow("event:e", now, &Boundaries::utc).is_some());
+    let largest = state.tenants_by_backlog("event:e", None).next();
     assert_eq!(largest.map(|it| it.tenant), Some("t0"));
     (steps::taken() - before) as f64
 }

@@ -1,6 +1,6 @@
 //! Checks by counting steps that the commands on events and single jobs do not visit the backlog.
 
-use crate::events::{launch, promote, put_event, vendor, worker};
+use crate::events::{promote, put_event, submit, vendor, worker};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::limits::Limit;
@@ -10,17 +10,17 @@ const RATIO_MAX: f64 = 2.5;
 
 fn keyed(id: &str, key: usize) -> Command {
     let key = Attribute::DedupKey(key.to_string().into());
-    launch(id).with(vec![key, Attribute::Replace])
+    submit(id).with(vec![key, Attribute::Replace])
 }
 
 /// The steps of each operation while this many jobs of `a` wait in front of one of `b`.
 fn steps_with_backlog(jobs: usize) -> [(&'static str, u64); 6] {
     let mut cluster = vendor(2);
     for first in (0..jobs).step_by(100) {
-        let launches = (first..first + 100).map(|number| keyed(&format!("a{number}"), number));
-        cluster.apply_all(launches.collect());
+        let submissions = (first..first + 100).map(|number| keyed(&format!("a{number}"), number));
+        cluster.apply_all(submissions.collect());
     }
-    cluster.apply(launch("b0"));
+    cluster.apply(submit("b0"));
     let (scope, note) = (Box::<str>::from("event:a"), "".into());
     let pause = Command::Pause {
         scope: scope.clone(),

@@ -16,7 +16,7 @@ const RARE: usize = 5;
 /// `bad` fail, except the rare ones.
 fn cluster(jobs: usize) -> Cluster {
     let mut cluster = Cluster::new(LATEST);
-    cluster.add_server(10);
+    cluster.add_worker(10);
     cluster.define("good", Vec::new());
     cluster.define("bad", Vec::new());
     for number in 0..jobs {
@@ -34,9 +34,9 @@ fn cluster(jobs: usize) -> Cluster {
             ),
             _ => (event, exit(&id, i32::from(event == "bad"))),
         };
-        let launch = job(&id).of(event).tenant(tenant).on_server().launch();
+        let request = job(&id).of(event).tenant(tenant).on_worker().submit();
         cluster.now = cluster.now.plus_us(1_000);
-        cluster.apply_all([vec![launch], end].concat());
+        cluster.apply_all([vec![request], end].concat());
     }
     cluster
 }
@@ -74,9 +74,9 @@ fn steps_per_page(cluster: &Cluster, choose: Choice) -> f64 {
     choose(&mut selector, cluster.now);
     let before = steps::taken();
     let pages = [
-        cluster.pool.select_jobs(&selector, None, 100, usize::MAX),
+        cluster.state.select_jobs(&selector, None, 100, usize::MAX),
         cluster
-            .pool
+            .state
             .select_jobs_before(&selector, None, 100, usize::MAX),
     ];
     assert!(

@@ -5,9 +5,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Entry, Event, Holder, Launch, ServerDefinition, Settings};
+use fermata_pool::command::{
+    Command, Entry, Event, Holder, JobRequest, Settings, WorkerDefinition,
+};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit};
 use fermata_pool::named_quota::Quota;
 use fermata_pool::outcome::{JobStatus, Outcome};
@@ -37,11 +39,11 @@ pub(crate) const LAYOUTS: [(Layout, &str); 6] = [
 ];
 
 pub(crate) struct Lanes {
-    pub(crate) pool: Pool,
+    pub(crate) state: ClusterState,
     layout: Layout,
     lanes: usize,
     index: u64,
-    launched: usize,
+    submitted: usize,
     running: VecDeque<Arc<str>>,
 }
 
@@ -55,36 +57,36 @@ fn enabled(kind: LimitKind) -> Limit {
 impl Lanes {
     pub(crate) fn new(format: u32, layout: Layout, lanes: usize) -> Lanes {
         let mut state = Lanes {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             layout,
             lanes,
             index: 0,
-            launched: 0,
+            submitted: 0,
             running: VecDeque::new(),
         };
         state.define(format);
         for lane in 0..lanes {
             if layout == Layout::SpentKeys {
-                state.launch(Some(lane));
+                state.submit(Some(lane));
                 state.complete();
             }
         }
-        (0..lanes).for_each(|lane| state.launch(Some(lane)));
-        (0..8).for_each(|_| state.launch_next());
+        (0..lanes).for_each(|lane| state.submit(Some(lane)));
+        (0..8).for_each(|_| state.submit_next());
         // The first starts evaluate each waiting head once, over several entries.
         for _ in 0..8 {
             state.cycle();
-            while state.pool.next_deadline() == Some(state.pool.stamp().at) {
+            while state.state.next_deadline() == Some(state.state.stamp().at) {
                 state.apply(Vec::new());
             }
         }
-        assert!(state.pool.job_counts().queued >= lanes as u64);
+        assert!(state.state.job_counts().queued >= lanes as u64);
         state
     }
 
-    /// Launches a job, and completes one so that another starts.
+    /// Submits a job, and completes one so that another starts.
     pub(crate) fn cycle(&mut self) {
-        self.launch_next();
+        self.submit_next();
         self.complete();
     }
 
@@ -110,7 +112,7 @@ impl Lanes {
             limits,
             ..Event::default()
         };
-        let server = ServerDefinition {
+        let worker = WorkerDefinition {
             id: "s".into(),
             groups: vec!["main".into()],
             max_jobs,
@@ -131,38 +133,38 @@ impl Lanes {
                 event: Box::new(event),
                 if_revision: None,
             },
-            Command::PutServer {
-                server,
+            Command::PutWorker {
+                worker,
                 if_revision: None,
             },
-            Command::ServerSeen(Holder {
-                server: "s".into(),
+            Command::WorkerSeen(Holder {
+                worker: "s".into(),
                 incarnation: "1".into(),
             }),
         ]);
     }
 
-    /// Launches a job that can start: in the next lane, or beside the lanes that never move.
-    fn launch_next(&mut self) {
+    /// Submits a job that can start: in the next lane, or beside the lanes that never move.
+    fn submit_next(&mut self) {
         let is_stuck = matches!(self.layout, Layout::SpentKeys | Layout::OfflineTargets);
-        self.launch((!is_stuck).then_some(self.launched % self.lanes));
+        self.submit((!is_stuck).then_some(self.submitted % self.lanes));
     }
 
-    fn launch(&mut self, lane: Option<usize>) {
-        let mut launch = Launch {
-            id: format!("j{}", self.launched).into(),
+    fn submit(&mut self, lane: Option<usize>) {
+        let mut request = JobRequest {
+            id: format!("j{}", self.submitted).into(),
             event: Some("e".into()),
-            ..Launch::default()
+            ..JobRequest::default()
         };
-        self.launched += 1;
+        self.submitted += 1;
         let name = lane.map(|lane| format!("customer-{lane}").into_boxed_str());
         match (self.layout, name) {
             (Layout::Plain, _) | (_, None) => {}
-            (Layout::OfflineTargets, Some(name)) => launch.targets = Some(vec![name]),
+            (Layout::OfflineTargets, Some(name)) => request.targets = Some(vec![name]),
             (Layout::OverlappingTargets, Some(name)) => {
-                launch.targets = Some(vec!["main".into(), name]);
+                request.targets = Some(vec!["main".into(), name]);
             }
-            (layout, Some(key)) => launch.limits.push(enabled(LimitKind::Rate(RateLimit {
+            (layout, Some(key)) => request.limits.push(enabled(LimitKind::Rate(RateLimit {
                 key,
                 count: if layout == Layout::SpentKeys {
                     1
@@ -177,8 +179,8 @@ impl Lanes {
         }
         let tenant = lane.filter(|_| self.layout == Layout::KeysOfTenants);
         let tenant = tenant.map(|lane| Attribute::Tenant(format!("t{}", lane % 2).into()));
-        let launch = Command::Launch(Box::new(launch));
-        self.apply(vec![launch.with(Vec::from_iter(tenant))]);
+        let request = Command::Submit(Box::new(request));
+        self.apply(vec![request.with(Vec::from_iter(tenant))]);
     }
 
     fn complete(&mut self) {
@@ -203,15 +205,15 @@ impl Lanes {
     fn apply(&mut self, commands: Vec<Command>) {
         self.index += 1;
         let entry = Entry {
-            claim: self.pool.claim(),
+            term: self.state.term(),
             stamp: Stamp::utc(Instant::from_ms(2_943 * 604_800_000)),
             commands,
         };
-        let applied = self.pool.apply(self.index, &entry);
+        let applied = self.state.apply(self.index, &entry);
         let mut outcomes = applied.outcomes.iter().flatten();
         assert_eq!(outcomes.find(|it| matches!(it, Outcome::Refused(_))), None);
         let moves = applied.moves.into_iter();
-        let started = moves.filter(|it| matches!(it.standing, JobStatus::Starting { .. }));
+        let started = moves.filter(|it| matches!(it.status, JobStatus::Starting { .. }));
         self.running.extend(started.map(|it| it.job));
     }
 }

@@ -12,7 +12,7 @@ fn steps_per_start(layout: Layout, lanes: usize) -> f64 {
     let before = steps::taken();
     (0..STARTS).for_each(|_| state.cycle());
     let taken = steps::taken() - before;
-    assert_eq!(state.pool.check_invariants(), Ok(()));
+    assert_eq!(state.state.check_invariants(), Ok(()));
     taken as f64 / f64::from(STARTS)
 }
 

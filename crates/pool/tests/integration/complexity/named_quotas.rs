@@ -39,14 +39,14 @@ fn steps_per_start(quotas: usize, tenants: usize) -> f64 {
     let mut cluster = Cluster::new(LATEST);
     let puts = (0..quotas).map(put_quota);
     // Every quota has a backlog, and every tenant that is served still has jobs afterwards.
-    let launches = (0..tenants.max(3 * quotas).max(2 * STARTS) + 2 * STARTS).map(|number| {
+    let submissions = (0..tenants.max(3 * quotas).max(2 * STARTS) + 2 * STARTS).map(|number| {
         job(&format!("j{number}"))
             .with([Limit::quota(&format!("q{}", number % quotas))])
             .tenant(&format!("t{}", number / quotas % tenants))
             .cost("tokens", 101 + number as u64 % 97)
-            .launch()
+            .submit()
     });
-    for batch in puts.chain(launches).collect::<Vec<_>>().chunks(1_000) {
+    for batch in puts.chain(submissions).collect::<Vec<_>>().chunks(1_000) {
         cluster.apply_all(batch.to_vec());
     }
     let (before, started) = (steps::taken(), cluster.starts.len());

@@ -24,12 +24,12 @@ const LAYOUTS: [(&str, Layout); 4] = [
             cap_key: Some(tenant.into()),
             ..JobLimit::default()
         };
-        job.of("limited").with(slots(pool)).on_server()
+        job.of("limited").with(slots(pool)).on_worker()
     }),
     ("a pool per job, scarce servers", |_, job| {
         job.with(slots(JobLimit::default()))
             .with([bucket("t", 1_000, 1, Style::Fixed)])
-            .on_server()
+            .on_worker()
     }),
 ];
 
@@ -42,14 +42,14 @@ fn steps_per_start(tenants: usize, layout: Layout, formats: Formats) -> f64 {
     });
     limits.push(bucket("t", 1_000, 1, Style::Fixed));
     cluster.define("limited", limits);
-    cluster.add_server(2);
+    cluster.add_worker(2);
     // Every tenant that is served still has jobs afterwards.
-    let launches = (0..tenants.max(2 * STARTS) + 2 * STARTS).map(|number| {
+    let submissions = (0..tenants.max(2 * STARTS) + 2 * STARTS).map(|number| {
         let tenant = format!("t{}", number % tenants);
         let job = job(&format!("j{number}")).tenant(&tenant);
-        layout(&tenant, job.cost("rate:t", 100 + number as u64 % 97)).launch()
+        layout(&tenant, job.cost("rate:t", 100 + number as u64 % 97)).submit()
     });
-    for batch in launches.collect::<Vec<_>>().chunks(1_000) {
+    for batch in submissions.collect::<Vec<_>>().chunks(1_000) {
         cluster.apply_all(batch.to_vec());
     }
     let before = steps::taken();

@@ -5,7 +5,7 @@ use fermata_pool::quota::Report;
 use fermata_pool::steps;
 
 use crate::events::workflows::put_workflow;
-use crate::events::{launch, put_event, vendor, worker};
+use crate::events::{put_event, submit, vendor, worker};
 
 const RATIO_MAX: f64 = 3.0;
 
@@ -25,14 +25,14 @@ fn cost_with_open_runs(runs: u64) -> u64 {
     for first in (0..runs).step_by(100) {
         cluster.apply_all(
             (first..first + 100)
-                .map(|it| launch(&format!("w{it}")))
+                .map(|it| submit(&format!("w{it}")))
                 .collect(),
         );
         assert_eq!(cluster.submit_steps(), 100);
     }
     let before = steps::taken();
     for _ in 0..20 {
-        let step = cluster.pool.held_by("any").next().expect("a step");
+        let step = cluster.state.held_by("any").next().expect("a step");
         let step = step.job.id.to_string();
         cluster.finish(&step, Report::default());
         assert_eq!(cluster.submit_steps(), 1);

@@ -1,13 +1,13 @@
 //! A cluster of configurable size, and the operations whose cost must not grow with it.
 //!
 //! The cluster has one long queue behind a running job, many pools with an open window, as many
-//! heads waiting for one bucket, and available servers in ten groups. Each operation touches one
-//! job, window or server and leaves the size unchanged.
+//! heads waiting for one bucket, and available workers in ten groups. Each operation touches one
+//! job, window or worker and leaves the size unchanged.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Submission;
 use fermata_pool::command::{
-    Algo, Claim, Command, Entry, Event, Executor, Holder, Launch, ServerDefinition, Settings,
+    Algo, Command, Entry, Event, Executor, Holder, JobRequest, Settings, Term, WorkerDefinition,
 };
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit};
 use fermata_pool::outcome::{Applied, JobStatus, Outcome};
@@ -29,21 +29,21 @@ pub(crate) struct Size {
     pub(crate) jobs: usize,
     /// Other pools, with a window each.
     pub(crate) pools: usize,
-    /// Servers.
-    pub(crate) servers: usize,
+    /// Workers.
+    pub(crate) workers: usize,
 }
 
 /// A small cluster.
 pub(crate) const SMALL: Size = Size {
     jobs: 1_000,
     pools: 1_000,
-    servers: 1_000,
+    workers: 1_000,
 };
 /// A large cluster.
 pub(crate) const LARGE: Size = Size {
     jobs: 1_000_000,
     pools: 100_000,
-    servers: 10_000,
+    workers: 10_000,
 };
 
 /// A command or query to measure.
@@ -59,12 +59,12 @@ pub(crate) struct Operation {
 
 /// A pool populated to a given size.
 pub(crate) struct Cluster {
-    pub(crate) pool: Pool,
+    pub(crate) state: ClusterState,
     size: Size,
     index: u64,
     now: Instant,
-    /// The number of jobs launched by measured operations.
-    launched: usize,
+    /// The number of jobs submitted by measured operations.
+    submitted: usize,
     /// The first queued job. The running job precedes it.
     head: usize,
     /// The last queued job.
@@ -94,15 +94,15 @@ fn event(id: &str, job: JobLimit) -> Command {
     }
 }
 
-fn launch(id: &str, event: &str) -> Command {
-    Command::Launch(Box::new(Launch {
+fn submit(id: &str, event: &str) -> Command {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         event: Some(event.into()),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
-/// Events that use a non-default server selection algorithm.
+/// Events that use a non-default worker selection algorithm.
 const SELECTION_EVENTS: [(&str, Algo); 4] = [
     ("in-turn", Algo::RoundRobin),
     ("first", Algo::PreferFirst),
@@ -120,7 +120,7 @@ fn key(pool: usize) -> String {
     format!("customer {pool:09} of a cluster with many of them")
 }
 
-/// A caller-executed launch in a keyed pool that allows 5 starts per window and queues the rest.
+/// A caller-executed submission in a keyed pool that allows 5 starts per window and queues the rest.
 fn keyed(id: &str, key: &str, window: u64) -> Command {
     let job = JobLimit {
         rate: 5,
@@ -130,15 +130,15 @@ fn keyed(id: &str, key: &str, window: u64) -> Command {
         mode: Some(Mode::Wait),
         ..JobLimit::default()
     };
-    Command::Launch(Box::new(Launch {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         limits: limits(job, 100),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
-/// A caller-executed launch in its own pool, sharing a bucket of one start per week.
+/// A caller-executed submission in its own pool, sharing a bucket of one start per week.
 fn contended(id: &str) -> Command {
     let job = JobLimit {
         cap_key: Some(id.into()),
@@ -157,11 +157,11 @@ fn contended(id: &str) -> Command {
         enabled: true,
         kind: bucket,
     });
-    Command::Launch(Box::new(Launch {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         limits,
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
@@ -192,23 +192,23 @@ impl Cluster {
     /// Populates a cluster.
     pub(crate) fn new(size: Size) -> Cluster {
         let mut cluster = Cluster {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             size,
             index: 0,
             // The start of a UTC week, so that no weekly window expires during the run.
             now: Instant::from_ms(2_943 * i64::from(WEEK_S) * 1_000),
-            launched: 0,
+            submitted: 0,
             head: 1,
             last: size.jobs,
             cancelled: 0,
         };
         cluster.define();
         cluster.open_windows();
-        cluster.in_batches(0..size.pools, |pool| vec![contended(&contender_id(pool))]);
+        cluster.in_batches(0..size.pools, |state| vec![contended(&contender_id(state))]);
         let first = contender_id(0);
         cluster.apply(vec![started(&first), completed(&first)]);
         // The first job starts and the others are queued.
-        cluster.in_batches(0..size.jobs + 1, |job| vec![launch(&queued_id(job), "one")]);
+        cluster.in_batches(0..size.jobs + 1, |job| vec![submit(&queued_id(job), "one")]);
         cluster.apply(vec![started(&queued_id(0))]);
         cluster
     }
@@ -251,24 +251,24 @@ impl Cluster {
             };
             self.apply(vec![put]);
         }
-        self.in_batches(0..self.size.servers, |server| {
-            let id = format!("server-{server:06}");
+        self.in_batches(0..self.size.workers, |worker| {
+            let id = format!("server-{worker:06}");
             let holder = Holder {
-                server: id.as_str().into(),
+                worker: id.as_str().into(),
                 incarnation: "1".into(),
             };
-            let definition = ServerDefinition {
+            let definition = WorkerDefinition {
                 id: id.into(),
-                groups: vec![format!("group-{}", server % 10).into()],
+                groups: vec![format!("group-{}", worker % 10).into()],
                 max_jobs: Some(4),
                 enabled: true,
             };
             vec![
-                Command::PutServer {
-                    server: definition,
+                Command::PutWorker {
+                    worker: definition,
                     if_revision: None,
                 },
-                Command::ServerSeen(holder),
+                Command::WorkerSeen(holder),
             ]
         });
     }
@@ -302,11 +302,11 @@ impl Cluster {
     pub(crate) fn apply(&mut self, commands: Vec<Command>) -> Applied {
         self.index += 1;
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(self.now),
             commands,
         };
-        let applied = self.pool.apply(self.index, &entry);
+        let applied = self.state.apply(self.index, &entry);
         let outcomes = applied.outcomes.as_deref().unwrap_or_default();
         let refused = outcomes
             .iter()
@@ -316,20 +316,20 @@ impl Cluster {
     }
 
     fn next_id(&mut self) -> String {
-        self.launched += 1;
-        format!("measured-{}", self.launched)
+        self.submitted += 1;
+        format!("measured-{}", self.submitted)
     }
 
     /// Appends a job to the long queue.
     fn enqueue_one(&mut self) {
         self.last += 1;
-        self.apply(vec![launch(&queued_id(self.last), "one")]);
+        self.apply(vec![submit(&queued_id(self.last), "one")]);
     }
 
     /// Confirms and completes every job that an entry started.
     fn finish_started(&mut self, applied: &Applied) {
         for it in &applied.moves {
-            if matches!(it.standing, JobStatus::Starting { .. }) {
+            if matches!(it.status, JobStatus::Starting { .. }) {
                 self.apply(vec![started(&it.job), completed(&it.job)]);
             }
         }
@@ -340,40 +340,40 @@ impl Cluster {
 pub(crate) const OPERATIONS: [Operation; 15] = [
     Operation {
         name: "launch that starts on a server",
-        prepare: |cluster| vec![launch(&cluster.next_id(), "free")],
+        prepare: |cluster| vec![submit(&cluster.next_id(), "free")],
         query: None,
         restore: Cluster::finish_started,
     },
     Operation {
         name: "launch that starts on the next server",
-        prepare: |cluster| vec![launch(&cluster.next_id(), "in-turn")],
+        prepare: |cluster| vec![submit(&cluster.next_id(), "in-turn")],
         query: None,
         restore: Cluster::finish_started,
     },
     Operation {
         name: "launch that starts on the first server",
-        prepare: |cluster| vec![launch(&cluster.next_id(), "first")],
+        prepare: |cluster| vec![submit(&cluster.next_id(), "first")],
         query: None,
         restore: Cluster::finish_started,
     },
     Operation {
         name: "launch that starts on the last server",
-        prepare: |cluster| vec![launch(&cluster.next_id(), "last")],
+        prepare: |cluster| vec![submit(&cluster.next_id(), "last")],
         query: None,
         restore: Cluster::finish_started,
     },
     Operation {
         name: "launch that starts on a server at random",
-        prepare: |cluster| vec![launch(&cluster.next_id(), "any")],
+        prepare: |cluster| vec![submit(&cluster.next_id(), "any")],
         query: None,
         restore: Cluster::finish_started,
     },
     Operation {
         name: "launch at the end of a long queue",
-        prepare: |cluster| vec![launch(&cluster.next_id(), "one")],
+        prepare: |cluster| vec![submit(&cluster.next_id(), "one")],
         query: None,
         restore: |cluster, _| {
-            let job = format!("measured-{}", cluster.launched).into();
+            let job = format!("measured-{}", cluster.submitted).into();
             cluster.apply(vec![Command::Cancel { job }]);
         },
     },
@@ -440,7 +440,7 @@ pub(crate) const OPERATIONS: [Operation; 15] = [
         prepare: |_| Vec::new(),
         query: Some(|cluster| {
             let middle = queued_id(cluster.head + cluster.size.jobs / 4);
-            let why = cluster.pool.why(&middle, cluster.now, &Boundaries::utc);
+            let why = cluster.state.why(&middle, cluster.now, &Boundaries::utc);
             let position = why.and_then(|why| why.position);
             assert!(position.is_some_and(|it| it as usize > cluster.size.jobs / 8));
         }),
@@ -451,7 +451,7 @@ pub(crate) const OPERATIONS: [Operation; 15] = [
         prepare: |_| Vec::new(),
         query: Some(|cluster| {
             let middle = contender_id(cluster.size.pools / 2);
-            let why = cluster.pool.why(&middle, cluster.now, &Boundaries::utc);
+            let why = cluster.state.why(&middle, cluster.now, &Boundaries::utc);
             let is_named = |gate: &GateView<'_>| match &gate.what {
                 What::Rate { ahead, .. } => ahead.len() == SHOWN_MAX && !ahead.contains(&&*middle),
                 _ => false,
@@ -465,12 +465,12 @@ pub(crate) const OPERATIONS: [Operation; 15] = [
         name: "dry run of a launch",
         prepare: |_| Vec::new(),
         query: Some(|cluster| {
-            if let Command::Launch(launch) = launch("asked", "free") {
+            if let Command::Submit(submit) = submit("asked", "free") {
                 assert!(
                     cluster
-                        .pool
+                        .state
                         .dry_run(
-                            &Submission::new(&launch, &[]),
+                            &Submission::new(&submit, &[]),
                             cluster.now,
                             &Boundaries::utc
                         )
@@ -485,9 +485,9 @@ pub(crate) const OPERATIONS: [Operation; 15] = [
         prepare: |_| Vec::new(),
         query: Some(|cluster| {
             let middle = format!("cap:{}", key(cluster.size.pools / 2));
-            let pools = cluster.pool.pools(&middle, cluster.now).take(PAGE);
+            let pools = cluster.state.pools(&middle, cluster.now).take(PAGE);
             assert_eq!(pools.count(), PAGE);
-            let windows = cluster.pool.windows(&middle, cluster.now).take(PAGE);
+            let windows = cluster.state.windows(&middle, cluster.now).take(PAGE);
             assert_eq!(windows.count(), PAGE);
         }),
         restore: |_, _| {},
@@ -497,13 +497,13 @@ pub(crate) const OPERATIONS: [Operation; 15] = [
         prepare: |_| Vec::new(),
         query: Some(|cluster| {
             let middle = queued_id(cluster.head + cluster.size.jobs / 4);
-            let after = cluster.pool.job(&middle).map(|job| job.number);
+            let after = cluster.state.job(&middle).map(|job| job.number);
             let page = cluster
-                .pool
+                .state
                 .select_jobs(&JobSelector::default(), after, PAGE, 10 * PAGE);
             assert_eq!(page.jobs.len(), PAGE);
-            let middle = format!("server-{:06}", cluster.size.servers / 2);
-            assert_eq!(cluster.pool.servers(&middle).take(PAGE).count(), PAGE);
+            let middle = format!("server-{:06}", cluster.size.workers / 2);
+            assert_eq!(cluster.state.workers(&middle).take(PAGE).count(), PAGE);
         }),
         restore: |_, _| {},
     },

@@ -9,7 +9,7 @@ use fermata_pool::snapshot::Restore;
 
 /// Drains the pool, and returns each waiting job's earliest and actual start in seconds.
 fn bounds_and_starts(run: &mut Run) -> Vec<(i64, i64)> {
-    let ids = Vec::from_iter(run.cluster.pool.queue(run.pool).map(str::to_owned));
+    let ids = Vec::from_iter(run.cluster.state.queue(run.pool).map(str::to_owned));
     let bounds = Vec::from_iter(ids.iter().map(|id| run.earliest(id)));
     run.until_drained();
     let started = ids.iter().zip(bounds).filter_map(|(id, earliest)| {
@@ -54,7 +54,7 @@ fn bound_holds_for_mixed_costs_and_priorities() {
 fn bound_ends_where_a_job_ahead_may_time_out() {
     let mut run = Run::with_bucket(1, 100, Style::Sliding);
     let impatient = (0..10).map(|number| Command::With {
-        command: Box::new(Command::Launch(Box::new(
+        command: Box::new(Command::Submit(Box::new(
             job(&format!("t{number}")).of("e").0,
         ))),
         attributes: vec![Attribute::QueueTimeout(150)],
@@ -112,9 +112,9 @@ fn restored_state_gives_the_same_bounds() {
     run.until_s(15);
     let before = ["j98", "j99"].map(|id| run.earliest(id));
     assert!(before.iter().all(|it| *it > BEGIN.plus_s(30)), "{before:?}");
-    let (pool, mut restore) = (&mut run.cluster.pool, Restore::default());
-    pool.begin_walk().expect("no snapshot in progress");
-    while pool.walk(100, &mut |row| restore.push(row.clone()).expect("a row")) {}
-    *pool = restore.finish().expect("the same digest");
+    let (state, mut restore) = (&mut run.cluster.state, Restore::default());
+    state.begin_walk().expect("no snapshot in progress");
+    while state.walk(100, &mut |row| restore.push(row.clone()).expect("a row")) {}
+    *state = restore.finish().expect("the same digest");
     assert_eq!(["j98", "j99"].map(|id| run.earliest(id)), before);
 }

@@ -7,7 +7,7 @@ use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, ZoneCalendar};
 use fermata_pool::outlook::Drain;
 use fermata_pool::time::Boundaries;
 
-/// Adds `jobs` launches every `period_ms`, for `periods` periods.
+/// Adds `jobs` submissions every `period_ms`, for `periods` periods.
 fn inflow(run: &mut Run, cost: u64, (jobs, period_ms, periods): (u64, u64, u64)) {
     for period in 1..=periods {
         for number in 0..jobs {
@@ -127,8 +127,8 @@ fn estimate_counts_the_shares_of_other_tenants() {
             run.at_ms(0, run.job(&tenant, 100).tenant(&tenant));
         }
         run.until_s(3);
-        let (pool, now) = (&run.cluster.pool, run.cluster.now);
-        let outlook = pool.job_outlook("b30", now, &Boundaries::utc);
+        let (state, now) = (&run.cluster.state, run.cluster.now);
+        let outlook = state.job_outlook("b30", now, &Boundaries::utc);
         let (_, tenant) = outlook.and_then(|it| it.turn).expect("another turn");
         assert!(tenant.is_some_and(|it| it != "b"), "{tenant:?}");
         run.assert_drains_as_estimated(&["a100", "a199", "b30", "b59"], &format!("{style:?}"));
@@ -159,8 +159,8 @@ fn estimate_counts_other_pools_of_a_bucket() {
         run.at_ms(0, run.job(&format!("j{number}"), 1));
     }
     run.until_s(3);
-    let (pool, now) = (&run.cluster.pool, run.cluster.now);
-    let of_bucket = pool.flow("rate:k", now, &Boundaries::utc);
+    let (state, now) = (&run.cluster.state, run.cluster.now);
+    let of_bucket = state.flow("rate:k", now, &Boundaries::utc);
     assert_eq!(of_bucket.and_then(|it| it.drain), run.flow().drain);
     run.assert_drains_as_estimated(&["j50", "j99"], "two pools");
 }
@@ -208,7 +208,7 @@ fn jobs_that_disagree_on_limits_have_no_estimate() {
         }
         run.until_s(3);
         assert_eq!(run.flow().drain, Some(Drain::Unknown), "{pool}");
-        let (state, now) = (&run.cluster.pool, run.cluster.now);
+        let (state, now) = (&run.cluster.state, run.cluster.now);
         let outlook = state.job_outlook("f29", now, &Boundaries::utc);
         assert_eq!(outlook.map(|it| it.starts_at), Some(None), "{pool}");
     }
@@ -227,8 +227,8 @@ fn start_rates_at_a_shared_bucket_are_observed() {
     }
     run.until_s(45);
     assert_eq!(run.flow().starts_per_s, 0.0, "none of its jobs has started");
-    let (pool, now) = (&run.cluster.pool, run.cluster.now);
-    let flow = pool.flow("rate:k", now, &Boundaries::utc).expect("a flow");
+    let (state, now) = (&run.cluster.state, run.cluster.now);
+    let flow = state.flow("rate:k", now, &Boundaries::utc).expect("a flow");
     assert!(
         (24.0..=30.0).contains(&(flow.starts_per_s * 60.0)),
         "{flow:?}"

@@ -20,7 +20,7 @@ pub(super) struct Run {
     /// How long jobs run, if they end at all.
     pub(super) job_s: Option<u64>,
     pub(super) started: BTreeMap<String, Instant>,
-    launches: BTreeMap<Instant, Vec<Command>>,
+    submissions: BTreeMap<Instant, Vec<Command>>,
     ends: BTreeMap<Instant, Vec<String>>,
 }
 
@@ -34,7 +34,7 @@ impl Run {
             unit: "rate:k",
             job_s: None,
             started: BTreeMap::new(),
-            launches: BTreeMap::new(),
+            submissions: BTreeMap::new(),
             ends: BTreeMap::new(),
         }
     }
@@ -73,13 +73,13 @@ impl Run {
         }
     }
 
-    /// Schedules a launch, in milliseconds from the beginning.
+    /// Schedules a submission, in milliseconds from the beginning.
     pub(super) fn at_ms(&mut self, ms: u64, job: Job) {
         let at = BEGIN.plus_us(ms as i64 * 1_000);
-        self.launches.entry(at).or_default().push(job.launch());
+        self.submissions.entry(at).or_default().push(job.submit());
     }
 
-    /// Launches `j0`, `j1` and so on at the beginning.
+    /// Submits `j0`, `j1` and so on at the beginning.
     pub(super) fn burst(&mut self, jobs: u64, cost: impl Fn(u64) -> u64) {
         for number in 0..jobs {
             self.at_ms(0, self.job(&format!("j{number}"), cost(number)));
@@ -88,15 +88,15 @@ impl Run {
 
     fn step(&mut self, until: Instant) {
         let next = [
-            self.cluster.pool.next_deadline(),
-            self.launches.keys().next().copied(),
+            self.cluster.state.next_deadline(),
+            self.submissions.keys().next().copied(),
             self.ends.keys().next().copied(),
         ];
         let now = next.into_iter().flatten().fold(until, Instant::min);
         let now = now.max(self.cluster.now);
         self.cluster.now = now;
         self.cluster
-            .apply_all(self.launches.remove(&now).unwrap_or_default());
+            .apply_all(self.submissions.remove(&now).unwrap_or_default());
         for id in self.ends.remove(&now).unwrap_or_default() {
             self.cluster.finish(&id, Report::default());
         }
@@ -120,7 +120,7 @@ impl Run {
     /// Returns when no job waits.
     pub(super) fn until_drained(&mut self) -> Instant {
         let until = BEGIN.plus_s(100 * 86_400);
-        let waiting = |it: &Run| Some(it.cluster.pool.pool(it.pool, it.cluster.now)?.waiting);
+        let waiting = |it: &Run| Some(it.cluster.state.pool(it.pool, it.cluster.now)?.waiting);
         while waiting(self) > Some(0) {
             assert!(self.cluster.now < until, "the pool does not drain");
             self.step(until);
@@ -129,20 +129,21 @@ impl Run {
     }
 
     pub(super) fn flow(&self) -> Flow {
-        let Cluster { pool, now, .. } = &self.cluster;
-        pool.flow(self.pool, *now, &Boundaries::utc)
+        let Cluster { state, now, .. } = &self.cluster;
+        state
+            .flow(self.pool, *now, &Boundaries::utc)
             .expect("a flow")
     }
 
     pub(super) fn earliest(&self, id: &str) -> Instant {
-        let Cluster { pool, now, .. } = &self.cluster;
-        let why = pool.why(id, *now, &Boundaries::utc).expect("a known job");
+        let Cluster { state, now, .. } = &self.cluster;
+        let why = state.why(id, *now, &Boundaries::utc).expect("a known job");
         why.earliest.expect("an earliest start")
     }
 
     pub(super) fn estimate(&self, id: &str) -> Instant {
-        let Cluster { pool, now, .. } = &self.cluster;
-        let outlook = pool.job_outlook(id, *now, &Boundaries::utc);
+        let Cluster { state, now, .. } = &self.cluster;
+        let outlook = state.job_outlook(id, *now, &Boundaries::utc);
         outlook.and_then(|it| it.starts_at).expect("an estimate")
     }
 

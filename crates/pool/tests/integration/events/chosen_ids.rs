@@ -10,15 +10,15 @@ use super::*;
 const HOUR_S: u64 = 3_600;
 
 /// A job without an event, so that it is none of an event's kept results.
-fn plain(id: &str) -> Launch {
-    Launch {
+fn plain(id: &str) -> JobRequest {
+    JobRequest {
         id: id.into(),
-        ..Launch::default()
+        ..JobRequest::default()
     }
 }
 
-fn chosen(launch: Launch) -> Command {
-    Command::Launch(Box::new(launch)).with(vec![Attribute::ChosenId])
+fn chosen(request: JobRequest) -> Command {
+    Command::Submit(Box::new(request)).with(vec![Attribute::ChosenId])
 }
 
 fn is_repeat(cluster: &mut Cluster, command: Command) -> bool {
@@ -31,35 +31,35 @@ fn is_repeat(cluster: &mut Cluster, command: Command) -> bool {
 #[test]
 fn job_id_holds_for_twenty_hours_from_its_submission() {
     // Neither a failure nor an event's result may lose its ID with a short `failed_retention_s`.
-    for (launch, code) in [(plain("a1"), 0), (plain("a1"), 1), (request("a1"), 0)] {
+    for (job_request, code) in [(plain("a1"), 0), (plain("a1"), 1), (request("a1"), 0)] {
         let mut cluster = vendor(1);
         cluster.apply(Command::SetFailedRetention { seconds: 0 });
-        cluster.apply(chosen(launch.clone()));
+        cluster.apply(chosen(job_request.clone()));
         cluster.wait(5 * HOUR_S);
-        cluster.add_server(1);
+        cluster.add_worker(1);
         cluster.exit_with("a1", code, Vec::new());
         cluster.wait(15 * HOUR_S - 1);
         cluster.restart();
-        assert!(is_repeat(&mut cluster, chosen(launch.clone())));
+        assert!(is_repeat(&mut cluster, chosen(job_request.clone())));
         cluster.wait(1);
-        assert!(!is_repeat(&mut cluster, chosen(launch)));
+        assert!(!is_repeat(&mut cluster, chosen(job_request)));
     }
 }
 
 #[test]
 fn generated_ids_permits_and_rejected_jobs_keep_the_retention() {
     let mut cluster = cluster(1);
-    let permit = Launch {
+    let permit = JobRequest {
         executor: Some(Executor::Caller),
         ..plain("permit")
     };
-    let rejected = Launch {
+    let rejected = JobRequest {
         targets: Some(vec!["absent".into()]),
         limits: vec![limit(LimitKind::Job(JobLimit::default()))],
         ..plain("rejected")
     };
     let commands = vec![
-        Command::Launch(Box::new(plain("generated"))),
+        Command::Submit(Box::new(plain("generated"))),
         chosen(permit),
         chosen(rejected),
     ];
@@ -77,11 +77,11 @@ fn id_that_joined_a_generated_job_holds_too() {
     cluster.apply(Command::SetFailedRetention { seconds: 0 });
     let submit = |id, mut attributes: Vec<Attribute>| {
         attributes.push(Attribute::DedupKey("k".into()));
-        launch(id).with(attributes)
+        submit(id).with(attributes)
     };
     let duplicate = submit("a2", vec![Attribute::ChosenId]);
     cluster.apply_all(vec![submit("a1", Vec::new()), duplicate.clone()]);
-    cluster.add_server(1);
+    cluster.add_worker(1);
     assert_eq!(cluster.drain_jobs(), ["a1"]);
     cluster.wait(19 * HOUR_S);
     assert!(is_repeat(&mut cluster, duplicate));
@@ -101,11 +101,11 @@ fn other_finished_jobs_make_room_first() {
     });
     cluster.apply(chosen(plain("monday")));
     for number in 0..20 {
-        cluster.apply(Command::Launch(Box::new(plain(&format!("j{number}")))));
+        cluster.apply(Command::Submit(Box::new(plain(&format!("j{number}")))));
         cluster.drain_jobs();
         cluster.wait(60);
     }
-    assert!(cluster.pool.job("j0").is_none());
+    assert!(cluster.state.job("j0").is_none());
     assert!(is_repeat(&mut cluster, chosen(plain("monday"))));
 }
 

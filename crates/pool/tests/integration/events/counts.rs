@@ -11,14 +11,14 @@ const STYLES: [Style; 2] = [Style::Fixed, Style::Sliding];
 
 /// A job in a pool of its own. A cost makes its head managed.
 fn job(id: &str, key: Limit, is_managed: bool) -> Command {
-    let launch = Launch {
+    let request = JobRequest {
         id: id.into(),
         executor: Some(Executor::Caller),
         limits: vec![key],
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let cost = is_managed.then(|| Attribute::Costs(costs("rate:k", 1)));
-    Command::Launch(Box::new(launch))
+    Command::Submit(Box::new(request))
         .with(Vec::from_iter(cost.into_iter().chain([Attribute::Confirm])))
 }
 
@@ -33,14 +33,14 @@ fn all_layouts() -> impl Iterator<Item = (Style, bool, bool)> {
         .flat_map(move |style| kinds.map(|(small, large)| (style, small, large)))
 }
 
-fn launch_small(cluster: &mut Cluster, style: Style, is_managed: bool) {
+fn submit_small(cluster: &mut Cluster, style: Style, is_managed: bool) {
     for n in 0..10 {
         cluster.apply(job(&format!("s{n}"), weekly(2, style), is_managed));
     }
 }
 
 fn warnings(cluster: &Cluster, id: &str) -> Vec<String> {
-    let meta = cluster.pool.job(id).expect("a known job").job.meta.iter();
+    let meta = cluster.state.job(id).expect("a known job").job.meta.iter();
     let warning = |note: &Note| match note {
         Note::Differs(it) => Some(format!(
             "{}: {} / {} / {}",
@@ -56,7 +56,7 @@ fn large_count_that_opens_the_window_admits_no_other_jobs() {
     for (style, small, large) in all_layouts() {
         let mut cluster = Cluster::new(LATEST);
         cluster.apply(job("large", weekly(1_000, style), large));
-        launch_small(&mut cluster, style, small);
+        submit_small(&mut cluster, style, small);
         assert_eq!(cluster.starts, ["large", "s0"], "{style:?}");
         assert!(warnings(&cluster, "s0").is_empty());
     }
@@ -80,7 +80,7 @@ fn large_count_starts_in_a_window_that_is_full_for_others() {
 fn large_count_delays_no_earlier_job() {
     for (style, small, large) in all_layouts() {
         let mut cluster = Cluster::new(LATEST);
-        launch_small(&mut cluster, style, small);
+        submit_small(&mut cluster, style, small);
         cluster.now = cluster.now.plus_s(60);
         for n in 0..5 {
             cluster.apply(job(&format!("l{n}"), weekly(4, style), large));
@@ -106,7 +106,7 @@ fn large_count_delays_no_earlier_job() {
             [&["s2", "s3"], passing].concat(),
             "{style:?} {small} {large}"
         );
-        cluster.pool.check_invariants().unwrap();
+        cluster.state.check_invariants().unwrap();
     }
 }
 
@@ -122,7 +122,7 @@ fn override_replaces_every_count() {
             scope: "rate:k".into(),
             sizes,
         });
-        launch_small(&mut cluster, style, small);
+        submit_small(&mut cluster, style, small);
         cluster.apply(job("large", weekly(1_000, style), large));
         assert_eq!(cluster.starts, ["s0", "s1", "s2"], "{style:?}");
     }
@@ -132,12 +132,12 @@ fn override_replaces_every_count() {
 fn upgrade_tells_the_counts_of_waiting_jobs_apart() {
     for is_managed in [false, true] {
         let mut cluster = Cluster::new(Formats::of(6));
-        launch_small(&mut cluster, Style::Fixed, is_managed);
+        submit_small(&mut cluster, Style::Fixed, is_managed);
         cluster.apply(job("large", weekly(1_000, Style::Fixed), is_managed));
         assert_eq!(cluster.starts, ["s0", "s1"]);
         cluster.upgrade(LATEST);
         assert_eq!(cluster.starts, ["s0", "s1", "large"]);
-        cluster.pool.check_invariants().unwrap();
+        cluster.state.check_invariants().unwrap();
     }
 }
 
@@ -176,7 +176,7 @@ fn other_mismatches_follow_the_window_and_warn() {
 #[test]
 fn key_has_at_most_16_counts() {
     let mut cluster = Cluster::new(LATEST);
-    let mut launch = |id: &str, count| {
+    let mut submit = |id: &str, count| {
         cluster.apply(job(id, weekly(count, Style::Fixed), true));
         (
             cluster.starts.iter().any(|it| it == id),
@@ -184,17 +184,17 @@ fn key_has_at_most_16_counts() {
         )
     };
     for n in 0..16 {
-        assert_eq!(launch(&format!("j{n}"), 16 + 10 * n), (true, Vec::new()));
+        assert_eq!(submit(&format!("j{n}"), 16 + 10 * n), (true, Vec::new()));
     }
     let replaced = |ours, theirs, job| {
         vec![format!(
             "rate:k: {ours} per 604800 s, fixed, utc / {theirs} per 604800 s, fixed, utc / {job}"
         )]
     };
-    assert_eq!(launch("full", 25), (false, replaced(25, 16, "j0")));
-    assert_eq!(launch("small", 2), (false, replaced(2, 16, "j0")));
-    assert_eq!(launch("large", 999), (true, replaced(999, 166, "j15")));
-    assert_eq!(launch("known", 26), (true, Vec::new()));
+    assert_eq!(submit("full", 25), (false, replaced(25, 16, "j0")));
+    assert_eq!(submit("small", 2), (false, replaced(2, 16, "j0")));
+    assert_eq!(submit("large", 999), (true, replaced(999, 166, "j15")));
+    assert_eq!(submit("known", 26), (true, Vec::new()));
 
     cluster.finish_ok("j5");
     cluster.apply(job("new", weekly(25, Style::Fixed), true));

@@ -1,13 +1,13 @@
 //! An event that a worker has named is kept from the workers that take any job (S218).
 
-use fermata_pool::server::EventFilters;
+use fermata_pool::worker::EventFilters;
 
 use super::*;
 use crate::quotas::harness::Formats;
 
 fn holder(incarnation: &str) -> Holder {
     Holder {
-        server: "named".into(),
+        worker: "named".into(),
         incarnation: incarnation.into(),
     }
 }
@@ -23,7 +23,7 @@ fn start_named(cluster: &mut Cluster, admin: &[&str]) {
         Attribute::SelfRegistered,
     ];
     let put = worker("named", &[]).remove(0).with(attributes);
-    cluster.apply_all(vec![put, Command::ServerSeen(holder("1"))]);
+    cluster.apply_all(vec![put, Command::WorkerSeen(holder("1"))]);
 }
 
 /// The worker `any` is online, and `named` was.
@@ -33,7 +33,7 @@ fn after_named_worker(formats: Formats) -> Cluster {
     cluster.define("b", Vec::new());
     cluster.apply_all(worker("any", &[]));
     start_named(&mut cluster, &[]);
-    cluster.apply(Command::ServerLost(holder("1")));
+    cluster.apply(Command::WorkerLost(holder("1")));
     cluster
 }
 
@@ -42,22 +42,25 @@ fn release() -> Command {
 }
 
 #[test]
-fn jobs_wait_for_the_named_worker_even_after_its_server_has_expired() {
+fn jobs_wait_for_the_named_worker_even_after_it_has_expired() {
     let mut cluster = after_named_worker(LATEST);
     cluster.wait(3 * 86_400);
-    assert!(cluster.pool.server("named").is_none());
+    assert!(cluster.state.worker("named").is_none());
     cluster.restart();
-    cluster.launch_all(&["a1", "b1"]);
+    cluster.submit_all(&["a1", "b1"]);
     assert_eq!(cluster.starts, ["b1"]);
     start_named(&mut cluster, &[]);
-    assert_eq!(cluster.pool.job("a1").expect("a job").server, Some("named"));
+    assert_eq!(
+        cluster.state.job("a1").expect("a job").worker,
+        Some("named")
+    );
 }
 
 #[test]
 fn targets_still_reach_a_worker_without_a_filter() {
     let mut cluster = after_named_worker(LATEST);
     let targets = Some(vec!["any".into()]);
-    cluster.apply(Command::Launch(Box::new(Launch {
+    cluster.apply(Command::Submit(Box::new(JobRequest {
         targets,
         ..request("a1")
     })));
@@ -67,24 +70,24 @@ fn targets_still_reach_a_worker_without_a_filter() {
 #[test]
 fn release_starts_the_backlog_and_lasts_until_a_worker_names_the_event_again() {
     let mut cluster = after_named_worker(LATEST);
-    cluster.launch_all(&["a1", "a2"]);
+    cluster.submit_all(&["a1", "a2"]);
     cluster.apply_all(vec![release(), release()]);
     assert_eq!(cluster.starts, ["a1", "a2"]);
     assert_eq!(cluster.audited(Action::PutEvent).len(), 3);
     cluster.define("a", Vec::new());
-    cluster.apply(Command::ServerSeen(holder("1")));
-    assert!(!cluster.pool.is_dedicated("a"));
+    cluster.apply(Command::WorkerSeen(holder("1")));
+    assert!(!cluster.state.is_dedicated("a"));
     start_named(&mut cluster, &[]);
-    assert!(cluster.pool.is_dedicated("a"));
+    assert!(cluster.state.is_dedicated("a"));
 }
 
 #[test]
 fn upgrade_counts_the_workers_that_already_name_an_event() {
     let mut cluster = after_named_worker(Formats::of(7));
-    assert!(!cluster.pool.is_dedicated("a"));
+    assert!(!cluster.state.is_dedicated("a"));
     cluster.upgrade(LATEST);
     assert_eq!(
-        ["a", "b"].map(|it| cluster.pool.is_dedicated(it)),
+        ["a", "b"].map(|it| cluster.state.is_dedicated(it)),
         [true, false]
     );
 }
@@ -93,12 +96,12 @@ fn upgrade_counts_the_workers_that_already_name_an_event() {
 fn worker_can_name_an_event_before_it_exists() {
     let mut cluster = Cluster::new(LATEST);
     start_named(&mut cluster, &[]);
-    assert!(!cluster.pool.is_dedicated("a"));
+    assert!(!cluster.state.is_dedicated("a"));
     cluster.define("a", Vec::new());
-    assert!(cluster.pool.is_dedicated("a"));
+    assert!(cluster.state.is_dedicated("a"));
     let (event, if_revision) = ("a".into(), None);
     cluster.apply(Command::DeleteEvent { event, if_revision });
-    assert!(!cluster.pool.is_dedicated("a"));
+    assert!(!cluster.state.is_dedicated("a"));
 }
 
 #[test]
@@ -106,5 +109,5 @@ fn worker_that_may_not_run_the_event_dedicates_nothing() {
     let mut cluster = Cluster::new(LATEST);
     cluster.define("a", Vec::new());
     start_named(&mut cluster, &["b"]);
-    assert!(!cluster.pool.is_dedicated("a"));
+    assert!(!cluster.state.is_dedicated("a"));
 }

@@ -7,8 +7,8 @@ use super::workflows::limit;
 use super::*;
 use crate::quotas::harness::Formats;
 
-const NO_SERVER: JobStatus = JobStatus::Aborted {
-    reason: Reason::NoServer,
+const NO_WORKER: JobStatus = JobStatus::Aborted {
+    reason: Reason::NoWorker,
 };
 
 fn with_event(formats: Formats, limits: Vec<Limit>) -> Cluster {
@@ -21,11 +21,11 @@ fn with_event(formats: Formats, limits: Vec<Limit>) -> Cluster {
 fn ten_jobs_share_a_worker_with_two_places() {
     for has_event in [true, false] {
         let mut cluster = with_event(LATEST, Vec::new());
-        cluster.add_server(2);
+        cluster.add_worker(2);
         let ids = Vec::from_iter((0..10).map(|number| format!("a{number}")));
         for id in &ids {
             let event = has_event.then(|| "a".into());
-            cluster.apply(Command::Launch(Box::new(Launch {
+            cluster.apply(Command::Submit(Box::new(JobRequest {
                 event,
                 ..request(id)
             })));
@@ -39,16 +39,16 @@ fn ten_jobs_share_a_worker_with_two_places() {
 fn job_that_was_delayed_before_the_upgrade_waits_when_it_is_due() {
     let mut cluster = with_event(Formats::of(7), Vec::new());
     let delay_s = Some(60);
-    cluster.apply(Command::Launch(Box::new(Launch {
+    cluster.apply(Command::Submit(Box::new(JobRequest {
         delay_s,
         ..request("a1")
     })));
-    cluster.launch_all(&["a2"]);
+    cluster.submit_all(&["a2"]);
     cluster.upgrade(LATEST);
     cluster.wait(60);
     assert_eq!(
         ["a1", "a2"].map(|id| cluster.status(id)),
-        [JobStatus::Queued, NO_SERVER]
+        [JobStatus::Queued, NO_WORKER]
     );
 }
 
@@ -71,8 +71,8 @@ fn job_waits_for_an_override_or_a_backoff() {
     ];
     for hold in holds {
         let mut cluster = with_event(LATEST, Vec::new());
-        cluster.add_server(2);
-        cluster.apply_all(vec![hold, launch("a1")]);
+        cluster.add_worker(2);
+        cluster.apply_all(vec![hold, submit("a1")]);
         assert_eq!(cluster.status("a1"), JobStatus::Queued);
         cluster.apply(resume("event:a"));
         assert_eq!(cluster.starts, ["a1"]);
@@ -84,7 +84,7 @@ fn job_limit_without_a_queue_and_a_queue_of_zero_abort() {
     let slots = LimitKind::Job(JobLimit::default());
     for kind in [slots, LimitKind::Queue(QueueLimit { amount: 0 })] {
         let mut cluster = with_event(LATEST, vec![limit(kind)]);
-        cluster.launch_all(&["a1"]);
-        assert_eq!(cluster.status("a1"), NO_SERVER);
+        cluster.submit_all(&["a1"]);
+        assert_eq!(cluster.status("a1"), NO_WORKER);
     }
 }

@@ -48,21 +48,21 @@ impl Budget {
     }
 
     fn acme(self, id: &str, amount: u64) -> Command {
-        let mut launch = request(id);
+        let mut job_request = request(id);
         if self == Budget::Key {
-            launch.limits = vec![bucket("acme", 1_000, WEEK_S, Style::Fixed)];
+            job_request.limits = vec![bucket("acme", 1_000, WEEK_S, Style::Fixed)];
         }
-        Command::Launch(Box::new(launch)).with(vec![tenant("acme"), self.cost(amount)])
+        Command::Submit(Box::new(job_request)).with(vec![tenant("acme"), self.cost(amount)])
     }
 
     /// A job of another tenant, which the budget does not concern.
     fn other(self, id: &str, priority: i8) -> Command {
-        let launch = Launch {
+        let job_request = JobRequest {
             priority: Some(priority),
             ..request(id)
         };
         let cost = (self == Budget::Quota).then(|| self.cost(0));
-        Command::Launch(Box::new(launch))
+        Command::Submit(Box::new(job_request))
             .with(Vec::from_iter(cost.into_iter().chain([tenant("zeta")])))
     }
 
@@ -110,7 +110,7 @@ fn after_low_settlement(formats: Formats, budget: Budget, shared: Shared) -> Clu
         (shared == Shared::Event).then_some(2),
     ));
     cluster.apply(put_event("b", in_vendor(), None));
-    cluster.add_server(if shared == Shared::Worker { 2 } else { 100 });
+    cluster.add_worker(if shared == Shared::Worker { 2 } else { 100 });
     cluster.apply_all(vec![
         budget.acme("a-call", 1_000),
         budget.acme("a-big", 600),
@@ -179,7 +179,7 @@ fn kept_budget_stops_later_jobs_but_not_nested_work() {
         assert_eq!(cluster.starts, ["b-fits"], "only 300 of the 900 are spare");
 
         let holdup = cluster
-            .pool
+            .state
             .holdup("b-later", cluster.now)
             .expect("a holder");
         assert_eq!(&*holdup.holder, "a-big");
@@ -199,8 +199,8 @@ fn kept_budget_stops_later_jobs_but_not_nested_work() {
         else {
             unreachable!("it has a tenant");
         };
-        if let Command::Launch(launch) = &mut *command {
-            launch.executor = Some(Executor::Caller);
+        if let Command::Submit(request) = &mut *command {
+            request.executor = Some(Executor::Caller);
         }
         attributes.extend([
             Attribute::Borrows("a1".into()),
@@ -233,11 +233,11 @@ fn with_reserved_worker() -> Cluster {
         put_event("h", heavy, None),
         put_event("l", weighing(1), None),
     ]);
-    cluster.add_server(4);
+    cluster.add_worker(4);
     cluster.apply_all(vec![
-        launch("l1"),
-        launch("h1").with(vec![tenant("acme")]),
-        launch("l2"),
+        submit("l1"),
+        submit("h1").with(vec![tenant("acme")]),
+        submit("l2"),
     ]);
     assert_eq!(std::mem::take(&mut cluster.starts), ["l1"]);
     cluster
@@ -284,31 +284,31 @@ fn reservation_ends_when_its_job_cannot_start_anyway() {
 #[test]
 fn holdup_names_the_job_that_reserved_a_worker() {
     let mut cluster = with_reserved_worker();
-    cluster.apply(launch("l3"));
+    cluster.apply(submit("l3"));
     for job in ["l2", "l3"] {
-        let holdup = cluster.pool.holdup(job, cluster.now).expect("a holder");
+        let holdup = cluster.state.holdup(job, cluster.now).expect("a holder");
         assert_eq!(
             (&*holdup.holder, holdup.gate, &*holdup.scope),
-            ("h1", Gate::Server, "s")
+            ("h1", Gate::Worker, "s")
         );
         let awaits = holdup.awaits.map(|reason| reason.cause);
-        assert_eq!(awaits, Some(Cause::Stalled(Stall::BusyServers)));
+        assert_eq!(awaits, Some(Cause::Stalled(Stall::BusyWorkers)));
     }
-    assert_eq!(cluster.pool.holdup("h1", cluster.now), None);
+    assert_eq!(cluster.state.holdup("h1", cluster.now), None);
 }
 
 #[test]
 fn large_job_lets_go_of_its_rate_when_its_worker_leaves() {
     let holder = Holder {
-        server: "s".into(),
+        worker: "s".into(),
         incarnation: "1".into(),
     };
-    let (server, if_revision) = ("s".into(), None);
+    let (worker_id, if_revision) = ("s".into(), None);
     let losses = [
-        Command::ServerOffline(holder.clone()),
-        Command::ServerDraining(holder),
-        Command::DeleteServer {
-            server,
+        Command::WorkerOffline(holder.clone()),
+        Command::WorkerDraining(holder),
+        Command::DeleteWorker {
+            worker: worker_id,
             if_revision,
         },
         worker("s", &["other"]).remove(0),
@@ -323,7 +323,7 @@ fn large_job_lets_go_of_its_rate_when_its_worker_leaves() {
         *rates = tokens_per(86_400, Style::TokenBucket);
         let mut cluster = Cluster::new(LATEST);
         cluster.apply_all(vec![put(&quota), put_event("a", in_vendor(), None)]);
-        cluster.add_server(1);
+        cluster.add_worker(1);
         cluster.apply_all(vec![
             take(Some("acme"), 500),
             Budget::Tenant.acme("a1", 900),
@@ -362,7 +362,7 @@ fn job_without_a_worker_holds_up_no_earlier_job_of_its_tenant() {
         cluster.apply_all(worker("only-a", &["a"]));
         let earlier = ["a1", "a2", "a3", "a4", "a5", "a6"];
         for id in earlier.into_iter().chain(["b1", "a7"]) {
-            cluster.apply(launch(id).with(vec![tenant("acme")]));
+            cluster.apply(submit(id).with(vec![tenant("acme")]));
         }
         for id in earlier {
             assert!(cluster.starts.contains(&id.into()), "{:?}", cluster.starts);

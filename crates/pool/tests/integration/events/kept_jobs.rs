@@ -10,7 +10,7 @@ const HOUR_S: u64 = 3_600;
 impl Cluster {
     fn run_to_success(&mut self, ids: impl IntoIterator<Item = String>) {
         for id in ids {
-            self.apply(launch(&id));
+            self.apply(submit(&id));
             self.finish_ok(&id);
         }
     }
@@ -18,17 +18,21 @@ impl Cluster {
     /// The retained jobs among these, after a restore.
     fn retained<'a>(&mut self, ids: &[&'a str]) -> Vec<&'a str> {
         self.restart();
-        self.pool.check_invariants().expect("a consistent state");
-        Vec::from_iter(ids.iter().copied().filter(|id| self.pool.job(id).is_some()))
+        self.state.check_invariants().expect("a consistent state");
+        Vec::from_iter(
+            ids.iter()
+                .copied()
+                .filter(|id| self.state.job(id).is_some()),
+        )
     }
 
     fn permit(&mut self, id: &str, event: Option<&str>, code: i32) {
-        let launch = Launch {
+        let job_request = JobRequest {
             event: event.map(Into::into),
             executor: Some(Executor::Caller),
             ..request(id)
         };
-        self.apply(Command::Launch(Box::new(launch)));
+        self.apply(Command::Submit(Box::new(job_request)));
         self.exit_with(id, code, Vec::new());
     }
 }
@@ -55,7 +59,7 @@ fn last_success_stays_behind_twenty_failures_until_the_event_is_deleted() {
     let mut cluster = cluster(1);
     cluster.run_to_success(["a".into()]);
     for id in numbered("a", 25) {
-        cluster.apply(launch(&id));
+        cluster.apply(submit(&id));
         cluster.exit_with(&id, 1, Vec::new());
     }
     cluster.wait(9 * HOUR_S);
@@ -71,13 +75,13 @@ fn id_of_a_kept_job_is_free_after_the_retention() {
     let mut cluster = cluster(1);
     cluster.run_to_success(["a".into()]);
     cluster.wait(HOUR_S - 1);
-    assert!(matches!(cluster.apply(launch("a")), Outcome::Job(job) if job.repeated));
+    assert!(matches!(cluster.apply(submit("a")), Outcome::Job(job) if job.repeated));
     cluster.wait(1);
     cluster.run_to_success(["a".into()]);
-    let jobs = &cluster.pool.result_jobs("a").unwrap().recent;
+    let jobs = &cluster.state.result_jobs("a").unwrap().recent;
     let ids = jobs
         .iter()
-        .map(|it| &*cluster.pool.job_by_number(*it).unwrap().job.id);
+        .map(|it| &*cluster.state.job_by_number(*it).unwrap().job.id);
     assert_eq!(Vec::from_iter(ids), ["a:1", "a"]);
 }
 
@@ -86,7 +90,7 @@ fn steps_stay_while_a_run_that_lists_them_does() {
     let mut cluster = cluster(10);
     cluster.apply_all(vec![
         put_workflow("w", &JOIN, Vec::new(), Vec::new()),
-        launch("w1"),
+        submit("w1"),
     ]);
     cluster.submit_steps();
     cluster.finish_ok("w1.0");
@@ -98,7 +102,7 @@ fn steps_stay_while_a_run_that_lists_them_does() {
     cluster.run_steps();
     let run_workflows = |cluster: &mut Cluster, prefix, count| {
         for id in numbered(prefix, count) {
-            cluster.apply(launch(&id));
+            cluster.apply(submit(&id));
             cluster.run_steps();
         }
         cluster.wait(2 * HOUR_S);
@@ -122,7 +126,7 @@ fn failed_permit_of_an_event_is_kept_like_a_workers_job() {
         cluster.retained(&["failed", "throttled", "plain"]),
         ["failed"]
     );
-    assert_eq!(cluster.pool.recent_failures("cap:vendor", cluster.now), 1);
+    assert_eq!(cluster.state.recent_failures("cap:vendor", cluster.now), 1);
 }
 
 #[test]
@@ -131,11 +135,11 @@ fn cancelled_and_rejected_jobs_are_no_results() {
     cluster.run_to_success(["a".into()]);
     cluster.apply(pause("event:a", None));
     for id in numbered("a", 25) {
-        cluster.apply_all(vec![launch(&id), cancel(&id)]);
+        cluster.apply_all(vec![submit(&id), cancel(&id)]);
     }
-    cluster.apply(launch("ax").with(vec![Attribute::QueueTimeout(0)]));
+    cluster.apply(submit("ax").with(vec![Attribute::QueueTimeout(0)]));
     assert!(cluster.status("ax").is_final());
-    let results = &cluster.pool.event_results("a").unwrap().recent;
+    let results = &cluster.state.event_results("a").unwrap().recent;
     assert_eq!(Vec::from_iter(results.iter().map(|it| &*it.job)), ["a"]);
 }
 
@@ -145,7 +149,7 @@ fn results_outlast_newer_jobs_but_take_at_most_half_of_the_room() {
         let mut cluster = cluster(1);
         let settings = Box::new(Settings {
             finished_max,
-            ..cluster.pool.settings().clone()
+            ..cluster.state.settings().clone()
         });
         let if_revision = None;
         cluster.apply(Command::PutSettings {
@@ -155,15 +159,15 @@ fn results_outlast_newer_jobs_but_take_at_most_half_of_the_room() {
         cluster.run_to_success(numbered("a", 20));
         for id in numbered("other", 60) {
             cluster.wait(60);
-            let launch = Launch {
+            let job_request = JobRequest {
                 event: None,
                 limits: in_vendor(),
                 ..request(&id)
             };
-            cluster.apply(Command::Launch(Box::new(launch)));
+            cluster.apply(Command::Submit(Box::new(job_request)));
             cluster.finish_ok(&id);
         }
-        let left = numbered("a", 20).filter(|id| cluster.pool.job(id).is_some());
+        let left = numbered("a", 20).filter(|id| cluster.state.job(id).is_some());
         assert_eq!(left.count(), kept, "finished_max {finished_max}");
     }
 }

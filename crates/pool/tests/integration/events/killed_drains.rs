@@ -4,22 +4,22 @@ use super::workflows::{cancel, limit};
 use super::*;
 
 const LOST: JobStatus = JobStatus::Aborted {
-    reason: Reason::ServerLost,
+    reason: Reason::WorkerLost,
 };
 
 fn holder(incarnation: u32) -> Holder {
     Holder {
-        server: "w".into(),
+        worker: "w".into(),
         incarnation: incarnation.to_string().into(),
     }
 }
 
 fn drain(incarnation: u32) -> Command {
-    Command::ServerDraining(holder(incarnation)).with(vec![Attribute::RequeueIfLost])
+    Command::WorkerDraining(holder(incarnation)).with(vec![Attribute::RequeueIfLost])
 }
 
 fn confirm(cluster: &mut Cluster, job: &str) {
-    let attempt = cluster.pool.job(job).expect("a job").job.attempt;
+    let attempt = cluster.state.job(job).expect("a job").job.attempt;
     let (job, from) = (job.into(), None);
     cluster.apply(Command::Started { job, attempt, from });
 }
@@ -34,7 +34,7 @@ fn running(retries: Option<u64>) -> Cluster {
     let mut cluster = Cluster::new(LATEST);
     cluster.define("a", Vec::from_iter(retry.map(LimitKind::Retry).map(limit)));
     cluster.apply_all(worker("w", &[]));
-    cluster.launch_all(&["a1"]);
+    cluster.submit_all(&["a1"]);
     confirm(&mut cluster, "a1");
     cluster
 }
@@ -44,9 +44,9 @@ fn end_of_the_lease_requeues_without_a_retry() {
     let mut cluster = running(Some(1));
     cluster.apply(drain(1));
     cluster.restart();
-    cluster.apply_all(vec![Command::Takeover, Command::ServerLost(holder(1))]);
+    cluster.apply_all(vec![Command::Takeover, Command::WorkerLost(holder(1))]);
     assert_eq!(cluster.status("a1"), JobStatus::Queued);
-    assert_eq!(cluster.pool.job("a1").expect("a job").job.retries, 0);
+    assert_eq!(cluster.state.job("a1").expect("a job").job.retries, 0);
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn restart_requeues_ten_times() {
     for incarnation in 1..=11 {
         cluster.apply_all(vec![
             drain(incarnation),
-            Command::ServerSeen(holder(incarnation + 1)),
+            Command::WorkerSeen(holder(incarnation + 1)),
         ]);
         confirm(&mut cluster, "a1");
     }
@@ -65,9 +65,9 @@ fn restart_requeues_ten_times() {
 #[test]
 fn request_ends_with_its_worker() {
     let mut cluster = running(None);
-    cluster.apply_all(vec![drain(1), Command::ServerSeen(holder(2))]);
+    cluster.apply_all(vec![drain(1), Command::WorkerSeen(holder(2))]);
     confirm(&mut cluster, "a1");
-    cluster.apply(Command::ServerLost(holder(2)));
+    cluster.apply(Command::WorkerLost(holder(2)));
     assert_eq!(cluster.status("a1"), LOST);
 }
 
@@ -79,14 +79,14 @@ fn job_fails_unless_both_it_and_its_worker_allow_another_run() {
         from: holder(1),
     };
     for (retries, commands) in [
-        (None, vec![Command::ServerDraining(holder(1))]),
-        (None, vec![Command::DrainServer { server: "w".into() }]),
+        (None, vec![Command::WorkerDraining(holder(1))]),
+        (None, vec![Command::DrainWorker { worker: "w".into() }]),
         (Some(0), vec![drain(1)]),
         (Some(3), vec![decline, drain(1)]),
     ] {
         let mut cluster = running(retries);
         cluster.apply_all(commands);
-        cluster.apply(Command::ServerLost(holder(1)));
+        cluster.apply(Command::WorkerLost(holder(1)));
         assert_eq!(cluster.status("a1"), LOST);
     }
 }
@@ -94,7 +94,7 @@ fn job_fails_unless_both_it_and_its_worker_allow_another_run() {
 #[test]
 fn cancelled_job_stays_cancelled() {
     let mut cluster = running(None);
-    cluster.apply_all(vec![drain(1), cancel("a1"), Command::ServerLost(holder(1))]);
+    cluster.apply_all(vec![drain(1), cancel("a1"), Command::WorkerLost(holder(1))]);
     let reason = Reason::Cancelled;
     assert_eq!(cluster.status("a1"), JobStatus::Aborted { reason });
 }

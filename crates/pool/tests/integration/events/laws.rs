@@ -67,18 +67,23 @@ fn is_of(id: &str, tenant: &str) -> bool {
 
 /// Checks that no limit is exceeded, and that no job waits whose gates are all open.
 fn assert_exact(cluster: &Cluster, layout: &Layout, jobs: &[String], paused: [bool; 5]) {
-    let is_running = |id: &&String| cluster.pool.job(id).is_some_and(|job| job.server.is_some());
+    let is_running = |id: &&String| {
+        cluster
+            .state
+            .job(id)
+            .is_some_and(|job| job.worker.is_some())
+    };
     let running = Vec::from_iter(jobs.iter().filter(is_running));
     let count = |test: &dyn Fn(&str) -> bool| running.iter().filter(|id| test(id)).count();
     assert!(running.len() <= SLOTS && count(&|id| id.starts_with('a')) <= 1);
     assert_eq!(count(&|id| id.starts_with('c')), 0);
     let pauses = layout
         .scopes()
-        .map(|id| cluster.pool.pause(&id, cluster.now).is_some());
+        .map(|id| cluster.state.pause(&id, cluster.now).is_some());
     assert_eq!(pauses, paused);
     for id in jobs
         .iter()
-        .filter(|id| cluster.pool.standing(id) == Some(JobStatus::Queued))
+        .filter(|id| cluster.state.job_status(id) == Some(JobStatus::Queued))
     {
         let tenant = usize::from(is_of(id, TENANTS[1]));
         let is_event_open = match &id[..1] {
@@ -89,7 +94,7 @@ fn assert_exact(cluster: &Cluster, layout: &Layout, jobs: &[String], paused: [bo
         let is_tenant_open = !paused[1 + tenant] && count(&|id| is_of(id, TENANTS[tenant])) < 2;
         let has_spare_slot = !paused[0] && running.len() < SLOTS;
         // An earlier job that waits for a shared slot may keep its tenant's, which concerns no other tenant.
-        let holdup = cluster.pool.holdup(id, cluster.now);
+        let holdup = cluster.state.holdup(id, cluster.now);
         let is_behind_own_tenant = holdup.as_ref().is_some_and(|it| {
             matches!(it.gate, Gate::TenantSlot | Gate::ParentTenantSlot(_))
                 && it.holder.starts_with('a')
@@ -132,7 +137,7 @@ fn observe(seed: u64, layout: &Layout) -> Vec<Vec<String>> {
                     attributes.extend([Attribute::DedupKey("k".into()), Attribute::Replace]);
                 }
                 jobs.push(format!("{event}{name}{step}"));
-                cluster.apply(launch(&jobs[jobs.len() - 1]).with(attributes));
+                cluster.apply(submit(&jobs[jobs.len() - 1]).with(attributes));
             }
         }
         if layout.has_slack && step % 5 == 0 {
@@ -159,7 +164,7 @@ fn observe(seed: u64, layout: &Layout) -> Vec<Vec<String>> {
         running.extend(cluster.starts.iter().cloned());
         seen.push(std::mem::take(&mut cluster.starts));
     }
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
     seen
 }
 

@@ -28,7 +28,7 @@ use crate::families::callers::put;
 use crate::quotas::harness::{Cluster, LATEST, event};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::audit::Action;
-use fermata_pool::command::{Command, Holder, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Holder, JobRequest, WorkerDefinition};
 use fermata_pool::limits::{Limit, LimitKind, RetryLimit};
 use fermata_pool::named_quota::Quota;
 use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
@@ -38,31 +38,31 @@ pub(crate) fn put_event(id: &str, limits: Vec<Limit>, max: Option<u32>) -> Comma
     Command::PutEvent { event, if_revision }.with(Vec::from_iter(max.map(Attribute::Max)))
 }
 
-/// The commands that define a server for these events, or for any, and bring it online.
+/// The commands that define a worker for these events, or for any, and bring it online.
 pub(crate) fn worker(id: &str, events: &[&str]) -> Vec<Command> {
-    let server = ServerDefinition {
+    let worker = WorkerDefinition {
         id: id.into(),
         enabled: true,
-        ..ServerDefinition::default()
+        ..WorkerDefinition::default()
     };
     let events = Vec::from_iter(events.iter().map(|event| Box::from(*event)));
     let filter = (!events.is_empty()).then_some(Attribute::Events(events));
     let holder = Holder {
-        server: id.into(),
+        worker: id.into(),
         incarnation: "1".into(),
     };
     let if_revision = None;
-    let put = Command::PutServer {
-        server,
+    let put = Command::PutWorker {
+        worker,
         if_revision,
     };
     vec![
         put.with(Vec::from_iter(filter)),
-        Command::ServerSeen(holder),
+        Command::WorkerSeen(holder),
     ]
 }
 
-/// A cluster without servers. The events `a` and `b` share the quota `vendor`, which has these slots.
+/// A cluster without workers. The events `a` and `b` share the quota `vendor`, which has these slots.
 pub(crate) fn vendor(max: u64) -> Cluster {
     let mut quota = Quota::new("vendor");
     (quota.max, quota.queue) = (Some(max), 1_000_000);
@@ -72,7 +72,7 @@ pub(crate) fn vendor(max: u64) -> Cluster {
     cluster
 }
 
-/// The same with a server that runs any job.
+/// The same with a worker that runs any job.
 fn cluster(max: u64) -> Cluster {
     let mut cluster = vendor(max);
     cluster.apply_all(worker("any", &[]));
@@ -100,16 +100,16 @@ fn with_retries() -> Vec<Limit> {
 }
 
 /// The request for a job whose event is the first letter of its ID.
-fn request(id: &str) -> Launch {
-    Launch {
+fn request(id: &str) -> JobRequest {
+    JobRequest {
         id: id.into(),
         event: Some(id[..1].into()),
-        ..Launch::default()
+        ..JobRequest::default()
     }
 }
 
-pub(crate) fn launch(id: &str) -> Command {
-    Command::Launch(Box::new(request(id)))
+pub(crate) fn submit(id: &str) -> Command {
+    Command::Submit(Box::new(request(id)))
 }
 
 fn tenant(name: &str) -> Attribute {
@@ -140,15 +140,15 @@ fn invalid_field(outcome: Outcome) -> String {
 }
 
 impl Cluster {
-    fn launch_all(&mut self, ids: &[&str]) {
-        self.apply_all(ids.iter().map(|id| launch(id)).collect());
+    fn submit_all(&mut self, ids: &[&str]) {
+        self.apply_all(ids.iter().map(|id| submit(id)).collect());
     }
 
     /// Confirms a job's current attempt and completes it.
     fn exit_with(&mut self, id: &str, code: i32, attributes: Vec<Attribute>) {
         let (job, attempt) = (
             Box::<str>::from(id),
-            self.pool.job(id).expect("a job").job.attempt,
+            self.state.job(id).expect("a job").job.attempt,
         );
         let description = "".into();
         self.apply_all(vec![
@@ -184,7 +184,7 @@ impl Cluster {
     }
 
     fn status(&self, id: &str) -> JobStatus {
-        self.pool.standing(id).expect("a job")
+        self.state.job_status(id).expect("a job")
     }
 
     fn wait(&mut self, seconds: u64) {
@@ -194,7 +194,7 @@ impl Cluster {
 
     fn audited(&self, action: Action) -> Vec<&str> {
         let records = self
-            .pool
+            .state
             .audit(None)
             .filter(|(_, record)| record.action == action);
         records.map(|(_, record)| &*record.target).collect()

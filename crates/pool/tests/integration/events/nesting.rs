@@ -8,14 +8,14 @@ use fermata_pool::limits::JobLimit;
 
 /// A permit of the event that is the first letter of its ID.
 fn permit(id: &str, lender: Option<&str>, attempt: Option<u32>) -> Command {
-    let launch = Launch {
+    let job_request = JobRequest {
         executor: Some(Executor::Caller),
         ..request(id)
     };
     let mut attributes = vec![Attribute::Confirm];
     attributes.extend(lender.map(|it| Attribute::Borrows(it.into())));
     attributes.extend(attempt.map(Attribute::BorrowsAttempt));
-    Command::Launch(Box::new(launch)).with(attributes)
+    Command::Submit(Box::new(job_request)).with(attributes)
 }
 
 fn outer(id: &str) -> Command {
@@ -32,7 +32,7 @@ fn confirm(job: &str, attempt: u32) -> Command {
 }
 
 fn deadlock_of(cluster: &Cluster, id: &str) -> Option<String> {
-    let mut meta = cluster.pool.job(id)?.job.meta.iter();
+    let mut meta = cluster.state.job(id)?.job.meta.iter();
     meta.find_map(|line| match &line.note {
         Note::Deadlock(name) => Some(name.to_string()),
         _ => None,
@@ -42,7 +42,7 @@ fn deadlock_of(cluster: &Cluster, id: &str) -> Option<String> {
 #[test]
 fn jobs_that_fill_a_quota_lend_their_slots() {
     let mut cluster = cluster(2);
-    cluster.launch_all(&["a1", "b1", "a2"]);
+    cluster.submit_all(&["a1", "b1", "a2"]);
     cluster.apply_all(vec![confirm("a1", 1), confirm("b1", 1)]);
     for (id, lender) in [("a-call", "a1"), ("b-call", "b1"), ("b-next", "b1")] {
         cluster.apply(permit(id, Some(lender), Some(1)));
@@ -59,7 +59,7 @@ fn jobs_that_fill_a_quota_lend_their_slots() {
 #[test]
 fn job_lends_only_to_its_running_attempt() {
     let mut cluster = cluster(1);
-    cluster.launch_all(&["a1"]);
+    cluster.submit_all(&["a1"]);
     let call = |cluster: &mut Cluster, attempt| cluster.apply(permit("b1", Some("a1"), attempt));
     assert_eq!(
         invalid_field(call(&mut cluster, Some(1))),

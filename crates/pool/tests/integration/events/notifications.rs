@@ -6,7 +6,7 @@ use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::triggers::{Notification, NotificationState};
 
 use super::schedules::{hourly, put};
-use super::{invalid_field, launch, put_event, vendor, with_retries, worker};
+use super::{invalid_field, put_event, submit, vendor, with_retries, worker};
 use crate::quotas::harness::{Cluster, LATEST};
 
 fn notifies(target: &str) -> Attribute {
@@ -28,12 +28,12 @@ fn cluster() -> Cluster {
 
 impl Cluster {
     fn fail(&mut self, id: &str) {
-        self.apply(launch(id));
+        self.apply(submit(id));
         self.exit_with(id, 1, Vec::new());
     }
 
     fn cases(&self) -> &NotificationState {
-        self.pool.notification_state("n").expect("a target")
+        self.state.notification_state("n").expect("a target")
     }
 
     fn send_notification(&mut self, job: &str) -> Outcome {
@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     fn needs_notification(&self) -> bool {
-        (self.pool.notifications_by_time()).any(|(at, _)| at <= self.now)
+        (self.state.notifications_by_time()).any(|(at, _)| at <= self.now)
     }
 }
 
@@ -83,7 +83,7 @@ fn failed_or_rejected_notification_notifies_nobody_and_keeps_its_cases() {
     cluster.send_notification("n1");
     cluster.fail("a2");
     cluster.exit_with("n1", 7, Vec::new());
-    assert_eq!(cluster.pool.notification_state("a").unwrap().last, 0);
+    assert_eq!(cluster.state.notification_state("a").unwrap().last, 0);
 
     let (event, if_revision) = ("n".into(), None);
     cluster.apply(Command::DeleteEvent { event, if_revision });
@@ -108,8 +108,8 @@ fn retried_cancelled_and_replaced_jobs_are_no_cases() {
         job: "a-retried".into(),
     });
     let replacing = vec![Attribute::DedupKey("k".into()), Attribute::Replace];
-    cluster.apply(launch("a-old").with(replacing.clone()));
-    cluster.apply(launch("a-new").with(replacing));
+    cluster.apply(submit("a-old").with(replacing.clone()));
+    cluster.apply(submit("a-new").with(replacing));
     cluster.exit_with("a-old", 1, Vec::new());
     assert_eq!(cluster.cases().last, 0);
     cluster.exit_with("a-new", 2, vec![Attribute::NoRetry]);
@@ -129,5 +129,5 @@ fn runs_that_did_not_happen_are_cases_until_no_event_names_the_target() {
     assert!(kinds.eq(["missed", "skipped"]));
     assert_eq!(cluster.cases().unreported(), 30);
     cluster.apply(put("a", Vec::new(), vec![Attribute::Notify(None)]));
-    assert!(cluster.pool.notification_state("n").is_none() && !cluster.needs_notification());
+    assert!(cluster.state.notification_state("n").is_none() && !cluster.needs_notification());
 }

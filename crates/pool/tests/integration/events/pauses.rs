@@ -35,7 +35,7 @@ fn pause_stops_only_what_it_names() {
             ("a2", "zeta"),
             ("b2", "zeta"),
         ] {
-            cluster.apply(launch(id).with(vec![tenant(name)]));
+            cluster.apply(submit(id).with(vec![tenant(name)]));
         }
         cluster.restart();
         cluster.wait(86_400 * 40);
@@ -52,14 +52,14 @@ fn timed_pause_ends_by_itself() {
         let mut cluster = cluster(9);
         cluster.apply_all(vec![
             pause(scope, Some(60)),
-            launch("a1").with(vec![tenant("acme")]),
+            submit("a1").with(vec![tenant("acme")]),
         ]);
         let (ends_at, calendar) = (cluster.now.plus_s(60), |at| Stamp::utc(at).boundaries);
-        let why = cluster.pool.why("a1", cluster.now, &calendar).unwrap();
+        let why = cluster.state.why("a1", cluster.now, &calendar).unwrap();
         assert_eq!(why.earliest, Some(ends_at), "{scope}");
         cluster.tick();
         assert_eq!((cluster.now, cluster.starts.len()), (ends_at, 1), "{scope}");
-        assert_eq!(cluster.pool.pauses_after("", cluster.now).count(), 0);
+        assert_eq!(cluster.state.pauses_after("", cluster.now).count(), 0);
     }
 }
 
@@ -69,7 +69,7 @@ fn nothing_but_resume_lifts_a_pause() {
     let scope = || Box::from("cap:vendor");
     cluster.apply_all(vec![
         pause("cap:vendor", None),
-        launch("a1"),
+        submit("a1"),
         pause("cap:vendor", Some(1)),
         Command::BackOff {
             scope: scope(),
@@ -85,7 +85,7 @@ fn nothing_but_resume_lifts_a_pause() {
     assert_eq!(cluster.status("a1"), JobStatus::Queued);
     assert_eq!(cluster.audited(Action::Pause), ["cap:vendor"]);
     let reason = cluster
-        .pool
+        .state
         .reasons("cap:vendor", None, cluster.now)
         .remove(0);
     let stall = Stall::Paused {
@@ -95,7 +95,7 @@ fn nothing_but_resume_lifts_a_pause() {
     let calendar = |at| Stamp::utc(at).boundaries;
     assert_eq!(
         cluster
-            .pool
+            .state
             .why("a1", cluster.now, &calendar)
             .unwrap()
             .earliest,
@@ -115,12 +115,12 @@ fn resume_ends_the_backoff_and_only_an_override_of_zero() {
             pause("cap:vendor", None),
             back_off,
             override_max(amount),
-            launch("a1"),
+            submit("a1"),
         ]);
         cluster.apply_all(vec![resume("cap:vendor"), resume("cap:vendor")]);
         assert_eq!(cluster.starts, ["a1"]);
         assert_eq!(
-            cluster.pool.quota_overrides("vendor").next().is_some(),
+            cluster.state.quota_overrides("vendor").next().is_some(),
             remains
         );
         assert_eq!(cluster.audited(Action::Resume), ["cap:vendor"]);
@@ -134,7 +134,7 @@ fn job_without_a_queue_limit_waits_out_a_pause() {
     cluster.apply_all(vec![
         put_event("a", Vec::new(), None),
         pause("event:a", None),
-        launch("a1"),
+        submit("a1"),
     ]);
     assert_eq!(cluster.status("a1"), JobStatus::Queued);
     cluster.apply(resume("event:a"));
@@ -144,7 +144,7 @@ fn job_without_a_queue_limit_waits_out_a_pause() {
 #[test]
 fn paused_event_gives_up_its_place_at_the_quota() {
     let mut cluster = cluster(1);
-    cluster.launch_all(&["a1", "a2", "b1"]);
+    cluster.submit_all(&["a1", "a2", "b1"]);
     cluster.apply(pause("event:a", None));
     assert_eq!(cluster.drain_jobs(), ["a1", "b1"]);
 }
@@ -152,10 +152,10 @@ fn paused_event_gives_up_its_place_at_the_quota() {
 #[test]
 fn queue_timeout_names_the_pause_even_behind_a_full_slot() {
     let mut cluster = cluster(1);
-    let late = launch("a2").with(vec![Attribute::QueueTimeout(5)]);
-    cluster.apply_all(vec![launch("a1"), late, pause("cap:vendor", None)]);
+    let late = submit("a2").with(vec![Attribute::QueueTimeout(5)]);
+    cluster.apply_all(vec![submit("a1"), late, pause("cap:vendor", None)]);
     cluster.wait(5);
-    let mut notes = cluster.pool.job("a2").unwrap().job.meta.iter();
+    let mut notes = cluster.state.job("a2").unwrap().job.meta.iter();
     let allowance = notes.find_map(|line| match &line.note {
         Note::LimitReached(limit) => Some(&limit.allowance),
         _ => None,
@@ -182,8 +182,8 @@ fn invalid_pause_changes_nothing() {
         (pause("cap:vendor", Some(0)), "for_s"),
         (long_note, "note"),
     ] {
-        let digest = cluster.pool.digest();
+        let digest = cluster.state.digest();
         assert_eq!(invalid_field(cluster.apply(command)), field);
-        assert_eq!(cluster.pool.digest(), digest);
+        assert_eq!(cluster.state.digest(), digest);
     }
 }

@@ -45,12 +45,12 @@ fn set_up(cluster: &mut Cluster, random: &mut Random) {
         put_event("f", [pool(None, None), mail()].concat(), None),
         put_event("g", pool(None, None), None),
     ]);
-    cluster.add_server(4 + random.below(4) as u32);
+    cluster.add_worker(4 + random.below(4) as u32);
 }
 
 /// A key, and the submissions that have been made with it.
 struct Key {
-    request: Launch,
+    request: JobRequest,
     attributes: Vec<Attribute>,
     submissions: u64,
     is_busy: bool,
@@ -84,11 +84,11 @@ impl Key {
         self.submissions += 1;
         let id = self.last_id().into();
         let replace = Vec::from_iter(replaces.then_some(Attribute::Replace));
-        let launch = Launch {
+        let request = JobRequest {
             id,
             ..self.request.clone()
         };
-        Command::Launch(Box::new(launch)).with([&self.attributes[..], &replace].concat())
+        Command::Submit(Box::new(request)).with([&self.attributes[..], &replace].concat())
     }
 }
 
@@ -131,7 +131,7 @@ fn observe(seed: u64, replaces: bool) -> (Vec<(u64, String)>, u64) {
         }
         if step % 20 == 0 {
             assert_eq!(
-                cluster.pool.check_invariants(),
+                cluster.state.check_invariants(),
                 Ok(()),
                 "seed {seed}, step {step}"
             );
@@ -170,14 +170,14 @@ fn key_whose_cost_changes_with_each_replacement_keeps_its_hold() {
     (quota.max, quota.rates) = (Some(2), tokens(100, Style::TokenBucket));
     cluster.apply(put(&quota));
     let costing = |name, cost| vec![tenant(name), Attribute::Costs(costs("tokens", cost))];
-    let backlog = (0..500).map(|number| launch(&format!("b{number}")).with(costing("zeta", 10)));
+    let backlog = (0..500).map(|number| submit(&format!("b{number}")).with(costing("zeta", 10)));
     cluster.apply_all(backlog.collect());
     let has_started = (0..15).any(|second| {
         let mut attributes = costing("acme", 80 + second);
         attributes.extend([Attribute::DedupKey("k".into()), Attribute::Replace]);
-        cluster.apply(launch(&format!("a{second}")).with(attributes));
+        cluster.apply(submit(&format!("a{second}")).with(attributes));
         cluster.wait(1);
-        assert_eq!(cluster.pool.check_invariants(), Ok(()));
+        assert_eq!(cluster.state.check_invariants(), Ok(()));
         cluster.drain_jobs().iter().any(|id| id.starts_with('a'))
     });
     assert!(has_started);

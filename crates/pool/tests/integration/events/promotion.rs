@@ -5,7 +5,7 @@ use crate::quotas::harness::slots;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::limits::JobLimit;
 
-/// One slot for the events `a` and `b`: of a quota, of a capacity key, and of a server.
+/// One slot for the events `a` and `b`: of a quota, of a capacity key, and of a worker.
 fn clusters() -> [Cluster; 3] {
     let inline = |amount| {
         let mut cluster = vendor(1);
@@ -21,15 +21,15 @@ fn clusters() -> [Cluster; 3] {
         );
         cluster
     };
-    let (mut by_key, mut by_server) = (inline(1), vendor(9));
-    by_key.add_server(9);
-    by_server.add_server(1);
-    [cluster(1), by_key, by_server]
+    let (mut by_key, mut by_worker) = (inline(1), vendor(9));
+    by_key.add_worker(9);
+    by_worker.add_worker(1);
+    [cluster(1), by_key, by_worker]
 }
 
 fn with_priority(id: &str, priority: i8) -> Command {
     let priority = Some(priority);
-    Command::Launch(Box::new(Launch {
+    Command::Submit(Box::new(JobRequest {
         priority,
         ..request(id)
     }))
@@ -38,7 +38,7 @@ fn with_priority(id: &str, priority: i8) -> Command {
 #[test]
 fn last_promoted_job_starts_first_and_the_rest_keep_their_order() {
     for (layout, mut cluster) in clusters().into_iter().enumerate() {
-        cluster.launch_all(&["a1", "a2", "b1", "a3", "a4", "b2"]);
+        cluster.submit_all(&["a1", "a2", "b1", "a3", "a4", "b2"]);
         cluster.apply_all(
             ["a3", "a4", "b2", "b2"]
                 .map(|job| promote(job, None))
@@ -59,8 +59,8 @@ fn promotions_take_no_turn_from_another_tenant() {
     for (layout, mut cluster) in clusters().into_iter().enumerate() {
         for number in 1..=6 {
             let event = ["a", "b"][number % 2];
-            cluster.apply(launch(&format!("{event}-pushy{number}")).with(vec![tenant("pushy")]));
-            cluster.apply(launch(&format!("a-calm{number}")).with(vec![tenant("calm")]));
+            cluster.apply(submit(&format!("{event}-pushy{number}")).with(vec![tenant("pushy")]));
+            cluster.apply(submit(&format!("a-calm{number}")).with(vec![tenant("calm")]));
         }
         for number in (2..=6).rev() {
             let job = format!("{}-pushy{number}", ["a", "b"][number % 2]);
@@ -82,16 +82,16 @@ fn promotions_take_no_turn_from_another_tenant() {
 #[test]
 fn promotion_ends_a_delay_and_a_backoff_but_passes_no_limit() {
     let mut cluster = cluster(1);
-    cluster.apply_all(vec![put_event("a", with_retries(), None), launch("a1")]);
+    cluster.apply_all(vec![put_event("a", with_retries(), None), submit("a1")]);
     cluster.exit_with("a1", 1, Vec::new());
-    let delayed = Launch {
+    let delayed = JobRequest {
         delay_s: Some(3_600),
         ..request("b3")
     };
     cluster.apply_all(vec![
-        launch("b1"),
-        launch("b2"),
-        Command::Launch(Box::new(delayed)),
+        submit("b1"),
+        submit("b2"),
+        Command::Submit(Box::new(delayed)),
     ]);
     cluster.apply_all(vec![promote("a1", None), promote("b3", None)]);
     assert_eq!(cluster.starts, ["a1", "b1"]);
@@ -103,11 +103,11 @@ fn promotion_ends_a_delay_and_a_backoff_but_passes_no_limit() {
 fn job_passes_higher_priorities_unless_it_is_given_one() {
     let mut cluster = cluster(1);
     cluster.apply_all(vec![
-        launch("a0"),
+        submit("a0"),
         with_priority("a1", 9),
         with_priority("a2", 5),
-        launch("a3"),
-        launch("b1"),
+        submit("a3"),
+        submit("b1"),
     ]);
     cluster.apply_all(vec![promote("a3", Some(5)), promote("b1", None)]);
     assert_eq!(
@@ -141,11 +141,11 @@ fn key_promotes_only_its_own_jobs_up_to_its_priority_max() {
     let by = |key: &str, command: Command| command.with(vec![Attribute::Key(key.into())]);
     let bootstrap = fermata_pool::access::BOOTSTRAP;
     cluster.apply_all(vec![
-        launch("a0"),
+        submit("a0"),
         with_priority("a1", 9),
         with_priority("a2", 2),
-        by(bootstrap, launch("a3")),
-        by("ci", launch("a4")),
+        by(bootstrap, submit("a3")),
+        by("ci", submit("a4")),
     ]);
     assert_eq!(
         cluster.apply(by("ci", promote("a3", None))),

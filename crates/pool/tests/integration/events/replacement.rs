@@ -1,4 +1,4 @@
-//! Launches that join or replace jobs with their `dedup_key` (S101, S186, S189–S192).
+//! Submissions that join or replace jobs with their `dedup_key` (S101, S186, S189–S192).
 
 use super::*;
 use crate::quotas::harness::Formats;
@@ -9,9 +9,9 @@ const CANCELLED: JobStatus = JobStatus::Aborted {
     reason: Reason::Cancelled,
 };
 
-fn keyed(request: Launch, more: &[Attribute]) -> Command {
+fn keyed(request: JobRequest, more: &[Attribute]) -> Command {
     let key = Attribute::DedupKey("prod".into());
-    Command::Launch(Box::new(request)).with([&[key], more].concat())
+    Command::Submit(Box::new(request)).with([&[key], more].concat())
 }
 
 fn replace(id: &str) -> Command {
@@ -37,24 +37,24 @@ fn join_keeps_the_backoff_of_a_retry_from_format_6() {
 #[test]
 fn last_of_several_deploys_runs_and_repeats_change_nothing() {
     let mut cluster = cluster(1);
-    let launches = ["a1", "a2", "a3"].map(replace);
-    cluster.apply(launch("b1"));
-    cluster.apply_all(launches.to_vec());
+    let submissions = ["a1", "a2", "a3"].map(replace);
+    cluster.apply(submit("b1"));
+    cluster.apply_all(submissions.to_vec());
     cluster.restart();
-    let digest = cluster.pool.digest();
-    cluster.apply_all(launches.to_vec());
-    assert_eq!(cluster.pool.digest(), digest);
+    let digest = cluster.state.digest();
+    cluster.apply_all(submissions.to_vec());
+    assert_eq!(cluster.state.digest(), digest);
     assert_eq!([cluster.status("a1"), cluster.status("a2")], [CANCELLED; 2]);
     assert_eq!(cluster.audited(Action::ReplaceJob), ["a2", "a1"]);
     assert_eq!(cluster.drain_jobs(), ["b1", "a3"]);
-    assert_eq!(cluster.pool.event_results("a").unwrap().recent.len(), 1);
+    assert_eq!(cluster.state.event_results("a").unwrap().recent.len(), 1);
 }
 
 #[test]
 fn replacement_with_a_delay_is_a_debounce() {
     let mut cluster = cluster(1);
     for id in ["a1", "a2", "a3"] {
-        let delayed = Launch {
+        let delayed = JobRequest {
             delay_s: Some(60),
             ..request(id)
         };
@@ -78,15 +78,15 @@ fn replacement_and_join_match_only_their_own_tenant() {
     );
     for (id, name, joined) in [("a4", "zeta", "a3"), ("a5", "other", "a5")] {
         cluster.apply(keyed(request(id), &[tenant(name)]));
-        assert_eq!(&*cluster.pool.job(id).unwrap().job.id, joined);
+        assert_eq!(&*cluster.state.job(id).unwrap().job.id, joined);
     }
 }
 
 #[test]
-fn refused_or_aborted_launch_leaves_the_old_job() {
+fn refused_or_aborted_submission_leaves_the_old_job() {
     let mut cluster = vendor(1);
     cluster.apply(replace("a1"));
-    let invalid = Launch {
+    let invalid = JobRequest {
         priority: Some(101),
         ..request("a2")
     };
@@ -95,7 +95,7 @@ fn refused_or_aborted_launch_leaves_the_old_job() {
         "priority"
     );
     assert_eq!(
-        invalid_field(cluster.apply(launch("a3").with(vec![Attribute::Replace]))),
+        invalid_field(cluster.apply(submit("a3").with(vec![Attribute::Replace]))),
         "replace"
     );
     cluster.apply(keyed(
@@ -166,12 +166,12 @@ fn cluster_of_format(format: u32) -> Cluster {
 fn busy_key_keeps_its_place_from_format_7() {
     for (format, expected) in [(6, None), (7, Some(5))] {
         let mut cluster = cluster_of_format(format);
-        cluster.launch_all(&["b-1", "b-2", "b-3", "b-4", "b-5"]);
+        cluster.submit_all(&["b-1", "b-2", "b-3", "b-4", "b-5"]);
         let start = first_start(&mut cluster, |cluster, second| {
             if second % 2 == 0 {
                 cluster.apply(replace(&format!("a{second}")));
             }
-            cluster.apply(launch(&format!("b{second}")));
+            cluster.apply(submit(&format!("b{second}")));
         });
         assert_eq!(start, expected);
     }
@@ -179,10 +179,10 @@ fn busy_key_keeps_its_place_from_format_7() {
 
 #[test]
 fn place_is_inherited_in_another_lane_but_not_at_another_priority_or_after_a_delay() {
-    let with = |change: fn(&mut Launch)| {
-        let mut launch = request("a2");
-        change(&mut launch);
-        launch
+    let with = |change: fn(&mut JobRequest)| {
+        let mut job_request = request("a2");
+        change(&mut job_request);
+        job_request
     };
     for (second, expected) in [
         (with(|_| {}), ["b1", "a2", "b2"]),
@@ -194,10 +194,10 @@ fn place_is_inherited_in_another_lane_but_not_at_another_priority_or_after_a_del
         (with(|it| it.delay_s = Some(1)), ["b1", "b2", "a2"]),
     ] {
         let mut cluster = cluster(1);
-        cluster.apply_all(vec![launch("b1"), replace("a1"), launch("b2")]);
+        cluster.apply_all(vec![submit("b1"), replace("a1"), submit("b2")]);
         cluster.apply(keyed(second, &[Attribute::Replace]));
         cluster.wait(1);
-        assert_eq!(cluster.pool.check_invariants(), Ok(()));
+        assert_eq!(cluster.state.check_invariants(), Ok(()));
         assert_eq!(cluster.drain_jobs(), expected);
     }
 }
@@ -211,22 +211,22 @@ fn replacement_inherits_a_promotion_and_has_its_own_deadline() {
             &[Attribute::Replace, Attribute::QueueTimeout(10)],
         )
     };
-    cluster.launch_all(&["b1", "a0"]);
+    cluster.submit_all(&["b1", "a0"]);
     cluster.apply_all(vec![timed("a1"), promote("a1", None)]);
     cluster.wait(9);
     cluster.apply(timed("a2"));
     cluster.restart();
     cluster.wait(9);
-    assert_eq!(cluster.pool.position("a2"), Some(0));
+    assert_eq!(cluster.state.position("a2"), Some(0));
     cluster.wait(1);
     assert!(cluster.status("a2").is_final());
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
 }
 
 fn debounce(id: &str, delay_s: u64, max_s: u64) -> Command {
     let delay_s = Some(delay_s);
     keyed(
-        Launch {
+        JobRequest {
             delay_s,
             ..request(id)
         },
@@ -240,7 +240,7 @@ fn delay_max_bounds_each_round_of_a_debounce() {
     for round in ["x", "y"] {
         let start = first_start(&mut cluster, |cluster, second| {
             // The entry would otherwise first start the job that has just become due.
-            if cluster.pool.next_deadline() == Some(cluster.now) {
+            if cluster.state.next_deadline() == Some(cluster.now) {
                 return cluster.wait(0);
             }
             cluster.apply(debounce(&format!("a{round}{second}"), 5, 60));
@@ -253,9 +253,9 @@ fn delay_max_bounds_each_round_of_a_debounce() {
 #[test]
 fn debounce_past_its_delay_max_keeps_its_place_in_the_queue() {
     let mut cluster = cluster(1);
-    cluster.apply_all(vec![launch("b1"), debounce("a1", 5, 8)]);
+    cluster.apply_all(vec![submit("b1"), debounce("a1", 5, 8)]);
     cluster.wait(8);
-    cluster.apply_all(vec![launch("b2"), debounce("a2", 5, 8)]);
+    cluster.apply_all(vec![submit("b2"), debounce("a2", 5, 8)]);
     assert_eq!(cluster.drain_jobs(), ["b1", "a2", "b2"]);
 }
 
@@ -264,7 +264,7 @@ fn delay_max_needs_a_replacement_with_a_delay_that_is_no_longer() {
     let mut cluster = cluster(1);
     cluster.apply(debounce("a0", 5, 5));
     cluster.wait(4);
-    let delayed = Launch {
+    let delayed = JobRequest {
         delay_s: Some(5),
         ..request("a1")
     };
@@ -305,15 +305,15 @@ fn only_replacing_a_waiting_job_needs_no_room_in_the_cluster() {
 fn replacement_supersedes_the_earlier_failures_of_its_key_and_tenant() {
     let mut cluster = cluster(9);
     let superseded_by = |cluster: &Cluster, id| {
-        let number = cluster.pool.job(id).unwrap().number;
-        cluster.pool.superseded_by(number).map(str::to_owned)
+        let number = cluster.state.job(id).unwrap().number;
+        cluster.state.superseded_by(number).map(str::to_owned)
     };
     for (id, attributes) in [("a1", Vec::new()), ("a2", vec![tenant("acme")])] {
         cluster.apply(keyed(request(id), &attributes));
         cluster.exit_with(id, 1, Vec::new());
     }
-    let number = cluster.pool.job("a1").unwrap().number;
-    let (rerun, mut attributes) = cluster.pool.rerun_of(number, "a1-again").unwrap();
+    let number = cluster.state.job("a1").unwrap().number;
+    let (rerun, mut attributes) = cluster.state.rerun_of(number, "a1-again").unwrap();
     attributes.push(Attribute::UnlessSuperseded);
     cluster.apply(replace("a3"));
     cluster.finish_ok("a3");
@@ -324,18 +324,18 @@ fn replacement_supersedes_the_earlier_failures_of_its_key_and_tenant() {
     cluster.apply(Command::DeleteEvent { event, if_revision });
     cluster.wait(86_400);
     cluster.restart();
-    assert_eq!(cluster.pool.standing("a3"), None);
+    assert_eq!(cluster.state.job_status("a3"), None);
     assert_eq!(
         ["a1", "a2", "a4"].map(|id| superseded_by(&cluster, id)),
         [Some("a3".into()), None, None]
     );
-    let rerun = Command::Launch(Box::new(rerun)).with(attributes);
+    let rerun = Command::Submit(Box::new(rerun)).with(attributes);
     assert_eq!(invalid_field(cluster.apply(rerun)), "retry_of");
 
     cluster.wait(7 * 86_400);
-    cluster.pool.begin_walk().unwrap();
+    cluster.state.begin_walk().unwrap();
     let is_left = |row: &Row<'_>| matches!(row, Row::LastReplacement(..) | Row::Ticket(..));
-    while cluster.pool.walk(100, &mut |row| assert!(!is_left(row))) {}
+    while cluster.state.walk(100, &mut |row| assert!(!is_left(row))) {}
 }
 
 #[test]
@@ -350,14 +350,14 @@ fn replaced_job_overlaps_unless_a_limit_of_one_separates_them() {
         cluster.apply_all(vec![
             put_event("a", in_vendor(), max),
             replace("a1"),
-            launch("b1"),
+            submit("b1"),
         ]);
         for id in ["a2", "a3"] {
             cluster.apply(replace(id));
-            assert_eq!(cluster.pool.overlapping_job(id), expected);
+            assert_eq!(cluster.state.overlapping_job(id), expected);
         }
         cluster.finish_ok("a1");
-        assert_eq!(cluster.pool.overlapping_job("a3"), None);
+        assert_eq!(cluster.state.overlapping_job("a3"), None);
     }
 }
 
@@ -366,7 +366,7 @@ fn lanes_count_toward_the_memory_budget_from_format_7() {
     let mut cluster = cluster_of_format(6);
     let targeted = |id: &str, target: &str| {
         let targets = Some(vec![target.into()]);
-        Command::Launch(Box::new(Launch {
+        Command::Submit(Box::new(JobRequest {
             targets,
             ..request(id)
         }))
@@ -377,11 +377,11 @@ fn lanes_count_toward_the_memory_budget_from_format_7() {
         targeted("a3", "w2"),
     ]);
     cluster.apply(targeted("a4", "w2").with(vec![tenant("acme")]));
-    let before = cluster.pool.memory().unfinished_bytes;
+    let before = cluster.state.memory().unfinished_bytes;
     cluster.upgrade(LATEST);
     cluster.restart();
     assert_eq!(
-        cluster.pool.memory().unfinished_bytes - before,
+        cluster.state.memory().unfinished_bytes - before,
         3 * 2_048 + 2 * 2_304
     );
 

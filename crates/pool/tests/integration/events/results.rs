@@ -8,13 +8,13 @@ fn last_success_outlives_twenty_failures_and_all_jobs() {
     let mut cluster = cluster(1);
     for number in 0..26 {
         let id = format!("a{number}");
-        cluster.apply(launch(&id));
+        cluster.apply(submit(&id));
         cluster.exit_with(&id, number, Vec::new());
     }
     cluster.wait(86_400 * 30);
     cluster.restart();
-    assert_eq!(cluster.pool.job_counts().finished, 0);
-    let results = cluster.pool.event_results("a").unwrap();
+    assert_eq!(cluster.state.job_counts().finished, 0);
+    let results = cluster.state.event_results("a").unwrap();
     let codes = results.recent.iter().map(|result| result.result.unwrap());
     assert_eq!(Vec::from_iter(codes), Vec::from_iter(6..26));
     assert_eq!(&*results.last_success.as_ref().unwrap().job, "a0");
@@ -23,19 +23,19 @@ fn last_success_outlives_twenty_failures_and_all_jobs() {
         event: "a".into(),
         if_revision: None,
     });
-    assert_eq!(cluster.pool.event_results("a"), None);
+    assert_eq!(cluster.state.event_results("a"), None);
 }
 
 #[test]
 fn retried_attempt_is_no_result() {
     let mut cluster = cluster(1);
-    cluster.apply_all(vec![put_event("a", with_retries(), None), launch("a1")]);
+    cluster.apply_all(vec![put_event("a", with_retries(), None), submit("a1")]);
     cluster.exit_with("a1", 1, Vec::new());
-    assert_eq!(cluster.pool.event_results("a"), None);
+    assert_eq!(cluster.state.event_results("a"), None);
     cluster.wait(600);
     cluster.finish_ok("a1");
     assert_eq!(
-        cluster.pool.event_results("a").unwrap().recent[0].retries,
+        cluster.state.event_results("a").unwrap().recent[0].retries,
         1
     );
 }
@@ -48,7 +48,7 @@ fn declined_retry_ends_the_job_whatever_else_is_reported() {
     });
     for other in [None, Some(Attribute::Interrupted), Some(throttle)] {
         let mut cluster = cluster(1);
-        cluster.apply_all(vec![put_event("a", with_retries(), None), launch("a1")]);
+        cluster.apply_all(vec![put_event("a", with_retries(), None), submit("a1")]);
         let backs_off = matches!(other, Some(Attribute::Throttle(_)));
         cluster.exit_with(
             "a1",
@@ -58,7 +58,7 @@ fn declined_retry_ends_the_job_whatever_else_is_reported() {
         assert_eq!(cluster.status("a1"), JobStatus::Complete { code: 3 });
         assert_eq!(
             cluster
-                .pool
+                .state
                 .backoff_until("cap:vendor", cluster.now)
                 .is_some(),
             backs_off
@@ -72,7 +72,7 @@ fn exit_codes_separate_failure_groups() {
     let group_of = |(id, code): (&str, i32)| {
         let (job, attempt) = (Box::<str>::from(id), 1);
         cluster.apply_all(vec![
-            launch(id),
+            submit(id),
             Command::Started {
                 job: job.clone(),
                 attempt,
@@ -86,7 +86,7 @@ fn exit_codes_separate_failure_groups() {
                 from: None,
             },
         ]);
-        fermata_pool::query::JobError::of(cluster.pool.job(id).unwrap().job)
+        fermata_pool::query::JobError::of(cluster.state.job(id).unwrap().job)
             .unwrap()
             .group
     };

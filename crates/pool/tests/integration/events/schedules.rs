@@ -7,7 +7,7 @@ use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::triggers::{Cause, Firing};
 
-use super::{invalid_field, launch, pause, put_event, worker};
+use super::{invalid_field, pause, put_event, submit, worker};
 use crate::quotas::harness::{Cluster, Formats, LATEST, event, rate, slots};
 
 const HOUR_S: u64 = 3_600;
@@ -32,8 +32,12 @@ impl Cluster {
     fn firing(&self, job: &str) -> Firing {
         let mut firing = Firing::default();
         (firing.event, firing.job) = ("a".into(), Some(job.into()));
-        firing.revision = self.pool.event("a").expect("an event").revision;
-        firing.watermark = self.pool.schedule_state("a").expect("a schedule").watermark;
+        firing.revision = self.state.event("a").expect("an event").revision;
+        firing.watermark = self
+            .state
+            .schedule_state("a")
+            .expect("a schedule")
+            .watermark;
         let hour = |at: Instant| at.us() / 3_600_000_000;
         let at = |hour: i64| Instant::from_us(hour * 3_600_000_000);
         let due = Vec::from_iter((hour(firing.watermark) + 1..=hour(self.now)).map(at));
@@ -50,7 +54,7 @@ impl Cluster {
 
     /// The runs of `a` that were submitted, missed, skipped and rejected.
     fn runs(&self) -> [u64; 4] {
-        let counts = self.pool.schedule_state("a").expect("a schedule").counts;
+        let counts = self.state.schedule_state("a").expect("a schedule").counts;
         [
             counts.submitted,
             counts.missed,
@@ -60,13 +64,13 @@ impl Cluster {
     }
 
     fn last_not_run(&self) -> (Cause, Option<&str>) {
-        let state = self.pool.schedule_state("a").expect("a schedule");
+        let state = self.state.schedule_state("a").expect("a schedule");
         let case = state.not_run.last().expect("a case");
         (case.cause.clone(), case.job.as_deref())
     }
 
     fn scheduled_at(&self, job: &str) -> Option<Instant> {
-        let attributes = self.pool.job_attributes(self.pool.job(job)?.number);
+        let attributes = self.state.job_attributes(self.state.job(job)?.number);
         find_attribute!(attributes, ScheduledAt).copied()
     }
 
@@ -102,7 +106,7 @@ fn repeated_firing_submits_nothing() {
 #[test]
 fn invalid_firing_changes_nothing() {
     let mut cluster = scheduled(Vec::new(), &[]);
-    cluster.apply(launch("a-taken"));
+    cluster.apply(submit("a-taken"));
     cluster.wait(HOUR_S - 1);
     let (valid, now) = (cluster.firing("j"), cluster.now);
     let changes: [&dyn Fn(&mut Firing); 5] = [
@@ -112,13 +116,13 @@ fn invalid_firing_changes_nothing() {
         &|it| it.earlier = 1,
         &|it| it.job = Some("a-taken".into()),
     ];
-    let digest = cluster.pool.digest();
+    let digest = cluster.state.digest();
     for change in changes {
         let mut firing = valid.clone();
         change(&mut firing);
         let outcome = cluster.apply(Command::Fire(Box::new(firing)));
         assert!(matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
-        assert_eq!(cluster.pool.digest(), digest);
+        assert_eq!(cluster.state.digest(), digest);
     }
 }
 
@@ -144,8 +148,8 @@ fn after_an_outage_the_latest_runs_unless_it_is_too_late() {
     let mut cluster = scheduled(Vec::new(), &[]);
     cluster.fire_after(100 * HOUR_S, "j");
     assert_eq!(cluster.runs(), [1, 99, 0, 0]);
-    assert_eq!(cluster.pool.schedule_state("a").unwrap().not_run.len(), 10);
-    assert_eq!(cluster.pool.scheduled_runs().counts.missed, 99);
+    assert_eq!(cluster.state.schedule_state("a").unwrap().not_run.len(), 10);
+    assert_eq!(cluster.state.scheduled_runs().counts.missed, 99);
 }
 
 #[test]
@@ -160,10 +164,10 @@ fn job_waits_for_a_worker_or_a_pause_and_nothing_piles_up() {
         cluster.fire_after(HOUR_S, "j2");
         assert_eq!(cluster.status("j1"), JobStatus::Queued);
         assert_eq!(cluster.last_not_run(), (Cause::Skipped, Some("j1")));
-        assert_eq!(cluster.pool.oldest_waiting_run(), Some(due));
+        assert_eq!(cluster.state.oldest_waiting_run(), Some(due));
         cluster.apply_all([worker("w", &[]), vec![super::resume("event:a")]].concat());
         assert_eq!(cluster.drain_jobs(), ["j1"]);
-        assert_eq!(cluster.pool.oldest_waiting_run(), None);
+        assert_eq!(cluster.state.oldest_waiting_run(), None);
         cluster.fire_after(HOUR_S, "j3");
         assert_eq!(cluster.runs(), [2, 0, 1, 0]);
     }
@@ -176,7 +180,7 @@ fn new_leader_awaits_the_result_of_a_job_that_ran_during_the_outage() {
     cluster.fire_after(HOUR_S, "j1");
     let (job, attempt, from) = ("j1".into(), 1, None);
     cluster.apply(Command::Started { job, attempt, from });
-    let awaits = |cluster: &Cluster| cluster.pool.awaits_result_of_run("a", cluster.now);
+    let awaits = |cluster: &Cluster| cluster.state.awaits_result_of_run("a", cluster.now);
     assert!(!awaits(&cluster));
     cluster.apply(Command::Takeover);
     cluster.wait(100);
@@ -213,7 +217,7 @@ fn skip_mode_a_full_queue_and_a_full_cluster_reject_the_run() {
     ] {
         let mut cluster = scheduled(limits, &[]);
         cluster.apply_all(worker("w", &[]));
-        cluster.launch_all(&["a1", "a2"]);
+        cluster.submit_all(&["a1", "a2"]);
         cluster.fire_after(HOUR_S, "j");
         let expected = reason.map_or(JobStatus::Queued, |reason| JobStatus::Aborted { reason });
         assert_eq!(cluster.status("j"), expected);
@@ -227,13 +231,13 @@ fn skip_mode_a_full_queue_and_a_full_cluster_reject_the_run() {
     let mut cluster = scheduled(Vec::new(), &[Attribute::Max(1)]);
     let settings = Box::new(Settings {
         unfinished_max: 1,
-        ..cluster.pool.settings().clone()
+        ..cluster.state.settings().clone()
     });
     cluster.apply(Command::PutSettings {
         settings,
         if_revision: None,
     });
-    cluster.apply_all([worker("w", &[]), vec![launch("a1")]].concat());
+    cluster.apply_all([worker("w", &[]), vec![submit("a1")]].concat());
     assert_eq!(cluster.fire_after(HOUR_S, "j"), Outcome::Done);
     assert_eq!(
         cluster.last_not_run(),
@@ -268,9 +272,9 @@ fn only_a_changed_or_enabled_schedule_starts_from_now() {
     }
     let mut cluster = scheduled(Vec::new(), &[]);
     cluster.apply(disabled());
-    assert_eq!(cluster.pool.schedules_by_time().count(), 0);
+    assert_eq!(cluster.state.schedules_by_time().count(), 0);
     cluster.apply(with(vec![Attribute::Schedule(Vec::new())]));
-    assert_eq!(cluster.pool.schedule_state("a"), None);
+    assert_eq!(cluster.state.schedule_state("a"), None);
 }
 
 #[test]
@@ -281,7 +285,7 @@ fn small_step_back_repeats_nothing_and_a_larger_one_resumes() {
         cluster.fire_after(HOUR_S, "j1");
         cluster.finish_ok("j1");
         cluster.set_time_back(back_s);
-        let (check_at, _) = cluster.pool.schedules_by_time().next().unwrap();
+        let (check_at, _) = cluster.state.schedules_by_time().next().unwrap();
         assert_eq!(check_at <= cluster.now, runs == 2);
         cluster.fire_after(HOUR_S, "j2");
         assert_eq!(cluster.runs(), [runs, 0, 0, 0], "{back_s}");
@@ -291,7 +295,7 @@ fn small_step_back_repeats_nothing_and_a_larger_one_resumes() {
 #[test]
 fn gap_after_a_restore_is_recorded_and_not_run() {
     let mut cluster = scheduled(Vec::new(), &[]);
-    cluster.pool.mark_restored();
+    cluster.state.mark_restored();
     cluster.restart();
     cluster.fire_after(2 * HOUR_S + 1, "j1");
     assert_eq!(
@@ -314,14 +318,14 @@ fn job_and_its_rerun_have_the_owner_tenant_and_due_time() {
     let due = cluster.now;
     cluster.exit_with("j", 1, Vec::new());
     cluster.wait(5);
-    let original = cluster.pool.job("j").unwrap().number;
-    let (rerun, attributes) = cluster.pool.rerun_of(original, "again").unwrap();
-    cluster.apply(Command::Launch(Box::new(rerun)).with(attributes));
+    let original = cluster.state.job("j").unwrap().number;
+    let (rerun, attributes) = cluster.state.rerun_of(original, "again").unwrap();
+    cluster.apply(Command::Submit(Box::new(rerun)).with(attributes));
     for id in ["j", "again"] {
-        let number = cluster.pool.job(id).unwrap().number;
-        assert_eq!(cluster.pool.job_owner(number), Some("sales"));
+        let number = cluster.state.job(id).unwrap().number;
+        assert_eq!(cluster.state.job_owner(number), Some("sales"));
         assert_eq!(
-            cluster.pool.launch_options(number).tenant.as_deref(),
+            cluster.state.job_options(number).tenant.as_deref(),
             Some("acme")
         );
         assert_eq!(cluster.scheduled_at(id), Some(due));

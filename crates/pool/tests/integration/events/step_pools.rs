@@ -26,14 +26,14 @@ fn five_runs(
     {
         event.nodes[0].limits = node_limits;
     }
-    cluster.add_server(100);
+    cluster.add_worker(100);
     cluster.apply(workflow);
-    cluster.launch_all(&["w1", "w2", "w3", "w4", "w5"]);
+    cluster.submit_all(&["w1", "w2", "w3", "w4", "w5"]);
     cluster.submit_steps();
     cluster.restart();
     let steps = cluster.starts.iter().filter(|id| id.contains('.'));
-    let pool = &cluster.pool;
-    Vec::from_iter(steps.filter_map(|id| pool.pool_name(&pool.job(id)?)))
+    let state = &cluster.state;
+    Vec::from_iter(steps.filter_map(|id| state.pool_name(&state.job(id)?)))
 }
 
 fn with_event(formats: Formats, limits: Vec<Limit>) -> Cluster {
@@ -97,7 +97,7 @@ fn steps_from_before_the_upgrade_stay_in_their_pools() {
         node_pools()
     );
     cluster.upgrade(LATEST);
-    let step = cluster.pool.job("w1.0").expect("a job");
-    assert_eq!(cluster.pool.pool_name(&step).as_deref(), Some("node:0@w1"));
+    let step = cluster.state.job("w1.0").expect("a job");
+    assert_eq!(cluster.state.pool_name(&step).as_deref(), Some("node:0@w1"));
     assert_eq!(cluster.run_steps().len(), 5);
 }

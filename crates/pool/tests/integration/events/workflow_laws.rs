@@ -51,7 +51,7 @@ struct World {
     succeeded: BTreeMap<String, BTreeSet<u16>>,
     /// The jobs of all steps, each with its run and node.
     steps: BTreeMap<String, (String, u16)>,
-    /// Launches that a deposed leader may still deliver.
+    /// Submissions that a deposed leader may still deliver.
     stale: Vec<Command>,
     ids: u64,
 }
@@ -62,8 +62,11 @@ impl World {
         let mut cluster = vendor(1 + random.below(3));
         for id in ["s1", "s2"] {
             let mut commands = worker(id, &[]);
-            if let Command::PutServer { server, .. } = &mut commands[0] {
-                server.max_jobs = Some(1 + random.below(2) as u32);
+            if let Command::PutWorker {
+                worker: worker_id, ..
+            } = &mut commands[0]
+            {
+                worker_id.max_jobs = Some(1 + random.below(2) as u32);
             }
             cluster.apply_all(commands);
         }
@@ -110,8 +113,8 @@ impl World {
 
     fn is_unfinished(&self, job: &str) -> bool {
         self.cluster
-            .pool
-            .standing(job)
+            .state
+            .job_status(job)
             .is_some_and(|it| !it.is_final())
     }
 
@@ -119,17 +122,17 @@ impl World {
         &self.graphs[&run.chars().next().expect("a letter")]
     }
 
-    /// Applies a step's launch under a new ID, and checks the job that it creates.
+    /// Applies a step's submission under a new ID, and checks the job that it creates.
     fn submit(&mut self, mut command: Command) {
-        let Command::Step(launch) = &mut command else {
+        let Command::Step(request) = &mut command else {
             unreachable!("only steps are submitted here");
         };
-        let (id, node) = (self.new_id("step"), launch.step.node);
-        let run = self.cluster.pool.job_by_number(launch.step.run);
+        let (id, node) = (self.new_id("step"), request.step.node);
+        let run = self.cluster.state.job_by_number(request.step.run);
         let run = run.map(|view| view.job.id.to_string());
-        launch.job = id.as_str().into();
+        request.job = id.as_str().into();
         self.cluster.apply(command);
-        let Some(run) = run.filter(|_| self.cluster.pool.job(&id).is_some()) else {
+        let Some(run) = run.filter(|_| self.cluster.state.job(&id).is_some()) else {
             return;
         };
         let done = &self.succeeded[&run];
@@ -143,7 +146,7 @@ impl World {
             .steps
             .iter()
             .filter(|(_, it)| **it == (run.clone(), node));
-        let attempt = self.cluster.pool.job(&run).expect("a run").job.attempt;
+        let attempt = self.cluster.state.job(&run).expect("a run").job.attempt;
         assert!(
             same.clone().count() < attempt as usize,
             "{run} submits {node} twice"
@@ -153,8 +156,8 @@ impl World {
     }
 
     fn submit_due(&mut self) {
-        let due = self.cluster.pool.due_steps();
-        for command in Vec::from_iter(due.map(|step| self.cluster.step_launch(step))) {
+        let due = self.cluster.state.due_steps();
+        for command in Vec::from_iter(due.map(|step| self.cluster.step_request(step))) {
             self.stale.push(command.clone());
             self.submit(command);
         }
@@ -163,7 +166,7 @@ impl World {
     fn held_jobs(&self) -> Vec<String> {
         let held = ["s1", "s2"]
             .into_iter()
-            .flat_map(|it| self.cluster.pool.held_by(it));
+            .flat_map(|it| self.cluster.state.held_by(it));
         held.map(|view| view.job.id.to_string()).collect()
     }
 
@@ -176,18 +179,18 @@ impl World {
         }
     }
 
-    fn launch_run(&mut self) {
+    fn submit_run(&mut self) {
         let workflow = WORKFLOWS[self.random.below(2) as usize];
         let id = self.new_id(workflow);
         let tenants = Vec::from_iter((self.random.below(2) == 0).then(|| tenant("acme")));
-        self.cluster.apply(launch(&id).with(tenants));
+        self.cluster.apply(submit(&id).with(tenants));
         self.succeeded.insert(id, BTreeSet::new());
     }
 
     fn rerun(&mut self, run: &str) {
         let id = self.new_id(&run[..1]);
         self.cluster.rerun_as(run, &id);
-        if self.cluster.pool.job(&id).is_some() {
+        if self.cluster.state.job(&id).is_some() {
             self.succeeded.insert(id, self.succeeded[run].clone());
         }
     }
@@ -206,11 +209,11 @@ impl World {
             self.pick(&unfinished),
             self.pick(&runs),
         ) {
-            (0..3, ..) => self.launch_run(),
+            (0..3, ..) => self.submit_run(),
             (3..11, Some(job), ..) => self.exit(&job, 0),
             (11..13, Some(job), ..) => self.exit(&job, 1),
             (13..15, Some(job), ..) => {
-                let attempt = self.cluster.pool.job(&job).expect("a job").job.attempt;
+                let attempt = self.cluster.state.job(&job).expect("a job").job.attempt;
                 let (job, from) = (job.into(), None);
                 self.cluster.apply(Command::Started { job, attempt, from });
             }
@@ -228,7 +231,7 @@ impl World {
             ),
             (23, ..) => {
                 let id = self.new_id("b");
-                self.cluster.apply(launch(&id));
+                self.cluster.apply(submit(&id));
             }
             (24, ..) => self
                 .pick(&self.stale.clone())
@@ -274,7 +277,7 @@ fn random_graphs_run_each_step_once_and_end() {
         (0..ACTIONS).for_each(|_| world.act());
         successes += world.drain();
         runs += world.succeeded.len();
-        assert_eq!(world.cluster.pool.check_invariants(), Ok(()));
+        assert_eq!(world.cluster.state.check_invariants(), Ok(()));
         assert!(!world.steps.keys().any(|job| world.is_unfinished(job)));
     }
     assert!(

@@ -6,7 +6,7 @@ use fermata_pool::attribute::find_attribute;
 use fermata_pool::command::{EventKind, Executor, Node, Parent, Settings};
 use fermata_pool::job::State;
 use fermata_pool::limits::TimeLimit;
-use fermata_pool::workflow::{Graph, GraphNode, StepId, StepLaunch};
+use fermata_pool::workflow::{Graph, GraphNode, StepId, StepRequest};
 
 use super::*;
 
@@ -52,29 +52,29 @@ pub(super) fn limit(kind: LimitKind) -> Limit {
 }
 
 impl Cluster {
-    /// The launch of a step as the job `RUN.NODE`, with a `_` for each earlier attempt of the run.
-    pub(super) fn step_launch(&self, step: StepId) -> Command {
-        let run = self.pool.job_by_number(step.run).expect("a run").job;
+    /// The submission of a step as the job `RUN.NODE`, with a `_` for each earlier attempt of the run.
+    pub(super) fn step_request(&self, step: StepId) -> Command {
+        let run = self.state.job_by_number(step.run).expect("a run").job;
         let (run, retries) = (&run.id, run.retries);
-        let launch = StepLaunch {
+        let request = StepRequest {
             step,
             job: format!("{run}.{}{}", step.node, "_".repeat(retries as usize)).into(),
-            ..StepLaunch::default()
+            ..StepRequest::default()
         };
-        Command::Step(Box::new(launch))
+        Command::Step(Box::new(request))
     }
 
     /// Plays the leader's task. Returns the number of steps that were due.
     pub(crate) fn submit_steps(&mut self) -> usize {
-        let due = self.pool.due_steps().map(|step| self.step_launch(step));
+        let due = self.state.due_steps().map(|step| self.step_request(step));
         self.apply_all(due.collect()).len()
     }
 
     pub(super) fn rerun_as(&mut self, job: &str, id: &str) -> Outcome {
-        let number = self.pool.job(job).expect("a job").number;
-        match self.pool.rerun_of(number, id) {
-            Ok((launch, attributes)) => {
-                self.apply(Command::Launch(Box::new(launch)).with(attributes))
+        let number = self.state.job(job).expect("a job").number;
+        match self.state.rerun_of(number, id) {
+            Ok((request, attributes)) => {
+                self.apply(Command::Submit(Box::new(request)).with(attributes))
             }
             Err(refusal) => Outcome::Refused(refusal),
         }
@@ -96,7 +96,7 @@ impl Cluster {
     }
 
     fn description(&self, id: &str) -> &str {
-        match &self.pool.job(id).expect("a job").job.state {
+        match &self.state.job(id).expect("a job").job.state {
             State::Ended(end) => &end.description,
             other => panic!("{other:?}"),
         }
@@ -107,7 +107,7 @@ impl Cluster {
 fn running(limits: Vec<Limit>, attributes: Vec<Attribute>) -> Cluster {
     let mut cluster = cluster(10);
     cluster.apply(put_workflow("w", &JOIN, limits, attributes));
-    cluster.apply(launch("w1"));
+    cluster.apply(submit("w1"));
     assert_eq!(cluster.submit_steps(), 2);
     cluster
 }
@@ -126,8 +126,8 @@ fn step_waits_for_all_predecessors_even_after_they_are_forgotten() {
     cluster.wait(2 * 3_600);
     cluster.restart();
     cluster.apply(Command::Takeover);
-    assert!(cluster.pool.job("w1.0").is_none());
-    assert_eq!(cluster.pool.job("w1").unwrap().job.attempt, 1);
+    assert!(cluster.state.job("w1.0").is_none());
+    assert_eq!(cluster.state.job("w1").unwrap().job.attempt, 1);
     cluster.finish_ok("w1.1");
     cluster.starts.clear();
     assert_eq!(cluster.run_steps(), ["w1.2"]);
@@ -135,12 +135,12 @@ fn step_waits_for_all_predecessors_even_after_they_are_forgotten() {
 }
 
 #[test]
-fn repeated_step_launch_submits_nothing() {
+fn repeated_step_submission_submits_nothing() {
     let mut cluster = cluster(10);
     cluster.apply(put_workflow("w", &JOIN, Vec::new(), Vec::new()));
-    cluster.apply(launch("w1"));
-    let mut stale = StepLaunch::default();
-    (stale.step, stale.job) = (cluster.pool.due_steps().next().unwrap(), "again".into());
+    cluster.apply(submit("w1"));
+    let mut stale = StepRequest::default();
+    (stale.step, stale.job) = (cluster.state.due_steps().next().unwrap(), "again".into());
     cluster.submit_steps();
     for node in [0, 2, 3] {
         stale.step.node = node;
@@ -159,14 +159,14 @@ fn failed_step_skips_its_dependants_and_a_rerun_repeats_only_those() {
     assert_eq!(invalid_field(cluster.rerun_as("w1", "w2")), "retry_of");
     assert_eq!(cluster.run_steps(), ["w1.1"]);
     assert_eq!(cluster.description("w1"), "step 0 failed: exit code 3");
-    assert_eq!(cluster.pool.notification_state("alert").unwrap().last, 1);
+    assert_eq!(cluster.state.notification_state("alert").unwrap().last, 1);
 
     cluster.wait(2 * 3_600);
     cluster.rerun_as("w1", "w2");
     assert_eq!(cluster.run_steps(), ["w2.0", "w2.2"]);
     assert_eq!(cluster.status("w2"), SUCCEEDED);
-    let failed = cluster.pool.job("w1.0").unwrap().number;
-    let link = find_attribute!(cluster.pool.job_attributes(failed), RetriedAs);
+    let failed = cluster.state.job("w1.0").unwrap().number;
+    let link = find_attribute!(cluster.state.job_attributes(failed), RetriedAs);
     assert_eq!(&*link.unwrap().id, "w2");
 }
 
@@ -207,7 +207,7 @@ fn waiting_runs_leave_room_in_the_queue_for_the_steps_of_a_running_one() {
     (quota.max, quota.queue) = (Some(1), 2);
     cluster.apply(put(&quota));
     cluster.apply(put_workflow("w", &JOIN, in_vendor(), Vec::new()));
-    cluster.launch_all(&["w1", "w2", "w3"]);
+    cluster.submit_all(&["w1", "w2", "w3"]);
     assert_eq!(cluster.run_steps().len(), 9);
 }
 
@@ -246,7 +246,7 @@ fn forced_cancellation_ends_the_run_and_its_active_steps() {
 fn runs_that_hold_every_slot_lend_each_to_one_step() {
     let mut cluster = cluster(2);
     cluster.apply(put_workflow("w", &JOIN, in_vendor(), Vec::new()));
-    cluster.launch_all(&["w1", "w2", "w3"]);
+    cluster.submit_all(&["w1", "w2", "w3"]);
     assert_eq!(cluster.submit_steps(), 4);
     assert_eq!(cluster.starts, ["w1", "w2", "w1.0", "w2.0"]);
     assert_eq!(cluster.run_steps().len(), 9);
@@ -258,16 +258,16 @@ fn step_inherits_the_tenant_and_priority_and_waits_for_a_worker() {
     let mut cluster = vendor(10);
     cluster.apply(put_event("c", Vec::new(), None));
     cluster.apply(put_workflow("w", &[("c", &[])], Vec::new(), Vec::new()));
-    let urgent = Launch {
+    let urgent = JobRequest {
         priority: Some(7),
         ..request("w1")
     };
-    cluster.apply(Command::Launch(Box::new(urgent)).with(vec![tenant("acme")]));
+    cluster.apply(Command::Submit(Box::new(urgent)).with(vec![tenant("acme")]));
     cluster.submit_steps();
     assert_eq!(cluster.status("w1.0"), JobStatus::Queued);
-    let step = cluster.pool.job("w1.0").unwrap();
-    assert_eq!(cluster.pool.pool_name(&step).as_deref(), Some("node:0@w1"));
-    let tenant = cluster.pool.launch_options(step.number).tenant.as_deref();
+    let step = cluster.state.job("w1.0").unwrap();
+    assert_eq!(cluster.state.pool_name(&step).as_deref(), Some("node:0@w1"));
+    let tenant = cluster.state.job_options(step.number).tenant.as_deref();
     assert_eq!((step.job.priority, tenant), (7, Some("acme")));
 }
 
@@ -275,14 +275,14 @@ fn step_inherits_the_tenant_and_priority_and_waits_for_a_worker() {
 fn pause_holds_queued_and_later_steps_and_an_edit_keeps_the_graph() {
     let mut cluster = cluster(1);
     cluster.apply(put_workflow("w", &JOIN, Vec::new(), Vec::new()));
-    cluster.apply(launch("w1"));
+    cluster.apply(submit("w1"));
     cluster.submit_steps();
     cluster.apply(put_workflow("w", &[("b", &[])], Vec::new(), Vec::new()));
     cluster.apply(pause("event:w", None));
     cluster.finish_ok("w1.0");
     assert_eq!(cluster.status("w1.1"), JobStatus::Delayed);
     // It holds nothing.
-    cluster.apply(launch("a1"));
+    cluster.apply(submit("a1"));
     cluster.finish_ok("a1");
     cluster.wait(30 * 86_400);
     assert_eq!(cluster.submit_steps(), 0);
@@ -318,9 +318,9 @@ fn unavailable_event_or_oversized_params_fail_the_step() {
             Vec::new(),
         ));
         cluster.apply(put_workflow("inner", &JOIN, Vec::new(), Vec::new()));
-        cluster.apply(launch("w1"));
-        let mut step = StepLaunch::default();
-        (step.step, step.job) = (cluster.pool.due_steps().next().unwrap(), "s".into());
+        cluster.apply(submit("w1"));
+        let mut step = StepRequest::default();
+        (step.step, step.job) = (cluster.state.due_steps().next().unwrap(), "s".into());
         step.params = Some(vec![b'1'; bytes].into());
         cluster.apply(Command::Step(Box::new(step)));
         assert_eq!(cluster.description("w1"), format!("step 0 failed: {error}"));
@@ -332,7 +332,7 @@ fn full_cluster_delays_a_step_and_runs_alone_cannot_fill_it() {
     let mut cluster = cluster(10);
     let settings = Box::new(Settings {
         unfinished_max: 4,
-        ..cluster.pool.settings().clone()
+        ..cluster.state.settings().clone()
     });
     let if_revision = None;
     cluster.apply(Command::PutSettings {
@@ -340,13 +340,13 @@ fn full_cluster_delays_a_step_and_runs_alone_cannot_fill_it() {
         if_revision,
     });
     cluster.apply(put_workflow("w", &JOIN, Vec::new(), Vec::new()));
-    cluster.launch_all(&["w1", "w2"]);
+    cluster.submit_all(&["w1", "w2"]);
     let full = Outcome::Refused(Refusal::ClusterFull);
-    assert_eq!(cluster.apply(launch("w3")), full);
-    let first = cluster.step_launch(cluster.pool.due_steps().next().unwrap());
-    cluster.launch_all(&["a1", "a2"]);
+    assert_eq!(cluster.apply(submit("w3")), full);
+    let first = cluster.step_request(cluster.state.due_steps().next().unwrap());
+    cluster.submit_all(&["a1", "a2"]);
     assert_eq!(cluster.apply(first), full);
-    assert!(!cluster.pool.has_due_steps());
+    assert!(!cluster.state.has_due_steps());
     cluster.finish_ok("a1");
     assert_eq!(cluster.run_steps().len(), 6);
 }
@@ -371,12 +371,12 @@ fn invalid_graphs_are_rejected() {
 #[test]
 fn caller_can_neither_hold_a_run_nor_add_a_step() {
     let mut cluster = running(Vec::new(), Vec::new());
-    let held = Launch {
+    let held = JobRequest {
         executor: Some(Executor::Caller),
         ..request("w2")
     };
     let (job, node) = ("w1".into(), "2".into());
-    let step = Launch {
+    let step = JobRequest {
         parent: Some(Parent { job, node }),
         ..request("a1")
     };
@@ -388,8 +388,8 @@ fn caller_can_neither_hold_a_run_nor_add_a_step() {
         from: None,
     };
     for (command, field) in [
-        (Command::Launch(Box::new(held)), "executor"),
-        (Command::Launch(Box::new(step)), "workflow.job"),
+        (Command::Submit(Box::new(held)), "executor"),
+        (Command::Submit(Box::new(step)), "workflow.job"),
         (completion, "id"),
     ] {
         assert_eq!(invalid_field(cluster.apply(command)), field);

@@ -1,4 +1,4 @@
-//! Launches with a `dedup_key` (S101).
+//! Submissions with a `dedup_key` (S101).
 
 use super::*;
 use fermata_pool::command::{Executor, Submission};
@@ -11,11 +11,11 @@ fn attributes(dedup_key: &str, sender: &str) -> Vec<Attribute> {
 }
 
 fn keyed(id: &str) -> Command {
-    launch(id, "one").with(attributes("k", "a"))
+    submit(id, "one").with(attributes("k", "a"))
 }
 
 #[test]
-fn launch_joins_only_a_waiting_job() {
+fn submission_joins_only_a_waiting_job() {
     let mut cluster = cluster();
     assert_eq!(
         reported(&cluster.apply(keyed("running"))),
@@ -35,29 +35,29 @@ fn launch_joins_only_a_waiting_job() {
 }
 
 #[test]
-fn id_of_a_joined_launch_stands_for_the_job() {
+fn id_of_a_joined_submission_stands_for_the_job() {
     let mut cluster = cluster();
     cluster.apply_all(vec![keyed("running"), keyed("waiting"), keyed("twin")]);
     cluster.apply_all([exit("running", 0), exit("waiting", 0)].concat());
     cluster.restart();
     assert_eq!(reported(&cluster.apply(keyed("twin"))), ("waiting", true));
     assert_eq!(
-        cluster.pool.job("twin").map(|it| &*it.job.id),
+        cluster.state.job("twin").map(|it| &*it.job.id),
         Some("waiting")
     );
     assert_eq!(
-        cluster.apply(launch("twin", "e")),
+        cluster.apply(submit("twin", "e")),
         Outcome::Refused(Refusal::IdConflict)
     );
     cluster.pass(7 * 86_400);
-    assert_eq!(cluster.pool.memory().used_bytes, 0);
+    assert_eq!(cluster.state.memory().used_bytes, 0);
 }
 
 #[test]
 fn requeued_job_can_be_joined_again() {
     let mut cluster = cluster();
     cluster.apply(keyed("first"));
-    cluster.apply(Command::DrainServer { server: "s".into() });
+    cluster.apply(Command::DrainWorker { worker: "s".into() });
     assert_eq!(reported(&cluster.apply(keyed("twin"))), ("first", false));
 }
 
@@ -73,15 +73,15 @@ fn owners_events_and_keys_are_separate_also_in_a_dry_run() {
     ] {
         let (request, attributes) = (request(id, event), attributes(dedup_key, sender));
         let batch = [Submission::new(&request, &attributes)];
-        assert_eq!(cluster.pool.duplicate_of(&batch[0]), joins, "{id}");
+        assert_eq!(cluster.state.duplicate_of(&batch[0]), joins, "{id}");
         let calendar = |at| Stamp::utc(at).boundaries;
-        let copy = cluster.pool.dry_run_batch(&batch, cluster.now, &calendar);
+        let copy = cluster.state.dry_run_batch(&batch, cluster.now, &calendar);
         assert_eq!(
             copy.expect("a small batch").pool().duplicate_of(&batch[0]),
             joins,
             "{id}"
         );
-        let outcome = cluster.apply(launch(id, event).with(attributes));
+        let outcome = cluster.apply(submit(id, event).with(attributes));
         assert_eq!(reported(&outcome).0, joins.unwrap_or(id));
     }
 }
@@ -91,12 +91,12 @@ fn dedup_key_needs_an_event_and_a_worker() {
     let mut cluster = cluster();
     cluster.apply_all(vec![keyed("running"), keyed("waiting")]);
     for (event, executor) in [(None, None), (Some("one".into()), Some(Executor::Caller))] {
-        let launch = Command::Launch(Box::new(Launch {
+        let job_request = Command::Submit(Box::new(JobRequest {
             event,
             executor,
             ..request("j", "")
         }));
-        let outcome = cluster.apply(launch.with(attributes("k", "a")));
+        let outcome = cluster.apply(job_request.with(attributes("k", "a")));
         assert!(
             matches!(outcome, Outcome::Refused(Refusal::Invalid(it)) if it.field == "dedup_key")
         );
@@ -104,19 +104,19 @@ fn dedup_key_needs_an_event_and_a_worker() {
 }
 
 fn urgent(id: &str, priority: i8, delay_s: u64) -> Command {
-    let launch = Launch {
+    let job_request = JobRequest {
         priority: Some(priority),
         delay_s: Some(delay_s),
         ..request(id, "one")
     };
-    Command::Launch(Box::new(launch)).with(attributes("k", "a"))
+    Command::Submit(Box::new(job_request)).with(attributes("k", "a"))
 }
 
 #[test]
 fn job_takes_the_earlier_time_and_the_higher_priority() {
     let mut cluster = cluster();
     let state = |cluster: &Cluster| {
-        let job = cluster.pool.job("tomorrow").expect("the job").job;
+        let job = cluster.state.job("tomorrow").expect("the job").job;
         (job.state.clone(), job.priority)
     };
     let delayed = |cluster: &Cluster, seconds| State::Delayed {
@@ -124,8 +124,8 @@ fn job_takes_the_earlier_time_and_the_higher_priority() {
     };
     cluster.apply_all(vec![
         urgent("tomorrow", 0, 86_400),
-        launch("running", "one"),
-        launch("other", "one"),
+        submit("running", "one"),
+        submit("other", "one"),
     ]);
     cluster.apply(urgent("later-and-lower", -5, 90_000));
     assert_eq!(state(&cluster), (delayed(&cluster, 86_400), 0));
@@ -138,7 +138,7 @@ fn job_takes_the_earlier_time_and_the_higher_priority() {
     let mut important = request("important", "one");
     important.priority = Some(50);
     cluster.apply_all(vec![
-        Command::Launch(Box::new(important)),
+        Command::Submit(Box::new(important)),
         urgent("urgent", 100, 0),
     ]);
     cluster.restart();
@@ -156,7 +156,7 @@ fn advanced_job_waits_where_a_new_one_is_aborted() {
     cluster.define("one", slots(one)[..1].to_vec());
     cluster.apply_all(vec![
         urgent("tomorrow", 0, 86_400),
-        launch("running", "one"),
+        submit("running", "one"),
         urgent("now", 0, 0),
     ]);
     cluster.apply_all(exit("running", 0));
@@ -167,7 +167,7 @@ fn advanced_job_waits_where_a_new_one_is_aborted() {
 fn format_3_keeps_the_time_and_priority() {
     let mut cluster = cluster_on(Formats::of(3));
     cluster.apply_all(vec![urgent("tomorrow", 0, 86_400), urgent("now", 100, 0)]);
-    let job = cluster.pool.job("tomorrow").expect("the job").job;
+    let job = cluster.state.job("tomorrow").expect("the job").job;
     let due = cluster.now.plus_s(86_400);
     assert_eq!((&job.state, job.priority), (&State::Delayed { due }, 0));
 }

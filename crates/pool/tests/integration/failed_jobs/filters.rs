@@ -8,9 +8,9 @@ use fermata_pool::query::JobResult;
 fn filters_combine_and_survive_a_restore() {
     let mut cluster = cluster();
     let tenant = |name: &str| vec![Attribute::Tenant(name.into())];
-    cluster.apply(launch("slow", "one").with(tenant("acme")));
-    cluster.apply(launch("dropped", "one").with(tenant("acme")));
-    cluster.apply(launch("waiting", "one").with(tenant("other")));
+    cluster.apply(submit("slow", "one").with(tenant("acme")));
+    cluster.apply(submit("dropped", "one").with(tenant("acme")));
+    cluster.apply(submit("waiting", "one").with(tenant("other")));
     cluster.apply(Command::Cancel {
         job: "dropped".into(),
     });
@@ -57,8 +57,8 @@ fn pages_list_each_job_once_in_both_directions() {
     let all = JobSelector::default();
     let (mut up, mut down, mut after, mut before) = (Vec::new(), Vec::new(), None, None);
     for _ in 0..29 {
-        let older = cluster.pool.select_jobs(&all, after, 7, 100);
-        let newer = cluster.pool.select_jobs_before(&all, before, 100, 7);
+        let older = cluster.state.select_jobs(&all, after, 7, 100);
+        let newer = cluster.state.select_jobs_before(&all, before, 100, 7);
         up.extend(older.jobs.iter().map(|it| it.number.0));
         down.extend(newer.jobs.iter().map(|it| it.number.0));
         (after, before) = (older.next, newer.next);
@@ -75,16 +75,17 @@ fn recent_failures_outlive_their_pool_for_a_day() {
     cluster.run_job("second", 1);
     cluster.run_job("good", 0);
     cluster.restart();
-    let (pool, now) = (&cluster.pool, cluster.now);
+    let (state, now) = (&cluster.state, cluster.now);
     assert_eq!(
-        Vec::from_iter(pool.pools_with_recent_failures("", now)),
+        Vec::from_iter(state.pools_with_recent_failures("", now)),
         [("event:e", 2)]
     );
-    assert_eq!(pool.recent_failures("event:e", now.plus_s(86_395)), 1);
+    assert_eq!(state.recent_failures("event:e", now.plus_s(86_395)), 1);
     assert_eq!(
-        pool.pools_with_recent_failures("", now.plus_s(86_401))
+        state
+            .pools_with_recent_failures("", now.plus_s(86_401))
             .count(),
         0
     );
-    assert_eq!(pool.recent_failures_total(now), 2);
+    assert_eq!(state.recent_failures_total(now), 2);
 }

@@ -8,16 +8,16 @@ mod retention;
 use crate::quotas::harness::{Cluster, Formats, LATEST, slots};
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::{Command, JobRequest};
 use fermata_pool::limits::JobLimit;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::query::JobSelector;
 
-/// A cluster with a server, the event `e` without limits, the event `one` with a single slot, and
+/// A cluster with a worker, the event `e` without limits, the event `one` with a single slot, and
 /// the submitter keys `a` and `b`.
 fn cluster_on(formats: Formats) -> Cluster {
     let mut cluster = Cluster::new(formats);
-    cluster.add_server(1_000);
+    cluster.add_worker(1_000);
     cluster.define("e", Vec::new());
     let one = JobLimit {
         amount: 1,
@@ -41,16 +41,16 @@ fn cluster() -> Cluster {
     cluster_on(LATEST)
 }
 
-fn request(id: &str, event: &str) -> Launch {
-    Launch {
+fn request(id: &str, event: &str) -> JobRequest {
+    JobRequest {
         id: id.into(),
         event: Some(event.into()),
-        ..Launch::default()
+        ..JobRequest::default()
     }
 }
 
-fn launch(id: &str, event: &str) -> Command {
-    Command::Launch(Box::new(request(id, event)))
+fn submit(id: &str, event: &str) -> Command {
+    Command::Submit(Box::new(request(id, event)))
 }
 
 fn key(id: &str) -> Attribute {
@@ -85,7 +85,7 @@ fn reported(outcome: &Outcome) -> (&str, bool) {
 
 impl Cluster {
     fn run_job(&mut self, id: &str, code: i32) {
-        self.apply_all([vec![launch(id, "e")], exit(id, code)].concat());
+        self.apply_all([vec![submit(id, "e")], exit(id, code)].concat());
     }
 
     fn pass(&mut self, seconds: u64) {
@@ -97,7 +97,7 @@ impl Cluster {
         let mut selector = JobSelector::default();
         choose(&mut selector);
         let page = self
-            .pool
+            .state
             .select_jobs(&selector, None, usize::MAX, usize::MAX);
         page.jobs.iter().map(|it| &*it.job.id).collect()
     }

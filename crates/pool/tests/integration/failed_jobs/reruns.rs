@@ -10,11 +10,11 @@ use fermata_pool::rerun::{BulkKind, BulkStep};
 
 impl Cluster {
     fn retry(&mut self, original: &str, id: &str, sender: &[Attribute]) -> Outcome {
-        let number = self.pool.job(original).expect("a retained job").number;
-        match self.pool.rerun_of(number, id) {
-            Ok((launch, attributes)) => {
+        let number = self.state.job(original).expect("a retained job").number;
+        match self.state.rerun_of(number, id) {
+            Ok((request, attributes)) => {
                 let attributes = [&attributes[..], sender].concat();
-                self.apply(Command::Launch(Box::new(launch)).with(attributes))
+                self.apply(Command::Submit(Box::new(request)).with(attributes))
             }
             Err(refusal) => Outcome::Refused(refusal),
         }
@@ -25,7 +25,7 @@ impl Cluster {
 fn rerun_keeps_the_job_and_links_both_ways() {
     let mut cluster = cluster();
     cluster.define("e", vec![bucket("t", 100, 60, Style::Fixed)]);
-    let original = Command::Launch(Box::new(Launch {
+    let original = Command::Submit(Box::new(JobRequest {
         priority: Some(7),
         params: Some(b"[1]"[..].into()),
         targets: Some(vec!["s".into()]),
@@ -45,34 +45,31 @@ fn rerun_keeps_the_job_and_links_both_ways() {
         reported(&cluster.retry("j", "r", &[key("bootstrap")])),
         ("r", false)
     );
-    let pool = &cluster.pool;
-    let [old, new] = ["j", "r"].map(|id| pool.job(id).expect("a job"));
+    let state = &cluster.state;
+    let [old, new] = ["j", "r"].map(|id| state.job(id).expect("a job"));
     assert_eq!(
-        (new.job.priority, new.params, new.terms),
-        (7, old.params, old.terms)
+        (new.job.priority, new.params, new.spec),
+        (7, old.params, old.spec)
     );
-    assert_eq!(
-        pool.launch_options(new.number),
-        pool.launch_options(old.number)
-    );
-    assert_eq!(pool.job_owner(new.number), Some("a"));
-    let back = find_attribute!(pool.job_attributes(new.number), RetryOf);
-    let forth = find_attribute!(pool.job_attributes(old.number), RetriedAs);
+    assert_eq!(state.job_options(new.number), state.job_options(old.number));
+    assert_eq!(state.job_owner(new.number), Some("a"));
+    let back = find_attribute!(state.job_attributes(new.number), RetryOf);
+    let forth = find_attribute!(state.job_attributes(old.number), RetriedAs);
     assert_eq!(
         [back, forth].map(|it| it.map(|it| &*it.id)),
         [Some("j"), Some("r")]
     );
-    assert_eq!(pool.recent_failures("event:e", cluster.now), 0);
+    assert_eq!(state.recent_failures("event:e", cluster.now), 0);
 }
 
 #[test]
 fn rerun_joins_no_job_but_can_be_joined() {
     let mut cluster = cluster();
-    let keyed = |id| launch(id, "one").with(vec![Attribute::DedupKey("k".into())]);
+    let keyed = |id| submit(id, "one").with(vec![Attribute::DedupKey("k".into())]);
     for id in ["j1", "j2"] {
         cluster.apply_all([vec![keyed(id)], exit(id, 1)].concat());
     }
-    cluster.apply(launch("running", "one"));
+    cluster.apply(submit("running", "one"));
     for (original, id) in [("j1", "r1"), ("j2", "r2")] {
         assert_eq!(reported(&cluster.retry(original, id, &[])), (id, false));
     }
@@ -138,8 +135,8 @@ fn rejected_rerun_leaves_no_job_and_stays_retryable() {
 fn only_unsuccessful_worker_jobs_are_rerun() {
     let mut cluster = cluster();
     cluster.run_job("good", 0);
-    cluster.apply(launch("running", "e"));
-    let permit = crate::quotas::harness::job("permit").launch();
+    cluster.apply(submit("running", "e"));
+    let permit = crate::quotas::harness::job("permit").submit();
     cluster.apply_all([vec![permit], exit("permit", 1)].concat());
     for id in ["good", "running", "permit"] {
         let outcome = cluster.retry(id, "r", &[]);
@@ -164,10 +161,10 @@ fn steps_of_a_bulk_action_share_one_audit_record() {
         (step.jobs, step.continues) = (10, continues);
         cluster.apply(Command::AuditBulk(Box::new(step)));
     }
-    let pool = &cluster.pool;
-    let jobs = |(number, _)| Some(pool.audit_values(number)?.fields.last()?.after.clone());
+    let state = &cluster.state;
+    let jobs = |(number, _)| Some(state.audit_values(number)?.fields.last()?.after.clone());
     assert_eq!(
-        Vec::from_iter(pool.audit(None).take(3).filter_map(jobs)),
+        Vec::from_iter(state.audit(None).take(3).filter_map(jobs)),
         [10, 10, 30].map(Value::Unsigned)
     );
 }
@@ -186,7 +183,7 @@ fn rerun_follows_an_edit_of_inherited_targets_only() {
     };
     cluster.apply(put("s"));
     for (id, targets) in [("inherits", None), ("own", Some(vec!["s".into()]))] {
-        cluster.apply(Command::Launch(Box::new(Launch {
+        cluster.apply(Command::Submit(Box::new(JobRequest {
             targets,
             ..request(id, "e")
         })));
@@ -194,8 +191,8 @@ fn rerun_follows_an_edit_of_inherited_targets_only() {
     }
     cluster.apply(put("other"));
     for (id, expected) in [("inherits", None), ("own", Some(vec!["s".into()]))] {
-        let number = cluster.pool.job(id).expect("a job").number;
-        let (rerun, _) = cluster.pool.rerun_of(number, "again").expect("a rerun");
+        let number = cluster.state.job(id).expect("a job").number;
+        let (rerun, _) = cluster.state.rerun_of(number, "again").expect("a rerun");
         assert_eq!(rerun.targets, expected, "{id}");
     }
 }

@@ -30,21 +30,21 @@ fn failures(cluster: &Cluster) -> usize {
 #[test]
 fn failed_worker_jobs_outlast_successes_and_permits() {
     let mut cluster = cluster();
-    let good = crate::quotas::harness::job("good").on_server().launch();
+    let good = crate::quotas::harness::job("good").on_worker().submit();
     cluster.apply_all([vec![good], exit("good", 0)].concat());
     cluster.run_job("bad", 1);
-    let permit = crate::quotas::harness::job("permit").launch();
+    let permit = crate::quotas::harness::job("permit").submit();
     cluster.apply_all([vec![permit], exit("permit", 1)].concat());
     let ended = cluster.now;
-    assert_eq!(cluster.pool.next_expiry(), Some(ended.plus_s(HOUR_S)));
+    assert_eq!(cluster.state.next_expiry(), Some(ended.plus_s(HOUR_S)));
     cluster.pass(HOUR_S);
     cluster.restart();
     assert_eq!(cluster.ids(|_| ()), ["bad"]);
-    assert_eq!(cluster.pool.next_expiry(), Some(ended.plus_s(WEEK_S)));
+    assert_eq!(cluster.state.next_expiry(), Some(ended.plus_s(WEEK_S)));
     cluster.pass(WEEK_S - HOUR_S - 1);
     assert_eq!(failures(&cluster), 1);
     cluster.pass(1);
-    assert_eq!(cluster.pool.memory().used_bytes, 0);
+    assert_eq!(cluster.state.memory().used_bytes, 0);
 }
 
 #[test]
@@ -74,18 +74,18 @@ fn format_2_evicts_failures_and_an_upgrade_keeps_the_rest() {
 #[test]
 fn reused_id_creates_a_job_and_renames_the_failure() {
     let mut cluster = cluster();
-    cluster.apply_all([vec![launch("j", "e").with(vec![key("a")])], exit("j", 1)].concat());
+    cluster.apply_all([vec![submit("j", "e").with(vec![key("a")])], exit("j", 1)].concat());
     cluster.pass(HOUR_S - 1);
-    let again = launch("j", "e").with(vec![key("a")]);
+    let again = submit("j", "e").with(vec![key("a")]);
     assert_eq!(reported(&cluster.apply(again)), ("j", true));
     cluster.pass(1);
-    let invalid = cluster.apply(launch("j", "missing"));
+    let invalid = cluster.apply(submit("j", "missing"));
     assert!(matches!(
         invalid,
         Outcome::Refused(Refusal::EventMissing { .. })
     ));
     assert_eq!(cluster.ids(|_| ()), ["j"]);
-    let other = launch("j", "one").with(vec![key("b")]);
+    let other = submit("j", "one").with(vec![key("b")]);
     assert_eq!(reported(&cluster.apply(other)), ("j", false));
     assert_eq!(cluster.ids(|it| it.owner = Some("a".into())), ["j:1"]);
     assert_eq!(cluster.ids(|it| it.owner = Some("b".into())), ["j"]);
@@ -106,14 +106,14 @@ fn successes_are_evicted_first_but_not_during_their_grace() {
 }
 
 #[test]
-fn flood_of_rejected_launches_spares_failures() {
+fn flood_of_rejected_submissions_spares_failures() {
     let mut cluster = with_finished_max(100);
     for number in 0..80 {
         cluster.run_job(&format!("f{number}"), 1);
     }
     cluster.pass(600);
     let unplaceable = |number| {
-        Command::Launch(Box::new(Launch {
+        Command::Submit(Box::new(JobRequest {
             targets: Some(vec!["nowhere".into()]),
             ..request(&format!("r{number}"), "e")
         }))
@@ -121,10 +121,10 @@ fn flood_of_rejected_launches_spares_failures() {
     };
     cluster.apply_all((0..500).map(unplaceable).collect());
     assert_eq!(
-        (failures(&cluster), cluster.pool.job_counts().finished),
+        (failures(&cluster), cluster.state.job_counts().finished),
         (80, 100)
     );
-    assert!(cluster.pool.job("r499").is_some());
+    assert!(cluster.state.job("r499").is_some());
 }
 
 #[test]
@@ -135,14 +135,14 @@ fn failures_stay_within_the_memory_budget() {
     });
     for number in 0..200 {
         let id = format!("j{number}");
-        let large = Command::Launch(Box::new(Launch {
+        let large = Command::Submit(Box::new(JobRequest {
             params: Some(vec![b'1'; 16_000].into()),
             ..request(&id, "e")
         }));
         cluster.apply_all([vec![large], exit(&id, number % 2)].concat());
-        assert!(cluster.pool.job(&id).is_some());
+        assert!(cluster.state.job(&id).is_some());
         cluster.pass(60);
-        assert!(cluster.pool.memory().used_bytes <= BUDGET_BYTES_MIN);
+        assert!(cluster.state.memory().used_bytes <= BUDGET_BYTES_MIN);
     }
-    assert!(failures(&cluster) > 55 && cluster.pool.job("j1").is_none());
+    assert!(failures(&cluster) > 55 && cluster.state.job("j1").is_none());
 }

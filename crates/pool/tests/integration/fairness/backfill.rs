@@ -63,10 +63,10 @@ fn daily(style: Style) -> Window {
 /// Uses 550,000 of the day's tokens at 06:00, and returns a job of 500,000 that then waits.
 fn block_large_job(driver: &mut Driver, layout: Layout, style: Style, priority: i8) -> usize {
     driver.run_until(6 * HOUR);
-    driver.launch(layout.job(daily(style), "large", 550_000));
+    driver.submit(layout.job(daily(style), "large", 550_000));
     driver.run_until(6 * HOUR + SECOND);
     let large = layout.job(daily(style), "large", 500_000);
-    driver.launch(large.priority(priority))
+    driver.submit(large.priority(priority))
 }
 
 fn wait_without_rivals(layout: Layout, style: Style) -> i64 {
@@ -87,7 +87,7 @@ fn cheap_job_and_take_pass_a_job_that_waits_for_the_next_day() {
             let large = block_large_job(&mut driver, layout, style, priority);
             let job = layout.job(daily(style), "small", 10);
             for work in [job].into_iter().chain(layout.take(daily(style), 10)) {
-                let cheap = driver.launch(work);
+                let cheap = driver.submit(work);
                 assert_eq!(driver.jobs[cheap].started_at, Some(driver.now), "{case}");
             }
             let expected = wait_without_rivals(layout, style);
@@ -123,9 +123,9 @@ fn format_2_lets_nothing_pass_the_holder() {
     let mut driver = Driver::new(2);
     let (layout, window) = (Layout::Key, daily(Style::Fixed));
     block_large_job(&mut driver, layout, window.style, 0);
-    let take = driver.launch(layout.take(window, 10).expect("a key"));
+    let take = driver.submit(layout.take(window, 10).expect("a key"));
     assert!(driver.jobs[take].aborted.is_some());
-    let cheap = driver.launch(layout.job(window, "small", 10));
+    let cheap = driver.submit(layout.job(window, "small", 10));
     assert_eq!(driver.wait_of(cheap, 18 * HOUR), Some(18 * HOUR - SECOND));
 }
 

@@ -1,9 +1,9 @@
 //! Runs clients against a pool in virtual time. Times are microseconds since the start.
 
 use super::work::{Kind, Work};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Entry, Event, Holder, ServerDefinition, Settings};
+use fermata_pool::command::{Command, Entry, Event, Holder, Settings, WorkerDefinition};
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::named_quota::Quota;
 use fermata_pool::outcome::{JobStatus, Move, Outcome, Reason, Refusal};
@@ -59,7 +59,7 @@ pub(crate) struct Record {
     pub(crate) work: Work,
     pub(crate) launched_at: i64,
     pub(crate) started_at: Option<i64>,
-    pub(crate) server: Option<Arc<str>>,
+    pub(crate) worker: Option<Arc<str>>,
     pub(crate) aborted: Option<Reason>,
     client: Option<usize>,
     /// How often it was replaced, if it has a dedup key.
@@ -68,7 +68,7 @@ pub(crate) struct Record {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    Launched,
+    Submitted,
     Started,
     Completed,
     /// A job was aborted, or a take denied.
@@ -76,15 +76,15 @@ pub(crate) enum Change {
 }
 
 enum Action {
-    Launch { client: usize },
+    Submit { client: usize },
     Finish { job: usize },
 }
 
 pub(crate) struct Driver {
-    pub(crate) pool: Pool,
+    pub(crate) state: ClusterState,
     pub(crate) now: i64,
     pub(crate) jobs: Vec<Record>,
-    /// What the last step or launch did to which job, in order.
+    /// What the last step or submission did to which job, in order.
     pub(crate) changes: Vec<(usize, Change)>,
     clients: Vec<Client>,
     /// The clients' next actions, by time and then in the order of planning.
@@ -92,13 +92,13 @@ pub(crate) struct Driver {
     planned: u64,
     index: u64,
     /// A pool restored from a snapshot, which gets the same entries.
-    replica: Option<Pool>,
+    replica: Option<ClusterState>,
 }
 
 impl Driver {
     pub(crate) fn new(format: u32) -> Driver {
         let mut driver = Driver {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             now: 0,
             jobs: Vec::new(),
             changes: Vec::new(),
@@ -131,23 +131,23 @@ impl Driver {
         driver
     }
 
-    pub(crate) fn put_server(&mut self, id: &str, max_jobs: u64, enabled: bool) {
-        let server = ServerDefinition {
+    pub(crate) fn put_worker(&mut self, id: &str, max_jobs: u64, enabled: bool) {
+        let worker = WorkerDefinition {
             id: id.into(),
             groups: Vec::new(),
             max_jobs: Some(max_jobs as u32),
             enabled,
         };
-        self.apply(Command::PutServer {
-            server,
+        self.apply(Command::PutWorker {
+            worker,
             if_revision: None,
         });
     }
 
-    pub(crate) fn add_server(&mut self, id: &str, max_jobs: u64) {
-        self.put_server(id, max_jobs, true);
-        self.apply(Command::ServerSeen(Holder {
-            server: id.into(),
+    pub(crate) fn add_worker(&mut self, id: &str, max_jobs: u64) {
+        self.put_worker(id, max_jobs, true);
+        self.apply(Command::WorkerSeen(Holder {
+            worker: id.into(),
             incarnation: "1".into(),
         }));
     }
@@ -166,7 +166,7 @@ impl Driver {
         });
         let (Pace::Backlog(count) | Pace::InFlight(count)) = pace;
         for _ in 0..count {
-            self.plan(0, Action::Launch { client });
+            self.plan(0, Action::Submit { client });
         }
         client
     }
@@ -175,13 +175,13 @@ impl Driver {
         self.clients[client].is_stopped = true;
     }
 
-    pub(crate) fn launch(&mut self, work: Work) -> usize {
+    pub(crate) fn submit(&mut self, work: Work) -> usize {
         self.changes.clear();
-        self.launch_for(None, work, None)
+        self.submit_for(None, work, None)
     }
 
-    /// Launches a job that `replace` can replace.
-    pub(crate) fn launch_keyed(&mut self, work: Work) -> usize {
+    /// Submits a job that `replace` can replace.
+    pub(crate) fn submit_keyed(&mut self, work: Work) -> usize {
         self.changes.clear();
         let event = Box::new(Event {
             id: KEYED_EVENT.into(),
@@ -190,7 +190,7 @@ impl Driver {
         });
         let if_revision = None;
         self.apply(Command::PutEvent { event, if_revision });
-        self.launch_for(None, work, Some(0))
+        self.submit_for(None, work, Some(0))
     }
 
     /// Replaces a waiting job with an equal one, which takes over its record.
@@ -208,18 +208,18 @@ impl Driver {
     fn command_of(&self, job: usize) -> Command {
         let record = &self.jobs[job];
         match record.work.command(&self.id_of(job)) {
-            Command::LaunchWithOptions {
-                mut launch,
+            Command::SubmitWithOptions {
+                mut request,
                 options,
                 ..
             } if record.revision.is_some() => {
-                launch.event = Some(KEYED_EVENT.into());
+                request.event = Some(KEYED_EVENT.into());
                 let key = Attribute::DedupKey(job.to_string().into());
                 let mut attributes = vec![key, Attribute::Replace];
                 attributes
                     .extend((!options.costs.is_empty()).then_some(Attribute::Costs(options.costs)));
                 attributes.extend(options.tenant.map(Attribute::Tenant));
-                Command::Launch(launch).with(attributes)
+                Command::Submit(request).with(attributes)
             }
             command => command,
         }
@@ -250,10 +250,10 @@ impl Driver {
             return;
         }
         match self.agenda.pop_first().expect("something to do").1 {
-            Action::Launch { client } if self.clients[client].is_stopped => {}
-            Action::Launch { client } => {
+            Action::Submit { client } if self.clients[client].is_stopped => {}
+            Action::Submit { client } => {
                 let work = (self.clients[client].next)();
-                self.launch_for(Some(client), work, None);
+                self.submit_for(Some(client), work, None);
             }
             Action::Finish { job } => self.finish(job),
         }
@@ -284,15 +284,15 @@ impl Driver {
 
     /// Restores a snapshot into a second pool, which must treat all later entries alike (S37).
     pub(crate) fn restore_replica(&mut self) {
-        assert_eq!(self.pool.check_invariants(), Ok(()));
+        assert_eq!(self.state.check_invariants(), Ok(()));
         let mut restore = Restore::default();
         let mut push = |row: &Row<'_>| restore.push(row.clone()).expect("a consistent row");
-        self.pool.begin_walk().expect("no snapshot in progress");
-        while self.pool.walk(1_000, &mut push) {}
+        self.state.begin_walk().expect("no snapshot in progress");
+        while self.state.walk(1_000, &mut push) {}
         let mut replica = restore.finish().expect("a consistent snapshot");
         // Deadlines may be early and so differ. The pools take turns to supply them.
         if self.index.is_multiple_of(2) {
-            std::mem::swap(&mut self.pool, &mut replica);
+            std::mem::swap(&mut self.state, &mut replica);
         }
         self.replica = Some(replica);
     }
@@ -302,7 +302,7 @@ impl Driver {
     }
 
     fn deadline(&self) -> i64 {
-        let deadline = self.pool.next_deadline();
+        let deadline = self.state.next_deadline();
         deadline.map_or(i64::MAX, |at| at.since_us(BEGIN).max(self.now))
     }
 
@@ -312,19 +312,19 @@ impl Driver {
         self.agenda.insert(key, action);
     }
 
-    fn launch_for(&mut self, client: Option<usize>, work: Work, revision: Option<u64>) -> usize {
+    fn submit_for(&mut self, client: Option<usize>, work: Work, revision: Option<u64>) -> usize {
         let job = self.jobs.len();
         let kind = work.kind;
         self.jobs.push(Record {
             work,
             launched_at: self.now,
             started_at: None,
-            server: None,
+            worker: None,
             aborted: None,
             client,
             revision,
         });
-        self.changes.push((job, Change::Launched));
+        self.changes.push((job, Change::Submitted));
         if !self.apply_all(vec![self.command_of(job)]) {
             self.note_rejection(job, Reason::RateLimited);
         } else if matches!(kind, Kind::Take | Kind::KeyTake) {
@@ -338,7 +338,7 @@ impl Driver {
         if let Some(client) = record.client
             && matches!(self.clients[client].pace, Pace::InFlight(_))
         {
-            self.plan(0, Action::Launch { client });
+            self.plan(0, Action::Submit { client });
         }
         let work = &self.jobs[job].work;
         if work.kind != Kind::Job {
@@ -362,19 +362,19 @@ impl Driver {
 
     /// Returns false if a take was denied.
     fn apply_all(&mut self, commands: Vec<Command>) -> bool {
-        let format = self.pool.format();
+        let format = self.state.format();
         let entry = Entry {
-            claim: self.pool.claim(),
+            term: self.state.term(),
             stamp: Stamp::utc(self.instant()),
             commands: Vec::from_iter(commands.into_iter().map(|it| it.for_format(format))),
         };
         self.index += 1;
-        let applied = self.pool.apply(self.index, &entry);
+        let applied = self.state.apply(self.index, &entry);
         if let Some(replica) = &mut self.replica {
             let of_replica = replica.apply(self.index, &entry);
             assert_eq!(of_replica, applied, "the restored pool decided otherwise");
             let differs = "the restored pool differs after";
-            assert_eq!(replica.digest(), self.pool.digest(), "{differs} {entry:?}");
+            assert_eq!(replica.digest(), self.state.digest(), "{differs} {entry:?}");
         }
         applied.moves.into_iter().for_each(|it| self.note(it));
         let mut outcomes = applied.outcomes.expect("the current leader").into_iter();
@@ -391,8 +391,8 @@ impl Driver {
         if *change.job != self.id_of(job) {
             return;
         }
-        match change.standing {
-            JobStatus::Starting { server, .. } => self.note_start(job, server),
+        match change.status {
+            JobStatus::Starting { worker, .. } => self.note_start(job, worker),
             JobStatus::Complete { .. } if self.jobs[job].work.kind == Kind::Job => {
                 self.changes.push((job, Change::Completed));
             }
@@ -402,16 +402,16 @@ impl Driver {
         }
     }
 
-    fn note_start(&mut self, job: usize, server: Option<Arc<str>>) {
+    fn note_start(&mut self, job: usize, worker: Option<Arc<str>>) {
         let record = &mut self.jobs[job];
-        (record.started_at, record.server) = (Some(self.now), server);
+        (record.started_at, record.worker) = (Some(self.now), worker);
         let (client, run_us) = (record.client, record.work.run_us);
         self.changes.push((job, Change::Started));
         self.plan(run_us, Action::Finish { job });
         if let Some(client) = client
             && matches!(self.clients[client].pace, Pace::Backlog(_))
         {
-            self.plan(0, Action::Launch { client });
+            self.plan(0, Action::Submit { client });
         }
     }
 
@@ -419,7 +419,7 @@ impl Driver {
         self.jobs[job].aborted = Some(reason);
         self.changes.push((job, Change::Rejected));
         if let Some(client) = self.jobs[job].client {
-            self.plan(self.jobs[job].work.run_us, Action::Launch { client });
+            self.plan(self.jobs[job].work.run_us, Action::Submit { client });
         }
     }
 }

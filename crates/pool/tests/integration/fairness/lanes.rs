@@ -52,7 +52,7 @@ impl Bottleneck {
         quota.max = matches!(self, Self::Slots).then_some(1);
         let mut driver = Driver::with_quota(quota);
         let is_scarce = matches!(self, Self::InlineWorkers | Self::Workers);
-        driver.add_server("s", if is_scarce { 1 } else { 1_000 });
+        driver.add_worker("s", if is_scarce { 1 } else { 1_000 });
         let work = match self {
             Self::InlineSlots => Work::in_pool("p", 1),
             Self::InlineWorkers => Work::in_pool("p", 0),
@@ -72,7 +72,7 @@ fn more_lanes_give_a_tenant_no_larger_share() {
             let (mut driver, work) = bottleneck.pool();
             let (many, mut sent) = (work.clone().tenant("many"), 0);
             // Uses up the first burst, which goes to whoever asks first.
-            (0..100).for_each(|_| _ = driver.launch(work.clone().tenant("first")));
+            (0..100).for_each(|_| _ = driver.submit(work.clone().tenant("first")));
             driver.add_client(Pace::Backlog(2 * lanes), move || {
                 sent += 1;
                 vary(many.clone(), sent % lanes)
@@ -110,7 +110,7 @@ fn lanes_of_one_tenant_start_by_age_whatever_they_cost() {
             if matches!(bottleneck, Bottleneck::Slots | Bottleneck::Rate) {
                 job.tokens = random.pick(&[1, 10, 10, 100]);
             }
-            driver.launch(job)
+            driver.submit(job)
         }));
         if has_rival {
             driver.repeat(Pace::Backlog(2), work.tenant("rival"));
@@ -149,7 +149,7 @@ fn tenant_does_not_starve_its_own_lane() {
                 }
             });
             driver.run_until(SECOND / 10);
-            let job = driver.launch(own.key("scarce", scarce, 1));
+            let job = driver.submit(own.key("scarce", scarce, 1));
             let wait = driver.wait_of(job, 400 * SECOND);
             assert!(wait.is_some(), "{bottleneck:?}, {lanes} lanes");
         }
@@ -190,10 +190,10 @@ fn jobs_that_cannot_start_change_no_other_start() {
         let seed = random.between(0, u64::MAX - 1);
         let [without, with] = [false, true].map(|adds_stuck_jobs| {
             let (mut driver, mut random) = (workload.driver(), Random(seed));
-            driver.launch(Work::in_pool("other", 0).key("spent", spent_window(), 1));
+            driver.submit(Work::in_pool("other", 0).key("spent", spent_window(), 1));
             // A quota's virtual clock runs only while something waits, so both runs have such a job.
             for priority in [0, 1] {
-                driver.launch(
+                driver.submit(
                     Work::in_quota(1)
                         .tenant("first")
                         .priority(priority)
@@ -208,7 +208,7 @@ fn jobs_that_cannot_start_change_no_other_start() {
                 } else {
                     "stuck"
                 });
-                stuck.extend(adds_stuck_jobs.then(|| driver.launch(job)));
+                stuck.extend(adds_stuck_jobs.then(|| driver.submit(job)));
                 driver.run_until(driver.now + 400 * MS);
             }
             assert!(
@@ -218,7 +218,7 @@ fn jobs_that_cannot_start_change_no_other_start() {
             );
             let others = driver.jobs.into_iter().enumerate();
             let others = others.filter(|(job, _)| !stuck.contains(job));
-            Vec::from_iter(others.map(|(_, it)| (it.launched_at, it.started_at, it.server)))
+            Vec::from_iter(others.map(|(_, it)| (it.launched_at, it.started_at, it.worker)))
         });
         let differs = without
             .iter()
@@ -236,24 +236,24 @@ fn upgrade_moves_jobs_into_lanes_in_bounded_steps_and_in_order() {
     let mut quota = Window::new(1_000_000, 1, Style::Fixed).quota();
     quota.max = Some(1);
     driver.apply(Command::put_quota(quota, None, Vec::new(), Vec::new()));
-    driver.launch(Work::in_pool("other", 0).key("spent", spent_window(), 1));
+    driver.submit(Work::in_pool("other", 0).key("spent", spent_window(), 1));
     let kinds = [
         Work::in_pool("p", 1),
         Work::in_quota(1),
         Work::in_quota(1).tenant("a"),
     ];
     for work in &kinds {
-        driver.launch(work.clone().key("spent", spent_window(), 1).priority(1));
+        driver.submit(work.clone().key("spent", spent_window(), 1).priority(1));
     }
     let mut random = Random(1);
-    let mut launch = |driver: &mut Driver| {
+    let mut submit = |driver: &mut Driver| {
         let (kind, lane) = (random.between(0, 2) as usize, random.between(0, 2));
         (
-            driver.launch(with_key(kinds[kind].clone(), lane)),
+            driver.submit(with_key(kinds[kind].clone(), lane)),
             (kind, lane),
         )
     };
-    let mut jobs = Vec::from_iter((0..7_000).map(|_| launch(&mut driver)));
+    let mut jobs = Vec::from_iter((0..7_000).map(|_| submit(&mut driver)));
     assert_eq!(
         driver.started(0..1).count(),
         1,
@@ -262,9 +262,9 @@ fn upgrade_moves_jobs_into_lanes_in_bounded_steps_and_in_order() {
 
     driver.apply(Command::RaiseFormat { to: FORMAT_LATEST });
     let mut entries = 1;
-    while driver.pool.next_deadline() <= Some(driver.instant()) {
+    while driver.state.next_deadline() <= Some(driver.instant()) {
         driver.restore_replica();
-        jobs.push(launch(&mut driver));
+        jobs.push(submit(&mut driver));
         entries += 1;
     }
     assert_eq!(entries, 4, "2,000 jobs move in each entry");

@@ -1,4 +1,4 @@
-//! Accounts for windows, slots and servers without asking the pool, and finds waste (S97).
+//! Accounts for windows, slots and workers without asking the pool, and finds waste (S97).
 
 use super::driver::{Change, Driver, Record};
 use super::work::{Kind, Window, Work};
@@ -37,7 +37,7 @@ pub(super) struct SlotNeed {
     owner: Owner,
 }
 
-/// The gates of a job, apart from its server.
+/// The gates of a job, apart from its worker.
 #[derive(Debug, Default)]
 pub(super) struct Needs {
     pub(super) rates: Vec<RateNeed>,
@@ -183,26 +183,26 @@ pub(super) struct Ledger {
     meters: BTreeMap<String, Meter>,
     /// The running jobs under each concurrency limit.
     running: BTreeMap<String, u64>,
-    /// The capacity and load of each server.
-    servers: BTreeMap<String, (u64, u64)>,
+    /// The capacity and load of each worker.
+    workers: BTreeMap<String, (u64, u64)>,
     /// The needs of every job, by ID.
     needs: Vec<Needs>,
     pub(super) waiting: BTreeSet<usize>,
     /// The pools whose heads may be ranked by turn (S69).
     pools_with_turns: BTreeSet<String>,
-    /// The paused IDs and the absent servers.
+    /// The paused IDs and the absent workers.
     pub(super) stopped: BTreeSet<String>,
     now: i64,
 }
 
 impl Ledger {
-    pub(super) fn new(quotas: &[Quota], servers: &[(String, u64)]) -> Ledger {
+    pub(super) fn new(quotas: &[Quota], workers: &[(String, u64)]) -> Ledger {
         let idle = |(id, capacity): &(String, u64)| (id.clone(), (*capacity, 0));
         Ledger {
             quotas: quotas.to_vec(),
             meters: BTreeMap::new(),
             running: BTreeMap::new(),
-            servers: servers.iter().map(idle).collect(),
+            workers: workers.iter().map(idle).collect(),
             needs: Vec::new(),
             waiting: BTreeSet::new(),
             pools_with_turns: BTreeSet::new(),
@@ -224,7 +224,7 @@ impl Ledger {
         for &(job, change) in &driver.changes {
             let record = &driver.jobs[job];
             match change {
-                Change::Launched => self.launch(job, &record.work),
+                Change::Submitted => self.submit(job, &record.work),
                 Change::Started => self.start(job, record),
                 Change::Completed => self.complete(job, record),
                 Change::Rejected => {
@@ -262,12 +262,12 @@ impl Ledger {
             String::from_iter(open.iter().map(describe)),
             String::from_iter(justified.iter().map(describe)),
             self.running,
-            self.servers,
+            self.workers,
             self.meters,
         );
     }
 
-    fn launch(&mut self, job: usize, work: &Work) {
+    fn submit(&mut self, job: usize, work: &Work) {
         let needs = Needs::of(work, &self.quotas);
         for need in &needs.rates {
             self.meters.entry(need.id.clone()).or_insert(Meter {
@@ -297,8 +297,8 @@ impl Ledger {
         for SlotNeed { id, .. } in &self.needs[job].slots {
             *self.running.get_mut(id).expect("a count") += 1;
         }
-        if let Some(server) = &record.server {
-            let (capacity, load) = self.servers.get_mut(&**server).expect("a server");
+        if let Some(worker) = &record.worker {
+            let (capacity, load) = self.workers.get_mut(&**worker).expect("a server");
             *load += record.work.weight;
             assert!(load <= capacity, "overloads its server: {record:?}");
         }
@@ -314,8 +314,8 @@ impl Ledger {
         for SlotNeed { id, .. } in &self.needs[job].slots {
             *self.running.get_mut(id).expect("a count") -= 1;
         }
-        if let Some(server) = &record.server {
-            self.servers.get_mut(&**server).expect("a server").1 -= record.work.weight;
+        if let Some(worker) = &record.worker {
+            self.workers.get_mut(&**worker).expect("a server").1 -= record.work.weight;
         }
     }
 
@@ -339,9 +339,9 @@ impl Ledger {
         self.meters[&need.id].opens_at(need.cost + need.reserve, extra)
     }
 
-    /// The servers on which the job fits, with their capacity and the room that it would leave.
-    fn servers_for(&self, work: &Work) -> impl Iterator<Item = (&str, u64, u64)> {
-        self.servers.iter().filter_map(|(id, (capacity, load))| {
+    /// The workers on which the job fits, with their capacity and the room that it would leave.
+    fn workers_for(&self, work: &Work) -> impl Iterator<Item = (&str, u64, u64)> {
+        self.workers.iter().filter_map(|(id, (capacity, load))| {
             let left = capacity.checked_sub(load + work.weight)?;
             (targets(work, id) && !self.stopped.contains(id)).then_some((
                 id.as_str(),
@@ -351,8 +351,8 @@ impl Ledger {
         })
     }
 
-    pub(super) fn is_idle(&self, server: &str) -> bool {
-        self.servers[server].1 == 0
+    pub(super) fn is_idle(&self, worker: &str) -> bool {
+        self.workers[worker].1 == 0
     }
 
     fn is_paused(&self, job: usize) -> bool {
@@ -366,7 +366,7 @@ impl Ledger {
         let could_run = |(id, (capacity, _)): (&String, &(u64, u64))| {
             targets(work, id) && work.weight <= *capacity && !self.stopped.contains(id)
         };
-        work.weight > 0 && !self.servers.iter().any(could_run)
+        work.weight > 0 && !self.workers.iter().any(could_run)
     }
 
     /// When the last of a job's rates with one of these owners opens.
@@ -405,7 +405,7 @@ impl Ledger {
         !self.is_paused(job)
             && rates.iter().all(|it| self.opens_at(it, 0) == self.now)
             && slots.iter().all(|it| self.running[&it.id] < it.most)
-            && (work.weight == 0 || self.servers_for(work).next().is_some())
+            && (work.weight == 0 || self.workers_for(work).next().is_some())
     }
 
     fn may_precede(&self, first: usize, second: usize, jobs: &[Record]) -> bool {
@@ -463,21 +463,21 @@ impl Ledger {
                 && !work.is_governed()
                 && work.weight.min(other.weight) > 0
                 && self
-                    .servers_for(other)
+                    .workers_for(other)
                     .all(|it| Self::is_claimed(it, heads, jobs))
         };
         earlier().any(|head| lacks_worker(head) || takes_last_slot(head) || delays_rate(head))
-            || (work.weight > 0 && self.servers_for(work).all(takes_place))
+            || (work.weight > 0 && self.workers_for(work).all(takes_place))
     }
 
-    /// Whether one of the `heads` could run on a server, but not in the room that a job would leave there.
+    /// Whether one of the `heads` could run on a worker, but not in the room that a job would leave there.
     fn is_claimed(place: (&str, u64, u64), heads: &[usize], jobs: &[Record]) -> bool {
-        let (server, capacity, left) = place;
+        let (worker, capacity, left) = place;
         let mut others = heads.iter().map(|it| &jobs[*it].work);
-        others.any(|it| targets(it, server) && (left + 1..=capacity).contains(&it.weight))
+        others.any(|it| targets(it, worker) && (left + 1..=capacity).contains(&it.weight))
     }
 }
 
-fn targets(work: &Work, server: &str) -> bool {
-    work.targets.is_empty() || work.targets.iter().any(|it| it == server)
+fn targets(work: &Work, worker: &str) -> bool {
+    work.targets.is_empty() || work.targets.iter().any(|it| it == worker)
 }

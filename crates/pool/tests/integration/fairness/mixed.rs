@@ -79,11 +79,11 @@ pub(crate) fn replay(style: Style, minutes: i64) -> Figures {
         // Cheap interactive jobs are the more frequent ones.
         let tenant = random.between(0, 19).min(random.between(0, 19));
         let work = job(&mut random, tenant as usize, INTERACTIVE);
-        let usage = driver.pool.window_usage("cap:q", driver.instant());
+        let usage = driver.state.window_usage("cap:q", driver.instant());
         let has_room = usage.is_none_or(|it| it.remaining >= work.tokens);
         let has_started = |job: &usize| driver.jobs[*job].started_at.is_some();
         let is_first = interactive.iter().all(has_started);
-        let job = driver.launch(work);
+        let job = driver.submit(work);
         let waits = driver.jobs[job].started_at.is_none();
         waits_with_room += usize::from(waits && has_room && is_first);
         interactive.push(job);

@@ -47,7 +47,7 @@ impl Run {
     fn new(workload: &Workload) -> Run {
         Run {
             driver: workload.driver(),
-            ledger: Ledger::new(&workload.quotas, &workload.servers),
+            ledger: Ledger::new(&workload.quotas, &workload.workers),
             steps: 0,
         }
     }
@@ -61,28 +61,28 @@ impl Run {
         self.ledger.record(&self.driver);
     }
 
-    /// Pauses or resumes an ID, or takes a server away or brings it back.
+    /// Pauses or resumes an ID, or takes a worker away or brings it back.
     fn toggle(&mut self, id: &str, workload: &Workload) {
         let stops = self.ledger.stopped.insert(id.into()) || !self.ledger.stopped.remove(id);
-        let server = workload.servers.iter().find(|(server, _)| server == id);
+        let worker = workload.workers.iter().find(|(worker, _)| worker == id);
         self.driver.changes.clear();
-        match server {
+        match worker {
             None if stops => {
                 let (scope, for_s, note) = (id.into(), None, "".into());
                 self.driver.apply(Command::Pause { scope, for_s, note });
             }
             None => self.driver.apply(Command::Resume { scope: id.into() }),
-            // The driver's jobs are unconfirmed, so a server that goes offline would requeue them.
+            // The driver's jobs are unconfirmed, so a worker that goes offline would requeue them.
             Some(_) if stops && self.ledger.is_idle(id) => {
-                let (server, incarnation) = (id.into(), "1".into());
+                let (worker, incarnation) = (id.into(), "1".into());
                 let holder = Holder {
-                    server,
+                    worker,
                     incarnation,
                 };
-                self.driver.apply(Command::ServerOffline(holder));
+                self.driver.apply(Command::WorkerOffline(holder));
             }
-            Some((_, capacity)) if stops => self.driver.put_server(id, *capacity, false),
-            Some((_, capacity)) => self.driver.add_server(id, *capacity),
+            Some((_, capacity)) if stops => self.driver.put_worker(id, *capacity, false),
+            Some((_, capacity)) => self.driver.add_worker(id, *capacity),
         }
         self.ledger.record(&self.driver);
     }
@@ -136,7 +136,7 @@ fn jobs_that_cannot_start_hold_nothing_and_start_later() {
             let mut works = workload.clients.iter().map(|it| &it.work);
             let work =
                 works.find(|it| it.kind == Kind::Job && it.weight > 0 && Some(it.priority) == top);
-            let replaced = work.map(|work| run.driver.launch_keyed(work.clone()));
+            let replaced = work.map(|work| run.driver.submit_keyed(work.clone()));
             if replaced.is_some() {
                 run.ledger.record(&run.driver);
             }
@@ -232,7 +232,7 @@ fn no_starvation() {
                     .retain(|key| key.name != *name || key.cost + cost <= window.count);
             }
             let most_us = bound(&work, &workload);
-            let (job, deadline) = (run.driver.launch(work), run.driver.now + most_us);
+            let (job, deadline) = (run.driver.submit(work), run.driver.now + most_us);
             run.ledger.record(&run.driver);
             while run.ledger.waiting.contains(&job) {
                 assert!(
@@ -256,7 +256,7 @@ fn plain_jobs_start_as_on_format_2() {
             let mut driver = Driver::new(format);
             workload.start(&mut driver);
             driver.run_until(10 * SECOND);
-            Vec::from_iter(driver.jobs.into_iter().map(|it| (it.started_at, it.server)))
+            Vec::from_iter(driver.jobs.into_iter().map(|it| (it.started_at, it.worker)))
         });
         assert_eq!(old, new, "{workload:?}");
     });

@@ -166,7 +166,7 @@ fn stream_of_new_tenants_starves_no_large_job() {
         for _ in 0..3 {
             // Each waiting tenant's successors use as much as the job, which then waits once.
             let bound_us = (WAITING as i64 * 5_000 / 10_000 + 2) * SECOND;
-            let large = driver.launch(job("large", 5_000));
+            let large = driver.submit(job("large", 5_000));
             assert!(driver.wait_of(large, bound_us).is_some(), "{style:?}");
         }
     }
@@ -202,10 +202,10 @@ fn per_tenant_queue_leaves_room_for_other_tenants() {
         (quota.queue, quota.per_tenant.queue) = (10, per_tenant);
         let mut driver = Driver::with_quota(quota);
         for _ in 0..20 {
-            driver.launch(job("b", 10_000));
+            driver.submit(job("b", 10_000));
         }
         assert_eq!(driver.jobs[19].aborted, Some(Reason::QueueFull));
-        let first = driver.launch(job("a", 100));
+        let first = driver.submit(job("a", 100));
         assert_eq!(driver.jobs[first].aborted, expected);
         let starts = driver.wait_of(first, 2 * SECOND).is_some();
         assert_eq!(starts, expected.is_none());

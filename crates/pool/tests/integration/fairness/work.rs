@@ -1,9 +1,9 @@
 //! Describes a job or take, and builds its command.
 
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::named_quota::{Length, Quota, QuotaRate, QuotaUse};
-use fermata_pool::quota::{Cost, LaunchOptions, Report, Take};
+use fermata_pool::quota::{Cost, JobOptions, Report, Take};
 
 /// A millisecond and a second, in microseconds.
 pub(crate) const MS: i64 = 1_000;
@@ -89,7 +89,7 @@ pub(crate) struct Work {
     pub(crate) mode: Option<Mode>,
     pub(crate) tenant: Option<String>,
     pub(crate) priority: i8,
-    /// The weight on a server; 0 if the caller executes the job.
+    /// The weight on a worker; 0 if the caller executes the job.
     pub(crate) weight: u64,
     pub(crate) targets: Vec<String>,
     /// How long the job runs, or how long the client of a take pauses afterwards.
@@ -156,7 +156,7 @@ impl Work {
 
     pub(crate) fn command(&self, id: &str) -> Command {
         match self.kind {
-            Kind::Job => self.launch(id),
+            Kind::Job => self.submit(id),
             Kind::KeyTake => Command::Take(Box::new(Take {
                 limit: self.rate_limit(&self.keys[0]),
                 cost: self.keys[0].cost,
@@ -181,8 +181,8 @@ impl Work {
         }
     }
 
-    fn launch(&self, id: &str) -> Command {
-        let launch = Box::new(Launch {
+    fn submit(&self, id: &str) -> Command {
+        let request = Box::new(JobRequest {
             id: id.into(),
             priority: Some(self.priority),
             limits: self.limits(),
@@ -191,21 +191,21 @@ impl Work {
             ))
             .filter(|it| !it.is_empty()),
             executor: (self.weight == 0).then_some(Executor::Caller),
-            ..Launch::default()
+            ..JobRequest::default()
         });
         let of_keys = self.keys.iter().map(|key| Cost {
             window: format!("rate:{}", key.name).into(),
             amount: key.cost,
         });
         let costs = of_keys.chain([self.token_cost(self.tokens)]);
-        let options = Box::new(LaunchOptions {
+        let options = Box::new(JobOptions {
             // Naming the default cost would make the head a managed one (S64).
             costs: costs.filter(|it| it.amount != 1).collect(),
             tenant: self.tenant.as_deref().map(Into::into),
             drops_inherited_rates: false,
         });
-        Command::LaunchWithOptions {
-            launch,
+        Command::SubmitWithOptions {
+            request,
             options,
             key: None,
             trace: None,

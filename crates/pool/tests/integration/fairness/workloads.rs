@@ -22,7 +22,7 @@ pub(super) const TOKENS_MIN: u64 = 4;
 pub(super) struct Workload {
     /// The first is the one whose rates bound the costs. A parent follows its children.
     pub(super) quotas: Vec<Quota>,
-    pub(super) servers: Vec<(String, u64)>,
+    pub(super) workers: Vec<(String, u64)>,
     /// A job without costs for each pool that has no quota.
     pools: Vec<Work>,
     keys: Vec<(String, Window)>,
@@ -73,8 +73,8 @@ fn cost(random: &mut Random, least: u64, most: u64) -> u64 {
 impl Workload {
     /// Each client has one of the `priorities`.
     pub(super) fn new(random: &mut Random, priorities: &[i8]) -> Workload {
-        let servers = (0..random.between(1, 2)).map(|it| (format!("s{it}"), random.between(1, 5)));
-        let servers = servers.collect();
+        let workers = (0..random.between(1, 2)).map(|it| (format!("s{it}"), random.between(1, 5)));
+        let workers = workers.collect();
         let keys = (0..3).map(|it| (format!("k{it}"), window(random, (2, 12))));
         let keys = keys.collect();
         let pools = (0..4).map(|number| Work {
@@ -84,7 +84,7 @@ impl Workload {
         let mut workload = Workload {
             pools: pools.collect(),
             quotas: vec![quota(random)],
-            servers,
+            workers,
             keys,
             clients: Vec::new(),
         };
@@ -130,9 +130,9 @@ impl Workload {
         workload
     }
 
-    /// The servers, and the IDs of the pools, keys and tenants that can be paused.
+    /// The workers, and the IDs of the pools, keys and tenants that can be paused.
     pub(super) fn stoppable_ids(&self) -> Vec<String> {
-        let mut ids = Vec::from_iter(self.servers.iter().map(|(id, _)| id.clone()));
+        let mut ids = Vec::from_iter(self.workers.iter().map(|(id, _)| id.clone()));
         ids.extend(self.keys.iter().map(|(key, _)| format!("rate:{key}")));
         ids.extend(
             self.quotas
@@ -153,7 +153,7 @@ impl Workload {
         }
     }
 
-    /// A driver with the quotas, servers and clients.
+    /// A driver with the quotas, workers and clients.
     pub(super) fn driver(&self) -> Driver {
         let mut driver = Driver::new(FORMAT_LATEST);
         for quota in self.quotas.iter().rev().cloned() {
@@ -177,7 +177,7 @@ impl Workload {
         }
     }
 
-    /// A job that fits its limits, and needs each key and a server with a chance of 1 in `odds`.
+    /// A job that fits its limits, and needs each key and a worker with a chance of 1 in `odds`.
     pub(super) fn job(&self, random: &mut Random, priority: i8, odds: u64) -> Work {
         let has_costs = !random.one_in(3);
         let mut work = match random.one_in(2) {
@@ -197,18 +197,18 @@ impl Workload {
             }
         }
         if random.one_in(odds) {
-            let (server, capacity) = random.pick(&self.servers);
+            let (worker, capacity) = random.pick(&self.workers);
             work.weight = cost(random, 1, capacity);
-            work.targets = Vec::from_iter(random.one_in(2).then_some(server));
+            work.targets = Vec::from_iter(random.one_in(2).then_some(worker));
         }
         work.tenant = tenant(random);
         work.runs(random.between(50_000, RUN_US_MAX as u64) as i64)
     }
 
-    /// Adds the servers and clients to a driver.
+    /// Adds the workers and clients to a driver.
     pub(super) fn start(&self, driver: &mut Driver) {
-        for (id, capacity) in &self.servers {
-            driver.add_server(id, *capacity);
+        for (id, capacity) in &self.workers {
+            driver.add_worker(id, *capacity);
         }
         for (number, client) in self.clients.iter().cloned().enumerate() {
             let (mut sent, mut random) = (0, Random(number as u64));

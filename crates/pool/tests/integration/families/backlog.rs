@@ -101,14 +101,14 @@ pub(crate) fn largest_step<T: Ord + Default>(
     let (mut largest, mut edit) = (T::default(), Some(edit.clone()));
     while edit.is_some()
         || cluster
-            .pool
+            .state
             .next_deadline()
             .is_some_and(|at| at <= cluster.now)
     {
         largest = largest.max(measure(&mut || {
             let step = edit
                 .as_ref()
-                .and_then(|it| cluster.pool.preparation_for(it));
+                .and_then(|it| cluster.state.preparation_for(it));
             cluster.apply_all(Vec::from_iter(step.or_else(|| edit.take())));
         }));
     }

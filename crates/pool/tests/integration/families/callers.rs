@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Assignment, Length, Plan, Quota, QuotaRate};
 use fermata_pool::time::Instant;
@@ -43,23 +43,23 @@ pub(crate) fn assign(quota: &str, tenant: &str, plan: Option<&str>) -> Command {
 
 /// The empty tenant means none.
 pub(crate) fn permit(id: &str, (quota, tenant): (&str, &str), cost: u64, priority: i8) -> Command {
-    let launch = Launch {
+    let request = JobRequest {
         id: id.into(),
         limits: vec![Limit::quota(quota)],
         executor: Some(Executor::Caller),
         priority: Some(priority),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let mut attributes = vec![Attribute::Confirm];
     attributes.extend((cost != 1).then(|| Attribute::Costs(costs("tokens", cost))));
     attributes.extend((!tenant.is_empty()).then(|| Attribute::Tenant(tenant.into())));
-    Command::Launch(Box::new(launch)).with(attributes)
+    Command::Submit(Box::new(request)).with(attributes)
 }
 
 pub(crate) fn completion(cluster: &Cluster, id: &str) -> Command {
     Command::Completed {
         job: id.into(),
-        attempt: cluster.pool.job(id).expect("a job").job.attempt,
+        attempt: cluster.state.job(id).expect("a job").job.attempt,
         code: 0,
         description: "".into(),
         from: None,
@@ -96,7 +96,7 @@ pub(crate) fn run(
     mut respond: impl FnMut(i64) -> Vec<Attribute>,
 ) -> Vec<f64> {
     let (mut events, mut group_of) = (BTreeMap::<Instant, Vec<Command>>::new(), Vec::new());
-    let launch = |group: usize, group_of: &mut Vec<usize>| {
+    let submit = |group: usize, group_of: &mut Vec<usize>| {
         group_of.push(group);
         permit(
             &(group_of.len() - 1).to_string(),
@@ -109,7 +109,7 @@ pub(crate) fn run(
         events
             .entry(BEGIN)
             .or_default()
-            .extend((0..callers.count).map(|_| launch(group, &mut group_of)));
+            .extend((0..callers.count).map(|_| submit(group, &mut group_of)));
     }
     let mut starts = vec![0.0; groups.len()];
     while let Some(now) = events
@@ -117,7 +117,7 @@ pub(crate) fn run(
         .next()
         .copied()
         .into_iter()
-        .chain(cluster.pool.next_deadline())
+        .chain(cluster.state.next_deadline())
         .min()
     {
         let now_ms = (now.us() - BEGIN.us()) / 1_000;
@@ -143,7 +143,7 @@ pub(crate) fn run(
                 events
                     .entry(ends_at.plus_us(groups[group].pause_ms * 1_000))
                     .or_default()
-                    .push(launch(group, &mut group_of));
+                    .push(submit(group, &mut group_of));
                 starts[group] += f64::from(now_ms >= warm_up * WINDOW_MS) / windows as f64;
             }
         }

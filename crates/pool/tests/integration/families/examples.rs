@@ -1,7 +1,7 @@
 //! One example for each rule.
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Launch, Override, Submission};
+use fermata_pool::command::{Command, JobRequest, Override, Submission};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Quota, QuotaOverride, VendorReading};
 use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
@@ -33,7 +33,7 @@ fn cluster_on(formats: Formats, quotas: &[&Quota]) -> Cluster {
 
 fn used(cluster: &Cluster, quota: &str, tenant: Option<&str>) -> u64 {
     cluster
-        .pool
+        .state
         .quota_usage(quota, tenant, cluster.now)
         .expect("a quota")
         .rates[0]
@@ -76,7 +76,7 @@ fn blocked_child_leaves_the_parent_to_its_sibling() {
         [19, 10, 9]
     );
     cluster.apply(completion(&cluster, "b2").with(vec![throttle(Some("cap:org"))]));
-    assert_eq!(cluster.pool.backoff_until("cap:org", cluster.now), None);
+    assert_eq!(cluster.state.backoff_until("cap:org", cluster.now), None);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn bad_parents_change_nothing() {
     ));
     assert!(
         cluster
-            .pool
+            .state
             .quotas("")
             .map(|stored| stored.definition)
             .eq(&chain)
@@ -169,7 +169,7 @@ fn reserve_covers_the_queue() {
             .map(|id| permit(&id.to_string(), ("q", ""), 1, -i8::from(id < 10)))
             .collect(),
     );
-    let is_full = |id: &usize| matches!(&outcomes[*id], Outcome::Job(job) if job.standing == JobStatus::Aborted { reason: Reason::QueueFull });
+    let is_full = |id: &usize| matches!(&outcomes[*id], Outcome::Job(job) if job.status == JobStatus::Aborted { reason: Reason::QueueFull });
     assert_eq!(Vec::from_iter((0..13).filter(is_full)), [9, 12]);
 }
 
@@ -187,7 +187,7 @@ fn small_jobs_pass_one_that_no_longer_fits() {
                 .map(|(id, cost)| permit(id, ("q", ""), cost, 0)),
         ));
         cluster.apply_all(vec![put(&sized(50)), permit("new", ("q", ""), 5, 0)]);
-        assert_eq!(cluster.pool.oversized_job("cap:q"), Some("large"));
+        assert_eq!(cluster.state.oversized_job("cap:q"), Some("large"));
         cluster.restart();
         cluster.apply(put(&sized(200)));
         assert_eq!(cluster.starts, ["first", "small", "new", "large"]);
@@ -218,7 +218,7 @@ fn following(formats: Formats) -> Cluster {
 
 fn pace(cluster: &Cluster) -> Option<u64> {
     cluster
-        .pool
+        .state
         .vendor_limit("cap:q", cluster.now)
         .map(|limit| limit.count)
 }
@@ -252,7 +252,7 @@ fn format_4_repeated_refusals_lower_a_rate_and_it_recovers() {
     cluster.apply(completion(&cluster, "a").with(vec![throttle(None), Attribute::TenantOnly]));
     assert!(
         cluster
-            .pool
+            .state
             .backoffs("", BEGIN)
             .map(|(id, _)| id)
             .eq(["quota:q/*/*/t"])
@@ -301,12 +301,12 @@ fn format_4_permit_borrows_unless_it_has_a_max_of_its_own() {
     cluster.apply(Command::Cancel { job: "a".into() }.with(vec![Attribute::Force]));
     let is_final = |id| {
         cluster
-            .pool
-            .standing(id)
+            .state
+            .job_status(id)
             .is_some_and(|status| status.is_final())
     };
     assert_eq!(["org", "b", "waiting"].map(is_final), [true, true, false]);
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
 }
 
 #[test]
@@ -315,19 +315,19 @@ fn batch_dry_run_rejects_a_cost_above_the_tenants_plan() {
     org.options.plans = gold(1, tokens(3, Style::Sliding));
     let mut cluster = cluster(&[&org]);
     cluster.apply(assign("org", "t", Some("gold")));
-    let launch = Launch {
+    let request = JobRequest {
         id: "j".into(),
         limits: vec![Limit::quota("org")],
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let attributes = [
         Attribute::Costs(costs("tokens", 4)),
         Attribute::Tenant("t".into()),
     ];
-    let batch = [Submission::new(&launch, &attributes)];
-    let calendar = |_| cluster.pool.stamp().boundaries;
+    let batch = [Submission::new(&request, &attributes)];
+    let calendar = |_| cluster.state.stamp().boundaries;
     let dry_run = cluster
-        .pool
+        .state
         .dry_run_batch(&batch, cluster.now, &calendar)
         .unwrap();
     let refusal = dry_run.predict(&batch[0]).unwrap_err();
@@ -371,13 +371,18 @@ fn count_of_zero_does_not_pause_a_child_without_rates() {
         }),
         Outcome::Done
     );
-    assert_eq!(cluster.pool.next_deadline(), Some(cluster.now.plus_s(5)));
+    assert_eq!(cluster.state.next_deadline(), Some(cluster.now.plus_s(5)));
 }
 
 #[test]
 fn pace_follows_its_rate_through_a_new_order() {
     let mut cluster = following(LATEST);
-    let mut quota = cluster.pool.quota("q").expect("a quota").definition.clone();
+    let mut quota = cluster
+        .state
+        .quota("q")
+        .expect("a quota")
+        .definition
+        .clone();
     let mut requests = quota.rates[0].clone();
     requests.unit = "requests".into();
     quota.rates.push(requests);
@@ -385,11 +390,12 @@ fn pace_follows_its_rate_through_a_new_order() {
     let mut reading = VendorReading::default();
     (reading.unit, reading.limit) = ("tokens".into(), 50);
     cluster.apply(completion(&cluster, "a").with(vec![Attribute::Vendor(vec![reading])]));
-    let before = cluster.pool.vendor_limit("cap:q", cluster.now);
+    let before = cluster.state.vendor_limit("cap:q", cluster.now);
     assert!(before.is_some());
 
     quota.rates.reverse();
     cluster.apply(put(&quota));
-    let after = ["cap:q", "quota:q/tokens/5s"].map(|id| cluster.pool.vendor_limit(id, cluster.now));
+    let after =
+        ["cap:q", "quota:q/tokens/5s"].map(|id| cluster.state.vendor_limit(id, cluster.now));
     assert_eq!(after, [None, before]);
 }

@@ -89,14 +89,14 @@ fn observe(seed: u64, layout: &Layout<'_>) -> (Vec<String>, bool) {
         };
         let outcome = cluster.apply(command);
         let usage =
-            [None, Some(tenant)].map(|tenant| cluster.pool.quota_usage("q", tenant, cluster.now));
+            [None, Some(tenant)].map(|tenant| cluster.state.quota_usage("q", tenant, cluster.now));
         seen.push(format!("{outcome:?} {:?} {usage:?}", cluster.starts));
         running.append(&mut cluster.starts);
         let rates = cluster
-            .pool
+            .state
             .job(&id)
-            .map(|job| cluster.pool.job_rates(&job, cluster.now));
-        was_paced |= cluster.pool.slowed_until(place.0, cluster.now).is_some();
+            .map(|job| cluster.state.job_rates(&job, cluster.now));
+        was_paced |= cluster.state.slowed_until(place.0, cluster.now).is_some();
         was_paced |= rates
             .into_iter()
             .flatten()
@@ -211,12 +211,12 @@ fn batch_work_never_delays_urgent_work_that_fits_the_reserve() {
                 ));
             }
             if step >= 100 && step % 60 == 0 {
-                let batch = cluster.pool.job("b599").expect("a job");
-                let rates = cluster.pool.job_rates(&batch, cluster.now);
+                let batch = cluster.state.job("b599").expect("a job");
+                let rates = cluster.state.job_rates(&batch, cluster.now);
                 paced += u64::from(
                     rates[0]
                         .paced_until
-                        .or(cluster.pool.slowed_until("c0", cluster.now))
+                        .or(cluster.state.slowed_until("c0", cluster.now))
                         .is_some(),
                 );
                 for call in 0..5 {
@@ -246,7 +246,7 @@ fn queue_limits_of_a_parent_cover_its_children() {
     let is_full = Vec::from_iter(tenants.into_iter().enumerate().map(|(n, tenant)| {
         cluster.apply(permit(&n.to_string(), (["c0", "c1"][n % 2], tenant), 1, 0));
         let reason = Reason::QueueFull;
-        cluster.pool.standing(&n.to_string()) == Some(JobStatus::Aborted { reason })
+        cluster.state.job_status(&n.to_string()) == Some(JobStatus::Aborted { reason })
     }));
     assert_eq!(is_full, [false, false, false, false, true, false, true]);
 }
@@ -261,7 +261,7 @@ fn default_queue_of_a_parent_does_not_shorten_a_childs() {
             .map(|n| permit(&n.to_string(), ("c0", ""), 1, 0))
             .collect(),
     );
-    assert_eq!(cluster.pool.standing("10099"), Some(JobStatus::Queued));
+    assert_eq!(cluster.state.job_status("10099"), Some(JobStatus::Queued));
 }
 
 #[test]
@@ -275,14 +275,14 @@ fn every_denied_take_has_a_reason_and_the_limits_agree_with_it() {
         for step in 0..200 {
             cluster.now = cluster.now.plus_us(random.below(3) as i64 * 20_000);
             let tenant = TENANTS[random.below(4) as usize];
-            let (quota, pool) = (by_tenant(tenant), &cluster.pool);
-            let limits = pool.limits(quota, Some(tenant), cluster.now).into_iter();
+            let (quota, state) = (by_tenant(tenant), &cluster.state);
+            let limits = state.limits(quota, Some(tenant), cluster.now).into_iter();
             let empty = Vec::from_iter(
                 limits
                     .filter(|it| it.usage.remaining == 0)
                     .map(|it| it.usage.window),
             );
-            let reasons = pool
+            let reasons = state
                 .reasons(&format!("cap:{quota}"), Some(tenant), cluster.now)
                 .into_iter();
             let named = Vec::from_iter(

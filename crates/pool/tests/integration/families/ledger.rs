@@ -224,12 +224,12 @@ impl Ledger {
                 self.start(&id, cluster.now);
             }
         }
-        assert_eq!(cluster.pool.check_invariants(), Ok(()));
-        assert_eq!(cluster.pool.digest(), twin.pool.digest());
+        assert_eq!(cluster.state.check_invariants(), Ok(()));
+        assert_eq!(cluster.state.digest(), twin.state.digest());
         for name in self.quotas.keys() {
             for tenant in [None, Some("t"), Some("u")] {
                 let usage = cluster
-                    .pool
+                    .state
                     .quota_usage(name, tenant, cluster.now)
                     .expect("a quota");
                 assert_eq!(
@@ -275,7 +275,7 @@ fn related_quotas_match_a_ledger_and_drain() {
                 .map(|(id, _)| completion(&pools[0], &id));
             if command.is_none() {
                 pools[0].now = pools[0]
-                    .pool
+                    .state
                     .next_deadline()
                     .filter(|at| pools[0].now < *at && *at < deadline)
                     .expect("a deadlock");

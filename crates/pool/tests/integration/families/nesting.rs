@@ -52,16 +52,16 @@ fn release(cluster: &mut Cluster, id: &str) {
 }
 
 fn running(cluster: &Cluster, quota: &str, tenant: Option<&str>) -> u64 {
-    let usage = cluster.pool.quota_usage(quota, tenant, cluster.now);
+    let usage = cluster.state.quota_usage(quota, tenant, cluster.now);
     usage.expect("a quota").running
 }
 
 fn is_active(cluster: &Cluster, id: &str) -> bool {
-    matches!(cluster.pool.standing(id), Some(JobStatus::Active { .. }))
+    matches!(cluster.state.job_status(id), Some(JobStatus::Active { .. }))
 }
 
 fn deadlock_of(cluster: &Cluster, id: &str) -> Option<String> {
-    let mut meta = cluster.pool.job(id)?.job.meta.iter();
+    let mut meta = cluster.state.job(id)?.job.meta.iter();
     meta.find_map(|line| match &line.note {
         Note::Deadlock(quota) => Some(quota.to_string()),
         _ => None,
@@ -147,7 +147,7 @@ fn deadlock_aborts_the_permit_that_closes_the_cycle() {
         outer("b", ("y", "")),
         inner("a1", ("y", ""), "a"),
     ]);
-    assert_eq!(cluster.pool.standing("a1"), Some(JobStatus::Queued));
+    assert_eq!(cluster.state.job_status("a1"), Some(JobStatus::Queued));
     cluster.apply(inner("b1", ("x", ""), "b"));
     assert_eq!(deadlock_of(&cluster, "b1").as_deref(), Some("x"));
     release(&mut cluster, "b");
@@ -231,8 +231,8 @@ fn random_nesting_respects_every_max_and_never_hangs() {
         let mut pools = [0; 2].map(|_| cluster(quotas.clone().collect()));
         let mut calls: Vec<Call> = Vec::new();
         for step in 0.. {
-            let [pool, twin] = &mut pools;
-            let active = Vec::from_iter(calls.iter().filter(|call| is_active(pool, &call.id)));
+            let [state, twin] = &mut pools;
+            let active = Vec::from_iter(calls.iter().filter(|call| is_active(state, &call.id)));
             let has_inner = |id: &str| calls.iter().any(|it| it.lender.as_deref() == Some(id));
             let leaves = Vec::from_iter(active.iter().filter(|call| !has_inner(&call.id)));
             for (name, [max, tenant_max]) in NAMES.into_iter().zip(limits) {
@@ -242,7 +242,7 @@ fn random_nesting_respects_every_max_and_never_hangs() {
                     let uses =
                         |call: &Call| is_under(call) && tenant.is_none_or(|it| it == call.tenant);
                     let at_vendor = leaves.iter().filter(|call| uses(call)).count() as u64;
-                    let held = running(pool, name, tenant);
+                    let held = running(state, name, tenant);
                     assert!(
                         at_vendor <= held && held <= max.unwrap_or(held),
                         "seed {seed}"
@@ -256,8 +256,8 @@ fn random_nesting_respects_every_max_and_never_hangs() {
             );
             let command = match (&lender, leaves.first()) {
                 _ if step >= 60 && calls.is_empty() => break,
-                (Some(id), _) if choice == 0 => completion(pool, id),
-                (_, Some(leaf)) if step >= 60 || choice < 4 => completion(pool, &leaf.id),
+                (Some(id), _) if choice == 0 => completion(state, id),
+                (_, Some(leaf)) if step >= 60 || choice < 4 => completion(state, &leaf.id),
                 _ => {
                     assert!(step < 60, "seed {seed}: the calls hang");
                     let call = Call {
@@ -280,15 +280,15 @@ fn random_nesting_respects_every_max_and_never_hangs() {
                 }
             };
             twin.apply(command.clone());
-            pool.apply(command);
+            state.apply(command);
             twin.restart();
-            assert_eq!(pool.pool.digest(), twin.pool.digest(), "seed {seed}");
+            assert_eq!(state.state.digest(), twin.state.digest(), "seed {seed}");
             while let Some(at) = calls
                 .iter()
-                .position(|it| pool.pool.standing(&it.id).unwrap().is_final())
+                .position(|it| state.state.job_status(&it.id).unwrap().is_final())
             {
                 let ended = calls.remove(at);
-                deadlocks += usize::from(deadlock_of(pool, &ended.id).is_some());
+                deadlocks += usize::from(deadlock_of(state, &ended.id).is_some());
                 for call in calls
                     .iter_mut()
                     .filter(|it| it.lender.as_ref() == Some(&ended.id))

@@ -84,11 +84,11 @@ impl Cluster {
     }
 
     fn is_slowed(&self, quota: &str) -> bool {
-        self.pool.slowed_until(quota, self.now).is_some()
+        self.state.slowed_until(quota, self.now).is_some()
     }
 
     fn paced_count(&self) -> Option<u64> {
-        Some(self.pool.vendor_limit("cap:q", self.now)?.count)
+        Some(self.state.vendor_limit("cap:q", self.now)?.count)
     }
 }
 
@@ -231,11 +231,11 @@ fn long_delay_pauses_once_the_next_call_gets_one_too() {
         vec![refused(false, Some(7_200))],
     ] {
         cluster.call("q", &report);
-        assert_eq!(cluster.pool.backoff_until("cap:q", cluster.now), None);
+        assert_eq!(cluster.state.backoff_until("cap:q", cluster.now), None);
     }
     cluster.call("q", &[refused(false, Some(900_000))]);
     assert_eq!(
-        cluster.pool.backoff_until("cap:q", cluster.now),
+        cluster.state.backoff_until("cap:q", cluster.now),
         Some(cluster.now.plus_s(7_200))
     );
     cluster.apply(Command::ClearBackoff {
@@ -258,13 +258,13 @@ fn report_slows_only_the_child_that_made_the_call() {
         }
         assert_eq!(cluster.now, BEGIN.plus_us(21_000));
         assert_eq!(
-            cluster.pool.stall("cap:a", cluster.now),
+            cluster.state.stall("cap:a", cluster.now),
             Some(Stall::Slowed { by: "cap:a".into() })
         );
         cluster.restart();
         cluster.tick();
         assert_eq!(cluster.now, BEGIN.plus_us(15_001_000));
-        assert_ne!(cluster.pool.standing("waits"), Some(JobStatus::Queued));
+        assert_ne!(cluster.state.job_status("waits"), Some(JobStatus::Queued));
     }
 }
 

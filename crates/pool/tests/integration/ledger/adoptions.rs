@@ -21,16 +21,16 @@ fn before_adoption(formats: Formats, org: &Quota) -> Cluster {
 impl Cluster {
     /// What `acme` has in its own month, in a report of the quota's month by tenant and in one by quota.
     fn invoice(&self, of_quota: Range<Instant>, own: &Range<Instant>) -> [u64; 2] {
-        let (pool, mut options) = (&self.pool, HistoryOptions::default());
+        let (state, mut options) = (&self.state, HistoryOptions::default());
         options.month_starts = vec![of_quota.start, of_quota.end];
         let range = (of_quota, Resolution::Day);
-        let scan = pool.begin_usage("cap:org", range, Some(&|_| true), &options, self.now);
+        let scan = state.begin_usage("cap:org", range, Some(&|_| true), &options, self.now);
         let mut scan = scan.expect("a history");
-        while pool.continue_usage(&mut scan, &|_| true, &mut |_| Some(own.clone())) {}
+        while state.continue_usage(&mut scan, &|_| true, &mut |_| Some(own.clone())) {}
         scan.rank();
-        let by_tenant = pool.finish_usage(scan, self.now).tenants.remove(0).1;
+        let by_tenant = state.finish_usage(scan, self.now).tenants.remove(0).1;
         let holder = ("org", Some(&"acme".into()));
-        let by_quota = pool.spending(holder, own, &[own.start, own.end], self.now);
+        let by_quota = state.spending(holder, own, &[own.start, own.end], self.now);
         [by_tenant, by_quota.total].map(|counts| counts.units_of("tokens"))
     }
 }
@@ -144,7 +144,7 @@ fn long_open_month_is_whole_or_incomplete() {
             let tenant = tenant.map(Into::into);
             let holder = ("org", tenant.as_ref());
             let spent =
-                (cluster.pool).spending(holder, &long, &[long.start, long.end], cluster.now);
+                (cluster.state).spending(holder, &long, &[long.start, long.end], cluster.now);
             let found = Vec::from_iter(spent.incomplete);
             assert_eq!((spent.total.units_of("tokens"), found), (total, gaps));
         }

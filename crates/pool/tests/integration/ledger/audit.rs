@@ -32,7 +32,7 @@ fn assignments_and_pauses_displace_no_other_record() {
     cluster.succeed(assign("llm", "last", None, Some(3)));
     let count = |action| {
         cluster
-            .pool
+            .state
             .audit(None)
             .filter(|it| it.1.action == action)
             .count()

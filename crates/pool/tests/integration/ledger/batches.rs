@@ -66,9 +66,9 @@ fn takes(id: &str, priority: i8, work: &[(&str, u64)]) -> (Command, Vec<Command>
 
 /// Every row but the receipts and the header, which has their digest.
 fn state(cluster: &mut Cluster) -> Vec<String> {
-    let mut rows = vec![format!("{:?}", cluster.pool.stats())];
-    cluster.pool.begin_walk().expect("no other walk");
-    while cluster.pool.walk(100, &mut |row| {
+    let mut rows = vec![format!("{:?}", cluster.state.stats())];
+    cluster.state.begin_walk().expect("no other walk");
+    while cluster.state.walk(100, &mut |row| {
         if !matches!(
             row,
             Row::Receipt(..) | Row::BatchGrants(..) | Row::Header { .. }
@@ -182,7 +182,7 @@ fn repeat_reports_the_first_outcomes_and_charges_nothing() {
     cluster.restart();
     cluster.now = cluster.now.plus_s(30);
     assert_eq!(cluster.apply_all(vec![batch]), first);
-    assert_eq!(cluster.pool.usage_totals("cap:q").unwrap().starts, 2);
+    assert_eq!(cluster.state.usage_totals("cap:q").unwrap().starts, 2);
     work[9].1 = 3;
     assert_eq!(
         cluster.apply_all(vec![takes("t", 0, &work).0]),
@@ -191,7 +191,7 @@ fn repeat_reports_the_first_outcomes_and_charges_nothing() {
 
     cluster.now = cluster.now.plus_s(30 * DAY_S);
     cluster.apply_all(Vec::new());
-    assert_eq!(cluster.pool.memory().receipt_bytes, 0);
+    assert_eq!(cluster.state.memory().receipt_bytes, 0);
 }
 
 #[test]

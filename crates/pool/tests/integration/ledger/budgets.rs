@@ -31,7 +31,7 @@ fn budget_that_moves_to_a_parent_or_to_tenants_starts_with_what_was_spent() {
     org.per_tenant.rates = vec![monthly(950)];
     cluster.store(&org);
     assert_eq!(
-        Vec::from_iter(cluster.pool.quota_tenants("org", "")),
+        Vec::from_iter(cluster.state.quota_tenants("org", "")),
         ["acme".into()]
     );
     assert_eq!(cluster.spent("org", Some("acme")), 900);
@@ -103,7 +103,7 @@ fn settlement_corrects_what_was_charged_after_rates_are_reordered() {
         per_minute("requests", 9),
     ];
     cluster.store(&quota("llm", &rates, &[]));
-    cluster.apply(launch("call", "llm", None, 3_000));
+    cluster.apply(submit("call", "llm", None, 3_000));
     rates.rotate_left(1);
     cluster.store(&quota("llm", &rates, &[]));
     cluster.settle("call", 100);
@@ -123,7 +123,7 @@ fn settlement_corrects_the_old_parent_and_takes_nothing_from_the_new_one() {
     }
     cluster.store(&quota("llm", &[], &["old"]));
     cluster.succeed(charge("new", None, 500));
-    cluster.apply(launch("call", "llm", None, 3_000));
+    cluster.apply(submit("call", "llm", None, 3_000));
     cluster.store(&quota("llm", &[], &["new"]));
     cluster.settle("call", 100);
     for (name, expected) in [("old", [100, 100]), ("new", [600, 500])] {
@@ -138,7 +138,7 @@ fn unit_is_recorded_after_its_last_rate_or_parent_is_removed() {
     let mut cluster = cluster();
     cluster.store(&quota("org", &[monthly(1_000)], &[]));
     cluster.store(&quota("llm", &[], &["org"]));
-    cluster.apply(launch("call", "llm", None, 300));
+    cluster.apply(submit("call", "llm", None, 300));
     cluster.store(&quota("llm", &[], &[]));
     cluster.store(&quota("org", &[], &[]));
     cluster.restart();
@@ -219,7 +219,7 @@ fn credit_adds_to_any_plan_for_one_period_and_is_safe_to_repeat() {
     llm.options.plans = vec![plan("gold", &[monthly(1_000)])];
     cluster.store(&llm);
     cluster.succeed(charge("llm", Some("acme"), 100));
-    cluster.apply(launch("waits", "llm", Some("acme"), 30));
+    cluster.apply(submit("waits", "llm", Some("acme"), 30));
     let request = credit("llm", Some("acme"), &monthly(50), "ticket");
     for _ in 0..2 {
         cluster.succeed(Command::CreditQuota(request.clone()));
@@ -232,7 +232,7 @@ fn credit_adds_to_any_plan_for_one_period_and_is_safe_to_repeat() {
     assert_eq!(limit(&cluster), 150);
     cluster.succeed(assign("llm", "acme", Some("gold"), None));
     assert_eq!(limit(&cluster), 1_050);
-    assert_eq!(cluster.pool.next_deadline(), Some(november().end));
+    assert_eq!(cluster.state.next_deadline(), Some(november().end));
     cluster.tick();
     assert_eq!(limit(&cluster), 1_000);
 }
@@ -297,14 +297,14 @@ fn deletion_frees_the_tenants_but_keeps_their_spending() {
     // A tenant with a backoff has buckets instead of a row.
     let scope = llm.window_id(&month, Some("paused")).into();
     cluster.succeed(Command::BackOff { scope, for_s: 1 });
-    assert_eq!(cluster.pool.tenant_memory("llm").unwrap().tenants, 1);
+    assert_eq!(cluster.state.tenant_memory("llm").unwrap().tenants, 1);
     cluster.succeed(Command::DeleteQuota {
         quota: "llm".into(),
         if_revision: None,
     });
     cluster.advance_to(cluster.now.plus_s(2));
-    assert_eq!(cluster.pool.tenant_memory("llm").unwrap().used_bytes, 0);
-    assert_eq!(cluster.pool.windows("", cluster.now).count(), 0);
+    assert_eq!(cluster.state.tenant_memory("llm").unwrap().used_bytes, 0);
+    assert_eq!(cluster.state.windows("", cluster.now).count(), 0);
 
     cluster.store(&llm);
     for tenant in [Some("idle"), Some("paused")] {

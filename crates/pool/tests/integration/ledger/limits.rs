@@ -23,12 +23,12 @@ fn many_tenants_of_several_children_are_exact_and_read_in_steps() {
         cluster.store(&quota(child, &[], &["org"]));
         fill(&mut cluster, child, 0..10_500);
     }
-    let (pool, now) = (&cluster.pool, cluster.now);
+    let (state, now) = (&cluster.state, cluster.now);
     let options = HistoryOptions {
         tenants_max: Some(10_000),
         ..HistoryOptions::default()
     };
-    let scan = pool.begin_usage(
+    let scan = state.begin_usage(
         "cap:org",
         (november(), Resolution::Day),
         Some(&|_| true),
@@ -36,12 +36,12 @@ fn many_tenants_of_several_children_are_exact_and_read_in_steps() {
         now,
     );
     let (mut scan, mut steps) = (scan.unwrap(), 1);
-    while pool.continue_usage(&mut scan, &|_| true, &mut |_| None) {
+    while state.continue_usage(&mut scan, &|_| true, &mut |_| None) {
         steps += 1;
     }
     assert!(steps >= 31_500 / 250, "{steps}");
     scan.rank();
-    let cut = pool.finish_usage(scan, now);
+    let cut = state.finish_usage(scan, now);
     assert_eq!(
         (cut.other.units_of("tokens"), gaps(&cut)),
         (500 * 9, vec![Gap::Limit])
@@ -85,7 +85,7 @@ fn ledger_counts_in_the_memory_budget_and_prefers_known_tenants() {
     });
     cluster.store(&recording("llm", &[]));
     fill(&mut cluster, "llm", 0..3_000);
-    let memory = cluster.pool.memory();
+    let memory = cluster.state.memory();
     assert_eq!(memory.used_bytes, memory.ledger_bytes);
     assert!(
         memory.ledger_bytes.abs_diff(BUDGET_BYTES_MIN / 4) < 2_000,

@@ -32,8 +32,8 @@ fn upgrade_changes_no_count_and_takes_bounded_steps() {
         fill(&mut cluster, "llm", 0..3_000);
     }
     cluster.succeed(reset("org", Some("t0"), &monthly(1)));
-    cluster.apply(launch("unconfirmed", "llm", Some("t1"), 40));
-    cluster.apply(launch("active", "llm", Some("t1"), 500));
+    cluster.apply(submit("unconfirmed", "llm", Some("t1"), 40));
+    cluster.apply(submit("active", "llm", Some("t1"), 500));
     cluster.apply(Command::Started {
         job: "active".into(),
         attempt: 1,
@@ -45,7 +45,7 @@ fn upgrade_changes_no_count_and_takes_bounded_steps() {
     let month = period_at((ZONE, Period::Month), cluster.now);
     assert_eq!(gaps(&cluster.report("org", month.clone())), [Gap::Expired]);
     let mut steps = 0;
-    while cluster.pool.has_maintenance() {
+    while cluster.state.has_maintenance() {
         assert_eq!(counts(&cluster), [27_540 + steps, 0, 549, 9 + steps]);
         cluster.succeed(charge("llm", Some("t2999"), 1));
         cluster.restart();
@@ -62,8 +62,8 @@ fn upgrade_changes_no_count_and_takes_bounded_steps() {
         assert_eq!((tokens(&report), gaps(&report)), (27_104 + steps, vec![]));
         assert_eq!((report.tenants.len(), report.other.starts), (3_000, 0));
     }
-    cluster.pool.begin_walk().unwrap();
-    while cluster.pool.walk(1_000, &mut |row| {
+    cluster.state.begin_walk().unwrap();
+    while cluster.state.walk(1_000, &mut |row| {
         assert!(!matches!(row, Row::UsageDay(..) | Row::DailyTotal(..)));
     }) {}
 }
@@ -126,7 +126,7 @@ fn spending_before_the_upgrade_is_listed_under_the_quota_that_was_charged() {
         let spent = |owner| {
             let spending =
                 cluster
-                    .pool
+                    .state
                     .spending(owner, &month, &[month.start, month.end], cluster.now);
             Vec::from_iter(
                 spending

@@ -126,10 +126,10 @@ fn credit(quota: &str, tenant: Option<&str>, rate: &QuotaRate, id: &str) -> Box<
     request
 }
 
-fn launch(id: &str, quota: &str, tenant: Option<&str>, tokens: u64) -> Command {
+fn submit(id: &str, quota: &str, tenant: Option<&str>, tokens: u64) -> Command {
     let mut job = job(id).with([Limit::quota(quota)]).cost("tokens", tokens);
     job.1.tenant = tenant.map(Into::into);
-    job.launch()
+    job.submit()
 }
 
 fn cluster_on(formats: Formats, day: u64) -> Cluster {
@@ -144,7 +144,7 @@ fn cluster() -> Cluster {
 
 impl Cluster {
     fn store(&mut self, quota: &Quota) {
-        let periods = std::collections::BTreeSet::from_iter(quota.calendars(self.pool.features()));
+        let periods = std::collections::BTreeSet::from_iter(quota.calendars(self.state.features()));
         let calendars = periods.into_iter().map(|it| self.calendar(it)).collect();
         let starts = quota.periods().map(|it| period_at(it, self.now).start);
         let starts = vec![Attribute::PeriodStarts(starts.collect())];
@@ -164,19 +164,19 @@ impl Cluster {
     fn advance_to(&mut self, at: Instant) {
         self.now = at;
         self.apply_all(Vec::new());
-        let stored = self.pool.calendars().filter(|it| it.after(at).len() < 64);
-        let mut needed = self.pool.missing_calendars();
+        let stored = self.state.calendars().filter(|it| it.after(at).len() < 64);
+        let mut needed = self.state.missing_calendars();
         needed.extend(stored.map(|it| (it.time_zone.clone(), it.period)));
         for (zone, period) in needed {
             self.succeed(Command::SetCalendar(self.calendar((&zone, period))));
         }
-        while self.pool.has_maintenance() {
+        while self.state.has_maintenance() {
             self.apply_all(Vec::new());
         }
     }
 
     fn budgets(&self, quota: &str, tenant: Option<&str>) -> Vec<RateUsage> {
-        let usage = self.pool.quota_usage(quota, tenant, self.now);
+        let usage = self.state.quota_usage(quota, tenant, self.now);
         usage.expect("a quota").rates
     }
 
@@ -196,7 +196,7 @@ impl Cluster {
         };
         self.finish(id, report);
         assert_eq!(
-            self.pool.standing(id),
+            self.state.job_status(id),
             Some(JobStatus::Complete { code: 0 })
         );
     }
@@ -219,7 +219,7 @@ impl Cluster {
     ) -> UsageHistory {
         let (scope, range) = (format!("cap:{quota}"), (range, Resolution::Day));
         let history = self
-            .pool
+            .state
             .usage_history(&scope, range, Some(&|_| true), options, self.now);
         history.expect("a history")
     }

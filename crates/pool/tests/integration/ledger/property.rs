@@ -183,7 +183,7 @@ impl Run {
         let position = self.below(self.jobs.len());
         let (work, actual) = (self.jobs.remove(position), self.below(200) as u64);
         let is_active = matches!(
-            self.cluster.pool.standing(&work.id),
+            self.cluster.state.job_status(&work.id),
             Some(JobStatus::Active { .. })
         );
         match work.start {
@@ -210,7 +210,7 @@ impl Run {
     fn fail_over(&mut self) {
         for work in &mut self.jobs {
             if matches!(
-                self.cluster.pool.standing(&work.id),
+                self.cluster.state.job_status(&work.id),
                 Some(JobStatus::Starting { .. })
             ) {
                 self.oracle.charges[work.start.take().expect("a start").0].amount = 0;
@@ -265,7 +265,7 @@ impl Run {
             }
             35..47 if self.jobs.len() < 8 => {
                 let id = format!("j{number}");
-                self.cluster.apply(launch(&id, quota, tenant, amount));
+                self.cluster.apply(submit(&id, quota, tenant, amount));
                 self.jobs.push(Work {
                     id,
                     quota,

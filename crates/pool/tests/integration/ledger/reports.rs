@@ -29,7 +29,7 @@ fn month_reads_the_same_for_13_months_and_then_says_that_it_expired() {
         }
     }
     assert_eq!(tokens(&cluster.report("llm", november())), 0);
-    assert!(cluster.pool.memory().ledger_bytes < 20_000);
+    assert!(cluster.state.memory().ledger_bytes < 20_000);
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn days_in_india_end_at_local_midnight() {
     cluster.succeed(charge("llm", Some("a"), 800));
     cluster.advance_to(december.plus_s(600));
     cluster.succeed(charge("llm", Some("a"), 10));
-    assert_eq!(cluster.pool.governing_calendar("llm"), Some((zone, 1)));
+    assert_eq!(cluster.state.governing_calendar("llm"), Some((zone, 1)));
     let options = HistoryOptions {
         midnights: boundaries((zone, day), cluster.now).collect(),
         ..HistoryOptions::default()
@@ -96,7 +96,7 @@ fn range_that_cuts_a_day_says_when_it_lacks_tenants() {
     }
     let read = |since| {
         let range = (since..cluster.now.plus_us(1), Resolution::Hour);
-        let history = cluster.pool.usage_history(
+        let history = cluster.state.usage_history(
             "cap:llm",
             range,
             Some(&|_| true),
@@ -124,7 +124,7 @@ fn denials_count_by_quota_and_tenant() {
     (denials.quota, denials.tenant, denials.count) = ("llm".into(), Some("acme".into()), 97);
     cluster.succeed(Command::CountDenials(vec![denials]));
     for id in ["gives-up", "finds-the-queue-full"] {
-        cluster.apply(launch(id, "llm", Some("acme"), 1));
+        cluster.apply(submit(id, "llm", Some("acme"), 1));
     }
     cluster.apply(Command::Cancel {
         job: "gives-up".into(),
@@ -137,8 +137,11 @@ fn denials_count_by_quota_and_tenant() {
             &report.points[0].1.counts,
         ];
         assert_eq!(counts.map(|it| (it.denials, it.units.len())), [(99, 2); 3]);
-        assert_eq!(cluster.pool.recent_denials(name, cluster.now), 99);
-        assert_eq!(cluster.pool.recent_denials(name, cluster.now.plus_s(70)), 0);
+        assert_eq!(cluster.state.recent_denials(name, cluster.now), 99);
+        assert_eq!(
+            cluster.state.recent_denials(name, cluster.now.plus_s(70)),
+            0
+        );
     }
 }
 
@@ -149,7 +152,7 @@ fn unused_permits_are_no_failures_from_format_5() {
         cluster.store(&quota("llm", &[monthly(1_000)], &[]));
         for (id, code, description) in [("a", 1, "withdrawn"), ("b", 75, ""), ("c", 1, "HTTP 500")]
         {
-            cluster.apply(launch(id, "llm", None, 300));
+            cluster.apply(submit(id, "llm", None, 300));
             let (job, attempt) = (Box::<str>::from(id), 1);
             cluster.apply(Command::Started {
                 job: job.clone(),
@@ -166,7 +169,7 @@ fn unused_permits_are_no_failures_from_format_5() {
         }
 
         assert_eq!(
-            cluster.pool.usage_totals("cap:llm").unwrap().failures,
+            cluster.state.usage_totals("cap:llm").unwrap().failures,
             expected
         );
     }

@@ -38,7 +38,7 @@ fn family() -> Cluster {
 }
 
 fn permit(id: &str, tenant: &str, estimate: u64, most: u64) -> Command {
-    Command::Launch(Box::new(job(id).with([Limit::quota("llm")]).0)).with(vec![
+    Command::Submit(Box::new(job(id).with([Limit::quota("llm")]).0)).with(vec![
         Attribute::Confirm,
         Attribute::Tenant(tenant.into()),
         Attribute::Costs(costs("tokens", estimate)),
@@ -94,7 +94,7 @@ fn budgets_hold_the_maximum_until_the_attempt_ends() {
             (cluster.counts(), cluster.spent("llm", None)),
             ([400, 400, 10], 10)
         );
-        assert_eq!(cluster.pool.standing("second"), Some(JobStatus::Queued));
+        assert_eq!(cluster.state.job_status("second"), Some(JobStatus::Queued));
         cluster.apply(end);
         assert_eq!(cluster.counts(), [400 + spent, 400 + spent, 10 + spent]);
     }
@@ -112,7 +112,7 @@ fn attempt_that_ends_without_a_report_costs_its_maximum() {
         assert_eq!(cluster.counts(), [400; 3]);
         let rates = cluster.budgets("llm", None);
         assert_eq!([rates[0].used, rates[1].used], [10, 10]);
-        assert_eq!(cluster.pool.check_invariants(), Ok(()));
+        assert_eq!(cluster.state.check_invariants(), Ok(()));
     }
 }
 
@@ -147,7 +147,7 @@ fn settlement_may_open_a_budget_only_if_running_work_holds_enough() {
     ] {
         assert_eq!(
             cluster
-                .pool
+                .state
                 .may_open_on_settlement(window, units, cluster.now),
             expected,
             "{window} {units}"
@@ -165,17 +165,17 @@ fn unread_result_is_counted_and_awaited_for_a_minute() {
     for window in ["cap:org", "quota:org/tokens/month/a"] {
         let is_awaited = |after_s| {
             cluster
-                .pool
+                .state
                 .may_open_on_settlement(window, 600, cluster.now.plus_s(after_s))
         };
         assert_eq!([59, 61].map(is_awaited), [true, false]);
     }
     assert_eq!(
-        ["org", "other"].map(|quota| cluster.pool.unsettled_usage(quota)),
+        ["org", "other"].map(|quota| cluster.state.unsettled_usage(quota)),
         [1, 0]
     );
     cluster.succeed(read("r", 5));
-    assert_eq!(cluster.pool.unsettled_usage("org"), 0);
+    assert_eq!(cluster.state.unsettled_usage("org"), 0);
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn free_work_passes_overspent_budgets_and_their_queues() {
         },
         permit("paused", "b", 0, 0),
     ]);
-    assert_eq!(cluster.pool.standing("paused"), Some(JobStatus::Queued));
+    assert_eq!(cluster.state.job_status("paused"), Some(JobStatus::Queued));
     cluster.restart();
     cluster.tick();
     assert_eq!(
@@ -369,11 +369,11 @@ fn work_with_a_maximum_never_overspends() {
                     !matches!(outcome, Outcome::Refused(_)),
                     "seed {seed}: {outcome:?}"
                 );
-                assert_eq!(cluster.pool.check_invariants(), Ok(()), "seed {seed}");
+                assert_eq!(cluster.state.check_invariants(), Ok(()), "seed {seed}");
             }
             assert_eq!(
-                pools[0].pool.digest(),
-                pools[1].pool.digest(),
+                pools[0].state.digest(),
+                pools[1].state.digest(),
                 "seed {seed}"
             );
         }

@@ -90,7 +90,7 @@ fn forecast_ignores_what_was_reset() {
     let forecasts = [40, 210].map(|tokens| {
         cluster.succeed(charge("llm", None, tokens));
         let usage = &cluster.budgets("llm", None)[0];
-        cluster.pool.runs_out_at("llm", usage, cluster.now)
+        cluster.state.runs_out_at("llm", usage, cluster.now)
     });
     assert_eq!(forecasts, [None, Some(cluster.now.plus_s(3 * 3_600))]);
 }

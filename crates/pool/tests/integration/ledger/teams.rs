@@ -70,7 +70,7 @@ fn teams_with_the_same_usage_id_are_each_charged_once() {
     let mut cluster = teams(Formats::of(5), &[monthly(MILLION)]);
     cluster.succeed(read("batch", "a", 100));
     cluster.apply(Command::RaiseFormat { to: 6 });
-    let permit = Command::Launch(Box::new(job("j").with([Limit::quota("llm")]).0));
+    let permit = Command::Submit(Box::new(job("j").with([Limit::quota("llm")]).0));
     cluster.apply(permit.with(vec![
         Attribute::Key("b".into()),
         Attribute::Confirm,
@@ -105,8 +105,8 @@ fn isolated_keys_are_indexed_by_quota_and_tenant() {
             key: revoked.into(),
         });
         let expected = Vec::from_iter(tenants.iter().map(|tenant| ("llm", Some(*tenant))));
-        assert_eq!(Vec::from_iter(cluster.pool.isolated_uses("org")), expected);
+        assert_eq!(Vec::from_iter(cluster.state.isolated_uses("org")), expected);
         cluster.restart();
-        assert_eq!(Vec::from_iter(cluster.pool.isolated_uses("llm")), expected);
+        assert_eq!(Vec::from_iter(cluster.state.isolated_uses("llm")), expected);
     }
 }

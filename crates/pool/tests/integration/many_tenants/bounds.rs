@@ -28,14 +28,14 @@ fn full() -> Outcome {
 fn full_quota_rejects_only_its_new_tenants() {
     let mut cluster = cluster(Style::Fixed);
     assert_eq!(cluster.fill("big", 0..900), 900);
-    let memory = cluster.pool.tenant_memory("big").unwrap();
+    let memory = cluster.state.tenant_memory("big").unwrap();
     assert!(memory.is_nearly_full() && !memory.is_full(), "{memory:?}");
     assert_eq!(memory.limit_bytes, BUDGET_BYTES_MIN / 5);
-    let all = cluster.pool.memory();
+    let all = cluster.state.memory();
     assert_eq!(all.used_bytes, memory.used_bytes + all.ledger_bytes);
 
     assert!(cluster.fill("big", 900..2_000) < 200);
-    let without_cost = job("b").with([Limit::quota("big")]).tenant("new").launch();
+    let without_cost = job("b").with([Limit::quota("big")]).tenant("new").submit();
     for command in [
         take("big", 5_000, 1),
         permit("a", "big", 5_000, 1),
@@ -45,7 +45,7 @@ fn full_quota_rejects_only_its_new_tenants() {
     }
     assert_eq!(cluster.fill("big", 0..900), 900);
     assert_eq!(cluster.fill("other", 0..500), 500);
-    assert!(matches!(cluster.apply(job("c").launch()), Outcome::Job(_)));
+    assert!(matches!(cluster.apply(job("c").submit()), Outcome::Job(_)));
 
     let reset = Command::Reset {
         scope: "cap:big".into(),
@@ -58,7 +58,7 @@ fn full_quota_rejects_only_its_new_tenants() {
     assert_eq!(cluster.finish_maintenance(), 2);
     cluster.now = cluster.now.plus_s(3_600);
     cluster.apply_all(Vec::new());
-    assert_eq!(cluster.pool.memory().tenant_bytes, 0);
+    assert_eq!(cluster.state.memory().tenant_bytes, 0);
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn sliding_history_stops_only_the_tenants_that_store_the_most() {
     assert_eq!(cluster.apply(take("big", 0, 1)), full());
     assert!(
         cluster
-            .pool
+            .state
             .memory()
             .tenant_bytes
             .abs_diff(BUDGET_BYTES_MIN / 5)

@@ -49,7 +49,7 @@ fn permit(id: &str, quota: &str, tenant: usize, cost: u64) -> Command {
         .with([Limit::quota(quota)])
         .tenant(&format!("t{tenant}"))
         .cost("tokens", cost)
-        .launch()
+        .submit()
 }
 
 impl Cluster {
@@ -65,13 +65,13 @@ impl Cluster {
     /// What a tenant has used of the quota's first per-tenant rate.
     fn used_by(&self, quota: &str, tenant: usize) -> u64 {
         let usage = self
-            .pool
+            .state
             .quota_usage(quota, Some(&format!("t{tenant}")), self.now);
         usage.expect("a quota").rates[0].used
     }
 
     fn change_settings(&mut self, change: impl FnOnce(&mut Settings)) {
-        let mut settings = Box::new(self.pool.settings().clone());
+        let mut settings = Box::new(self.state.settings().clone());
         change(&mut settings);
         self.apply(Command::PutSettings {
             settings,
@@ -82,7 +82,7 @@ impl Cluster {
     /// Applies empty entries as an idle leader does, and returns their number.
     fn finish_maintenance(&mut self) -> usize {
         (0..1_000)
-            .take_while(|_| self.pool.has_maintenance() && self.apply_all(Vec::new()).is_empty())
+            .take_while(|_| self.state.has_maintenance() && self.apply_all(Vec::new()).is_empty())
             .count()
     }
 }

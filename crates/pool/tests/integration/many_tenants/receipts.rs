@@ -24,9 +24,9 @@ fn keyed(id: &str, quota: &str, cost: u64) -> Command {
 }
 
 fn confirmed(id: &str, quota: &str, cost: u64) -> Command {
-    let launch = job(id).with([Limit::quota(quota)]).0;
+    let job_request = job(id).with([Limit::quota(quota)]).0;
     let costs = Attribute::Costs(request(quota, 0, cost).costs);
-    Command::Launch(Box::new(launch)).with(vec![
+    Command::Submit(Box::new(job_request)).with(vec![
         costs,
         Attribute::Tenant("t0".into()),
         Attribute::Confirm,
@@ -43,7 +43,7 @@ fn repeat_is_charged_once_across_an_upgrade_a_restart_and_a_takeover() {
     cluster.apply(keyed("old", "busy", 3));
     cluster.upgrade(LATEST);
     cluster.apply(keyed("new", "busy", 4));
-    assert_eq!(cluster.pool.job_counts().finished, 1);
+    assert_eq!(cluster.state.job_counts().finished, 1);
     cluster.restart();
     cluster.apply(Command::Takeover);
     for (id, cost) in [("old", 3), ("new", 4)] {
@@ -51,7 +51,7 @@ fn repeat_is_charged_once_across_an_upgrade_a_restart_and_a_takeover() {
         for other in [
             keyed(id, "busy", 9),
             keyed(id, "quiet", cost),
-            job(id).launch(),
+            job(id).submit(),
         ] {
             assert_eq!(cluster.apply(other), Outcome::Refused(Refusal::IdConflict));
         }
@@ -64,7 +64,7 @@ fn floods_evict_only_their_own_records() {
     let mut cluster = cluster(LATEST);
     cluster.change_settings(|settings| settings.finished_max = 50);
     let kept = vec![
-        job("job").launch(),
+        job("job").submit(),
         permit("permit", "quiet", 0, 1),
         keyed("take", "quiet", 1),
     ];
@@ -82,11 +82,11 @@ fn floods_evict_only_their_own_records() {
     cluster.now = cluster.now.plus_s(60);
     assert!(cluster.apply_all(kept).iter().all(is_repeat));
     assert_eq!(
-        ["k10", "k11"].map(|id| cluster.pool.takes_granted(id, &[])),
+        ["k10", "k11"].map(|id| cluster.state.takes_granted(id, &[])),
         [None, Some(1)]
     );
     assert_eq!(
-        ["p11", "p12"].map(|id| cluster.pool.job(id).is_some()),
+        ["p11", "p12"].map(|id| cluster.state.job(id).is_some()),
         [false, true]
     );
 }
@@ -104,14 +104,14 @@ fn budget_evicts_from_the_group_with_the_most_bytes() {
         cluster.apply(if number < 100 {
             permit(&id, "quiet", 0, 1)
         } else {
-            large.launch()
+            large.submit()
         });
         cluster.finish(&id, Report::default());
     }
     cluster.now = cluster.now.plus_s(60);
     cluster.apply_all(Vec::new());
     assert_eq!(
-        ["j0", "j100", "j179"].map(|id| cluster.pool.job(id).is_some()),
+        ["j0", "j100", "j179"].map(|id| cluster.state.job(id).is_some()),
         [true, false, true]
     );
 }
@@ -124,7 +124,7 @@ fn takes_and_charges_pass_while_jobs_fill_the_budget() {
     });
     let outcomes = cluster.apply_all(
         (0..1_000)
-            .map(|number| job(&format!("j{number}")).launch())
+            .map(|number| job(&format!("j{number}")).submit())
             .collect(),
     );
     assert_eq!(outcomes[999], Outcome::Refused(Refusal::ClusterFull));
@@ -155,7 +155,7 @@ fn permits_pass_while_another_backlog_fills_the_budget() {
 
     cluster.upgrade(LATEST);
     assert_eq!(cluster.apply(confirmed("more", "busy", 1)), FULL);
-    assert_eq!(cluster.apply(job("other").launch()), FULL);
+    assert_eq!(cluster.apply(job("other").submit()), FULL);
 
     let permits = (0..200).map(|number| confirmed(&format!("p{number}"), "quiet", 1));
     let outcomes = cluster.apply_all(permits.collect());
@@ -164,12 +164,12 @@ fn permits_pass_while_another_backlog_fills_the_budget() {
         .position(|outcome| *outcome == FULL)
         .unwrap();
     assert_eq!(cluster.used_by("quiet", 0), granted as u64);
-    let excess = cluster.pool.memory().unfinished_bytes - BUDGET_BYTES;
+    let excess = cluster.state.memory().unfinished_bytes - BUDGET_BYTES;
     assert!(excess.abs_diff(BUDGET_BYTES / 16) < 4_096, "{excess}");
     cluster.finish("p0", Report::default());
     cluster.finish("p1", Report::default());
     cluster.apply(confirmed("waits", "quiet", 1_000_000));
-    assert_eq!(cluster.pool.standing("waits"), Some(JobStatus::Queued));
+    assert_eq!(cluster.state.job_status("waits"), Some(JobStatus::Queued));
 }
 
 #[test]
@@ -179,6 +179,6 @@ fn oldest_job_goes_first_among_equal_groups() {
     for (id, quota) in [("a", "busy"), ("b", "quiet"), ("c", "busy")] {
         cluster.apply(permit(id, quota, 0, 1));
         cluster.finish(id, Report::default());
-        assert!(cluster.pool.job(id).is_some(), "{id}");
+        assert!(cluster.state.job(id).is_some(), "{id}");
     }
 }

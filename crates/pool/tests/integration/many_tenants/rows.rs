@@ -65,7 +65,7 @@ impl Random {
             }
             5..20 => return self.edit(now),
             20..35 => {
-                let Some(stored) = cluster.pool.quota("q") else {
+                let Some(stored) = cluster.state.quota("q") else {
                     return self.edit(now);
                 };
                 let mut quota = Box::new(stored.definition.clone());
@@ -98,7 +98,7 @@ impl Random {
 }
 
 fn windows(cluster: &Cluster, after: &str) -> Vec<String> {
-    let windows = cluster.pool.windows(after, cluster.now);
+    let windows = cluster.state.windows(after, cluster.now);
     windows
         .map(|view| {
             format!(
@@ -112,7 +112,7 @@ fn windows(cluster: &Cluster, after: &str) -> Vec<String> {
 /// One reset for all tenants (S126), against one for each tenant's window.
 fn reset_first_rate(lazy: &mut Cluster, eager: &mut Cluster) {
     let Some(quota) = eager
-        .pool
+        .state
         .quota("q")
         .map(|stored| stored.definition.clone())
     else {
@@ -154,7 +154,7 @@ fn late_edits_give_the_same_counts_as_immediate_ones() {
             let after = ["", "quota:q/tokens/20s/t5"][step % 2];
             let expected = windows(&eager, after);
             assert_eq!(windows(&lazy, after), expected, "{place}");
-            assert_eq!(lazy.pool.check_invariants(), Ok(()), "{place}");
+            assert_eq!(lazy.state.check_invariants(), Ok(()), "{place}");
             compared += expected.len();
             eager.now = eager.now.plus_us(random.below(2_000_000).cast_signed());
             lazy.now = eager.now;
@@ -176,7 +176,7 @@ fn format_3_migrates_in_steps_and_keeps_refunds() {
     cluster.fill("q", 0..1_000);
     cluster.apply(permit("held", "q", 7, 50));
     let before = windows(&cluster, "");
-    let rows = |cluster: &Cluster| cluster.pool.tenant_memory("q").unwrap().tenants;
+    let rows = |cluster: &Cluster| cluster.state.tenant_memory("q").unwrap().tenants;
 
     cluster.upgrade(LATEST);
     cluster.apply_all(Vec::new());
@@ -202,7 +202,7 @@ fn format_3_migrates_in_steps_and_keeps_refunds() {
 fn tenant_returns_to_its_row_after_a_wait_or_a_backoff() {
     let mut cluster = Cluster::new(LATEST);
     cluster.apply(put("q", &[tokens(10, 60, Style::TokenBucket)]));
-    let rows = |cluster: &Cluster| cluster.pool.tenant_memory("q").unwrap().tenants;
+    let rows = |cluster: &Cluster| cluster.state.tenant_memory("q").unwrap().tenants;
     cluster.apply_all(vec![take("q", 0, 10), take("q", 1, 10)]);
     let backoff = Command::BackOff {
         scope: "quota:q/tokens/60s/t1".into(),
@@ -243,12 +243,12 @@ fn paused_tenant_resumes_on_time_through_an_edit_and_a_restart() {
     ]);
     cluster.restart();
     assert_eq!(cluster.starts, ["other"]);
-    assert_eq!(cluster.pool.next_deadline(), Some(cluster.now.plus_s(30)));
+    assert_eq!(cluster.state.next_deadline(), Some(cluster.now.plus_s(30)));
     cluster.tick();
     assert_eq!(cluster.starts, ["other", "paused"]);
     assert_eq!(
         cluster
-            .pool
+            .state
             .quota_usage("q", None, cluster.now)
             .unwrap()
             .queued,

@@ -4,23 +4,23 @@ use super::commands::Response;
 use super::coverage::Case;
 use super::history::{Fact, Job, Model, Number, Phase};
 use super::job_spec;
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::time::{Instant, Stamp};
 
 impl Model {
     /// Applies an entry, unless it is from another leader term (S39).
-    pub(crate) fn apply(&mut self, index: u64, entry: &Entry) -> Result<Vec<Response>, Claim> {
+    pub(crate) fn apply(&mut self, index: u64, entry: &Entry) -> Result<Vec<Response>, Term> {
         let takes_over =
-            entry.commands.first() == Some(&Command::Takeover) && entry.claim > self.claim();
-        if entry.claim != self.claim() && !takes_over {
-            return Err(self.claim());
+            entry.commands.first() == Some(&Command::Takeover) && entry.term > self.term();
+        if entry.term != self.term() && !takes_over {
+            return Err(self.term());
         }
         self.advance_time(index, entry.stamp);
         let mut responses = Vec::new();
         for command in &entry.commands {
             let response = if *command == Command::Takeover {
-                self.take_over(entry.claim);
+                self.take_over(entry.term);
                 self.schedule();
                 Response::Done
             } else {
@@ -46,7 +46,7 @@ impl Model {
         });
         self.expire_pauses();
         self.evict_finished();
-        self.expire_servers();
+        self.expire_workers();
         for scope in self.scopes() {
             self.expire_overrides(&scope);
         }
@@ -83,9 +83,9 @@ impl Model {
     }
 
     fn time_out(&mut self, number: Number) {
-        let server = self.job(number).server().map(Box::from);
-        if let Some(server) = server.filter(|_| self.has_format(2)) {
-            self.push(Fact::Offline(server));
+        let worker = self.job(number).worker().map(Box::from);
+        if let Some(worker) = worker.filter(|_| self.has_format(2)) {
+            self.push(Fact::Offline(worker));
         }
         let timeouts = self.job(number).timeouts + 1;
         if timeouts >= self.settings().max_start_attempts {
@@ -184,8 +184,8 @@ impl Model {
             result,
             Ok(1..)
                 | Ok(..=-1)
-                | Err(Reason::ServerLost
-                    | Reason::NoServer
+                | Err(Reason::WorkerLost
+                    | Reason::NoWorker
                     | Reason::LeaseExpired
                     | Reason::TimeLimit)
         );
@@ -197,7 +197,7 @@ impl Model {
         }
         match due.filter(|_| !is_last) {
             Some(due) => {
-                self.remember_server(number);
+                self.remember_worker(number);
                 self.push(Fact::Retried { job: number, due });
             }
             None => self.push(Fact::Ended {
@@ -226,22 +226,22 @@ impl Model {
         }
     }
 
-    fn take_over(&mut self, claim: Claim) {
+    fn take_over(&mut self, term: Term) {
         for number in self.starting() {
             self.requeue(number, false);
         }
-        self.push(Fact::Takeover(claim));
+        self.push(Fact::Takeover(term));
     }
 
-    pub(crate) fn standing(&self, number: Number) -> JobStatus {
+    pub(crate) fn job_status(&self, number: Number) -> JobStatus {
         let job = self.job(number);
         let attempt = job.attempt;
-        let server = job.server().map(Into::into);
+        let worker = job.worker().map(Into::into);
         match job.phase {
             Phase::Delayed(_) => JobStatus::Delayed,
             Phase::Queued => JobStatus::Queued,
-            Phase::Starting => JobStatus::Starting { attempt, server },
-            Phase::Active => JobStatus::Active { attempt, server },
+            Phase::Starting => JobStatus::Starting { attempt, worker },
+            Phase::Active => JobStatus::Active { attempt, worker },
             Phase::Ended(Ok(code)) => JobStatus::Complete { code },
             Phase::Ended(Err(reason)) => JobStatus::Aborted { reason },
         }

@@ -5,11 +5,13 @@ use super::history::{Fact, Job, Lease, Model, Number, Phase, Plan};
 use super::job_spec;
 use super::lanes::Migration;
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::{Algo, Command, EventKind, Executor, Holder, Launch, ResolveLimits};
+use fermata_pool::command::{
+    Algo, Command, EventKind, Executor, Holder, JobRequest, ResolveLimits,
+};
 use fermata_pool::limits::{DURATION_S_MAX, Limit};
 use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::{JobStatus, Reason};
-use fermata_pool::quota::{LaunchOptions, Report};
+use fermata_pool::quota::{JobOptions, Report};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Response {
@@ -17,7 +19,7 @@ pub(crate) enum Response {
     Stored(u64),
     Job {
         job: Box<str>,
-        standing: JobStatus,
+        status: JobStatus,
         repeated: bool,
     },
     Refused(&'static str),
@@ -29,10 +31,12 @@ pub(crate) type JobResult = Result<(Number, bool), &'static str>;
 impl Model {
     pub(crate) fn command(&mut self, command: &Command) -> Response {
         let result = match command {
-            Command::Launch(launch) => self.launch(launch, &LaunchOptions::NONE, &[]),
-            Command::LaunchWithOptions {
-                launch, options, ..
-            } => self.launch(launch, options, &[]),
+            Command::Submit(job_request) => self.submit(job_request, &JobOptions::NONE, &[]),
+            Command::SubmitWithOptions {
+                request: job_request,
+                options,
+                ..
+            } => self.submit(job_request, options, &[]),
             Command::Started { job, attempt, from } => self.started(job, *attempt, from.as_ref()),
             Command::Completed {
                 job,
@@ -53,8 +57,8 @@ impl Model {
                 command,
                 attributes,
             } => match &**command {
-                Command::Launch(launch) => {
-                    let options = LaunchOptions {
+                Command::Submit(job_request) => {
+                    let options = JobOptions {
                         costs: find_attribute!(attributes, Costs)
                             .cloned()
                             .unwrap_or_default(),
@@ -63,7 +67,7 @@ impl Model {
                     };
                     let mut rest = attributes.clone();
                     rest.retain(is_planned);
-                    self.launch(launch, &options, &rest)
+                    self.submit(job_request, &options, &rest)
                 }
                 Command::PutEvent { event, .. } => {
                     return self.put_event_with(&event.id, command, attributes);
@@ -72,12 +76,12 @@ impl Model {
                     return self.command(&with_options(command, attributes));
                 }
                 Command::UseQuota(request) => return self.use_command(request, attributes),
-                Command::PutServer { server, .. }
+                Command::PutWorker { worker, .. }
                     if attributes.contains(&Attribute::SelfRegistered) =>
                 {
-                    return self.register(&server.id, command, attributes);
+                    return self.register(&worker.id, command, attributes);
                 }
-                Command::PutServer { .. } | Command::ServerDraining(_) => {
+                Command::PutWorker { .. } | Command::WorkerDraining(_) => {
                     return self.non_job_command(command, attributes);
                 }
                 Command::Completed {
@@ -131,27 +135,27 @@ impl Model {
             Err(code) => Response::Refused(code),
             Ok((number, repeated)) => Response::Job {
                 job: self.job(number).id().into(),
-                standing: self.standing(number),
+                status: self.job_status(number),
                 repeated,
             },
         }
     }
 
-    /// The job with this ID, or the one that its launch joined.
+    /// The job with this ID, or the one that its submission joined.
     pub(crate) fn known(&self, id: &str) -> Result<Job<'_>, &'static str> {
         let job = self.job_named(id);
         let job = job.map(|job| job.joined.map_or(job, |joined| self.job(joined)));
         job.filter(|job| !job.evicted).ok_or("unknown_job")
     }
 
-    pub(crate) fn launch(
+    pub(crate) fn submit(
         &mut self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        job_request: &JobRequest,
+        options: &JobOptions,
         attributes: &[Attribute],
     ) -> JobResult {
-        if let Some(job) = self.holder_of(&launch.id) {
-            let same = job.request == launch
+        if let Some(job) = self.holder_of(&job_request.id) {
+            let same = job.request == job_request
                 && job.plan.options == *options
                 && job_data(&job.plan.attributes).eq(job_data(attributes))
                 && !job.is_take();
@@ -161,15 +165,18 @@ impl Model {
                 Err("id_conflict")
             };
         }
-        if self.receipt(&launch.id).is_some() && self.settings().retention_s > 0 {
+        if self.receipt(&job_request.id).is_some() && self.settings().retention_s > 0 {
             return Err("id_conflict");
         }
-        if !is_valid(launch) {
+        if !is_valid(job_request) {
             return Err("invalid_request");
         }
-        let wait = self.wait_to_continue(launch, options, attributes);
-        let (request, launch) = (launch, &self.with_bounded_delay(launch, attributes, wait));
-        let plan = self.plan(launch, options).map(|plan| Plan {
+        let wait = self.wait_to_continue(job_request, options, attributes);
+        let (request, job_request) = (
+            job_request,
+            &self.with_bounded_delay(job_request, attributes, wait),
+        );
+        let plan = self.plan(job_request, options).map(|plan| Plan {
             attributes: attributes.to_vec(),
             ..plan
         });
@@ -178,7 +185,7 @@ impl Model {
             && let plan = plan.clone()?
             && let Some(joined) = self.job_to_join(&plan)
         {
-            self.join(launch, plan, joined);
+            self.join(job_request, plan, joined);
             return Ok((joined, false));
         }
         let is_full = self.unfinished().len() >= self.settings().unfinished_max as usize;
@@ -191,7 +198,7 @@ impl Model {
         if plan.confirms() && plan.executor != Executor::Caller {
             return Err("invalid_request");
         }
-        let limits = self.resolve(launch, &plan);
+        let limits = self.resolve(job_request, &plan);
         if self.names_missing_quota(&limits) {
             return Err("unknown_quota");
         }
@@ -201,13 +208,13 @@ impl Model {
             return Err("invalid_request");
         }
         let number = self.jobs().len();
-        let job = self.applicant(launch, &plan, &limits);
+        let job = self.applicant(job_request, &plan, &limits);
         if !self.costs_fit(&job) || !job_spec::costs_are_known(&job, self) {
             return Err("invalid_request");
         }
         let resolves_now = !plan.first_start;
-        self.free_id(&launch.id);
-        self.push(Fact::Launched {
+        self.free_id(&job_request.id);
+        self.push(Fact::Submitted {
             job: number,
             request: Box::new(request.clone()),
             plan: Box::new(plan),
@@ -215,18 +222,18 @@ impl Model {
         if resolves_now {
             self.resolve_limits(number);
         }
-        self.arrive(number, launch.delay_s.unwrap_or(0), wait);
+        self.arrive(number, job_request.delay_s.unwrap_or(0), wait);
         Ok((number, false))
     }
 
-    /// The job that a launch would create.
+    /// The job that a submission would create.
     pub(crate) fn applicant<'a>(
         &'a self,
-        launch: &'a Launch,
+        request: &'a JobRequest,
         plan: &'a Plan,
         limits: &'a [Limit],
     ) -> Job<'a> {
-        let mut job = Job::launched(self.jobs().len(), launch, plan, Lease::default());
+        let mut job = Job::submitted(self.jobs().len(), request, plan, Lease::default());
         job.limits = Some(limits);
         if self.has_format(6) {
             job.migration = Migration::Done;
@@ -236,16 +243,16 @@ impl Model {
         job
     }
 
-    /// The snapshot of a launch's definition (S9, S10).
+    /// The snapshot of a submission's definition (S9, S10).
     pub(crate) fn plan(
         &self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        request: &JobRequest,
+        options: &JobOptions,
     ) -> Result<Plan, &'static str> {
         let mut node_event = None;
         let mut node_limits = Vec::new();
         let mut workflow_targets = None;
-        if let Some(parent) = &launch.parent {
+        if let Some(parent) = &request.parent {
             let job = self.job_named(&parent.job);
             let job = job.filter(|job| !job.is_final()).ok_or("unknown_parent")?;
             let nodes = &job.plan.nodes;
@@ -255,7 +262,7 @@ impl Model {
             node_limits.clone_from(&node.limits);
             workflow_targets = self.has_format(3).then(|| job.plan.targets.clone());
         }
-        let name = launch.event.clone().or(node_event);
+        let name = request.event.clone().or(node_event);
         let event = match &name {
             None => None,
             Some(id) => Some(self.event(id).ok_or("event_missing")?.0),
@@ -264,22 +271,22 @@ impl Model {
             return Err("event_disabled");
         }
         let workflow = event.is_some_and(|event| event.kind == EventKind::Workflow);
-        if workflow && launch.executor == Some(Executor::Server) {
+        if workflow && request.executor == Some(Executor::Worker) {
             return Err("invalid_request");
         }
         let executor = if workflow {
             Executor::Caller
         } else {
-            launch.executor.unwrap_or(Executor::Server)
+            request.executor.unwrap_or(Executor::Worker)
         };
         let of_event = event.map(|event| event.targets.clone());
-        let mut targets = [launch.targets.clone(), of_event, workflow_targets]
+        let mut targets = [request.targets.clone(), of_event, workflow_targets]
             .into_iter()
             .flatten();
-        let lease_s = launch.lease_s.and_then(|it| u32::try_from(it).ok());
+        let lease_s = request.lease_s.and_then(|it| u32::try_from(it).ok());
         Ok(Plan {
-            params: launch.params.clone().or_else(|| event?.params.clone()),
-            priority: launch
+            params: request.params.clone().or_else(|| event?.params.clone()),
+            priority: request
                 .priority
                 .unwrap_or(event.map_or(0, |event| event.priority)),
             targets: targets.find(|it| !it.is_empty()).unwrap_or_default(),
@@ -301,11 +308,11 @@ impl Model {
     /// Rejects a sender that does not hold the job's attempt.
     fn check_sender(&self, job: &Job<'_>, from: Option<&Holder>) -> Result<(), &'static str> {
         let Some(from) = from else { return Ok(()) };
-        let server = self.server(&from.server).ok_or("unknown_server")?;
-        if server.incarnations.last() != Some(&&*from.incarnation) {
+        let worker = self.worker(&from.worker).ok_or("unknown_server")?;
+        if worker.incarnations.last() != Some(&&*from.incarnation) {
             return Err("superseded");
         }
-        if job.is_running() && job.server() != Some(&*from.server) {
+        if job.is_running() && job.worker() != Some(&*from.worker) {
             return Err("stale_attempt");
         }
         Ok(())
@@ -405,13 +412,13 @@ impl Model {
         if job.is_final() {
             return Err("final");
         }
-        if job.server().is_none() {
+        if job.worker().is_none() {
             return Err("stale_attempt");
         }
         if job.phase == Phase::Starting {
             return Err("not_active");
         }
-        self.end(number, Err(Reason::ServerLost));
+        self.end(number, Err(Reason::WorkerLost));
         Ok((number, false))
     }
 
@@ -440,7 +447,7 @@ impl Model {
     }
 }
 
-/// Whether a launch's plan keeps the attribute. The others become its options.
+/// Whether a submission's plan keeps the attribute. The others become its options.
 fn is_planned(attribute: &Attribute) -> bool {
     use Attribute::{
         Confirm, DedupKey, DelayMax, Notification, QueueTimeout, Replace, ScheduledAt,
@@ -457,17 +464,17 @@ fn is_planned(attribute: &Attribute) -> bool {
     )
 }
 
-/// The attributes in which a repeated launch must not differ.
+/// The attributes in which a repeated submission must not differ.
 fn job_data(attributes: &[Attribute]) -> impl Iterator<Item = &Attribute> {
     attributes
         .iter()
         .filter(|it| !matches!(it, Attribute::Replace | Attribute::DelayMax(_)))
 }
 
-fn is_valid(launch: &Launch) -> bool {
-    let priority = launch.priority.unwrap_or(0);
+fn is_valid(request: &JobRequest) -> bool {
+    let priority = request.priority.unwrap_or(0);
     (-100..=100).contains(&priority)
-        && launch.delay_s.unwrap_or(0) <= DURATION_S_MAX
-        && fermata_pool::limits::validate("limits", &launch.limits).is_ok()
-        && !job_spec::has_conflict(&launch.limits)
+        && request.delay_s.unwrap_or(0) <= DURATION_S_MAX
+        && fermata_pool::limits::validate("limits", &request.limits).is_ok()
+        && !job_spec::has_conflict(&request.limits)
 }

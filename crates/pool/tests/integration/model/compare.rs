@@ -3,14 +3,14 @@
 use std::fmt::Debug;
 
 use fermata_pool::command::Override;
-use fermata_pool::command::{Claim, Command};
+use fermata_pool::command::{Command, Term};
 use fermata_pool::job::{EventResult, Note, ScopeNumber};
 use fermata_pool::named_quota::Quota;
 use fermata_pool::outcome::{Move, NotLeader, Outcome, Reason};
 use fermata_pool::query::{JobResult, JobSelector};
 use fermata_pool::snapshot::Row;
 use fermata_pool::time::Instant;
-use fermata_pool::{Pool, scope as pool_scope};
+use fermata_pool::{ClusterState, scope as pool_scope};
 
 use super::accounts::Tenant;
 use super::commands::Response;
@@ -35,12 +35,12 @@ pub(super) fn same<T: PartialEq + Debug>(what: impl Into<String>, model: T, pool
 
 /// Compares command outcomes.
 pub(crate) fn responses(
-    model: &Result<Vec<Response>, Claim>,
+    model: &Result<Vec<Response>, Term>,
     pool: &Result<Vec<Outcome>, NotLeader>,
 ) -> Check {
     let pool = match pool {
         Ok(outcomes) => Ok(outcomes.iter().map(response).collect::<Vec<_>>()),
-        Err(refused) => Err(refused.claim),
+        Err(refused) => Err(refused.term),
     };
     same("outcomes", model, &pool)
 }
@@ -52,19 +52,19 @@ fn response(outcome: &Outcome) -> Response {
         Outcome::Refused(refusal) => Response::Refused(refusal.code()),
         Outcome::Job(job) => Response::Job {
             job: Box::from(&*job.job),
-            standing: job.standing.clone(),
+            status: job.status.clone(),
             repeated: job.repeated,
         },
     }
 }
 
 /// Compares all observable state.
-pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
-    same("now", model.now(), pool.stamp().at)?;
-    same("claim", model.claim(), pool.claim())?;
-    same("takeovers", model.takeovers() as u64, pool.takeovers())?;
-    jobs(model, pool)?;
-    filters(model, pool)?;
+pub(crate) fn states(model: &Model, state: &ClusterState) -> Check {
+    same("now", model.now(), state.stamp().at)?;
+    same("claim", model.term(), state.term())?;
+    same("takeovers", model.takeovers() as u64, state.takeovers())?;
+    jobs(model, state)?;
+    filters(model, state)?;
     for id in model
         .receipts
         .iter()
@@ -73,29 +73,29 @@ pub(crate) fn states(model: &Model, pool: &Pool) -> Check {
         same(
             format!("receipt of {id}"),
             Some(1),
-            pool.takes_granted(id, &[]),
+            state.takes_granted(id, &[]),
         )?;
     }
     same(
         "size of receipts",
         model.receipts.len() as u64 * 96,
-        pool.memory().receipt_bytes,
+        state.memory().receipt_bytes,
     )?;
-    queues(model, pool)?;
-    windows(model, pool)?;
-    quotas(model, pool)?;
-    servers(model, pool)?;
-    events(model, pool)?;
-    super::triggers::compare(model, pool)?;
-    leases(model, pool)?;
-    stats(model, pool)?;
-    next_deadline(model, pool)?;
-    pool.check_invariants()
+    queues(model, state)?;
+    windows(model, state)?;
+    quotas(model, state)?;
+    workers(model, state)?;
+    events(model, state)?;
+    super::triggers::compare(model, state)?;
+    leases(model, state)?;
+    stats(model, state)?;
+    next_deadline(model, state)?;
+    state.check_invariants()
 }
 
 /// While a gate is held, the pool may wake early to see whether a held-back head fits (S92).
-fn next_deadline(model: &Model, pool: &Pool) -> Check {
-    let (expected, found) = (model.next_deadline(), pool.next_deadline());
+fn next_deadline(model: &Model, state: &ClusterState) -> Check {
+    let (expected, found) = (model.next_deadline(), state.next_deadline());
     let is_early = |at: Instant| at > model.now() && expected.is_none_or(|it| at < it);
     if found.is_some_and(is_early) && model.is_fair() && !model.holds().is_empty() {
         return Ok(());
@@ -104,7 +104,7 @@ fn next_deadline(model: &Model, pool: &Pool) -> Check {
 }
 
 /// The indexes find the same jobs as a scan (S99).
-fn filters(model: &Model, pool: &Pool) -> Check {
+fn filters(model: &Model, state: &ClusterState) -> Check {
     let jobs = model.jobs();
     let listed = jobs
         .iter()
@@ -125,7 +125,7 @@ fn filters(model: &Model, pool: &Pool) -> Check {
                 && (last.plan.event.is_none() || job.plan.event == last.plan.event)
                 && (last.tenant().is_none() || job.tenant() == last.tenant())
         });
-        let page = pool.select_jobs(&selector, None, usize::MAX, usize::MAX);
+        let page = state.select_jobs(&selector, None, usize::MAX, usize::MAX);
         same(
             format!("{selector:?}"),
             Vec::from_iter(expected.map(|(job, _)| job.id())),
@@ -135,12 +135,12 @@ fn filters(model: &Model, pool: &Pool) -> Check {
     Ok(())
 }
 
-fn jobs(model: &Model, pool: &Pool) -> Check {
+fn jobs(model: &Model, state: &ClusterState) -> Check {
     let jobs = model.jobs();
     let kept: Vec<_> = jobs.iter().filter(|job| !job.evicted).collect();
     let ended = kept.iter().filter(|job| job.is_final()).count();
     let counts = ((kept.len() - ended) as u64, ended as u64);
-    let now = pool.job_counts();
+    let now = state.job_counts();
     let unfinished = now.delayed + now.queued + now.starting + now.active;
     same(
         "unfinished and finished jobs",
@@ -149,13 +149,13 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
     )?;
     for job in kept.into_iter().filter(|job| job.joined.is_none()) {
         let id = job.id();
-        let standing = Some(model.standing(job.number));
-        same(format!("standing of {id}"), standing, pool.standing(id))?;
-        let view = pool.job(id).ok_or("a job has a status but no view")?;
+        let status = Some(model.job_status(job.number));
+        same(format!("standing of {id}"), status, state.job_status(id))?;
+        let view = state.job(id).ok_or("a job has a status but no view")?;
         same(
             format!("{id} is a take"),
             job.is_take(),
-            pool.is_take(&view),
+            state.is_take(&view),
         )?;
         same(format!("attempts of {id}"), job.attempt, view.job.attempt)?;
         same(format!("code of {id}"), job.code, view.job.exit_code())?;
@@ -167,7 +167,7 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
         same(
             format!("throttles of {id}"),
             job.throttles,
-            pool.throttles(view.number),
+            state.throttles(view.number),
         )?;
         same(format!("retries of {id}"), job.retries, view.job.retries)?;
         if !job.is_final() && !job.is_take() {
@@ -176,12 +176,12 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
             same(
                 format!("limits of {id}"),
                 job.limits.map(<[_]>::to_vec),
-                Some(&view.terms.limits)
+                Some(&view.spec.limits)
                     .filter(|_| view.job.unresolved.is_none())
                     .map(|limits| limits.iter().map(|it| it.limit.clone()).collect()),
             )?;
             let name = job.limits.map(|_| job_spec::pool_of(job).to_string());
-            same(format!("pool of {id}"), name, pool.pool_name(&view))?;
+            same(format!("pool of {id}"), name, state.pool_name(&view))?;
         }
         let mut warned: Vec<&str> = Vec::new();
         let mut is_truncated = false;
@@ -215,7 +215,7 @@ fn jobs(model: &Model, pool: &Pool) -> Check {
     Ok(())
 }
 
-fn queues(model: &Model, pool: &Pool) -> Check {
+fn queues(model: &Model, state: &ClusterState) -> Check {
     let jobs = model.jobs();
     let mut names: Vec<Scope> = jobs
         .iter()
@@ -228,9 +228,9 @@ fn queues(model: &Model, pool: &Pool) -> Check {
     for name in &names {
         let queue = model.queue(name);
         let waiting: Vec<&str> = queue.iter().map(|it| jobs[*it].id()).collect();
-        let found: Vec<&str> = pool.queue(name).collect();
+        let found: Vec<&str> = state.queue(name).collect();
         same(format!("queue of {name}"), waiting, found)?;
-        let view = pool.pool(name, Instant::EPOCH);
+        let view = state.pool(name, Instant::EPOCH);
         let running = view.as_ref().map_or(0, |view| view.running as usize);
         let own = jobs
             .iter()
@@ -245,18 +245,18 @@ fn queues(model: &Model, pool: &Pool) -> Check {
         let found = view.as_ref().and_then(|view| view.head).map(|(id, gate)| {
             let gate = match gate {
                 pool_scope::Gate::ParentSlot(number) => {
-                    pool.scope_name(number).map(|name| Gate::Slot(name.into()))
+                    state.scope_name(number).map(|name| Gate::Slot(name.into()))
                 }
-                pool_scope::Gate::ParentTenantSlot(number) => pool
+                pool_scope::Gate::ParentTenantSlot(number) => state
                     .scope_name(number)
                     .map(|name| Gate::TenantSlot(name.into())),
                 pool_scope::Gate::Due => None,
                 pool_scope::Gate::Event => Some(Gate::Event),
                 pool_scope::Gate::TenantSlot => Some(Gate::TenantSlot(name.clone())),
                 pool_scope::Gate::Slot => Some(Gate::Slot(name.clone())),
-                pool_scope::Gate::Server => Some(Gate::Server),
+                pool_scope::Gate::Worker => Some(Gate::Worker),
                 pool_scope::Gate::Rate(number) => {
-                    pool.scope_name(number).map(|name| Gate::Rate(name.into()))
+                    state.scope_name(number).map(|name| Gate::Rate(name.into()))
                 }
             };
             (id, gate)
@@ -272,7 +272,7 @@ fn queues(model: &Model, pool: &Pool) -> Check {
         };
         same(format!("head of {name}"), gate, found)?;
     }
-    for view in pool.pools("", Instant::EPOCH) {
+    for view in state.pools("", Instant::EPOCH) {
         if view.waiting > 0 && !names.iter().any(|name| **name == *view.name) {
             return Err(format!("{} has a queue that the model lacks", view.name));
         }
@@ -281,18 +281,18 @@ fn queues(model: &Model, pool: &Pool) -> Check {
 }
 
 /// Compares the accounts (S95, S144), where a difference can take long to change the order of starts.
-pub(crate) fn accounts(model: &Model, pool: &mut Pool) -> Check {
+pub(crate) fn accounts(model: &Model, state: &mut ClusterState) -> Check {
     if model.quotas().is_empty() {
         return Ok(());
     }
     let mut rows = Vec::new();
-    pool.begin_walk().map_err(|error| error.to_string())?;
-    while pool.walk(1_000, &mut |row: &Row<'_>| {
+    state.begin_walk().map_err(|error| error.to_string())?;
+    while state.walk(1_000, &mut |row: &Row<'_>| {
         if let Row::ShareAccount(key, amount) = row {
             rows.push((key.clone(), *amount as i64));
         }
     }) {}
-    let name = |number| Scope::from(pool.scope_name(number).unwrap_or_default());
+    let name = |number| Scope::from(state.scope_name(number).unwrap_or_default());
     let mut found = Vec::new();
     for ((number, priority, tenant), amount) in rows {
         let tenant = tenant.map_or(Tenant::Unnamed, |it| match it.strip_prefix('\0') {
@@ -305,7 +305,7 @@ pub(crate) fn accounts(model: &Model, pool: &mut Pool) -> Check {
     same("accounts", model.balances(), found)
 }
 
-fn windows(model: &Model, pool: &Pool) -> Check {
+fn windows(model: &Model, state: &ClusterState) -> Check {
     let open: Vec<_> = model
         .scopes()
         .into_iter()
@@ -313,14 +313,17 @@ fn windows(model: &Model, pool: &Pool) -> Check {
         .filter(|(_, window)| window.is_shown())
         .collect();
     let names: Vec<&str> = open.iter().map(|(scope, _)| &**scope).collect();
-    let found: Vec<&str> = pool.windows("", Instant::EPOCH).map(|it| it.name).collect();
+    let found: Vec<&str> = state
+        .windows("", Instant::EPOCH)
+        .map(|it| it.name)
+        .collect();
     same("windows", names, found)?;
     for (scope, window) in &open {
-        let found = pool
+        let found = state
             .window(scope, Instant::EPOCH)
             .ok_or("a listed window")?;
         let what = |what: &str| format!("{what} of {scope}");
-        let usage = pool.window_usage(scope, Instant::EPOCH);
+        let usage = state.window_usage(scope, Instant::EPOCH);
         let counts = usage.map(|usage| (usage.count, usage.max));
         same(
             what("count and max"),
@@ -335,14 +338,14 @@ fn windows(model: &Model, pool: &Pool) -> Check {
     let backoffs = scopes
         .iter()
         .filter_map(|it| Some((&**it, model.backoff(it)?)));
-    let found = pool.backoffs("", Instant::EPOCH);
+    let found = state.backoffs("", Instant::EPOCH);
     same("backoffs", Vec::from_iter(backoffs), Vec::from_iter(found))?;
     let overrides: Vec<_> = model
         .scopes()
         .into_iter()
         .filter_map(|scope| Some((scope.to_string(), model.override_of(&scope)?.clone())))
         .collect();
-    let found: Vec<_> = pool
+    let found: Vec<_> = state
         .overrides("")
         .map(|(name, sizes)| (name.to_string(), sizes.clone()))
         .collect();
@@ -350,17 +353,20 @@ fn windows(model: &Model, pool: &Pool) -> Check {
         let details = |it: &Override| (it.expires_at, it.note.clone());
         let own = model.overrides_of(&scope);
         let expected = [own.max, own.rate].map(|it| Some(details(&it?.values)));
-        let found = [pool.override_of_max(&scope), pool.override_of_rate(&scope)];
+        let found = [
+            state.override_of_max(&scope),
+            state.override_of_rate(&scope),
+        ];
         same("limit overrides", expected, found.map(|it| it.map(details)))?;
     }
     same("overrides", overrides, found)
 }
 
 /// Compares the definitions and the usage of each quota and tenant.
-fn quotas(model: &Model, pool: &Pool) -> Check {
+fn quotas(model: &Model, state: &ClusterState) -> Check {
     let mut quotas = model.quotas();
     quotas.sort_by_key(|quota| &quota.name);
-    let found: Vec<_> = pool.quotas("").map(|it| it.definition).collect();
+    let found: Vec<_> = state.quotas("").map(|it| it.definition).collect();
     // The units that a quota remembers show in which costs it accepts.
     let declared = |quota: &&Quota| {
         let (mut declared, quota) = (Quota::new(&quota.name), (*quota).clone());
@@ -394,7 +400,7 @@ fn quotas(model: &Model, pool: &Pool) -> Check {
                 let window = model.window(&scope).unwrap_or_else(unused);
                 (scope.to_string(), window.used(), window.max())
             });
-            let found = pool.quota_usage(name, tenant, now).map(|usage| {
+            let found = state.quota_usage(name, tenant, now).map(|usage| {
                 let rates = usage.rates.into_iter();
                 let rates = rates.map(|it| (it.window, it.used, it.limit));
                 (usage.running, usage.queued, Vec::from_iter(rates))
@@ -406,46 +412,46 @@ fn quotas(model: &Model, pool: &Pool) -> Check {
     Ok(())
 }
 
-fn servers(model: &Model, pool: &Pool) -> Check {
-    let servers = model.servers();
+fn workers(model: &Model, state: &ClusterState) -> Check {
+    let workers = model.workers();
     let jobs = model.jobs();
-    let ids: Vec<&str> = servers.iter().map(|it| &*it.definition.id).collect();
-    let found: Vec<&str> = pool.servers("").map(|it| &*it.definition.id).collect();
+    let ids: Vec<&str> = workers.iter().map(|it| &*it.definition.id).collect();
+    let found: Vec<&str> = state.workers("").map(|it| &*it.definition.id).collect();
     same("servers", ids, found)?;
-    for server in &servers {
-        let id = &*server.definition.id;
+    for worker in &workers {
+        let id = &*worker.definition.id;
         let held: Vec<&str> = jobs
             .iter()
-            .filter(|job| job.server() == Some(id))
+            .filter(|job| job.worker() == Some(id))
             .map(Job::id)
             .collect();
-        let found: Vec<&str> = pool.held_by(id).map(|view| &*view.job.id).collect();
+        let found: Vec<&str> = state.held_by(id).map(|view| &*view.job.id).collect();
         same(format!("held by {id}"), held, found)?;
-        let view = pool.server(id).ok_or("a listed server")?;
-        same(format!("{id} online"), server.online, view.online)?;
-        same(format!("{id} draining"), server.draining, view.draining)?;
-        same(format!("{id} heard"), server.lease.heard_at, view.heard_at)?;
-        let filter = pool.server_events(id);
+        let view = state.worker(id).ok_or("a listed server")?;
+        same(format!("{id} online"), worker.online, view.online)?;
+        same(format!("{id} draining"), worker.draining, view.draining)?;
+        same(format!("{id} heard"), worker.lease.heard_at, view.heard_at)?;
+        let filter = state.worker_events(id);
         same(format!("{id} filter"), model.filter_of(id), filter)?;
-        let expires_at = model.server_expires_at(id);
+        let expires_at = model.worker_expires_at(id);
         same(
             format!("{id} expiry"),
             expires_at,
-            pool.server_expires_at(id),
+            state.worker_expires_at(id),
         )?;
-        let seen_under = server.lease.seen_under as u64;
+        let seen_under = worker.lease.seen_under as u64;
         same(format!("{id} seen"), seen_under, view.seen_under)?;
     }
     Ok(())
 }
 
 /// Compares the pauses, and the gate and results of each event.
-fn events(model: &Model, pool: &Pool) -> Check {
+fn events(model: &Model, state: &ClusterState) -> Check {
     fn shown(it: &EventResult) -> super::events::EventResult<'_> {
         (&*it.job, it.result, it.started_at, it.ended_at, it.retries)
     }
     let pauses = model.pauses().into_iter();
-    let found = pool.pauses_after("", Instant::EPOCH);
+    let found = state.pauses_after("", Instant::EPOCH);
     same(
         "pauses",
         Vec::from_iter(pauses.map(|(id, it)| (id, it.since, it.until, &it.note))),
@@ -455,9 +461,9 @@ fn events(model: &Model, pool: &Pool) -> Check {
         same(
             format!("max and running jobs of {id}"),
             (model.event_max(id), model.running_of_event(id)),
-            (pool.event_max(id), pool.event_running(id)),
+            (state.event_max(id), state.event_running(id)),
         )?;
-        let found = pool.event_results(id).map(|results| {
+        let found = state.event_results(id).map(|results| {
             let recent = Vec::from_iter(results.recent.iter().map(shown));
             (recent, results.last_success.as_ref().map(shown))
         });
@@ -467,7 +473,7 @@ fn events(model: &Model, pool: &Pool) -> Check {
     Ok(())
 }
 
-fn leases(model: &Model, pool: &Pool) -> Check {
+fn leases(model: &Model, state: &ClusterState) -> Check {
     let takeovers = model.takeovers();
     let leased: Vec<_> = model
         .jobs()
@@ -482,7 +488,7 @@ fn leases(model: &Model, pool: &Pool) -> Check {
             Some((id, job.lease_s()?, heard_at, seen_under == takeovers))
         })
         .collect();
-    let found: Vec<_> = pool
+    let found: Vec<_> = state
         .leases()
         .map(|it| (it.job.to_string(), it.lease_s, it.heard_at, it.seen))
         .collect();
@@ -490,7 +496,7 @@ fn leases(model: &Model, pool: &Pool) -> Check {
 }
 
 /// Compares the counters with the history since the last reset (S44).
-fn stats(model: &Model, pool: &Pool) -> Check {
+fn stats(model: &Model, state: &ClusterState) -> Check {
     let reset = |fact: &Fact| matches!(fact, Fact::Configured(Command::ResetStats));
     let since = model.facts.iter().rposition(reset).unwrap_or(0);
     let facts = &model.facts[since..];
@@ -503,7 +509,7 @@ fn stats(model: &Model, pool: &Pool) -> Check {
             _ => false,
         })
     };
-    let stats = pool.stats();
+    let stats = state.stats();
     let taken = |fact: &Fact| match fact {
         Fact::Started(start) => start.taken.len() as u64,
         Fact::Charged { job: None, .. } => 1,
@@ -512,9 +518,9 @@ fn stats(model: &Model, pool: &Pool) -> Check {
     let counted = [
         (
             "launched",
-            count(&|it| matches!(it, Fact::Launched { plan, .. } if plan.take.is_none()))
+            count(&|it| matches!(it, Fact::Submitted { plan, .. } if plan.take.is_none()))
                 - count(&|it| matches!(it, Fact::Joined { .. })),
-            stats.launched,
+            stats.submitted,
         ),
         (
             "started",
@@ -529,7 +535,7 @@ fn stats(model: &Model, pool: &Pool) -> Check {
         (
             "requeued",
             count(&|it| matches!(it, Fact::Requeued { .. })),
-            stats.put_back,
+            stats.requeued,
         ),
         ("succeeded", ended(&|it| *it == Ok(0)), stats.succeeded),
         (
@@ -544,25 +550,25 @@ fn stats(model: &Model, pool: &Pool) -> Check {
             stats.throttled,
         ),
     ];
-    for (what, model, pool) in counted {
-        same(format!("count of {what}"), model, pool)?;
+    for (what, model, state) in counted {
+        same(format!("count of {what}"), model, state)?;
     }
-    for (reason, pool) in Reason::ALL.into_iter().zip(stats.aborted) {
-        same(reason.code(), ended(&|it| *it == Err(reason)), pool)?;
+    for (reason, state) in Reason::ALL.into_iter().zip(stats.aborted) {
+        same(reason.code(), ended(&|it| *it == Err(reason)), state)?;
     }
     Ok(())
 }
 
 /// Each job's last notification in an entry matches its status (S36).
-pub(crate) fn moves(moves: &[Move], pool: &Pool) -> Check {
+pub(crate) fn moves(moves: &[Move], state: &ClusterState) -> Check {
     for (place, last) in moves.iter().enumerate() {
         if moves[place + 1..].iter().all(|later| later.job != last.job)
-            && let Some(standing) = pool.standing(&last.job)
+            && let Some(status) = state.job_status(&last.job)
         {
             same(
                 format!("last move of {}", last.job),
-                standing,
-                last.standing.clone(),
+                status,
+                last.status.clone(),
             )?;
         }
     }
@@ -570,9 +576,13 @@ pub(crate) fn moves(moves: &[Move], pool: &Pool) -> Check {
 }
 
 /// Window numbers are stable and never reused (S26).
-pub(crate) fn openings(known: &mut Vec<(usize, u64)>, model: &Model, pool: &Pool) -> Check {
+pub(crate) fn openings(
+    known: &mut Vec<(usize, u64)>,
+    model: &Model,
+    state: &ClusterState,
+) -> Check {
     for scope in model.scopes() {
-        let (Some(window), Some(found)) = (model.window(&scope), pool.window(&scope, model.now()))
+        let (Some(window), Some(found)) = (model.window(&scope), state.window(&scope, model.now()))
         else {
             continue;
         };

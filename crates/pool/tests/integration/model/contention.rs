@@ -1,6 +1,6 @@
 //! Generates high-contention scenarios.
 //!
-//! In [`scenario`], many pools wait for a few buckets and scarce servers, so waiter classes merge,
+//! In [`scenario`], many pools wait for a few buckets and scarce workers, so waiter classes merge,
 //! split and change gates. In [`mixed_gates`], pools also have their own rates, so competing heads
 //! wait at different gates.
 
@@ -9,7 +9,7 @@ use super::scenarios::{
 };
 use super::strategies::{holder, id};
 use fermata_pool::command::{
-    Algo, Command, Event, Executor, Launch, Override, ServerDefinition, Settings,
+    Algo, Command, Event, Executor, JobRequest, Override, Settings, WorkerDefinition,
 };
 use fermata_pool::limits::{
     JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit, Style,
@@ -143,10 +143,10 @@ fn put_event() -> impl Strategy<Value = Command> {
         })
 }
 
-fn put_server() -> impl Strategy<Value = Command> {
+fn put_worker() -> impl Strategy<Value = Command> {
     let groups = select(vec![Vec::new(), vec!["g0".into()]]);
-    (0_u8..2, groups, 1_u32..7).prop_map(|(number, groups, max_jobs)| Command::PutServer {
-        server: ServerDefinition {
+    (0_u8..2, groups, 1_u32..7).prop_map(|(number, groups, max_jobs)| Command::PutWorker {
+        worker: WorkerDefinition {
             id: id("s", number).into(),
             groups,
             max_jobs: Some(max_jobs),
@@ -156,7 +156,7 @@ fn put_server() -> impl Strategy<Value = Command> {
     })
 }
 
-fn launch() -> impl Strategy<Value = Operation> {
+fn submit() -> impl Strategy<Value = Operation> {
     let event = weighted(0.95, 0..EVENTS);
     let queue = enabled(LimitKind::Queue(QueueLimit { amount: 5 }));
     let own = (weighted(0.95, job_limit()), weighted(0.8, Just(queue)));
@@ -176,21 +176,21 @@ fn launch() -> impl Strategy<Value = Operation> {
                 // A queue limit is invalid on its own.
                 let queue = queue.filter(|_| job.is_some());
                 let limits = buckets.into_iter().flatten().chain(job).chain(queue);
-                let launch = Launch {
+                let request = JobRequest {
                     event: event.map(|number| id("e", number)),
                     limits: limits.collect(),
                     priority,
                     delay_s,
                     executor: caller.then_some(Executor::Caller),
-                    ..Launch::default()
+                    ..JobRequest::default()
                 };
-                Operation::Launch(Box::new(launch), None)
+                Operation::Submit(Box::new(request), None)
             },
         )
 }
 
-/// A launch with its own pool rate and contended buckets.
-fn rated_launch() -> impl Strategy<Value = Operation> {
+/// A submission with its own pool rate and contended buckets.
+fn rated_submission() -> impl Strategy<Value = Operation> {
     let window = select(vec![1_u64, 2, 3, 5, 7]);
     let own_mode = select(vec![None, None, None, Some(Mode::Wait), Some(Mode::Skip)]);
     let own = (0..KEYS, window, own_mode, weighted(0.3, 1_u64..5));
@@ -234,14 +234,14 @@ fn rated_launch() -> impl Strategy<Value = Operation> {
     (own, buckets, queue, times, caller).prop_map(
         |(own, buckets, queue, (delay_s, priority), caller)| {
             let queue = queue.map(|amount| enabled(LimitKind::Queue(QueueLimit { amount })));
-            let launch = Launch {
+            let request = JobRequest {
                 limits: buckets.into_iter().chain([own]).chain(queue).collect(),
                 priority,
                 delay_s,
                 executor: caller.then_some(Executor::Caller),
-                ..Launch::default()
+                ..JobRequest::default()
             };
-            Operation::Launch(Box::new(launch), None)
+            Operation::Submit(Box::new(request), None)
         },
     )
 }
@@ -284,14 +284,14 @@ fn operation() -> impl Strategy<Value = Operation> {
             event: id("e", number),
             if_revision: None,
         }),
-        3 => put_server(),
-        3 => holder().prop_map(Command::ServerSeen),
-        1 => holder().prop_map(Command::ServerOffline),
+        3 => put_worker(),
+        3 => holder().prop_map(Command::WorkerSeen),
+        1 => holder().prop_map(Command::WorkerOffline),
         2 => scope().prop_map(|scope| Command::Reset { scope }),
         3 => scope().prop_map(|scope| Command::DeleteOverride { scope }),
     ];
     prop_oneof![
-        60 => launch(),
+        60 => submit(),
         20 => started.prop_map(|(job, attempt, from)| Operation::Started { job, attempt, from }),
         20 => completed.prop_map(|(job, attempt, code, from)| Operation::Completed {
             job,
@@ -335,9 +335,9 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn setup() -> impl Strategy<Value = Vec<Command>> {
     let events = (event(0), event(1), event(2));
-    let servers = prop::collection::vec(put_server(), 1..3);
+    let workers = prop::collection::vec(put_worker(), 1..3);
     let start_timeout_s = select(vec![86_400_u32, 86_400, 5]);
-    (events, servers, start_timeout_s).prop_map(|(events, servers, start_timeout_s)| {
+    (events, workers, start_timeout_s).prop_map(|(events, workers, start_timeout_s)| {
         let settings = Settings {
             start_timeout_s,
             ..Settings::default()
@@ -351,13 +351,13 @@ fn setup() -> impl Strategy<Value = Vec<Command>> {
             event: Box::new(event),
             if_revision: None,
         }));
-        setup.extend(servers.into_iter().flat_map(with_worker));
+        setup.extend(workers.into_iter().flat_map(with_worker));
         setup
     })
 }
 
 pub(crate) fn mixed_gates() -> impl Strategy<Value = Scenario> {
-    let operation = prop_oneof![12 => rated_launch(), 2 => launch(), 1 => operation()].boxed();
+    let operation = prop_oneof![12 => rated_submission(), 2 => submit(), 1 => operation()].boxed();
     let advance = prop_oneof![
         4 => select(vec![0_i64, 400_000, 1_000_000]).prop_map(Advance::Us),
         1 => Just(Advance::ToDeadline(0)),

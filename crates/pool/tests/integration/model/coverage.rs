@@ -15,11 +15,11 @@ pub(crate) enum Case {
     BackfillByTake,
     KeptRate,
     KeptSlot,
-    KeptServerAtRate,
-    KeptServerAtSlot,
-    /// A head reserves a server because of its weight (S94).
+    KeptWorkerAtRate,
+    KeptWorkerAtSlot,
+    /// A head reserves a worker because of its weight (S94).
     HeavyReservation,
-    StartOnReservedServer,
+    StartOnReservedWorker,
     /// Its tag moves a head away from its turn (S95).
     PlaceBeforeTurn,
     PlaceAfterTurn,
@@ -39,7 +39,7 @@ pub(crate) enum Case {
     SecondPause,
     Resumed,
     PauseExpired,
-    StartOnDedicatedServer,
+    StartOnDedicatedWorker,
     PromotedInPool,
     PromotedInQuota,
     /// A job goes ahead of another lane's head (S187).
@@ -63,7 +63,7 @@ pub(crate) enum Case {
     StaleFiring,
     /// Whether a notification was due (S203).
     Notified(bool),
-    AwaitedOtherServer,
+    AwaitedOtherWorker,
 }
 
 pub(crate) const TRIGGER_CASES: [Case; 7] = [
@@ -85,10 +85,10 @@ pub(crate) const FAIR_CASES: [Case; 18] = [
     Case::BackfillByTake,
     Case::KeptRate,
     Case::KeptSlot,
-    Case::KeptServerAtRate,
-    Case::KeptServerAtSlot,
+    Case::KeptWorkerAtRate,
+    Case::KeptWorkerAtSlot,
     Case::HeavyReservation,
-    Case::StartOnReservedServer,
+    Case::StartOnReservedWorker,
     Case::PlaceBeforeTurn,
     Case::PlaceAfterTurn,
     Case::Debt,
@@ -107,7 +107,7 @@ pub(crate) const EVENT_CASES: [Case; 23] = [
     Case::SecondPause,
     Case::Resumed,
     Case::PauseExpired,
-    Case::StartOnDedicatedServer,
+    Case::StartOnDedicatedWorker,
     Case::PromotedInPool,
     Case::PromotedInQuota,
     Case::PromotedPastLane,
@@ -129,9 +129,9 @@ fn cases_of(wait: &Wait) -> impl Iterator<Item = Case> {
         _ => Case::KeptSlot,
     });
     kept.chain(wait.reservation.as_ref().map(|_| match wait.gate {
-        Gate::Rate(_) => Case::KeptServerAtRate,
-        Gate::Event | Gate::Slot(_) | Gate::TenantSlot(_) => Case::KeptServerAtSlot,
-        Gate::Server => Case::HeavyReservation,
+        Gate::Rate(_) => Case::KeptWorkerAtRate,
+        Gate::Event | Gate::Slot(_) | Gate::TenantSlot(_) => Case::KeptWorkerAtSlot,
+        Gate::Worker => Case::HeavyReservation,
     }))
 }
 

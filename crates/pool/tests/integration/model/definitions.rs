@@ -1,4 +1,4 @@
-//! Commands about definitions, servers, windows and overrides.
+//! Commands about definitions, workers, windows and overrides.
 
 use super::commands::Response;
 use super::history::{Fact, Model, Phase};
@@ -53,27 +53,27 @@ impl Model {
                 Some(_) if self.has_events(category) => Response::Refused("in_use"),
                 Some(_) => self.acknowledge(command),
             },
-            Command::PutServer {
-                server,
+            Command::PutWorker {
+                worker,
                 if_revision,
-            } => self.put_server(&server.id, command, *if_revision, attributes),
+            } => self.put_worker(&worker.id, command, *if_revision, attributes),
             Command::PutSettings { if_revision, .. } => {
                 let (_, revision) = self.stored_settings();
                 let response = self.store(command, *if_revision, revision);
                 self.evict_finished();
                 response
             }
-            Command::DeleteServer {
-                server,
+            Command::DeleteWorker {
+                worker,
                 if_revision,
-            } => match self.server_definition(server) {
+            } => match self.worker_definition(worker) {
                 None => Response::Refused("unknown_server"),
                 Some((_, revision)) if if_revision.is_some_and(|it| it != revision) => {
                     Response::Refused("revision_conflict")
                 }
-                Some(_) if self.has_active_jobs(server) => Response::Refused("in_use"),
+                Some(_) if self.has_active_jobs(worker) => Response::Refused("in_use"),
                 Some(_) => {
-                    self.release_server(server, false);
+                    self.release_worker(worker, false);
                     self.acknowledge(command)
                 }
             },
@@ -132,17 +132,17 @@ impl Model {
         self.store(command, if_revision, revision)
     }
 
-    fn put_server(
+    fn put_worker(
         &mut self,
         id: &str,
         command: &Command,
         if_revision: Option<u64>,
         attributes: &[Attribute],
     ) -> Response {
-        let revision = self.server_definition(id).map_or(0, |(_, it)| it);
+        let revision = self.worker_definition(id).map_or(0, |(_, it)| it);
         let keeps_drain = self.has_format(7)
             && attributes.contains(&Attribute::SelfRegistered)
-            && self.server(id).is_some_and(|it| it.draining && it.online);
+            && self.worker(id).is_some_and(|it| it.draining && it.online);
         let response = self.store(command, if_revision, revision);
         if keeps_drain && matches!(response, Response::Stored(_)) {
             self.push(Fact::Draining(id.into()));
@@ -178,23 +178,23 @@ impl Model {
         Response::Done
     }
 
-    /// Commands that change whether a server takes jobs.
+    /// Commands that change whether a worker takes jobs.
     fn presence_command(&mut self, command: &Command, attributes: &[Attribute]) -> Response {
         match command {
-            Command::ServerSeen(holder) => self.worker_command(holder, true, Model::seen),
-            Command::ServerOffline(holder) => {
+            Command::WorkerSeen(holder) => self.worker_command(holder, true, Model::seen),
+            Command::WorkerOffline(holder) => {
                 self.worker_command(holder, false, |model, holder| {
-                    model.release_server(&holder.server, false);
-                    model.push(Fact::Offline(holder.server.clone()));
+                    model.release_worker(&holder.worker, false);
+                    model.push(Fact::Offline(holder.worker.clone()));
                 })
             }
-            Command::ServerLost(holder) => self.worker_command(holder, false, |model, holder| {
-                model.release_server(&holder.server, true);
-                model.push(Fact::Offline(holder.server.clone()));
+            Command::WorkerLost(holder) => self.worker_command(holder, false, |model, holder| {
+                model.release_worker(&holder.worker, true);
+                model.push(Fact::Offline(holder.worker.clone()));
             }),
-            Command::DrainServer { server } => self.drain(server),
-            Command::ServerTold {
-                worker,
+            Command::DrainWorker { worker: worker_id } => self.drain(worker_id),
+            Command::WorkerTold {
+                holder: worker,
                 settings_revision,
             } => match self.worker_command(worker, false, |_, _| {}) {
                 Response::Done if self.stored_settings().1 != *settings_revision => {
@@ -202,25 +202,25 @@ impl Model {
                 }
                 response => response,
             },
-            Command::ServerDraining(holder) => {
+            Command::WorkerDraining(holder) => {
                 self.worker_command(holder, false, |model, holder| {
                     if attributes.contains(&Attribute::RequeueIfLost) {
                         model
                             .facts
-                            .push(Fact::RequeueIfLost(holder.server.clone(), true));
+                            .push(Fact::RequeueIfLost(holder.worker.clone(), true));
                     }
-                    model.push(Fact::Draining(holder.server.clone()));
-                    model.release_server(&holder.server, false);
+                    model.push(Fact::Draining(holder.worker.clone()));
+                    model.release_worker(&holder.worker, false);
                 })
             }
             other => self.quota_command(other),
         }
     }
 
-    fn has_active_jobs(&self, server: &str) -> bool {
+    fn has_active_jobs(&self, worker: &str) -> bool {
         self.unfinished().into_iter().any(|number| {
             let job = self.job(number);
-            job.server() == Some(server) && job.phase == Phase::Active
+            job.worker() == Some(worker) && job.phase == Phase::Active
         })
     }
 
@@ -235,20 +235,20 @@ impl Model {
     }
 
     fn drain(&mut self, id: &str) -> Response {
-        let Some((definition, _)) = self.server_definition(id) else {
+        let Some((definition, _)) = self.worker_definition(id) else {
             return Response::Refused("unknown_server");
         };
         if definition.enabled {
             let mut disabled = definition.clone();
             disabled.enabled = false;
-            self.configure(&Command::PutServer {
-                server: disabled,
+            self.configure(&Command::PutWorker {
+                worker: disabled,
                 if_revision: None,
             });
         }
         self.push(Fact::SelfRegistered(id.into(), false));
         self.push(Fact::Draining(id.into()));
-        self.release_server(id, false);
+        self.release_worker(id, false);
         Response::Done
     }
 
@@ -278,10 +278,10 @@ impl Model {
         seen: bool,
         then: impl FnOnce(&mut Model, &Holder),
     ) -> Response {
-        let Some(server) = self.server(&holder.server) else {
+        let Some(worker) = self.worker(&holder.worker) else {
             return Response::Refused("unknown_server");
         };
-        let incarnations = &server.incarnations;
+        let incarnations = &worker.incarnations;
         let is_new = !incarnations.contains(&&*holder.incarnation);
         if incarnations.last() != Some(&&*holder.incarnation) && !(seen && is_new) {
             return Response::Refused("superseded");
@@ -291,39 +291,39 @@ impl Model {
     }
 
     fn seen(&mut self, holder: &Holder) {
-        let last = self.server(&holder.server);
-        let last = last.and_then(|server| server.incarnations.last().map(|it| (*it).to_string()));
+        let last = self.worker(&holder.worker);
+        let last = last.and_then(|worker| worker.incarnations.last().map(|it| (*it).to_string()));
         let is_new = last.as_deref() != Some(&*holder.incarnation);
         if is_new && last.is_some() {
-            self.release_server(&holder.server, true);
+            self.release_worker(&holder.worker, true);
         }
         self.push(Fact::Seen {
-            server: holder.server.clone(),
+            worker: holder.worker.clone(),
             incarnation: holder.incarnation.clone(),
         });
-        for event in self.filter_of(&holder.server).to_vec() {
-            if is_new && self.names(&holder.server, &event) {
+        for event in self.filter_of(&holder.worker).to_vec() {
+            if is_new && self.names(&holder.worker, &event) {
                 self.set_dedicated(&event, true);
             }
         }
     }
 
-    /// Requeues a server's starting jobs, and aborts its active jobs if it is `lost`.
-    fn release_server(&mut self, server: &str, lost: bool) {
-        let requeues = lost && self.requeues_if_lost(server);
+    /// Requeues a worker's starting jobs, and aborts its active jobs if it is `lost`.
+    fn release_worker(&mut self, worker: &str, lost: bool) {
+        let requeues = lost && self.requeues_if_lost(worker);
         if requeues {
-            self.facts.push(Fact::RequeueIfLost(server.into(), false));
+            self.facts.push(Fact::RequeueIfLost(worker.into(), false));
         }
         for number in self.unfinished() {
             let job = self.job(number);
-            if job.server() != Some(server) {
+            if job.worker() != Some(worker) {
                 continue;
             }
             let phase = job.phase;
             match phase {
                 Phase::Starting => self.requeue(number, false),
                 Phase::Active if lost && !(requeues && self.interrupt(number)) => {
-                    self.end(number, Err(Reason::ServerLost));
+                    self.end(number, Err(Reason::WorkerLost));
                 }
                 _ => {}
             }

@@ -5,7 +5,7 @@
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Executor};
 use fermata_pool::limits::{LimitKind, RetryLimit};
-use fermata_pool::server::EventFilters;
+use fermata_pool::worker::EventFilters;
 use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
@@ -21,20 +21,20 @@ use super::{fair_scenarios, family_scenarios, named_quota_scenarios, quota_scena
 
 pub(super) const EVENTS: u8 = 3;
 const ENTRIES_MAX: usize = 30;
-/// The additions to launches and completions repeat after this many.
+/// The additions to submissions and completions repeat after this many.
 const PATTERN_LENGTH: usize = 37;
 
-/// What is added to a launch or a completion.
+/// What is added to a submission or a completion.
 #[derive(Clone, Debug)]
 pub(crate) struct Extras {
-    /// For a launch that names none.
+    /// For a submission that names none.
     event: Option<u8>,
     dedup_key: Option<u8>,
     replaces: bool,
     declines_retry: bool,
 }
 
-/// A number picks the n-th of the events, servers, jobs or scopes that fit.
+/// A number picks the n-th of the events, workers, jobs or scopes that fit.
 #[derive(Clone, Debug)]
 pub(crate) enum EventOperation {
     Extended(Box<Operation>, Extras),
@@ -49,9 +49,9 @@ pub(crate) enum EventOperation {
     },
     Resume(u8),
     Promote(u8, Option<i8>),
-    /// Sends the launch of a job with a dedup key again.
+    /// Sends the submission of a job with a dedup key again.
     Repeat(u8),
-    /// Launches another job with the same dedup key, which joins or replaces it.
+    /// Submits another job with the same dedup key, which joins or replaces it.
     Duplicate(u8, bool),
 }
 
@@ -87,11 +87,11 @@ fn scopes_of(job: &Job<'_>) -> Vec<Box<str>> {
     event.chain(rates).collect()
 }
 
-/// The launch of a job, with another ID if it is a `duplicate` that does or does not replace it.
-fn launch_of(job: &Job<'_>, duplicate: Option<(usize, bool)>) -> Command {
-    let (mut launch, mut attributes) = (job.request.clone(), job.plan.attributes.clone());
+/// The submission of a job, with another ID if it is a `duplicate` that does or does not replace it.
+fn request_of(job: &Job<'_>, duplicate: Option<(usize, bool)>) -> Command {
+    let (mut request, mut attributes) = (job.request.clone(), job.plan.attributes.clone());
     if let Some((next, replaces)) = duplicate {
-        (launch.id, launch.delay_s) = (format!("j{next}").into(), None);
+        (request.id, request.delay_s) = (format!("j{next}").into(), None);
         attributes.retain(|it| !matches!(it, Attribute::Replace | Attribute::DelayMax(_)));
         attributes.extend(replaces.then_some(Attribute::Replace));
     }
@@ -99,7 +99,7 @@ fn launch_of(job: &Job<'_>, duplicate: Option<(usize, bool)>) -> Command {
     attributes.extend((!options.costs.is_empty()).then_some(Attribute::Costs(options.costs)));
     attributes.extend(options.tenant.map(Attribute::Tenant));
     attributes.extend((options.drops_inherited_rates).then_some(Attribute::NoInheritedRates));
-    Command::Launch(Box::new(launch)).with(attributes)
+    Command::Submit(Box::new(request)).with(attributes)
 }
 
 /// Gives a replacement a delay, and a bound that is this much longer.
@@ -108,9 +108,9 @@ fn debounced(mut command: Command, slack_s: u64) -> Command {
         command,
         attributes,
     } = &mut command
-        && let Command::Launch(launch) = &mut **command
+        && let Command::Submit(request) = &mut **command
     {
-        launch.delay_s = Some(3);
+        request.delay_s = Some(3);
         attributes.push(Attribute::DelayMax(3 + slack_s));
     }
     command
@@ -126,12 +126,12 @@ impl Extras {
             plain => (plain, Vec::new()),
         };
         match &mut inner {
-            Command::Launch(launch) => {
-                if launch.event.is_none() && launch.parent.is_none() {
-                    launch.event = self.event.map(|number| id("e", number));
+            Command::Submit(request) => {
+                if request.event.is_none() && request.parent.is_none() {
+                    request.event = self.event.map(|number| id("e", number));
                 }
-                let may_share = launch.event.as_ref().is_some_and(|it| it.starts_with('e'))
-                    && launch.executor != Some(Executor::Caller);
+                let may_share = request.event.as_ref().is_some_and(|it| it.starts_with('e'))
+                    && request.executor != Some(Executor::Caller);
                 if let Some(key) = self.dedup_key.filter(|_| may_share) {
                     attributes.push(Attribute::DedupKey(id("d", key).into()));
                     let replaces = self.replaces && has_controls;
@@ -165,7 +165,7 @@ impl EventOperation {
                 Command::PutEvent { event, if_revision }.with(max)
             }
             Self::Filter(choice, events) => {
-                let server = nth(model.servers(), *choice)?.definition.clone();
+                let worker = nth(model.workers(), *choice)?.definition.clone();
                 let events = Vec::from_iter(events.iter().map(|number| id("e", *number)));
                 let filter = match &events[..] {
                     [] => None,
@@ -179,8 +179,8 @@ impl EventOperation {
                         worker: events,
                     }))),
                 };
-                let put = Command::PutServer {
-                    server,
+                let put = Command::PutWorker {
+                    worker,
                     if_revision,
                 };
                 put.with(Vec::from_iter(filter))
@@ -213,7 +213,7 @@ impl EventOperation {
                     && next < JOBS_MAX + 8
                     && job_where(model, *choice, is_keyed_retry).is_some() =>
             {
-                launch_of(
+                request_of(
                     &job_where(model, *choice, is_keyed_retry)?,
                     Some((next, false)),
                 )
@@ -226,13 +226,13 @@ impl EventOperation {
                     priority: *priority,
                 }
             }
-            Self::Repeat(choice) => launch_of(&job_where(model, *choice, has_dedup_key)?, None),
+            Self::Repeat(choice) => request_of(&job_where(model, *choice, has_dedup_key)?, None),
             Self::Duplicate(..) if next >= JOBS_MAX + 8 => return None,
             Self::Duplicate(choice, replaces) => {
                 let fits = |job: &Job<'_>| has_dedup_key(job) && !job.is_final();
                 let retried = job_where(model, *choice, |job| fits(job) && job.retries > 0);
                 let job = retried.or_else(|| job_where(model, *choice, fits))?;
-                let duplicate = launch_of(&job, Some((next, *replaces)));
+                let duplicate = request_of(&job, Some((next, *replaces)));
                 if *replaces && choice % 3 == 0 && model.has_format(7) {
                     return Some(debounced(duplicate, u64::from(choice % 4)));
                 }
@@ -243,8 +243,8 @@ impl EventOperation {
 }
 
 fn extras() -> impl Strategy<Value = Extras> {
-    let launch = (weighted(0.85, 0..EVENTS), weighted(0.4, 0_u8..2));
-    (launch, any::<bool>(), prop::bool::weighted(0.2)).prop_map(
+    let request = (weighted(0.85, 0..EVENTS), weighted(0.4, 0_u8..2));
+    (request, any::<bool>(), prop::bool::weighted(0.2)).prop_map(
         |((event, dedup_key), replaces, declines_retry)| Extras {
             event,
             dedup_key,
@@ -259,7 +259,7 @@ fn limit() -> impl Strategy<Value = EventOperation> {
     let filter = (any::<u8>(), subsequence(Vec::from_iter(0..EVENTS), 0..=2));
     prop_oneof![
         3 => max.prop_map(|(event, max)| EventOperation::Max(event, max)),
-        2 => filter.prop_map(|(server, events)| EventOperation::Filter(server, events)),
+        2 => filter.prop_map(|(worker, events)| EventOperation::Filter(worker, events)),
     ]
 }
 

@@ -1,9 +1,9 @@
-//! The model's event gates, pauses, dedicated servers and event results (S182–S185).
+//! The model's event gates, pauses, dedicated workers and event results (S182–S185).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::{Command, Executor, ServerDefinition};
+use fermata_pool::command::{Command, Executor, WorkerDefinition};
 use fermata_pool::outcome::Reason;
 use fermata_pool::query::JobResult;
 use fermata_pool::time::Instant;
@@ -26,7 +26,7 @@ pub(crate) struct Pause {
 /// A job's ID and result, when its last attempt was confirmed, when it ended, and its retries.
 pub(crate) type EventResult<'a> = (&'a str, Result<i32, Reason>, Option<Instant>, Instant, u32);
 
-/// The latest `max` of each event, pause of each scope, and filter of each server.
+/// The latest `max` of each event, pause of each scope, and filter of each worker.
 #[derive(Default)]
 pub(crate) struct Controls<'a> {
     maxes: BTreeMap<&'a str, Option<u32>>,
@@ -40,13 +40,13 @@ impl<'a> Controls<'a> {
         match fact {
             Fact::EventMax(event, max) => _ = self.maxes.insert(event, *max),
             Fact::Pause(scope, pause) => _ = self.pauses.insert(scope, pause.as_ref()),
-            Fact::Filter(server, events) => _ = self.filters.insert(server, events),
+            Fact::Filter(worker, events) => _ = self.filters.insert(worker, events),
             Fact::Dedicated(event, is) => _ = self.dedicated.insert(event, *is),
             _ => {}
         }
     }
 
-    /// Whether a job's event has a `max`, a pause and a dedicated server, and whether it is dedicated.
+    /// Whether a job's event has a `max`, a pause and a dedicated worker, and whether it is dedicated.
     fn of(&self, job: &Job<'_>) -> [bool; 4] {
         let Some(event) = job.plan.event.as_deref() else {
             return [false; 4];
@@ -64,9 +64,9 @@ impl<'a> Controls<'a> {
     }
 
     pub(crate) fn mark(&self, job: &mut Job<'_>) {
-        let [has_max, is_paused, has_server, is_dedicated] = self.of(job);
+        let [has_max, is_paused, has_worker, is_dedicated] = self.of(job);
         job.has_event_gate = has_max || is_paused;
-        job.has_dedicated = has_server || is_dedicated;
+        job.has_dedicated = has_worker || is_dedicated;
     }
 }
 
@@ -86,8 +86,8 @@ impl Model {
         *self.controls().maxes.get(event)?
     }
 
-    pub(crate) fn filter_of(&self, server: &str) -> &[Box<str>] {
-        let filter = self.controls().filters.get(server).copied();
+    pub(crate) fn filter_of(&self, worker: &str) -> &[Box<str>] {
+        let filter = self.controls().filters.get(worker).copied();
         filter.unwrap_or_default()
     }
 
@@ -132,18 +132,18 @@ impl Model {
         !self.event_is_paused(job) && job.plan.event.as_deref().is_none_or(has_room)
     }
 
-    /// Whether both the job's targets and the server's filter match (S18, S184).
-    pub(crate) fn may_run(&self, job: &Job<'_>, server: &ServerDefinition) -> bool {
-        let filter = self.filter_of(&server.id);
+    /// Whether both the job's targets and the worker's filter match (S18, S184).
+    pub(crate) fn may_run(&self, job: &Job<'_>, worker: &WorkerDefinition) -> bool {
+        let filter = self.filter_of(&worker.id);
         let is_listed = || job.plan.event.iter().any(|event| filter.contains(event));
-        job.targets(server) && (is_listed() || (filter.is_empty() && !self.needs_filter(job)))
+        job.targets(worker) && (is_listed() || (filter.is_empty() && !self.needs_filter(job)))
     }
 
     fn is_dedicated(&self, event: &str) -> bool {
         self.controls().dedicated.get(event) == Some(&true)
     }
 
-    /// Whether only the servers that list the job's event may run it (S218).
+    /// Whether only the workers that list the job's event may run it (S218).
     pub(crate) fn needs_filter(&self, job: &Job<'_>) -> bool {
         job.has_dedicated
             && job.plan.targets.is_empty()
@@ -151,16 +151,16 @@ impl Model {
     }
 
     /// Whether a worker that has been seen names an event that exists (S218).
-    pub(crate) fn names(&self, server: &str, event: &str) -> bool {
+    pub(crate) fn names(&self, worker: &str, event: &str) -> bool {
         let is_workers = self.facts.iter().rev().find_map(|fact| match fact {
-            Fact::FilteredByWorker(of, is) if **of == *server => Some(*is),
+            Fact::FilteredByWorker(of, is) if **of == *worker => Some(*is),
             _ => None,
         });
         is_workers == Some(true)
-            && self.filter_of(server).iter().any(|it| **it == *event)
+            && self.filter_of(worker).iter().any(|it| **it == *event)
             && self.event(event).is_some()
             && self
-                .server(server)
+                .worker(worker)
                 .is_some_and(|it| !it.incarnations.is_empty())
     }
 
@@ -173,8 +173,8 @@ impl Model {
     pub(crate) fn store_dedication(&mut self, command: &Command, creates_event: bool) {
         match command {
             Command::PutEvent { event, .. } if creates_event => {
-                let servers = self.servers();
-                let is_named = servers
+                let workers = self.workers();
+                let is_named = workers
                     .iter()
                     .any(|it| self.names(&it.definition.id, &event.id));
                 self.set_dedicated(&event.id, is_named);
@@ -205,14 +205,14 @@ impl Model {
         }
     }
 
-    /// Replaces the `max` or the filter of the event or server that a command has stored or deleted.
+    /// Replaces the `max` or the filter of the event or worker that a command has stored or deleted.
     pub(crate) fn store_controls(&mut self, command: &Command, attributes: &[Attribute]) {
         self.store_triggers(command, attributes);
-        let (event, server) = match command {
+        let (event, worker) = match command {
             Command::PutEvent { event, .. } => (Some(&*event.id), None),
             Command::DeleteEvent { event, .. } => (Some(&**event), None),
-            Command::PutServer { server, .. } => (None, Some(&*server.id)),
-            Command::DeleteServer { server, .. } => (None, Some(&**server)),
+            Command::PutWorker { worker, .. } => (None, Some(&*worker.id)),
+            Command::DeleteWorker { worker, .. } => (None, Some(&**worker)),
             _ => return,
         };
         let max = find_attribute!(attributes, Max).copied();
@@ -225,12 +225,12 @@ impl Model {
         let of_worker = find_attribute!(attributes, EventFilters).map(|it| &it.worker);
         let events = of_worker.or(find_attribute!(attributes, Events));
         let events = events.map_or(&[][..], |it| it);
-        if let Some(server) = server.filter(|_| self.has_format(8)) {
-            let fact = Fact::FilteredByWorker(server.into(), of_worker.is_some());
+        if let Some(worker) = worker.filter(|_| self.has_format(8)) {
+            let fact = Fact::FilteredByWorker(worker.into(), of_worker.is_some());
             self.facts.push(fact);
         }
-        if let Some(server) = server.filter(|server| self.filter_of(server) != events) {
-            self.control(Fact::Filter(server.into(), events.to_vec()));
+        if let Some(worker) = worker.filter(|worker| self.filter_of(worker) != events) {
+            self.control(Fact::Filter(worker.into(), events.to_vec()));
         }
     }
 

@@ -4,7 +4,7 @@
 use super::contention::enabled;
 use super::scenarios::{Advance, Leader, Operation, Step, with_worker};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Executor, JobRequest, WorkerDefinition};
 use fermata_pool::limits::{JobLimit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::quota::Take;
 
@@ -14,7 +14,7 @@ type Script = Vec<(i64, Vec<Command>)>;
 const SLOW_US: i64 = 10_000_000;
 
 /// A job of its own tenant in a pool with two slots. Only `big` has a priority.
-fn launch(id: &str, buckets: &[RateLimit], server: Option<&str>) -> Command {
+fn submit(id: &str, buckets: &[RateLimit], worker: Option<&str>) -> Command {
     let pool = LimitKind::Job(JobLimit {
         amount: 2,
         cap_key: Some("k3".into()),
@@ -22,15 +22,15 @@ fn launch(id: &str, buckets: &[RateLimit], server: Option<&str>) -> Command {
     });
     let kinds = [pool, LimitKind::Queue(QueueLimit { amount: 9 })];
     let kinds = buckets.iter().cloned().map(LimitKind::Rate).chain(kinds);
-    let launch = Command::Launch(Box::new(Launch {
+    let request = Command::Submit(Box::new(JobRequest {
         id: id.into(),
         limits: kinds.map(enabled).collect(),
         priority: Some((id == "big").into()),
-        executor: server.is_none().then_some(Executor::Caller),
-        targets: server.map(|it| vec![it.into()]),
-        ..Launch::default()
+        executor: worker.is_none().then_some(Executor::Caller),
+        targets: worker.map(|it| vec![it.into()]),
+        ..JobRequest::default()
     }));
-    launch.with(vec![Attribute::Tenant(id.into())])
+    request.with(vec![Attribute::Tenant(id.into())])
 }
 
 fn cancel(job: &str) -> Command {
@@ -56,19 +56,19 @@ fn slow(bucket: &RateLimit) -> RateLimit {
 fn keep_bucket(bucket: &RateLimit) -> Script {
     let (slow, both) = (slow(bucket), [bucket.clone(), slow(bucket)]);
     vec![
-        (0, vec![launch("big", &both, None), drain(&slow)]),
+        (0, vec![submit("big", &both, None), drain(&slow)]),
         (0, vec![cancel("x"), cancel("y")]),
         (SLOW_US - 1, vec![drain(bucket)]),
         (1, vec![drain(&slow)]),
-        (7_000_000, vec![launch("small", &both[..1], None)]),
+        (7_000_000, vec![submit("small", &both[..1], None)]),
     ]
 }
 
-/// A job comes to keep a server, while it waits for a slot and then for a rate (S93, S94).
-fn keep_server(bucket: &RateLimit) -> Script {
+/// A job comes to keep a worker, while it waits for a slot and then for a rate (S93, S94).
+fn keep_worker(bucket: &RateLimit) -> Script {
     let slow = [slow(bucket)];
-    let mut occupied = with_worker(Command::PutServer {
-        server: ServerDefinition {
+    let mut occupied = with_worker(Command::PutWorker {
+        worker: WorkerDefinition {
             id: "s2".into(),
             groups: Vec::new(),
             max_jobs: Some(1),
@@ -76,16 +76,16 @@ fn keep_server(bucket: &RateLimit) -> Script {
         },
         if_revision: None,
     });
-    occupied.push(Command::Launch(Box::new(Launch {
+    occupied.push(Command::Submit(Box::new(JobRequest {
         id: "other".into(),
         targets: Some(vec!["s2".into()]),
-        ..Launch::default()
+        ..JobRequest::default()
     })));
     vec![
         (0, occupied),
-        (0, vec![launch("big", &slow, Some("s2"))]),
+        (0, vec![submit("big", &slow, Some("s2"))]),
         (0, vec![drain(&slow[0]), cancel("x")]),
-        (SLOW_US, vec![drain(&slow[0]), launch("z", &[], None)]),
+        (SLOW_US, vec![drain(&slow[0]), submit("z", &[], None)]),
         (0, vec![cancel("other"), cancel("y")]),
     ]
 }
@@ -98,7 +98,7 @@ fn back_off_queued(bucket: &RateLimit) -> Script {
     };
     let scope = format!("rate:{}", bucket.key).into();
     vec![
-        (0, vec![launch("big", &[skips], None)]),
+        (0, vec![submit("big", &[skips], None)]),
         (0, vec![Command::BackOff { scope, for_s: 2 }, cancel("x")]),
     ]
 }
@@ -113,11 +113,11 @@ pub(crate) fn step_after(us: i64, operations: Vec<Operation>) -> Step {
 
 /// The n-th opening, on one of the scenario's buckets. Each begins with both slots in use.
 pub(crate) fn opening(nth: usize, bucket: &RateLimit) -> Vec<Step> {
-    let scripts = [keep_bucket, keep_server, keep_bucket, back_off_queued];
+    let scripts = [keep_bucket, keep_worker, keep_bucket, back_off_queued];
     // The offset keeps the steps away from the boundaries of fixed windows.
     let first = (
         300_000,
-        vec![launch("x", &[], None), launch("y", &[], None)],
+        vec![submit("x", &[], None), submit("y", &[], None)],
     );
     let script = std::iter::once(first).chain(scripts[nth % scripts.len()](bucket));
     let step = |(us, commands): (i64, Vec<Command>)| {

@@ -1,7 +1,7 @@
 //! Generates scenarios in which heads need several contended gates (S91–S96).
 //!
-//! All jobs of a scenario agree on the limits of a few buckets, pools and servers. A backlog is
-//! launched first. Failed jobs are retried, and takes drain the rates, so the competition lasts.
+//! All jobs of a scenario agree on the limits of a few buckets, pools and workers. A backlog is
+//! submitted first. Failed jobs are retried, and takes drain the rates, so the competition lasts.
 
 use super::contention::{enabled, put_override};
 use super::fair_openings::{opening, step_after};
@@ -9,7 +9,7 @@ use super::named_quota_scenarios::{QuotaOperation, Usage, window_operation};
 use super::scenarios::{Advance, Leader, Operation, Scenario, Sender, Step, with_worker};
 use super::strategies::{holder, id, style};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch, ServerDefinition, Settings};
+use fermata_pool::command::{Command, Executor, JobRequest, Settings, WorkerDefinition};
 use fermata_pool::limits::{
     JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit, Style,
 };
@@ -22,7 +22,7 @@ use proptest::sample::{select, subsequence};
 const ENTRIES_MAX: usize = 50;
 /// The capacity of every rate that has costs.
 const UNITS: u64 = 6;
-/// More tenants than a quota remembers debts of. Only the first four launch jobs.
+/// More tenants than a quota remembers debts of. Only the first four submit jobs.
 const TENANTS: [&str; 18] = [
     "a", "f", "m", "z", "b", "c", "d", "e", "g", "h", "i", "j", "k", "l", "n", "o", "p", "q",
 ];
@@ -33,9 +33,9 @@ struct Limits {
     buckets: Vec<RateLimit>,
     /// The pools `cap:k1`, which is the quota's, and `cap:k2`.
     pools: Vec<JobLimit>,
-    /// The share of the launches that go to the quota, and of those that need a server.
+    /// The share of the submissions that go to the quota, and of those that need a worker.
     governed: f64,
-    on_servers: f64,
+    on_workers: f64,
     /// Whether many limits are in `skip` mode, and backoffs are frequent.
     backs_off: bool,
 }
@@ -70,11 +70,11 @@ fn limits() -> impl Strategy<Value = Limits> {
     let shares = (select(vec![0.1, 0.5, 0.9]), select(vec![0.1, 0.6, 0.9]));
     let parts = (buckets, pools, shares, prop::bool::weighted(0.25));
     parts.prop_map(
-        |(buckets, pools, (governed, on_servers), backs_off)| Limits {
+        |(buckets, pools, (governed, on_workers), backs_off)| Limits {
             buckets,
             pools,
             governed,
-            on_servers,
+            on_workers,
             backs_off,
         },
     )
@@ -116,10 +116,10 @@ fn put_quota() -> impl Strategy<Value = Operation> {
     )
 }
 
-fn put_server(number: u8) -> impl Strategy<Value = Command> {
+fn put_worker(number: u8) -> impl Strategy<Value = Command> {
     (any::<bool>(), weighted(0.97, 2_u32..5)).prop_map(move |(in_group, max_jobs)| {
-        Command::PutServer {
-            server: ServerDefinition {
+        Command::PutWorker {
+            worker: WorkerDefinition {
                 id: id("s", number).into(),
                 groups: Vec::from_iter((in_group || number == 0).then(|| "g0".into())),
                 max_jobs,
@@ -197,11 +197,11 @@ fn needs(limits: &Limits) -> impl Strategy<Value = (Vec<Limit>, Vec<Cost>)> + us
     )
 }
 
-fn launch(limits: &Limits) -> impl Strategy<Value = Operation> + use<> {
-    let server = weighted(limits.on_servers, weighted(0.3, Just(vec!["g0".into()])));
+fn submit(limits: &Limits) -> impl Strategy<Value = Operation> + use<> {
+    let worker = weighted(limits.on_workers, weighted(0.3, Just(vec!["g0".into()])));
     let order = (priority(), weighted(0.05, 1_u64..9));
-    let parts = (needs(limits), cost(), tenant(), order, server);
-    parts.prop_map(|((limits, mut costs), amount, tenant, (priority, delay_s), server)| {
+    let parts = (needs(limits), cost(), tenant(), order, worker);
+    parts.prop_map(|((limits, mut costs), amount, tenant, (priority, delay_s), worker)| {
         let is_governed = |limit: &Limit| {
             matches!(&limit.kind, LimitKind::Job(it) if it.cap_key.as_deref() == Some("k1"))
         };
@@ -210,17 +210,17 @@ fn launch(limits: &Limits) -> impl Strategy<Value = Operation> + use<> {
             costs.push(Cost { window, amount });
         }
         let mut attributes = Vec::from_iter((!costs.is_empty()).then_some(Attribute::Costs(costs)));
-        attributes.extend(server.is_none().then_some(Attribute::Confirm));
-        let launch = Box::new(Launch {
+        attributes.extend(worker.is_none().then_some(Attribute::Confirm));
+        let request = Box::new(JobRequest {
             limits,
             priority: Some(priority),
             delay_s,
-            executor: server.is_none().then_some(Executor::Caller),
-            targets: server.flatten(),
-            ..Launch::default()
+            executor: worker.is_none().then_some(Executor::Caller),
+            targets: worker.flatten(),
+            ..JobRequest::default()
         });
-        let launch = Box::new(Operation::Launch(launch, None));
-        Operation::Named(QuotaOperation::Launch(launch, Usage::new(tenant, None), attributes))
+        let request = Box::new(Operation::Submit(request, None));
+        Operation::Named(QuotaOperation::Submit(request, Usage::new(tenant, None), attributes))
     })
 }
 
@@ -264,9 +264,9 @@ fn disturbance() -> impl Strategy<Value = Operation> {
         8 => (scope(), 1_u64..9).prop_map(|(scope, for_s)| Command::BackOff { scope, for_s }),
         2 => scope().prop_map(|scope| Command::Reset { scope }),
         2 => scope().prop_map(|scope| Command::DeleteOverride { scope }),
-        3 => (0_u8..3).prop_flat_map(put_server),
-        3 => holder().prop_map(Command::ServerSeen),
-        1 => holder().prop_map(Command::ServerOffline),
+        3 => (0_u8..3).prop_flat_map(put_worker),
+        3 => holder().prop_map(Command::WorkerSeen),
+        1 => holder().prop_map(Command::WorkerOffline),
     ];
     let on_window = (any::<u8>(), window_operation());
     prop_oneof![
@@ -294,7 +294,7 @@ fn step(limits: &Limits) -> impl Strategy<Value = Step> + use<> {
         },
     );
     let operation = prop_oneof![
-        3 => launch(limits).boxed(),
+        3 => submit(limits).boxed(),
         6 => any::<u8>().prop_map(move |job| Operation::Started { job, attempt, from }),
         8 => completion(),
         3 => back_off(limits),
@@ -323,12 +323,12 @@ pub(crate) fn scenario() -> impl Strategy<Value = Scenario> {
     let work = limits().prop_flat_map(|limits| {
         (
             weighted(0.7, (any::<usize>(), select(limits.buckets.clone()))),
-            prop::collection::vec(launch(&limits).boxed(), 0..20),
+            prop::collection::vec(submit(&limits).boxed(), 0..20),
             prop::collection::vec(step(&limits).boxed(), 1..ENTRIES_MAX),
         )
     });
-    let servers = (put_server(0), weighted(0.5, put_server(1)));
-    (servers, put_quota(), work).prop_map(|(servers, quota, (script, backlog, rest))| {
+    let workers = (put_worker(0), weighted(0.5, put_worker(1)));
+    (workers, put_quota(), work).prop_map(|(workers, quota, (script, backlog, rest))| {
         let settings = Box::new(Settings {
             start_timeout_s: 86_400,
             ..Settings::default()
@@ -342,10 +342,10 @@ pub(crate) fn scenario() -> impl Strategy<Value = Scenario> {
             },
         ];
         setup.extend(
-            servers
+            workers
                 .1
                 .into_iter()
-                .chain([servers.0])
+                .chain([workers.0])
                 .flat_map(with_worker),
         );
         let mut steps = vec![step_after(0, vec![quota])];

@@ -45,8 +45,8 @@ impl<'a> Level<'a> {
 
     /// The gates that all tenants share.
     pub(crate) fn gates(self) -> Vec<Gate> {
-        let pool = pool_id(self.quota);
-        let mut gates = vec![Gate::Slot(pool.clone()), Gate::Rate(pool)];
+        let state = pool_id(self.quota);
+        let mut gates = vec![Gate::Slot(state.clone()), Gate::Rate(state)];
         gates.extend(
             rates_of(self.quota, None)
                 .into_iter()
@@ -266,7 +266,7 @@ impl Model {
                             && !self.is_open(job, &Gate::Rate(scope))
                     }
                     Gate::Slot(pool) => self.effective_amount(job, &pool) == Some(0),
-                    Gate::Event | Gate::TenantSlot(_) | Gate::Server => false,
+                    Gate::Event | Gate::TenantSlot(_) | Gate::Worker => false,
                 })
     }
 }

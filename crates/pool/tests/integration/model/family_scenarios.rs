@@ -1,7 +1,7 @@
 //! Generates work in related quotas, with changes of parents, plans and leaders (S131, S132).
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{
     Assignment, Length, Plan, Quota, QuotaRate, QuotaUse, TenantLimits,
@@ -134,15 +134,15 @@ fn work() -> impl Strategy<Value = Operation> {
             request.is_charge = kind == 0;
             return Operation::Named(QuotaOperation::Use(request, usage, kind == 2));
         }
-        let launch = Box::new(Launch {
+        let job_request = Box::new(JobRequest {
             limits: vec![Limit::quota(name)],
             priority: Some(priority),
             executor: Some(Executor::Caller),
-            ..Launch::default()
+            ..JobRequest::default()
         });
         let attributes = Vec::from_iter((kind > 4).then_some(Attribute::Confirm));
-        Operation::Named(QuotaOperation::Launch(
-            Box::new(Operation::Launch(launch, None)),
+        Operation::Named(QuotaOperation::Submit(
+            Box::new(Operation::Submit(job_request, None)),
             usage,
             attributes,
         ))

@@ -12,7 +12,7 @@ use super::history::{
 };
 use super::holds::Hold;
 use super::job_spec;
-use super::lanes::{Migration, slot_mode, waits_for_server};
+use super::lanes::{Migration, slot_mode, waits_for_worker};
 use super::named_quotas::{
     is_tenant_backoff, is_tenant_window, pool_id, reserve_at, tenant_backoff_id,
 };
@@ -30,7 +30,7 @@ impl Blocked {
         match self.gate {
             Gate::Event | Gate::TenantSlot(_) | Gate::Slot(_) => Reason::ConcurrencyLimited,
             Gate::Rate(_) => Reason::RateLimited,
-            Gate::Server => Reason::NoServer,
+            Gate::Worker => Reason::NoWorker,
         }
     }
 }
@@ -75,7 +75,7 @@ pub(crate) fn gates_of(job: &Job<'_>) -> Vec<Gate> {
             .filter(|scope| scope.starts_with("rate:"))
             .map(Gate::Rate),
     );
-    gates.push(Gate::Server);
+    gates.push(Gate::Worker);
     gates
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn wakes(fact: &Fact, gate: &Gate) -> bool {
     };
     changed.is_some_and(|scope| match gate {
         Gate::Rate(own) | Gate::Slot(own) => **own == *scope,
-        Gate::Event | Gate::TenantSlot(_) | Gate::Server => false,
+        Gate::Event | Gate::TenantSlot(_) | Gate::Worker => false,
     })
 }
 
@@ -150,7 +150,7 @@ impl Model {
             .is_none_or(|max| self.slots_of_tenant(job, pool) < max)
     }
 
-    pub(crate) fn has_server(&self, job: &Job<'_>) -> bool {
+    pub(crate) fn has_worker(&self, job: &Job<'_>) -> bool {
         job.plan.executor == Executor::Caller || !self.eligible(job).is_empty()
     }
 
@@ -173,7 +173,7 @@ impl Model {
         let jobs = self.jobs();
         let is_round_robin = |plan: &Plan| {
             plan.algo == Algo::RoundRobin
-                && plan.executor == Executor::Server
+                && plan.executor == Executor::Worker
                 && plan.event.as_deref() == event
         };
         // A recreated event starts afresh.
@@ -187,7 +187,7 @@ impl Model {
             .rev()
             .take_while(|fact| !is_deletion(fact));
         since.find_map(|fact| match fact {
-            Fact::Started(start) if is_round_robin(jobs[start.job].plan) => start.server.clone(),
+            Fact::Started(start) if is_round_robin(jobs[start.job].plan) => start.worker.clone(),
             _ => None,
         })
     }
@@ -198,7 +198,7 @@ impl Model {
         }
         let eligible = self.preferred(job, self.eligible(job));
         let jobs = self.jobs();
-        let load = |id: &str| jobs.iter().filter(|job| job.server() == Some(id)).count();
+        let load = |id: &str| jobs.iter().filter(|job| job.worker() == Some(id)).count();
         match job.plan.algo {
             Algo::FewestJobs => eligible.iter().min_by_key(|id| (load(id), *id)).cloned(),
             Algo::PreferFirst => eligible.first().cloned(),
@@ -227,7 +227,7 @@ impl Model {
         let held = || {
             self.held_against(job)
                 .into_iter()
-                .find(|it| *it != Gate::Server)
+                .find(|it| *it != Gate::Worker)
         };
         Some(blocked_at(
             job,
@@ -270,7 +270,7 @@ impl Model {
             Gate::Event => self.event_admits(job, 1),
             Gate::TenantSlot(pool) => self.tenant_slot_is_open(job, pool),
             Gate::Slot(pool) => self.slot_is_open(job, pool),
-            Gate::Server => self.has_server(job),
+            Gate::Worker => self.has_worker(job),
             Gate::Rate(scope) => self.opening_for(job, scope) == Opening::Open,
         }
     }
@@ -293,7 +293,7 @@ impl Model {
 
     /// Evaluates heads until no candidate remains (S20).
     pub(crate) fn schedule(&mut self) {
-        while let Some(waiter) = self.next_server_waiter() {
+        while let Some(waiter) = self.next_worker_waiter() {
             self.consider_new(waiter);
             self.run_pass();
         }
@@ -332,7 +332,7 @@ impl Model {
         }
         self.claim_windows(number);
         match self.first_blocked(number) {
-            None if self.await_other_server(number) => {}
+            None if self.await_other_worker(number) => {}
             None => {
                 self.start(number);
                 if head.is_managed {
@@ -379,7 +379,7 @@ impl Model {
         let job = self.job(number);
         let blocked = self.blocked(&job);
         if blocked.is_none() && self.ahead_of(&job).is_empty() {
-            if !self.await_other_server(number) {
+            if !self.await_other_worker(number) {
                 self.start(number);
             }
             return;
@@ -405,7 +405,7 @@ impl Model {
                 && !self.is_passed_over(other)
         });
         if ahead.is_empty() {
-            ahead.extend(self.first_lacking_server(job));
+            ahead.extend(self.first_lacking_worker(job));
         }
         ahead
     }
@@ -419,8 +419,8 @@ impl Model {
         }
         let head = || {
             let head = self.ahead_of(job)[0];
-            let behind = || self.first_lacking_server(&self.job(head));
-            (self.first_blocked(head)).or_else(|| behind().map(|_| blocked_at(job, Gate::Server)))
+            let behind = || self.first_lacking_worker(&self.job(head));
+            (self.first_blocked(head)).or_else(|| behind().map(|_| blocked_at(job, Gate::Worker)))
         };
         let gate = own.or_else(head).map(|blocked| blocked.gate);
         let blocked = || blocked_at(job, gate.clone().expect("the head cannot start"));
@@ -435,7 +435,7 @@ impl Model {
             || self.is_paused(job)
             || job.is_triggered()
             || blocked().mode == Some(Mode::Wait)
-            || self.has_format(6) && blocked().gate == Gate::Server && waits_for_server(job);
+            || self.has_format(6) && blocked().gate == Gate::Worker && waits_for_worker(job);
         let levels = self.queue_levels(job);
         let own_max = own_max.filter(|_| job.quota.is_none());
         if !waits || own_max == Some(0) || levels.iter().any(|level| level.quota.queue == 0) {
@@ -462,18 +462,18 @@ impl Model {
     pub(crate) fn start(&mut self, number: Number) {
         let job = self.job(number);
         let (charges, confirms) = (job_spec::charges(&job), job.plan.confirms());
-        let (server, attempt, is_take) = (self.pick(&job), job.attempt + 1, job.is_take());
+        let (worker, attempt, is_take) = (self.pick(&job), job.attempt + 1, job.is_take());
         let mut facts = Vec::from_iter(self.booking_of_start(&job));
         let is_charge = job.plan.take.as_ref().is_some_and(|it| it.is_charge);
         if !is_charge {
             facts.extend(self.backfills(&job).into_iter().map(Fact::Reached));
         }
-        let is_reserved = server
+        let is_reserved = worker
             .as_ref()
             .is_some_and(|it| self.reserver(it).is_some());
-        let is_dedicated = server.iter().any(|it| !self.filter_of(it).is_empty());
-        self.reach_if(is_dedicated, Case::StartOnDedicatedServer);
-        self.reach_if(is_reserved, Case::StartOnReservedServer);
+        let is_dedicated = worker.iter().any(|it| !self.filter_of(it).is_empty());
+        self.reach_if(is_dedicated, Case::StartOnDedicatedWorker);
+        self.reach_if(is_reserved, Case::StartOnReservedWorker);
         self.facts.extend(facts);
         if is_take {
             self.charge_all(charges);
@@ -489,7 +489,7 @@ impl Model {
         self.push(Fact::Started(Start {
             job: number,
             attempt,
-            server,
+            worker,
             taken,
             deadline,
         }));
@@ -531,7 +531,7 @@ impl Model {
             }
         }
         instants.extend(self.pauses().iter().filter_map(|(_, pause)| pause.until));
-        instants.extend(self.server_expiries().into_iter().map(|(_, at)| at));
+        instants.extend(self.worker_expiries().into_iter().map(|(_, at)| at));
         let first = instants.into_iter().min();
         match self.is_fair() {
             true => self.next_backfill(first).or(first),

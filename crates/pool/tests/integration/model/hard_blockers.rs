@@ -18,7 +18,7 @@ enum Step {
     LongKey,
     ShortKey,
     PoolRate,
-    Server,
+    Worker,
     Event,
     Slot(Option<usize>),
     ShortQuotaRate,
@@ -35,7 +35,7 @@ pub(crate) fn yields(kept: &Gate, awaited: &Gate) -> bool {
         _ if kept == awaited => false,
         Gate::TenantSlot(_) => true,
         Gate::Rate(_) => !is_rate(awaited) || is_tenant_gate(kept) && !is_tenant_gate(awaited),
-        Gate::Event | Gate::Slot(_) | Gate::Server => false,
+        Gate::Event | Gate::Slot(_) | Gate::Worker => false,
     }
 }
 
@@ -43,7 +43,7 @@ impl Model {
     fn step_of(&self, job: &Job<'_>, gate: &Gate) -> Step {
         let scope = match gate {
             Gate::TenantSlot(_) => return Step::TenantSlot,
-            Gate::Server => return Step::Server,
+            Gate::Worker => return Step::Worker,
             Gate::Event => return Step::Event,
             Gate::Slot(pool) => return Step::Slot(self.creation_of(pool)),
             Gate::Rate(scope) => scope,
@@ -61,9 +61,9 @@ impl Model {
         }
     }
 
-    pub(crate) fn lacks_usable_server(&self, job: &Job<'_>) -> bool {
+    pub(crate) fn lacks_usable_worker(&self, job: &Job<'_>) -> bool {
         let mut sizes = self.targeted(job).into_iter().map(|(it, _)| it.max_jobs);
-        job.plan.executor == Executor::Server
+        job.plan.executor == Executor::Worker
             && sizes.all(|max| max.is_some_and(|max| u64::from(max) < job.weight()))
     }
 
@@ -73,7 +73,7 @@ impl Model {
             Gate::Rate(scope) => self.is_suspended(scope) || self.override_count(scope) == Some(0),
             Gate::Event => self.event_is_paused(job),
             Gate::Slot(pool) => self.effective_amount(job, pool) == Some(0),
-            Gate::TenantSlot(_) | Gate::Server => {
+            Gate::TenantSlot(_) | Gate::Worker => {
                 self.effective_amount(job, &job_spec::pool_of(job)) == Some(0)
             }
         }
@@ -89,7 +89,7 @@ impl Model {
     ) -> bool {
         let (step, awaited_step) = (self.step_of(job, kept), self.step_of(job, awaited));
         let waits_again = cleared.contains(awaited)
-            && (cleared.last() != Some(awaited) || *awaited == Gate::Server);
+            && (cleared.last() != Some(awaited) || *awaited == Gate::Worker);
         let is_own_rate = matches!(step, Step::TenantRate | Step::LongKey);
         let idles_tenant = step == Step::TenantSlot
             && matches!(
@@ -98,20 +98,20 @@ impl Model {
             );
         let cannot_start = self.is_stopped(job, awaited)
             || self.is_oversized(job, awaited)
-            || *awaited == Gate::Server && self.lacks_usable_server(job);
+            || *awaited == Gate::Worker && self.lacks_usable_worker(job);
         step <= awaited_step
             && (waits_again || is_own_rate && !matches!(awaited, Gate::Rate(_)))
             && !idles_tenant
             && !cannot_start
     }
 
-    /// The gate that a head must wait for instead. `wait.kept` may include the server gate.
+    /// The gate that a head must wait for instead. `wait.kept` may include the worker gate.
     pub(crate) fn hard_blocker(&self, job: &Job<'_>, wait: &Wait) -> Option<Gate> {
         if !self.has_format(7) {
             return None;
         }
         let mut held = Vec::from_iter(wait.kept.iter().map(|gate| self.step_of(job, gate)));
-        held.extend(wait.reservation.as_ref().map(|_| Step::Server));
+        held.extend(wait.reservation.as_ref().map(|_| Step::Worker));
         let keeps_any = !held.is_empty();
         held.extend(match &wait.gate {
             Gate::Rate(scope) => {
@@ -123,12 +123,12 @@ impl Model {
                     && !self.is_stopped(job, &wait.gate))
                 .then(|| self.step_of(job, &wait.gate))
             }
-            Gate::Server => self.workers_of(job).map(|_| Step::PoolRate),
+            Gate::Worker => self.workers_of(job).map(|_| Step::PoolRate),
             _ => None,
         });
         let last = held.into_iter().max()?;
-        if self.lacks_usable_server(job) && (keeps_any || wait.gate != Gate::Server) {
-            return Some(Gate::Server);
+        if self.lacks_usable_worker(job) && (keeps_any || wait.gate != Gate::Worker) {
+            return Some(Gate::Worker);
         }
         if last == Step::TenantRate {
             return None;
@@ -144,7 +144,7 @@ impl Model {
                 || !matches!(gate, Gate::Rate(scope) if !self.is_suspended(scope))
         };
         let mut closed = gates_of(job);
-        closed.retain(|gate| *gate != Gate::Server && !self.is_open(job, gate));
+        closed.retain(|gate| *gate != Gate::Worker && !self.is_open(job, gate));
         let (of_tenant, others): (Vec<&Gate>, _) = closed.iter().partition(|it| is_tenant_gate(it));
         let must_wait = |gate: &&Gate| {
             !matches!(gate, Gate::Rate(_)) || is_tenant_backoff(gate) || is_late(gate)
@@ -165,6 +165,6 @@ impl Model {
 
     /// Whether a head that lets go for this hard blocker has cleared the gate that it waited for.
     pub(crate) fn is_own_limit(&self, job: &Job<'_>, blocker: &Gate) -> bool {
-        *blocker != Gate::Server && !self.is_stopped(job, blocker)
+        *blocker != Gate::Worker && !self.is_stopped(job, blocker)
     }
 }

@@ -6,13 +6,13 @@ use std::rc::Rc;
 use super::overrides::Overrides;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{
-    Algo, Category, Claim, Command, Event, Executor, Launch, Node, Override, ServerDefinition,
-    Settings,
+    Algo, Category, Command, Event, Executor, JobRequest, Node, Override, Settings, Term,
+    WorkerDefinition,
 };
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{Quota, QuotaUse, ZoneCalendar};
 use fermata_pool::outcome::Reason;
-use fermata_pool::quota::{LaunchOptions, Rate};
+use fermata_pool::quota::{JobOptions, Rate};
 use fermata_pool::time::{Boundaries, Instant};
 
 use super::accounts::{Booking, Ledger, Placement};
@@ -27,7 +27,7 @@ use super::turns::{Place, Queue};
 use super::waiting_jobs::Promotion;
 use super::windows::Window;
 
-/// A job's place in launch order.
+/// A job's place in submission order.
 pub(crate) type Number = usize;
 /// The name of a pool or bucket.
 pub(crate) type Scope = Rc<str>;
@@ -39,7 +39,7 @@ pub(crate) enum Gate {
     TenantSlot(Scope),
     Slot(Scope),
     Rate(Scope),
-    Server,
+    Worker,
 }
 
 /// What a blocked head waits for, and what it keeps meanwhile (S93, S94).
@@ -65,8 +65,8 @@ pub(crate) struct Plan {
     pub(crate) first_start: bool,
     pub(crate) workflow: bool,
     pub(crate) lease_s: u32,
-    pub(crate) options: LaunchOptions,
-    /// The launch's `Confirm`, `QueueTimeout`, `DedupKey`, `Replace` and `DelayMax`, or the take's `Lease`.
+    pub(crate) options: JobOptions,
+    /// The submission's `Confirm`, `QueueTimeout`, `DedupKey`, `Replace` and `DelayMax`, or the take's `Lease`.
     pub(crate) attributes: Vec<Attribute>,
     pub(crate) queue_timeout_s: Option<u64>,
     /// The request, if this is a take or a charge (S86).
@@ -88,7 +88,7 @@ impl Plan {
 pub(crate) struct Start {
     pub(crate) job: Number,
     pub(crate) attempt: u32,
-    pub(crate) server: Option<Box<str>>,
+    pub(crate) worker: Option<Box<str>>,
     pub(crate) taken: Vec<(Scope, usize, u64)>,
     pub(crate) deadline: Instant,
 }
@@ -102,22 +102,22 @@ pub(crate) enum Fact {
         at: Instant,
         boundaries: Boundaries,
     },
-    Takeover(Claim),
+    Takeover(Term),
     /// A command changed a definition, setting or override.
     Configured(Command),
     /// An override expired, or that of one limit changed (S141).
     Overridden(Scope, Box<Overrides>),
-    /// A server's worker was seen in this incarnation.
+    /// A worker was seen in this incarnation.
     Seen {
-        server: Box<str>,
+        worker: Box<str>,
         incarnation: Box<str>,
     },
     Offline(Box<str>),
     Draining(Box<str>),
     CallerSeen(Number),
-    Launched {
+    Submitted {
         job: Number,
-        request: Box<Launch>,
+        request: Box<JobRequest>,
         plan: Box<Plan>,
     },
     Resolved {
@@ -150,7 +150,7 @@ pub(crate) enum Fact {
     Reached(Case),
     /// A head is due for evaluation again (S64).
     Due(Number),
-    /// A bucket or the server gate woke its holder (S70).
+    /// A bucket or the worker gate woke its holder (S70).
     Contended(Gate),
     /// Queues took one new turn at a priority (S69, S70).
     Turn(Vec<Queue>, i8),
@@ -184,22 +184,22 @@ pub(crate) enum Fact {
     RequeuedByThrottle(Number),
     /// A job was requeued by an interruption (S75).
     Interrupted(Number),
-    /// Whether a server's active jobs are requeued if its worker is lost (S217).
+    /// Whether a worker's active jobs are requeued if it is lost (S217).
     RequeueIfLost(Box<str>, bool),
     /// Whether an event is dedicated (S218).
     Dedicated(Box<str>, bool),
-    /// Whether a server's worker chose its filter (S205).
+    /// Whether a worker chose its filter (S205).
     FilteredByWorker(Box<str>, bool),
-    /// A job's active attempt failed on this server, and is retried (S76).
+    /// A job's active attempt failed on this worker, and is retried (S76).
     FailedOn(Number, Box<str>),
-    /// A job's last attempt waits for another server, at most until `due` (S204).
-    AwaitsServer {
+    /// A job's last attempt waits for another worker, at most until `due` (S204).
+    AwaitsWorker {
         job: Number,
         due: Instant,
     },
     /// A promotion ended that wait for good.
-    ServerWaitEnded(Number),
-    /// Whether a server may expire from here on (S77).
+    WorkerWaitEnded(Number),
+    /// Whether a worker may expire from here on (S77).
     SelfRegistered(Box<str>, bool),
     /// The latest version of an event drops inherited rates (S73).
     DropsRates(Box<str>),
@@ -260,9 +260,9 @@ pub(crate) enum Fact {
     EventMax(Box<str>, Option<u32>),
     /// A pause began, changed or ended (S183).
     Pause(Scope, Option<Pause>),
-    /// A server's event filter changed (S184).
+    /// A worker's event filter changed (S184).
     Filter(Box<str>, Vec<Box<str>>),
-    /// A launch joined a job, and left a finished row (S101).
+    /// A submission joined a job, and left a finished row (S101).
     Joined {
         row: Number,
         joined: Number,
@@ -300,10 +300,10 @@ pub(crate) enum Phase {
 #[derive(Clone, Debug)]
 pub(crate) struct Job<'a> {
     pub(crate) number: Number,
-    /// What stands for its launch order (S189).
+    /// What stands for its submission order (S189).
     pub(crate) ticket: Number,
     pub(crate) waiting_since: Instant,
-    pub(crate) request: &'a Launch,
+    pub(crate) request: &'a JobRequest,
     pub(crate) plan: &'a Plan,
     pub(crate) limits: Option<&'a [Limit]>,
     pub(crate) priority: i8,
@@ -312,15 +312,15 @@ pub(crate) struct Job<'a> {
     pub(crate) is_nested_work: bool,
     /// Whether its event has a `max` or a pause.
     pub(crate) has_event_gate: bool,
-    /// Whether a server's filter lists its event.
+    /// Whether a worker's filter lists its event.
     pub(crate) has_dedicated: bool,
-    /// The job that it stands for, if it is only the row of a launch that joined one.
+    /// The job that it stands for, if it is only the row of a submission that joined one.
     pub(crate) joined: Option<Number>,
     pub(crate) is_replaced: bool,
     /// Whether it was replaced, or has declined its retry (S186, S188).
     pub(crate) is_last_attempt: bool,
-    /// Until when its last attempt may wait for another server, once it has begun to (S204).
-    pub(crate) server_wait: Option<Instant>,
+    /// Until when its last attempt may wait for another worker, once it has begun to (S204).
+    pub(crate) worker_wait: Option<Instant>,
     /// The quota that governs the job at present (S80).
     pub(crate) quota: Option<&'a Quota>,
     /// That quota, and then its ancestors (S131).
@@ -375,9 +375,9 @@ impl Lease {
 }
 
 impl<'a> Job<'a> {
-    pub(crate) fn launched(
+    pub(crate) fn submitted(
         number: Number,
-        request: &'a Launch,
+        request: &'a JobRequest,
         plan: &'a Plan,
         lease: Lease,
     ) -> Job<'a> {
@@ -397,7 +397,7 @@ impl<'a> Job<'a> {
             joined: None,
             is_replaced: false,
             is_last_attempt: false,
-            server_wait: None,
+            worker_wait: None,
             quota: None,
             levels: Vec::new(),
             has_relatives: false,
@@ -454,17 +454,17 @@ impl<'a> Job<'a> {
         matches!(self.phase, Phase::Starting | Phase::Active)
     }
 
-    /// The server of the attempt that is starting or active.
-    pub(crate) fn server(&self) -> Option<&str> {
+    /// The worker of the attempt that is starting or active.
+    pub(crate) fn worker(&self) -> Option<&str> {
         let start = self.start.filter(|_| self.is_running())?;
-        start.server.as_deref()
+        start.worker.as_deref()
     }
 
-    /// Whether the job's targets name this server (S18).
-    pub(crate) fn targets(&self, server: &ServerDefinition) -> bool {
+    /// Whether the job's targets name this worker (S18).
+    pub(crate) fn targets(&self, worker: &WorkerDefinition) -> bool {
         let targets = &self.plan.targets;
         let names =
-            |target: &str| *target == *server.id || server.groups.iter().any(|it| **it == *target);
+            |target: &str| *target == *worker.id || worker.groups.iter().any(|it| **it == *target);
         targets.is_empty() || targets.iter().any(|target| names(target))
     }
 
@@ -478,7 +478,7 @@ impl<'a> Job<'a> {
         self.promotion.map_or(0, |promotion| promotion.level)
     }
 
-    /// How many jobs there were once it was launched, or fewer if it was promoted (S187).
+    /// How many jobs there were once it was submitted, or fewer if it was promoted (S187).
     pub(crate) fn age(&self) -> usize {
         usize::try_from(self.signed_age()).unwrap_or(0)
     }
@@ -495,10 +495,10 @@ impl<'a> Job<'a> {
     }
 }
 
-/// A server as derived from the history.
+/// A worker as derived from the history.
 #[derive(Clone, Debug)]
-pub(crate) struct Server<'a> {
-    pub(crate) definition: &'a ServerDefinition,
+pub(crate) struct Worker<'a> {
+    pub(crate) definition: &'a WorkerDefinition,
     pub(crate) online: bool,
     pub(crate) draining: bool,
     pub(crate) incarnations: Vec<&'a str>,
@@ -512,8 +512,8 @@ fn edited(command: &Command) -> Option<(&'static str, &str, bool)> {
         Command::DeleteEvent { event, .. } => ("event", event, false),
         Command::PutCategory { category, .. } => ("category", &category.id, true),
         Command::DeleteCategory { category, .. } => ("category", category, false),
-        Command::PutServer { server, .. } => ("server", &server.id, true),
-        Command::DeleteServer { server, .. } => ("server", server, false),
+        Command::PutWorker { worker, .. } => ("server", &worker.id, true),
+        Command::DeleteWorker { worker, .. } => ("server", worker, false),
         Command::PutSettings { .. } => ("settings", "", true),
         Command::PutQuota { quota, .. } => ("quota", &quota.name, true),
         Command::DeleteQuota { quota, .. } => ("quota", quota, false),
@@ -559,9 +559,9 @@ impl Model {
         self.entry().1
     }
 
-    pub(crate) fn claim(&self) -> Claim {
+    pub(crate) fn term(&self) -> Term {
         let last = self.facts.iter().rev().find_map(|fact| match fact {
-            Fact::Takeover(claim) => Some(*claim),
+            Fact::Takeover(term) => Some(*term),
             _ => None,
         });
         last.unwrap_or_default()
@@ -572,7 +572,7 @@ impl Model {
         self.facts.iter().filter(takeovers).count()
     }
 
-    /// Every job that was ever launched, in launch order.
+    /// Every job that was ever submitted, in submission order.
     pub(crate) fn jobs(&self) -> Vec<Job<'_>> {
         let mut jobs: Vec<Job<'_>> = Vec::new();
         let mut quotas: Vec<&Quota> = Vec::new();
@@ -598,12 +598,12 @@ impl Model {
                 Fact::Exempted(job) => jobs[*job].was_requeued = true,
                 Fact::Configured(command) => update_quotas(&mut quotas, command),
                 Fact::CallerSeen(job) => jobs[*job].lease.hear(now, takeovers),
-                Fact::Launched { job, request, plan } => {
+                Fact::Submitted { job, request, plan } => {
                     let heard = Lease {
                         heard_at: now,
                         seen_under: takeovers,
                     };
-                    jobs.push(Job::launched(*job, request, plan, heard));
+                    jobs.push(Job::submitted(*job, request, plan, heard));
                     if format >= 6 {
                         jobs[*job].migration = Migration::Done;
                     }
@@ -706,10 +706,10 @@ impl Model {
         })
     }
 
-    pub(crate) fn server_definition(&self, id: &str) -> Option<(&ServerDefinition, u64)> {
+    pub(crate) fn worker_definition(&self, id: &str) -> Option<(&WorkerDefinition, u64)> {
         self.latest_definition(|command| match command {
-            Command::PutServer { server, .. } if *server.id == *id => Some(Some(server)),
-            Command::DeleteServer { server, .. } if **server == *id => Some(None),
+            Command::PutWorker { worker, .. } if *worker.id == *id => Some(Some(worker)),
+            Command::DeleteWorker { worker, .. } if **worker == *id => Some(None),
             _ => None,
         })
     }
@@ -774,9 +774,9 @@ impl Model {
         last
     }
 
-    /// Every server that is defined, by id.
-    pub(crate) fn servers(&self) -> Vec<Server<'_>> {
-        let mut servers: Vec<Server<'_>> = Vec::new();
+    /// Every worker that is defined, by id.
+    pub(crate) fn workers(&self) -> Vec<Worker<'_>> {
+        let mut workers: Vec<Worker<'_>> = Vec::new();
         let mut now = Instant::EPOCH;
         let mut takeovers = 0;
         for fact in &self.facts {
@@ -784,18 +784,18 @@ impl Model {
                 Fact::Entry { at, .. } => now = *at,
                 Fact::Takeover(_) => {
                     takeovers += 1;
-                    for server in &mut servers {
-                        server.lease.take_over(now, takeovers);
+                    for worker in &mut workers {
+                        worker.lease.take_over(now, takeovers);
                     }
                 }
-                Fact::Configured(Command::PutServer {
-                    server: definition, ..
-                }) => match named(&mut servers, &definition.id) {
-                    Some(server) => {
-                        server.definition = definition;
-                        server.draining &= !definition.enabled;
+                Fact::Configured(Command::PutWorker {
+                    worker: definition, ..
+                }) => match named(&mut workers, &definition.id) {
+                    Some(worker) => {
+                        worker.definition = definition;
+                        worker.draining &= !definition.enabled;
                     }
-                    None => servers.push(Server {
+                    None => workers.push(Worker {
                         definition,
                         online: false,
                         draining: false,
@@ -803,44 +803,44 @@ impl Model {
                         lease: Lease::default(),
                     }),
                 },
-                Fact::Configured(Command::DeleteServer { server, .. }) => {
-                    servers.retain(|it| *it.definition.id != **server);
+                Fact::Configured(Command::DeleteWorker { worker, .. }) => {
+                    workers.retain(|it| *it.definition.id != **worker);
                 }
                 Fact::Seen {
-                    server,
+                    worker,
                     incarnation,
                 } => {
-                    if let Some(server) = named(&mut servers, server) {
-                        if server.incarnations.last() != Some(&&**incarnation) {
-                            server.incarnations.push(incarnation);
-                            server.lease = Lease::default();
-                            server.draining = false;
+                    if let Some(worker) = named(&mut workers, worker) {
+                        if worker.incarnations.last() != Some(&&**incarnation) {
+                            worker.incarnations.push(incarnation);
+                            worker.lease = Lease::default();
+                            worker.draining = false;
                         }
-                        server.online = true;
-                        server.lease.hear(now, takeovers);
+                        worker.online = true;
+                        worker.lease.hear(now, takeovers);
                     }
                 }
-                Fact::Draining(server) => {
-                    if let Some(server) = named(&mut servers, server) {
-                        server.draining = true;
+                Fact::Draining(worker) => {
+                    if let Some(worker) = named(&mut workers, worker) {
+                        worker.draining = true;
                     }
                 }
-                Fact::Offline(server) => {
-                    if let Some(server) = named(&mut servers, server) {
-                        server.online = false;
+                Fact::Offline(worker) => {
+                    if let Some(worker) = named(&mut workers, worker) {
+                        worker.online = false;
                     }
                 }
                 _ => {}
             }
         }
-        servers.sort_by(|one, two| one.definition.id.cmp(&two.definition.id));
-        servers
+        workers.sort_by(|one, two| one.definition.id.cmp(&two.definition.id));
+        workers
     }
 
-    pub(crate) fn server(&self, id: &str) -> Option<Server<'_>> {
-        let mut servers = self.servers();
-        servers.retain(|server| *server.definition.id == *id);
-        servers.pop()
+    pub(crate) fn worker(&self, id: &str) -> Option<Worker<'_>> {
+        let mut workers = self.workers();
+        workers.retain(|worker| *worker.definition.id == *id);
+        workers.pop()
     }
 }
 
@@ -856,12 +856,12 @@ fn note_change<'a>(jobs: &mut [Job<'a>], fact: &'a Fact, now: Instant) {
             (row.joined, row.phase, row.ended_at) = (Some(*joined), Phase::Ended(Ok(0)), now);
         }
         Fact::Replaced(job) => (jobs[*job].is_replaced, jobs[*job].is_last_attempt) = (true, true),
-        Fact::AwaitsServer { job, due } => {
+        Fact::AwaitsWorker { job, due } => {
             let job = &mut jobs[*job];
             (job.phase, job.in_queue) = (Phase::Delayed(*due), false);
-            job.server_wait = Some(*due);
+            job.worker_wait = Some(*due);
         }
-        Fact::ServerWaitEnded(job) => jobs[*job].server_wait = jobs[*job].server_wait.map(|_| now),
+        Fact::WorkerWaitEnded(job) => jobs[*job].worker_wait = jobs[*job].worker_wait.map(|_| now),
         Fact::RetryDeclined(job) => jobs[*job].is_last_attempt = true,
         Fact::Continues {
             job,
@@ -884,8 +884,8 @@ fn note_change<'a>(jobs: &mut [Job<'a>], fact: &'a Fact, now: Instant) {
     }
 }
 
-fn named<'a, 'b>(servers: &'a mut [Server<'b>], id: &str) -> Option<&'a mut Server<'b>> {
-    servers.iter_mut().find(|it| *it.definition.id == *id)
+fn named<'a, 'b>(workers: &'a mut [Worker<'b>], id: &str) -> Option<&'a mut Worker<'b>> {
+    workers.iter_mut().find(|it| *it.definition.id == *id)
 }
 
 /// The override that a fact sets or removes.

@@ -39,7 +39,7 @@ impl Model {
 
     /// Whether another job needs the gate that the first one holds.
     fn shares(&self, holder: &Job<'_>, gate: &Gate, other: &Job<'_>) -> bool {
-        let servers = |job: &Job<'_>| {
+        let workers = |job: &Job<'_>| {
             let event = job.plan.event.clone().filter(|_| job.has_dedicated);
             (
                 job.plan.executor,
@@ -50,8 +50,8 @@ impl Model {
         };
         match gate {
             Gate::Event => holder.plan.event == other.plan.event,
-            Gate::Server => match (self.workers_of(holder), self.workers_of(other)) {
-                (None, None) => servers(holder) == servers(other),
+            Gate::Worker => match (self.workers_of(holder), self.workers_of(other)) {
+                (None, None) => workers(holder) == workers(other),
                 (ours, theirs) => ours == theirs,
             },
             // Only a hold blocks a take here (S86).
@@ -96,7 +96,7 @@ impl Model {
             .collect()
     }
 
-    /// The held gates, by the holder's rank. A kept server gate is only a reservation (S94).
+    /// The held gates, by the holder's rank. A kept worker gate is only a reservation (S94).
     pub(crate) fn holds(&self) -> Vec<Hold> {
         let mut holds = Vec::new();
         for (head, wait) in self.waits() {
@@ -182,7 +182,7 @@ impl Model {
                     && max.is_none_or(|max| self.slots_of_tenant(holder, pool) + 1 < max)
             }
             Gate::Event => self.event_admits(holder, 2),
-            Gate::Server => false,
+            Gate::Worker => false,
         }
     }
 
@@ -254,7 +254,7 @@ impl Model {
                     other => other,
                 });
             }
-            wait.kept.retain(|gate| *gate != Gate::Server);
+            wait.kept.retain(|gate| *gate != Gate::Worker);
         }
         let is_taken = |held: &Gate| {
             *held == wait.gate
@@ -271,7 +271,7 @@ impl Model {
         displaced.extend(
             wait.reservation
                 .as_ref()
-                .and_then(|it| self.reserver(&it.server)),
+                .and_then(|it| self.reserver(&it.worker)),
         );
         let case = self.case_of_wait(&job, &wait.gate);
         self.facts.extend(case.map(Fact::Reached));
@@ -282,8 +282,8 @@ impl Model {
 
     /// The gate that a head waits for, given the first that blocks it (S91).
     fn awaited(&self, job: &Job<'_>, first: &Gate) -> Gate {
-        if self.has_no_usable_server(job) {
-            return Gate::Server;
+        if self.has_no_usable_worker(job) {
+            return Gate::Worker;
         }
         let Gate::Rate(scope) = first else {
             return first.clone();
@@ -346,16 +346,16 @@ impl Model {
                 Gate::Slot(pool) => {
                     let is_older = |kept| self.creation_of(kept) < self.creation_of(pool);
                     self.effective_amount(job, pool) != Some(0)
-                        && (matches!(gate, Gate::Server | Gate::Event)
+                        && (matches!(gate, Gate::Worker | Gate::Event)
                             || matches!(gate, Gate::Slot(kept) if is_older(kept)))
                 }
                 Gate::TenantSlot(pool) => {
-                    *gate == Gate::Server
+                    *gate == Gate::Worker
                         && tenant_max(pool) > Some(0)
                         && self.effective_amount(job, &job_spec::pool_of(job)) != Some(0)
                 }
-                Gate::Event => *gate == Gate::Server && !self.event_is_paused(job),
-                Gate::Server => false,
+                Gate::Event => *gate == Gate::Worker && !self.event_is_paused(job),
+                Gate::Worker => false,
             };
             let may_keep = match self.has_format(7) {
                 true => self.may_keep(job, &cleared, gate, awaited),
@@ -395,12 +395,12 @@ impl Model {
         let backs_off = matches!(&wait.gate, Gate::Rate(scope) if self.is_suspended(scope));
         let is_harmless = obstructs_nobody(job, wait)
             || wait.gate == Gate::Event
-            || wait.gate == Gate::Server && self.has_no_usable_server(job)
-            || wait.gate == Gate::Server && self.has_format(7) && self.lacks_usable_server(job);
+            || wait.gate == Gate::Worker && self.has_no_usable_worker(job)
+            || wait.gate == Gate::Worker && self.has_format(7) && self.lacks_usable_worker(job);
         !is_tenant_gate(&wait.gate) && !is_harmless && gates_of(job).iter().any(has_closed)
             || backs_off && (!wait.kept.is_empty() || wait.reservation.is_some())
             || self.hard_blocker(job, wait).is_some()
-            || wait.gate == Gate::Server && self.place_of_older_lanes(job).is_some()
+            || wait.gate == Gate::Worker && self.place_of_older_lanes(job).is_some()
             || !self.has_format(7) && self.is_paused_below(job, &wait.gate)
             || self.is_fair() && self.reservation_is_stale(job, wait)
     }
@@ -411,7 +411,7 @@ impl Model {
             && !self.is_behind_other_count(job, gate)
     }
 
-    /// Makes holders due, in launch order. The end of a reservation may open the server gate for the next one.
+    /// Makes holders due, in submission order. The end of a reservation may open the worker gate for the next one.
     pub(crate) fn wake_holders(&mut self) {
         loop {
             let mut waits = self.waits();
@@ -434,7 +434,7 @@ impl Model {
                     }
                     Gate::TenantSlot(_) => has_opened && self.has_format(6),
                     Gate::Rate(_) if is_tenant_backoff(&gate) => false,
-                    Gate::Server => has_opened || self.reservation_is_stale(&job, wait),
+                    Gate::Worker => has_opened || self.reservation_is_stale(&job, wait),
                     Gate::Event | Gate::Slot(_) | Gate::Rate(_) => has_opened,
                 };
             let shared = has_opened.then(|| self.sharing(head, &gate)).flatten();

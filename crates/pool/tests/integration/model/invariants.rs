@@ -29,11 +29,11 @@ pub(crate) fn check(model: &Model) -> Check {
     Ok(())
 }
 
-/// Every launched job is delayed, queued, running or ended, and no startable head waits (S20).
+/// Every submitted job is delayed, queued, running or ended, and no startable head waits (S20).
 fn no_job_is_lost(model: &Model) -> Check {
-    let launched = |fact: &&Fact| matches!(fact, Fact::Launched { .. });
+    let submitted = |fact: &&Fact| matches!(fact, Fact::Submitted { .. });
     let jobs = model.jobs();
-    if model.facts.iter().filter(launched).count() != jobs.len() {
+    if model.facts.iter().filter(submitted).count() != jobs.len() {
         return Err("a launched job is missing".into());
     }
     for job in &jobs {
@@ -52,7 +52,7 @@ fn no_job_is_lost(model: &Model) -> Check {
             .waits_for(head.job)
             .is_some_and(|it| awaits_offer(job, &it));
         if model.first_blocked(head.job).is_none()
-            && model.first_lacking_server(job).is_none()
+            && model.first_lacking_worker(job).is_none()
             && !(awaits_offer && model.unreserved(job).is_empty())
         {
             return Err(format!("{} waits, but could start", jobs[head.job].id()));

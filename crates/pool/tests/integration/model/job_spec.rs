@@ -2,7 +2,7 @@
 
 use super::history::{Job, Model, Number, Plan, Scope};
 use super::named_quotas::{governed_rates, settings_of};
-use fermata_pool::command::Launch;
+use fermata_pool::command::JobRequest;
 use fermata_pool::limits::{Align, JobLimit, Limit, LimitKind, Mode, RateLimit, RetryLimit, Style};
 use fermata_pool::named_quota::Quota;
 use fermata_pool::quota::{Cost, Rate};
@@ -254,7 +254,7 @@ fn differences_from(quota: &Quota, limits: &[Limit]) -> Vec<&'static str> {
 
 impl Model {
     /// Resolves a job's limits against the current definitions.
-    pub(crate) fn resolve(&self, request: &Launch, plan: &Plan) -> Vec<Limit> {
+    pub(crate) fn resolve(&self, request: &JobRequest, plan: &Plan) -> Vec<Limit> {
         let event = plan.event.as_deref().and_then(|id| self.event(id));
         let category = event
             .and_then(|(event, _)| event.category.as_deref())

@@ -17,7 +17,7 @@ use super::turns::{Head, Place, Queue, Rank, queue_of, queues_by_snapshot};
 
 type Names = BTreeSet<Box<str>>;
 
-/// Its event, whether its `job` limit has a rate, its keys, and its targets and weight if it needs a server.
+/// Its event, whether its `job` limit has a rate, its keys, and its targets and weight if it needs a worker.
 pub(crate) type Lane = (Option<Box<str>>, bool, Names, Option<(Names, u64)>);
 
 /// A pool, a tenant, whether it consists of takes, and a priority.
@@ -62,8 +62,8 @@ pub(crate) fn lane_of(job: &Job<'_>) -> Option<Lane> {
     });
     let has_rate = job_spec::pool_rate(limits).is_some() && job_spec::quota_name(limits).is_none();
     let targets = || BTreeSet::from_iter(job.plan.targets.iter().cloned());
-    let servers = (job.plan.executor == Executor::Server).then(|| (targets(), job.weight()));
-    Some((job.plan.event.clone(), has_rate, keys.collect(), servers))
+    let workers = (job.plan.executor == Executor::Worker).then(|| (targets(), job.weight()));
+    Some((job.plan.event.clone(), has_rate, keys.collect(), workers))
 }
 
 pub(crate) fn flow_of(job: &Job<'_>) -> Flow {
@@ -93,7 +93,7 @@ pub(crate) fn slot_mode(job: &Job<'_>) -> Option<Mode> {
     job_spec::pool_mode(limits).filter(|_| job_spec::pool_rate(limits).is_none())
 }
 
-pub(crate) fn waits_for_server(job: &Job<'_>) -> bool {
+pub(crate) fn waits_for_worker(job: &Job<'_>) -> bool {
     let mut limits = job.limits.expect("resolved").iter();
     limits.any(|limit| match &limit.kind {
         LimitKind::Job(job) => job.mode.is_some(),
@@ -102,7 +102,7 @@ pub(crate) fn waits_for_server(job: &Job<'_>) -> bool {
 }
 
 pub(crate) fn awaits_offer(job: &Job<'_>, gate: &Gate) -> bool {
-    *gate == Gate::Server && job.weight() == 1 && lane_of(job).is_some()
+    *gate == Gate::Worker && job.weight() == 1 && lane_of(job).is_some()
 }
 
 /// Whether a hold stops no other job, so that it outlasts the tenant's limit.
@@ -122,7 +122,7 @@ impl Job<'_> {
     /// Whether S170 concerns the job.
     fn keeps_worker_order(&self) -> bool {
         self.quota.is_none()
-            && self.plan.executor == Executor::Server
+            && self.plan.executor == Executor::Worker
             && job_spec::job_limit(self.limits.expect("resolved")).is_some()
     }
 }
@@ -160,12 +160,12 @@ impl Model {
                 let head = waiting.min_by_key(|job| job.order());
                 let was_managed = |job| heads.iter().any(|it| it.job == job && it.is_managed);
                 let head = head.filter(|it| it.keeps_worker_order() && was_managed(it.number));
-                let awaits_server =
-                    |head: &&Job<'_>| self.waits_for(head.number) == Some(Gate::Server);
-                if let Some(head) = head.filter(awaits_server) {
+                let awaits_worker =
+                    |head: &&Job<'_>| self.waits_for(head.number) == Some(Gate::Worker);
+                if let Some(head) = head.filter(awaits_worker) {
                     facts.extend([
                         Fact::Due(head.number),
-                        Fact::Cleared(head.number, Gate::Server),
+                        Fact::Cleared(head.number, Gate::Worker),
                     ]);
                 }
             }
@@ -186,15 +186,18 @@ impl Model {
             return;
         }
         // A pool without a quota is as old as its first job.
-        let first_launch_in = |pool: &Scope| {
+        let first_submission_in = |pool: &Scope| {
             let is_in_pool =
                 |job: &Job<'_>| job.limits.is_some() && job_spec::pool_of(job) == *pool;
             let mut facts = self.facts.iter();
-            facts.position(|it| matches!(it, Fact::Launched { job, .. } if is_in_pool(&jobs[*job])))
+            facts
+                .position(|it| matches!(it, Fact::Submitted { job, .. } if is_in_pool(&jobs[*job])))
         };
         pending.sort_by_cached_key(|job| {
             let (pool, tenant, is_take, _) = queue_of(job);
-            let created = self.creation_of(&pool).or_else(|| first_launch_in(&pool));
+            let created = self
+                .creation_of(&pool)
+                .or_else(|| first_submission_in(&pool));
             (is_take, created, pool, tenant, job.order())
         });
         let mut facts = vec![Fact::LanesCompete];
@@ -221,7 +224,7 @@ impl Model {
         facts.into_iter().for_each(|fact| self.push(fact));
     }
 
-    /// The pool and tenant whose workers' jobs share one server gate with this one (S170).
+    /// The pool and tenant whose jobs share one worker gate with this one (S170).
     pub(crate) fn workers_of(&self, job: &Job<'_>) -> Option<(Scope, Option<Arc<str>>)> {
         let own = queue_of(job);
         (own.3.is_some()
@@ -231,10 +234,10 @@ impl Model {
     }
 
     /// The job of another lane that a job must wait behind (S170).
-    pub(crate) fn first_lacking_server(&self, job: &Job<'_>) -> Option<Number> {
+    pub(crate) fn first_lacking_worker(&self, job: &Job<'_>) -> Option<Number> {
         let (workers, jobs, holds) = (self.workers_of(job)?, self.jobs(), self.holds());
         let holder = holds.iter().find(|(head, gate)| {
-            *gate == Gate::Server && self.workers_of(&jobs[head.job]).as_ref() == Some(&workers)
+            *gate == Gate::Worker && self.workers_of(&jobs[head.job]).as_ref() == Some(&workers)
         });
         if let Some((holder, _)) = holder {
             return (holder.rank < self.rank(job)).then_some(holder.job);
@@ -251,21 +254,21 @@ impl Model {
             gates_of(first).into_iter().find(|gate| held.contains(gate))
         };
         let gate = self.waits_for(head.job).or_else(held_back_at)?;
-        (gate == Gate::Server && first.keeps_worker_order() && first.order() < job.order())
+        (gate == Gate::Worker && first.keeps_worker_order() && first.order() < job.order())
             .then_some(head.job)
     }
 
-    pub(crate) fn has_no_usable_server(&self, job: &Job<'_>) -> bool {
-        lane_of(job).is_some() && !job.keeps_worker_order() && self.lacks_usable_server(job)
+    pub(crate) fn has_no_usable_worker(&self, job: &Job<'_>) -> bool {
+        lane_of(job).is_some() && !job.keeps_worker_order() && self.lacks_usable_worker(job)
     }
 
-    /// Whether a job without a server would be aborted instead of waiting (S174).
+    /// Whether a job without a worker would be aborted instead of waiting (S174).
     pub(crate) fn would_abort(&self, job: &Job<'_>) -> bool {
         let limits = job.limits.expect("resolved");
         self.has_format(6)
             && !job.was_requeued
             && !job.is_triggered()
-            && !waits_for_server(job)
+            && !waits_for_worker(job)
             && !self.waits_by_default(job)
             && job_spec::quota_name(limits).is_none()
             && job_spec::non_zero_queue(limits).is_none()
@@ -280,13 +283,13 @@ impl Model {
         let is_closed = |gate: &Gate| matches!(gate, Gate::Rate(_)) && !self.is_open(job, gate);
         self.effective_amount(job, &pool) == Some(0)
             || gates_of(job).iter().any(is_closed)
-            || job.plan.executor == Executor::Server && self.unreserved(job).is_empty()
+            || job.plan.executor == Executor::Worker && self.unreserved(job).is_empty()
     }
 
     pub(crate) fn can_compete(&self, job: &Job<'_>) -> bool {
         let is_open = |gate: &Gate| match gate {
             Gate::Rate(scope) if scope.starts_with("rate:") => self.is_open(job, gate),
-            Gate::Event | Gate::Server => self.is_open(job, gate),
+            Gate::Event | Gate::Worker => self.is_open(job, gate),
             _ => true,
         };
         lane_of(job).is_none() || gates_of(job).iter().all(is_open) && !self.is_passed_over(job)
@@ -455,11 +458,11 @@ impl Model {
         has_moved
     }
 
-    /// The last place among the older heads of its tenant, if a head that lacks a server ranks before that (S170).
+    /// The last place among the older heads of its tenant, if a head that lacks a worker ranks before that (S170).
     pub(crate) fn place_of_older_lanes(&self, job: &Job<'_>) -> Option<Place> {
         let workers = self
             .workers_of(job)
-            .filter(|_| self.has_format(7) && !self.has_server(job))?;
+            .filter(|_| self.has_format(7) && !self.has_worker(job))?;
         let (jobs, own) = (self.jobs(), self.rank(job));
         let is_older = |head: &Head| {
             let other = &jobs[head.job];
@@ -507,7 +510,7 @@ impl Model {
         true
     }
 
-    /// The rank of the first head that a server is offered to (S172).
+    /// The rank of the first head that a worker is offered to (S172).
     pub(crate) fn first_offer(&self) -> Option<Rank> {
         let (jobs, mut waits) = (self.jobs(), self.waits());
         waits.retain(|(head, wait)| awaits_offer(&jobs[head.job], &wait.gate));
@@ -516,7 +519,7 @@ impl Model {
                 [] => vec![None],
                 targets => Vec::from_iter(targets.iter().cloned().map(Some)),
             };
-            // The servers that are dedicated to its event count as other targets (S184).
+            // The workers that are dedicated to its event count as other targets (S184).
             let event = job.plan.event.clone().filter(|_| job.has_dedicated);
             let dedicated = targets.iter().map(|name| (event.clone(), name.clone()));
             let shared = targets.iter().filter(|_| !self.needs_filter(job));
@@ -524,12 +527,12 @@ impl Model {
         };
         let is_offered = |head: &Head| {
             let job = &jobs[head.job];
-            let servers = self.unreserved(job);
+            let workers = self.unreserved(job);
             names(job).iter().any(|name| {
-                let has_room = servers.iter().any(|server| {
+                let has_room = workers.iter().any(|worker| {
                     let (event, target) = (&name.0, name.1.as_ref());
-                    event.is_none() == self.filter_of(&server.id).is_empty()
-                        && target.is_none_or(|it| **it == *server.id || server.groups.contains(it))
+                    event.is_none() == self.filter_of(&worker.id).is_empty()
+                        && target.is_none_or(|it| **it == *worker.id || worker.groups.contains(it))
                 });
                 let mut older = waits
                     .iter()
@@ -559,8 +562,8 @@ impl Model {
     pub(crate) fn accept_offer(&mut self, job: Number) {
         self.facts.extend([
             Fact::Due(job),
-            Fact::Contended(Gate::Server),
-            Fact::Cleared(job, Gate::Server),
+            Fact::Contended(Gate::Worker),
+            Fact::Cleared(job, Gate::Worker),
         ]);
     }
 }

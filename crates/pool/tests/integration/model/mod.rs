@@ -184,13 +184,13 @@ fn run_scenario(
     let mut proposer = Proposer::new(scenario);
     let length = scenario.steps.len();
     let mut setup = proposer.begin(scenario);
-    upgrade.edit(&mut setup.commands, run.pool.format(), 0, length);
-    workers::add_attributes(&mut setup.commands, run.pool.format(), 0);
+    upgrade.edit(&mut setup.commands, run.state.format(), 0, length);
+    workers::add_attributes(&mut setup.commands, run.state.format(), 0);
     run.apply(setup)?;
     for (position, step) in (1..).zip(&scenario.steps) {
         let mut entry = proposer.entry(step, &run.model);
-        upgrade.edit(&mut entry.commands, run.pool.format(), position, length);
-        workers::add_attributes(&mut entry.commands, run.pool.format(), position);
+        upgrade.edit(&mut entry.commands, run.state.format(), position, length);
+        workers::add_attributes(&mut entry.commands, run.state.format(), position);
         run.apply(entry)?;
         if run.is_paced() {
             break;
@@ -198,8 +198,8 @@ fn run_scenario(
         run.check_predictions(check_interval, &|at| proposer.stamp(at).boundaries)?;
     }
     coverage.add(&run.model);
-    if run.pool.format() >= TIME_CHANGES {
-        rewind::check(&mut run.pool);
+    if run.state.format() >= TIME_CHANGES {
+        rewind::check(&mut run.state);
     }
     run.end()
 }
@@ -459,7 +459,7 @@ fn fixed_seed_retries_match_the_model() {
         1,
         RETRY_SCENARIOS,
     )
-    .assert_complete(&[coverage::Case::AwaitedOtherServer], 3);
+    .assert_complete(&[coverage::Case::AwaitedOtherWorker], 3);
 }
 
 #[test]

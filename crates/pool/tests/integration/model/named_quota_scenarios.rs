@@ -12,10 +12,10 @@ use super::quota_scenarios::new_command;
 use super::scenarios::{self, Advance, JOBS_MAX, Leader, Operation, Scenario, Sender, Step, ZONES};
 use super::strategies::{id, job_limit, put_event, queue_limit, rate_limit, revision_guard, style};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch, Override};
+use fermata_pool::command::{Command, Executor, JobRequest, Override};
 use fermata_pool::limits::{Limit, LimitKind, Style};
 use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, ZoneCalendar};
-use fermata_pool::quota::{Cost, LaunchOptions, Report, Throttle};
+use fermata_pool::quota::{Cost, JobOptions, Report, Throttle};
 use fermata_pool::time::Instant;
 use proptest::option::weighted;
 use proptest::prelude::*;
@@ -28,7 +28,7 @@ const ENTRIES_MAX: usize = 60;
 /// The seconds between the boundaries of a calendar, and their number.
 type Rhythm = (u64, u64);
 
-/// What a launch, take or completion adds.
+/// What a submission, take or completion adds.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Usage {
     tenant: Option<&'static str>,
@@ -48,7 +48,7 @@ pub(crate) enum QuotaOperation {
     /// Replaces one of the stored quota's numbers with that of this one (S147).
     Resize(Box<Quota>, u8),
     Calendar(&'static str, Period, Rhythm),
-    Launch(Box<Operation>, Usage, Vec<Attribute>),
+    Submit(Box<Operation>, Usage, Vec<Attribute>),
     /// A completion with actual costs and a time to retry after.
     Report(Box<Operation>, Usage, Option<u64>),
     /// A take or charge, and whether it has an ID.
@@ -134,19 +134,19 @@ impl Usage {
         units.chain(by_window).map(cost).collect()
     }
 
-    fn launch(&self, launch: Box<Launch>, others: &[Attribute], model: &Model) -> Command {
-        let plan = model.plan(&launch, &LaunchOptions::NONE).ok();
-        let limits = plan.map(|plan| model.resolve(&launch, &plan));
+    fn submit(&self, request: Box<JobRequest>, others: &[Attribute], model: &Model) -> Command {
+        let plan = model.plan(&request, &JobOptions::NONE).ok();
+        let limits = plan.map(|plan| model.resolve(&request, &plan));
         let costs = self.costs(super::job_spec::governing(
             &model.quotas(),
             limits.as_deref(),
         ));
         let mut attributes = Vec::from_iter((!costs.is_empty()).then_some(Attribute::Costs(costs)));
         attributes.extend(self.tenant.map(|it| Attribute::Tenant(it.into())));
-        let may_confirm = launch.executor == Some(Executor::Caller) || self.is_careless;
+        let may_confirm = request.executor == Some(Executor::Caller) || self.is_careless;
         let is_valid = |it: &&Attribute| may_confirm || **it != Attribute::Confirm;
         attributes.extend(others.iter().filter(is_valid).cloned());
-        Command::Launch(launch).with(attributes)
+        Command::Submit(request).with(attributes)
     }
 
     fn report(&self, completed: Command, retry_after_s: Option<u64>, model: &Model) -> Command {
@@ -211,8 +211,8 @@ impl QuotaOperation {
             Self::Calendar(zone, period, rhythm) => {
                 Command::SetCalendar(calendar(zone, *period, *rhythm, now))
             }
-            Self::Launch(launch, usage, attributes) => match plain(launch)? {
-                Command::Launch(launch) => usage.launch(launch, attributes, model),
+            Self::Submit(job_request, usage, attributes) => match plain(job_request)? {
+                Command::Submit(job_request) => usage.submit(job_request, attributes, model),
                 other => other,
             },
             Self::Report(completed, usage, retry_after_s) => {
@@ -332,8 +332,8 @@ fn timeout_s() -> impl Strategy<Value = u64> {
     select(vec![0_u64, 1, 7, 30, 30, 100_000])
 }
 
-/// A launch that names a quota, or has its key and numbers of its own.
-fn governed_launch() -> impl Strategy<Value = Operation> {
+/// A submission that names a quota, or has its key and numbers of its own.
+fn governed_submission() -> impl Strategy<Value = Operation> {
     let own = (weighted(0.4, job_limit()), weighted(0.7, queue_limit()));
     let bucket = weighted(0.2, rate_limit());
     let request = (
@@ -356,33 +356,33 @@ fn governed_launch() -> impl Strategy<Value = Operation> {
                 enabled: true,
                 kind,
             });
-            let launch = Launch {
+            let job_request = JobRequest {
                 limits: limits.chain(named).collect(),
                 priority: Some(priority),
                 delay_s,
                 executor: is_caller.then_some(Executor::Caller),
-                ..Launch::default()
+                ..JobRequest::default()
             };
-            Operation::Launch(Box::new(launch), None)
+            Operation::Submit(Box::new(job_request), None)
         },
     )
 }
 
-/// A launch with attributes. It may be one of an event or a workflow node.
-fn launch() -> impl Strategy<Value = QuotaOperation> {
+/// A submission with attributes. It may be one of an event or a workflow node.
+fn submit() -> impl Strategy<Value = QuotaOperation> {
     let of_event =
-        (scenarios::launch().boxed(), weighted(0.2, name())).prop_map(|(mut it, name)| {
-            if let Operation::Launch(launch, _) = &mut it {
-                launch.limits.extend(name.map(Limit::quota));
+        (scenarios::submit().boxed(), weighted(0.2, name())).prop_map(|(mut it, name)| {
+            if let Operation::Submit(request, _) = &mut it {
+                request.limits.extend(name.map(Limit::quota));
             }
             it
         });
-    let launch = prop_oneof![3 => governed_launch(), 1 => of_event];
+    let request = prop_oneof![3 => governed_submission(), 1 => of_event];
     let confirm = weighted(0.5, Just(Attribute::Confirm));
     let timeout = weighted(0.3, timeout_s().prop_map(Attribute::QueueTimeout));
-    (launch, usage(), confirm, timeout).prop_map(|(launch, usage, confirm, timeout)| {
-        QuotaOperation::Launch(
-            Box::new(launch),
+    (request, usage(), confirm, timeout).prop_map(|(request, usage, confirm, timeout)| {
+        QuotaOperation::Submit(
+            Box::new(request),
             usage,
             confirm.into_iter().chain(timeout).collect(),
         )
@@ -460,7 +460,7 @@ fn report() -> impl Strategy<Value = QuotaOperation> {
 fn operation() -> impl Strategy<Value = Operation> {
     let (attempt, from) = (0, Sender::Unnamed);
     let named = prop_oneof![
-        30 => launch().boxed(),
+        30 => submit().boxed(),
         14 => take().boxed(),
         14 => report(),
         4 => (any::<u8>(), timeout_s()).prop_map(|(nth, it)| QuotaOperation::Repeat(nth, it)),
@@ -511,15 +511,15 @@ fn busy_step() -> impl Strategy<Value = Step> {
             usage
         })
     };
-    let launch = (small(), priority()).prop_map(|(usage, priority)| {
-        let launch = Box::new(Launch {
+    let job_request = (small(), priority()).prop_map(|(usage, priority)| {
+        let job_request = Box::new(JobRequest {
             limits: vec![Limit::quota("k1")],
             priority: Some(priority),
             executor: Some(Executor::Caller),
-            ..Launch::default()
+            ..JobRequest::default()
         });
-        let launch = Box::new(Operation::Launch(launch, None));
-        QuotaOperation::Launch(launch, usage, vec![Attribute::Confirm])
+        let job_request = Box::new(Operation::Submit(job_request, None));
+        QuotaOperation::Submit(job_request, usage, vec![Attribute::Confirm])
     });
     let take = (small(), priority()).prop_map(|(usage, priority)| {
         let mut request = Box::new(QuotaUse::new("k1"));
@@ -527,7 +527,7 @@ fn busy_step() -> impl Strategy<Value = Step> {
         QuotaOperation::Use(request, usage, true)
     });
     let operation = prop_oneof![
-        4 => launch.prop_map(Operation::Named),
+        4 => job_request.prop_map(Operation::Named),
         2 => take.prop_map(Operation::Named),
         3 => report().prop_map(Operation::Named),
         3 => operation().boxed(),

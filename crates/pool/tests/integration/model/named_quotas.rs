@@ -9,10 +9,10 @@ use super::job_spec;
 use super::receipts::Receipt;
 use super::windows::Window;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Event, Executor, Launch, Override};
+use fermata_pool::command::{Command, Event, Executor, JobRequest, Override};
 use fermata_pool::limits::{Align, Limit, Style};
 use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, ZoneCalendar};
-use fermata_pool::quota::{LaunchOptions, Rate};
+use fermata_pool::quota::{JobOptions, Rate};
 use fermata_pool::time::Instant;
 
 const DAY_S: u32 = 86_400;
@@ -344,9 +344,9 @@ impl Model {
         let mut removed = Vec::from_iter(before.rates.iter().map(bucket_of));
         removed.retain(|bucket| !kept.contains(bucket) && self.has_format(5));
         for bucket in kept.into_iter().take(1).chain(removed) {
-            let pool = pool_id(quota);
-            let until = self.backoff(&bucket).max(self.backoff(&pool));
-            self.push(Fact::Backoff(pool, until));
+            let state = pool_id(quota);
+            let until = self.backoff(&bucket).max(self.backoff(&state));
+            self.push(Fact::Backoff(state, until));
             self.push(Fact::Backoff(bucket, None));
         }
         self.follow_edit((revision > 0).then_some(&before), quota);
@@ -561,23 +561,23 @@ impl Model {
             }
         }
         self.quota(&request.quota).ok_or("unknown_quota")?;
-        let launch = Launch {
+        let job_request = JobRequest {
             id: request.id.clone().unwrap_or_default(),
             priority: Some(request.priority),
             limits: vec![Limit::quota(&request.quota)],
             executor: Some(Executor::Caller),
-            ..Launch::default()
+            ..JobRequest::default()
         };
-        let options = LaunchOptions {
+        let options = JobOptions {
             costs: request.costs.clone(),
             tenant: request.tenant.clone(),
             drops_inherited_rates: false,
         };
-        let mut plan = self.plan(&launch, &options)?;
+        let mut plan = self.plan(&job_request, &options)?;
         (plan.params, plan.take) = (None, Some(identity.clone()));
         plan.attributes = attributes.to_vec();
         plan.queue_timeout_s = Some(request.timeout_s);
-        let job = self.applicant(&launch, &plan, &launch.limits);
+        let job = self.applicant(&job_request, &plan, &job_request.limits);
         if !job_spec::costs_are_known(&job, self) || !(request.is_charge || self.costs_fit(&job)) {
             return Err("invalid_request");
         }
@@ -605,11 +605,11 @@ impl Model {
             return Ok(None);
         }
         self.facts.extend(aborted.map(Fact::Evicted));
-        self.free_id(&launch.id);
-        let limits = launch.limits.clone();
-        self.push(Fact::Launched {
+        self.free_id(&job_request.id);
+        let limits = job_request.limits.clone();
+        self.push(Fact::Submitted {
             job: number,
-            request: Box::new(launch),
+            request: Box::new(job_request),
             plan: Box::new(plan),
         });
         self.push(Fact::Resolved {

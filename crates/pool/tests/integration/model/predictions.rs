@@ -10,9 +10,9 @@ use super::history::{Fact, Model};
 use super::job_spec;
 use super::run::restore_copy;
 use super::windows::Opening;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::find_attribute;
-use fermata_pool::command::{Command, Entry, Launch, Submission};
+use fermata_pool::command::{Command, Entry, JobRequest, Submission};
 use fermata_pool::format::ATTRIBUTES;
 use fermata_pool::job::Note;
 use fermata_pool::job_spec::RateSettings;
@@ -60,10 +60,10 @@ impl Model {
 }
 
 /// Checks the predicted opening of every pool's and bucket's rate.
-pub(crate) fn rates(model: &Model, pool: &Pool, calendar: Calendar<'_>) -> Check {
+pub(crate) fn rates(model: &Model, state: &ClusterState, calendar: Calendar<'_>) -> Check {
     for scope in model.scopes() {
         let expected = model.next_start(&scope, calendar);
-        let found = pool.rate_opens_at(&scope, model.now(), calendar);
+        let found = state.rate_opens_at(&scope, model.now(), calendar);
         if expected != found {
             return Err(format!(
                 "{scope} allows one more start: the model has {expected:?}, the pool {found:?}"
@@ -75,20 +75,20 @@ pub(crate) fn rates(model: &Model, pool: &Pool, calendar: Calendar<'_>) -> Check
 
 /// Whether the entry's first command is denied, if it is a new take without a timeout and the pool
 /// claims to know. A take that it lets through may be denied only if other work is due first.
-pub(crate) fn denial(pool: &Pool, entry: &Entry) -> Option<bool> {
+pub(crate) fn denial(state: &ClusterState, entry: &Entry) -> Option<bool> {
     let Some(Command::UseQuota(take)) = entry.commands.first() else {
         return None;
     };
     let is_repeat = take
         .id
         .iter()
-        .any(|id| pool.holder_of_id(id).is_some() || pool.takes_granted(id, &[]).is_some());
+        .any(|id| state.holder_of_id(id).is_some() || state.takes_granted(id, &[]).is_some());
     if take.is_charge || take.timeout_s > 0 || is_repeat {
         return None;
     }
-    let at = entry.stamp.at.max(pool.stamp().at);
-    let is_denied = pool.denies_quota_use(take, at, &|_| entry.stamp.boundaries);
-    (is_denied || pool.next_deadline().is_none_or(|due| due > at)).then_some(is_denied)
+    let at = entry.stamp.at.max(state.stamp().at);
+    let is_denied = state.denies_quota_use(take, at, &|_| entry.stamp.boundaries);
+    (is_denied || state.next_deadline().is_none_or(|due| due > at)).then_some(is_denied)
 }
 
 pub(crate) fn matches_denial(predicted: Option<bool>, applied: &Applied) -> Check {
@@ -105,7 +105,7 @@ pub(crate) fn matches_denial(predicted: Option<bool>, applied: &Applied) -> Chec
 
 /// A copy of the pool in which only time passes.
 struct Simulation<'a> {
-    pool: Pool,
+    state: ClusterState,
     index: u64,
     calendar: Calendar<'a>,
     /// Jobs delayed for a retry since the copy was made.
@@ -113,14 +113,14 @@ struct Simulation<'a> {
 }
 
 impl<'a> Simulation<'a> {
-    fn of(pool: &mut Pool, index: u64, calendar: Calendar<'a>) -> Result<Self, String> {
+    fn of(state: &mut ClusterState, index: u64, calendar: Calendar<'a>) -> Result<Self, String> {
         let mut simulation = Simulation {
-            pool: restore_copy(pool)?,
+            state: restore_copy(state)?,
             index,
             calendar,
             delayed: Vec::new(),
         };
-        let now = simulation.pool.stamp().at;
+        let now = simulation.state.stamp().at;
         simulation.confirm(now);
         Ok(simulation)
     }
@@ -128,15 +128,15 @@ impl<'a> Simulation<'a> {
     fn apply(&mut self, at: Instant, commands: Vec<Command>) -> Vec<Outcome> {
         self.index += 1;
         let entry = Entry {
-            claim: self.pool.claim(),
+            term: self.state.term(),
             stamp: Stamp {
                 at,
                 boundaries: (self.calendar)(at),
             },
             commands,
         };
-        let applied = self.pool.apply(self.index, &entry);
-        let is_delayed = |it: &&Move| it.standing == JobStatus::Delayed;
+        let applied = self.state.apply(self.index, &entry);
+        let is_delayed = |it: &&Move| it.status == JobStatus::Delayed;
         let delayed = applied.moves.iter().filter(is_delayed);
         self.delayed.extend(delayed.map(|it| Box::from(&*it.job)));
         applied.outcomes.expect("the current term")
@@ -147,14 +147,14 @@ impl<'a> Simulation<'a> {
             state: Some(state),
             ..JobSelector::default()
         };
-        let page = self.pool.select_jobs(&filter, None, JOBS_MAX, JOBS_MAX);
+        let page = self.state.select_jobs(&filter, None, JOBS_MAX, JOBS_MAX);
         page.jobs.iter().map(|it| Box::from(&*it.job.id)).collect()
     }
 
     /// Confirms every starting job.
     fn confirm(&mut self, at: Instant) {
         let starting = self.in_state(StateKind::Starting);
-        let attempt = |id: &str| self.pool.job(id).map_or(0, |view| view.job.attempt);
+        let attempt = |id: &str| self.state.job(id).map_or(0, |view| view.job.attempt);
         let confirmations = starting.iter().map(|id| Command::Started {
             job: id.clone(),
             attempt: attempt(id),
@@ -168,8 +168,8 @@ impl<'a> Simulation<'a> {
 
     /// Advances to the next deadline. Returns false if there is none.
     fn tick(&mut self, until: Option<Instant>) -> bool {
-        let now = self.pool.stamp().at;
-        let next = self.pool.next_deadline().map(|next| next.max(now));
+        let now = self.state.stamp().at;
+        let next = self.state.next_deadline().map(|next| next.max(now));
         let next = match (next, until) {
             (Some(next), Some(until)) => next.min(until),
             (Some(next), None) => next,
@@ -184,25 +184,25 @@ impl<'a> Simulation<'a> {
     }
 
     /// Runs until the job stops waiting, and returns the time and its status. A queue timeout
-    /// need not be predicted, since a slot or server may become free before it.
+    /// need not be predicted, since a slot or worker may become free before it.
     fn follow(&mut self, id: &str, predicted: &Prediction) -> Option<(Instant, JobStatus)> {
         for _ in 0..ENTRIES_MAX {
-            match self.pool.standing(id)? {
+            match self.state.job_status(id)? {
                 JobStatus::Queued | JobStatus::Delayed => {}
-                JobStatus::Active { attempt, server } => {
-                    let started = JobStatus::Starting { attempt, server };
-                    return Some((self.pool.stamp().at, started));
+                JobStatus::Active { attempt, worker } => {
+                    let started = JobStatus::Starting { attempt, worker };
+                    return Some((self.state.stamp().at, started));
                 }
                 JobStatus::Aborted { .. } if predicted.aborts.is_none() && self.timed_out(id) => {
                     return None;
                 }
                 // A take completes when it passes.
                 JobStatus::Complete { .. } => {
-                    let (attempt, server) = (1, None);
-                    let started = JobStatus::Starting { attempt, server };
-                    return Some((self.pool.stamp().at, started));
+                    let (attempt, worker) = (1, None);
+                    let started = JobStatus::Starting { attempt, worker };
+                    return Some((self.state.stamp().at, started));
                 }
-                other => return Some((self.pool.stamp().at, other)),
+                other => return Some((self.state.stamp().at, other)),
             }
             if !self.tick(None) {
                 break;
@@ -213,7 +213,7 @@ impl<'a> Simulation<'a> {
 
     fn timed_out(&self, id: &str) -> bool {
         let mut meta = self
-            .pool
+            .state
             .job(id)
             .into_iter()
             .flat_map(|view| &view.job.meta);
@@ -225,7 +225,7 @@ impl<'a> Simulation<'a> {
         let delayed = self.in_state(StateKind::Delayed).into_iter();
         let others = delayed.filter(|other| **other != *except);
         let cancel = others.map(|job| Command::Cancel { job }).collect();
-        let now = self.pool.stamp().at;
+        let now = self.state.stamp().at;
         self.apply(now, cancel);
         self.confirm(now);
     }
@@ -236,7 +236,7 @@ impl<'a> Simulation<'a> {
     }
 
     fn settings(&self) -> BTreeMap<u64, RateSettings> {
-        let windows = self.pool.windows("", Instant::EPOCH);
+        let windows = self.state.windows("", Instant::EPOCH);
         windows.map(|it| (it.number, it.settings)).collect()
     }
 }
@@ -253,8 +253,8 @@ struct Prediction {
 
 fn predict(simulation: &Simulation<'_>, id: &str) -> Option<Prediction> {
     let why = simulation
-        .pool
-        .why(id, simulation.pool.stamp().at, simulation.calendar)?;
+        .state
+        .why(id, simulation.state.stamp().at, simulation.calendar)?;
     Some(Prediction {
         earliest: why.earliest,
         is_exact: why.is_exact,
@@ -276,7 +276,12 @@ fn came_true(predicted: &Prediction, actual: Option<&(Instant, JobStatus)>) -> b
 }
 
 /// Checks the prediction for every queued or delayed job, alone and among the others.
-pub(crate) fn jobs(model: &Model, pool: &mut Pool, index: u64, calendar: Calendar<'_>) -> Check {
+pub(crate) fn jobs(
+    model: &Model,
+    state: &mut ClusterState,
+    index: u64,
+    calendar: Calendar<'_>,
+) -> Check {
     // While a job's settings have yet to replace those of takes, its prediction is a bound (S89).
     let is_of_takes = |scope: &str| {
         let window = model.window(scope).filter(|_| scope.starts_with("rate:"));
@@ -286,15 +291,15 @@ pub(crate) fn jobs(model: &Model, pool: &mut Pool, index: u64, calendar: Calenda
         let job = model.job_named(id).filter(|job| job.limits.is_some());
         job.is_some_and(|job| job_spec::rates(&job).iter().any(|it| is_of_takes(&it.0)))
     };
-    let now = Simulation::of(pool, index, calendar)?;
+    let now = Simulation::of(state, index, calendar)?;
     let mut waiting = now.in_state(StateKind::Queued);
     waiting.extend(now.in_state(StateKind::Delayed));
     for id in &waiting {
         if !is_bound(id) {
-            alone(Simulation::of(pool, index, calendar)?, id, &waiting)?;
+            alone(Simulation::of(state, index, calendar)?, id, &waiting)?;
         }
-        among_waiting(Simulation::of(pool, index, calendar)?, id)?;
-        among_others(Simulation::of(pool, index, calendar)?, id)?;
+        among_waiting(Simulation::of(state, index, calendar)?, id)?;
+        among_others(Simulation::of(state, index, calendar)?, id)?;
     }
     Ok(())
 }
@@ -302,11 +307,11 @@ pub(crate) fn jobs(model: &Model, pool: &mut Pool, index: u64, calendar: Calenda
 fn alone(mut simulation: Simulation<'_>, id: &str, waiting: &[Box<str>]) -> Check {
     let others = waiting.iter().filter(|other| ***other != *id);
     let cancel = others.map(|job| Command::Cancel { job: job.clone() });
-    let now = simulation.pool.stamp().at;
+    let now = simulation.state.stamp().at;
     simulation.apply(now, cancel.collect());
     simulation.confirm(now);
     if !matches!(
-        simulation.pool.standing(id),
+        simulation.state.job_status(id),
         Some(JobStatus::Queued | JobStatus::Delayed)
     ) {
         return Ok(());
@@ -333,7 +338,7 @@ fn alone(mut simulation: Simulation<'_>, id: &str, waiting: &[Box<str>]) -> Chec
 fn among_waiting(mut simulation: Simulation<'_>, id: &str) -> Check {
     simulation.cancel_delayed(id);
     if !matches!(
-        simulation.pool.standing(id),
+        simulation.state.job_status(id),
         Some(JobStatus::Queued | JobStatus::Delayed)
     ) {
         return Ok(());
@@ -353,7 +358,7 @@ fn among_waiting(mut simulation: Simulation<'_>, id: &str) -> Check {
 
 fn among_others(mut simulation: Simulation<'_>, id: &str) -> Check {
     if !matches!(
-        simulation.pool.standing(id),
+        simulation.state.job_status(id),
         Some(JobStatus::Queued | JobStatus::Delayed)
     ) {
         return Ok(());
@@ -382,33 +387,38 @@ fn among_others(mut simulation: Simulation<'_>, id: &str) -> Check {
     ))
 }
 
-/// Relaunching an aborted job succeeds at the predicted time and fails just before it.
-pub(crate) fn retry(pool: &mut Pool, index: u64, calendar: Calendar<'_>, launch: &Launch) -> Check {
+/// Resubmitting an aborted job succeeds at the predicted time and fails just before it.
+pub(crate) fn retry(
+    state: &mut ClusterState,
+    index: u64,
+    calendar: Calendar<'_>,
+    request: &JobRequest,
+) -> Check {
     for keeps_delayed in [false, true] {
-        let mut simulation = Simulation::of(pool, index, calendar)?;
+        let mut simulation = Simulation::of(state, index, calendar)?;
         if !keeps_delayed {
-            simulation.cancel_delayed(&launch.id);
+            simulation.cancel_delayed(&request.id);
         }
-        admitted(simulation, launch, calendar)?;
+        admitted(simulation, request, calendar)?;
     }
     Ok(())
 }
 
-fn admitted(mut simulation: Simulation<'_>, launch: &Launch, calendar: Calendar<'_>) -> Check {
+fn admitted(mut simulation: Simulation<'_>, request: &JobRequest, calendar: Calendar<'_>) -> Check {
     let reason = |simulation: &Simulation<'_>, at| {
-        let mut again = launch.clone();
+        let mut again = request.clone();
         again.id = "again".into();
         let would = simulation
-            .pool
+            .state
             .dry_run(&Submission::new(&again, &[]), at, calendar)
             .ok()?;
-        Some(match would.standing {
+        Some(match would.status {
             JobStatus::Aborted { reason } => Some(reason),
             _ => None,
         })
     };
-    let now = simulation.pool.stamp().at;
-    let Some(admits) = simulation.pool.admits_at(&launch.id, now, calendar) else {
+    let now = simulation.state.stamp().at;
+    let Some(admits) = simulation.state.admits_at(&request.id, now, calendar) else {
         return Ok(());
     };
     for (at, aborted) in [(admits.plus_us(-1), true), (admits, false)] {
@@ -416,12 +426,12 @@ fn admitted(mut simulation: Simulation<'_>, launch: &Launch, calendar: Calendar<
             continue;
         }
         for _ in 0..ENTRIES_MAX {
-            if simulation.pool.stamp().at >= at {
+            if simulation.state.stamp().at >= at {
                 break;
             }
             simulation.tick(Some(at));
         }
-        if simulation.others_were_delayed(&launch.id) {
+        if simulation.others_were_delayed(&request.id) {
             return Ok(());
         }
         let Some(actual) = reason(&simulation, at) else {
@@ -431,85 +441,88 @@ fn admitted(mut simulation: Simulation<'_>, launch: &Launch, calendar: Calendar<
         if actual.is_some() != aborted {
             return Err(format!(
                 "{} has retry time {admits:?}, but a launch at {at:?} gives {actual:?}",
-                launch.id
+                request.id
             ));
         }
     }
     Ok(())
 }
 
-/// Dry-runs an entry's launches. Returns `None` if the entry has other commands, follows a pending
+/// Dry-runs an entry's submissions. Returns `None` if the entry has other commands, follows a pending
 /// deadline, or is late.
-pub(crate) fn dry_run(pool: &Pool, entry: &Entry) -> Option<Vec<Result<JobStatus, Refusal>>> {
+pub(crate) fn dry_run(
+    state: &ClusterState,
+    entry: &Entry,
+) -> Option<Vec<Result<JobStatus, Refusal>>> {
     let commands = entry.commands.iter().cloned();
     let commands: Vec<Command> = commands.map(|it| it.for_format(ATTRIBUTES)).collect();
-    let launches = commands.iter().map(|command| match command {
-        Command::Launch(launch) => Some(Submission::new(launch, &[])),
+    let submissions = commands.iter().map(|command| match command {
+        Command::Submit(request) => Some(Submission::new(request, &[])),
         Command::With {
             command,
             attributes,
         } => match &**command {
-            Command::Launch(launch) => Some(Submission::new(launch, attributes)),
+            Command::Submit(request) => Some(Submission::new(request, attributes)),
             _ => None,
         },
         _ => None,
     });
-    let launches: Vec<Submission<'_>> = launches.collect::<Option<_>>()?;
+    let submissions: Vec<Submission<'_>> = submissions.collect::<Option<_>>()?;
     let at = entry.stamp.at;
-    let has_pending_tick = pool.next_deadline().is_some_and(|next| next <= at);
-    if launches.is_empty()
+    let has_pending_tick = state.next_deadline().is_some_and(|next| next <= at);
+    if submissions.is_empty()
         || has_pending_tick
-        || at < pool.stamp().at
-        || entry.claim != pool.claim()
+        || at < state.stamp().at
+        || entry.term != state.term()
     {
         return None;
     }
     let calendar = |_| entry.stamp.boundaries;
-    let rehearsal = pool.dry_run_batch(&launches, at, &calendar);
-    let mut rehearsal = rehearsal.expect("a small batch");
+    let dry_run = state.dry_run_batch(&submissions, at, &calendar);
+    let mut dry_run = dry_run.expect("a small batch");
     let mut predicted = Vec::new();
-    for launch in &launches {
-        let why = rehearsal.predict(launch);
+    for request in &submissions {
+        let why = dry_run.predict(request);
         let ahead = why.as_ref().ok().and_then(|why| why.behind);
-        let ahead = ahead.and_then(|id| rehearsal.pool().why(id, at, &calendar));
-        if ahead.is_some_and(|ahead| may_leave_server_gate(&ahead)) {
+        let ahead = ahead.and_then(|id| dry_run.pool().why(id, at, &calendar));
+        if ahead.is_some_and(|ahead| may_leave_worker_gate(&ahead)) {
             break;
         }
-        let standing = why.map(|why| why.standing);
+        let status = why.map(|why| why.status);
         // The prediction precedes the joined job's expediting and the replaced job's cancellation,
         // after which a waiting job may start (S101, S186).
-        let waits = matches!(standing, Ok(JobStatus::Queued | JobStatus::Delayed));
-        if waits && find_attribute!(launch.attributes, DedupKey).is_some() {
+        let waits = matches!(status, Ok(JobStatus::Queued | JobStatus::Delayed));
+        if waits && find_attribute!(request.attributes, DedupKey).is_some() {
             break;
         }
-        predicted.push(standing);
-        rehearsal.submit(launch);
+        predicted.push(status);
+        dry_run.submit(request);
     }
     Some(predicted)
 }
 
-/// Whether a head waits for a server although another of its gates has closed since. A new lane makes
+/// Whether a head waits for a worker although another of its gates has closed since. A new lane makes
 /// it due, and it then lets the job that was queued behind it start in the same entry (S170).
-fn may_leave_server_gate(head: &Why<'_>) -> bool {
+fn may_leave_worker_gate(head: &Why<'_>) -> bool {
     let mut closed = head.gates.iter().filter(|gate| !gate.is_open);
-    head.waits_for == Some(Gate::Server)
-        && closed.any(|gate| !matches!(gate.what, What::Server { .. }))
+    head.waits_for == Some(Gate::Worker)
+        && closed.any(|gate| !matches!(gate.what, What::Worker { .. }))
 }
 
-/// Whether a job started on a server that the dry run did not name.
+/// Whether a job started on a worker that the dry run did not name.
 fn is_random(predicted: &Result<JobStatus, Refusal>, actual: &Outcome) -> bool {
     let Outcome::Job(actual) = actual else {
         return false;
     };
-    match (predicted, &actual.standing) {
-        (Ok(JobStatus::Starting { server, .. }), JobStatus::Starting { server: on, .. }) => {
-            server.is_none() && on.is_some()
+    match (predicted, &actual.status) {
+        (Ok(JobStatus::Starting { worker, .. }), JobStatus::Starting { worker: on, .. }) => {
+            worker.is_none() && on.is_some()
         }
         _ => false,
     }
 }
 
-/// Compares outcomes with the dry run, except for servers chosen by `random`.
+/// Compares outcomes with the dry run, except for workers chosen by `random`.
 pub(crate) fn matches_dry_run(
     predicted: &Option<Vec<Result<JobStatus, Refusal>>>,
     applied: &Applied,
@@ -519,22 +532,22 @@ pub(crate) fn matches_dry_run(
     };
     for (predicted, actual) in predicted.iter().zip(outcomes) {
         if is_random(predicted, actual) {
-            // The capacity left for later launches is unknown too.
+            // The capacity left for later submissions is unknown too.
             return Ok(());
         }
         let is_correct = match (predicted, actual) {
             (
-                Ok(JobStatus::Starting { attempt, server }),
+                Ok(JobStatus::Starting { attempt, worker }),
                 Outcome::Job(JobOutcome {
-                    standing:
+                    status:
                         JobStatus::Starting {
                             attempt: actual,
-                            server: on,
+                            worker: on,
                         },
                     ..
                 }),
-            ) => attempt == actual && server == on,
-            (Ok(predicted), Outcome::Job(actual)) => *predicted == actual.standing,
+            ) => attempt == actual && worker == on,
+            (Ok(predicted), Outcome::Job(actual)) => *predicted == actual.status,
             (Err(predicted), Outcome::Refused(actual)) => predicted == actual,
             _ => false,
         };

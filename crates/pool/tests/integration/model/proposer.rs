@@ -4,7 +4,7 @@ use super::history::{Model, Phase};
 use super::scenarios::{Advance, JOBS_MAX, Leader, Operation, Scenario, Sender, Step, ZONES};
 use super::strategies::id;
 use fermata_calendar::Zone;
-use fermata_pool::command::{Claim, Command, Entry, Holder, Parent};
+use fermata_pool::command::{Command, Entry, Holder, Parent, Term};
 use fermata_pool::time::{Boundaries, Instant, Stamp};
 use std::sync::LazyLock;
 
@@ -51,7 +51,7 @@ impl Proposer {
         let mut commands = vec![Command::Takeover];
         commands.extend(scenario.setup.iter().cloned());
         Entry {
-            claim: Claim(self.term),
+            term: Term(self.term),
             stamp: self.stamp(Instant::from_us(scenario.begins_us)),
             commands,
         }
@@ -74,14 +74,14 @@ impl Proposer {
             }
         }
         let at = self.instant(&step.advance, model);
-        let launched = model.jobs().len();
+        let submitted = model.jobs().len();
         for operation in &step.operations {
-            let ahead = commands.iter().filter(|it| is_launch(it));
-            let next = launched + ahead.count();
+            let ahead = commands.iter().filter(|it| is_submission(it));
+            let next = submitted + ahead.count();
             commands.extend(command(operation, model, next, at));
         }
         Entry {
-            claim: Claim(term),
+            term: Term(term),
             stamp: self.stamp(at),
             commands,
         }
@@ -109,12 +109,12 @@ impl Proposer {
     }
 }
 
-fn is_launch(command: &Command) -> bool {
+fn is_submission(command: &Command) -> bool {
     match command {
-        Command::With { command, .. } => is_launch(command),
+        Command::With { command, .. } => is_submission(command),
         other => matches!(
             other,
-            Command::Launch(_) | Command::LaunchWithOptions { .. }
+            Command::Submit(_) | Command::SubmitWithOptions { .. }
         ),
     }
 }
@@ -148,13 +148,13 @@ fn pick_attempt(
 ) -> Option<(Box<str>, u32, Option<Holder>)> {
     let job = model.job(pick_job(model, job, |phase| phase == fits)?);
     let attempt = job.attempt.saturating_add_signed(attempt.into());
-    let server = match from {
+    let worker = match from {
         Sender::Unnamed => None,
-        Sender::Holder => job.server().map(Into::into),
+        Sender::Holder => job.worker().map(Into::into),
         Sender::Other(number) => Some(id("s", number % 3)),
     };
-    let from = server.map(|server: Box<str>| {
-        let known = model.server(&server);
+    let from = worker.map(|worker: Box<str>| {
+        let known = model.worker(&worker);
         let incarnations = known.map_or(Vec::new(), |it| it.incarnations);
         let incarnation = match from {
             Sender::Other(number) if number > 127 => incarnations.first(),
@@ -162,7 +162,7 @@ fn pick_attempt(
         };
         let incarnation = incarnation.map_or("i0", |it| it).into();
         Holder {
-            server,
+            worker,
             incarnation,
         }
     });
@@ -191,11 +191,11 @@ fn command(operation: &Operation, model: &Model, next: usize, at: Instant) -> Op
             operation.command(model, next, |plain| command(plain, model, next, at))?
         }
         Operation::Triggers(operation) => operation.command(model, next, at)?,
-        Operation::Launch(_, _) if next >= JOBS_MAX => return None,
-        Operation::Launch(launch, parent) => {
-            let mut launch = launch.clone();
-            launch.id = format!("j{next}").into();
-            launch.parent = parent.and_then(|(job, node)| {
+        Operation::Submit(_, _) if next >= JOBS_MAX => return None,
+        Operation::Submit(request, parent) => {
+            let mut request = request.clone();
+            request.id = format!("j{next}").into();
+            request.parent = parent.and_then(|(job, node)| {
                 let parents = model.jobs();
                 let parents: Vec<_> = parents.iter().filter(|it| it.plan.workflow).collect();
                 let parent = parents.get(usize::from(job) % parents.len().max(1))?;
@@ -204,16 +204,16 @@ fn command(operation: &Operation, model: &Model, next: usize, at: Instant) -> Op
                     node: id("n", node),
                 })
             });
-            Command::Launch(launch)
+            Command::Submit(request)
         }
-        Operation::Relaunch { job, other } => {
+        Operation::Resubmit { job, other } => {
             let number = usize::from(*job) % model.jobs().len().max(1);
             let jobs = model.jobs();
-            let mut launch = jobs.get(number)?.request.clone();
+            let mut request = jobs.get(number)?.request.clone();
             if *other {
-                launch.delay_s = Some(launch.delay_s.map_or(3, |it| it + 1));
+                request.delay_s = Some(request.delay_s.map_or(3, |it| it + 1));
             }
-            Command::Launch(Box::new(launch))
+            Command::Submit(Box::new(request))
         }
         Operation::Started { job, attempt, from } => {
             let (job, attempt, from) = pick(job, Phase::Starting, *attempt, *from)?;

@@ -4,9 +4,9 @@ use super::history::{Job, Model, Scope};
 use super::job_spec;
 use super::scenarios::{Operation, Scenario};
 use super::strategies::{rate_limit, scope};
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::{Command, JobRequest};
 use fermata_pool::limits::{COUNT_MAX, Limit, LimitKind};
-use fermata_pool::quota::{Cost, LaunchOptions, Rate, Report, Take, Throttle};
+use fermata_pool::quota::{Cost, JobOptions, Rate, Report, Take, Throttle};
 use fermata_pool::trace::TraceContext;
 use proptest::option::weighted;
 use proptest::prelude::*;
@@ -67,20 +67,20 @@ impl Additions {
         costs
     }
 
-    fn launch(&self, mut launch: Box<Launch>, model: &Model) -> Command {
-        self.scale_limits(&mut launch.limits);
-        let mut options = Box::new(LaunchOptions {
+    fn submit(&self, mut request: Box<JobRequest>, model: &Model) -> Command {
+        self.scale_limits(&mut request.limits);
+        let mut options = Box::new(JobOptions {
             costs: Vec::new(),
             tenant: self.tenant.map(Into::into),
             drops_inherited_rates: self.drops_rates,
         });
-        if let Ok(plan) = model.plan(&launch, &options) {
-            let limits = model.resolve(&launch, &plan);
-            let job = model.applicant(&launch, &plan, &limits);
+        if let Ok(plan) = model.plan(&request, &options) {
+            let limits = model.resolve(&request, &plan);
+            let job = model.applicant(&request, &plan, &limits);
             options.costs = self.costs(&job, |capacity, eighths| (capacity * eighths / 8).max(1));
         }
-        Command::LaunchWithOptions {
-            launch,
+        Command::SubmitWithOptions {
+            request,
             options,
             key: None,
             // The model ignores it, but snapshots and eviction must handle its row.
@@ -102,7 +102,7 @@ impl Additions {
 
     pub(crate) fn apply(&self, command: Command, model: &Model) -> Command {
         match command {
-            Command::Launch(launch) => self.launch(launch, model),
+            Command::Submit(request) => self.submit(request, model),
             Command::Completed {
                 job,
                 attempt,
@@ -188,12 +188,12 @@ pub(crate) fn new_command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Moves a launch to one of two pools, so that tenants meet there.
+/// Moves a submission to one of two pools, so that tenants meet there.
 fn gather(operation: &mut Operation) {
-    let Operation::Launch(launch, _) = operation else {
+    let Operation::Submit(request, _) = operation else {
         return;
     };
-    for limit in &mut launch.limits {
+    for limit in &mut request.limits {
         if let LimitKind::Job(job) = &mut limit.kind
             && let Some(key) = &mut job.cap_key
         {

@@ -43,13 +43,13 @@ impl Model {
 
 /// The response to a take or charge that left no job.
 pub(crate) fn response(request: &QuotaUse, repeated: bool) -> Response {
-    let standing = JobStatus::Complete { code: 0 };
+    let status = JobStatus::Complete { code: 0 };
     request
         .id
         .clone()
         .map_or(Response::Done, |job| Response::Job {
             job,
-            standing,
+            status,
             repeated,
         })
 }

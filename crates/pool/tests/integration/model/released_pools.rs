@@ -8,7 +8,7 @@
 
 use super::env_number;
 use super::released_logs::{self, STORED_SEEDS};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Entry;
 use fermata_pool::format::FORMAT_LATEST;
 use std::collections::BTreeMap;
@@ -41,10 +41,10 @@ impl Case {
     }
 
     fn current_digests(&self) -> Vec<u64> {
-        let mut pool = Pool::new();
+        let mut state = ClusterState::new();
         let apply = |(index, entry)| {
-            pool.apply(index, entry);
-            pool.digest()
+            state.apply(index, entry);
+            state.digest()
         };
         (1..).zip(&self.log).map(apply).collect()
     }

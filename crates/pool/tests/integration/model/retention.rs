@@ -32,12 +32,12 @@ impl Model {
         Some(match result {
             Ok(0) => JobResult::Succeeded,
             Err(Reason::Cancelled) => JobResult::Cancelled,
-            Err(Reason::NoServer) if was_delayed() => JobResult::Failed,
+            Err(Reason::NoWorker) if was_delayed() => JobResult::Failed,
             Err(
                 Reason::RateLimited
                 | Reason::ConcurrencyLimited
                 | Reason::QueueFull
-                | Reason::NoServer,
+                | Reason::NoWorker,
             ) if is_new() => JobResult::Rejected,
             _ => JobResult::Failed,
         })
@@ -122,7 +122,7 @@ impl Model {
         }
     }
 
-    /// The job that a launch with this id would repeat or conflict with.
+    /// The job that a submission with this id would repeat or conflict with.
     pub(crate) fn holder_of(&self, id: &str) -> Option<Job<'_>> {
         let retention_s = self.settings().retention_s.into();
         self.job_named(id).filter(|job| {

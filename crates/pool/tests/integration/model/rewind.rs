@@ -1,6 +1,6 @@
 //! A state whose time is set back behaves as before, only earlier (S139).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::find_attribute;
 use fermata_pool::command::{Command, Entry, TimeChange};
 use fermata_pool::named_quota::ZoneCalendar;
@@ -17,12 +17,12 @@ fn earlier(at: Instant) -> Instant {
     at.plus_us(-BACK_US)
 }
 
-fn apply(pool: &mut Pool, stamp: Stamp, commands: Vec<Command>) -> Applied {
-    let claim = pool.claim();
-    pool.apply(
+fn apply(state: &mut ClusterState, stamp: Stamp, commands: Vec<Command>) -> Applied {
+    let term = state.term();
+    state.apply(
         1 << 32,
         &Entry {
-            claim,
+            term,
             stamp,
             commands,
         },
@@ -30,23 +30,27 @@ fn apply(pool: &mut Pool, stamp: Stamp, commands: Vec<Command>) -> Applied {
 }
 
 /// Copies a state through a snapshot, during which `meanwhile` runs.
-fn copy(pool: &mut Pool, meanwhile: impl FnOnce(&mut Pool), check: impl Fn(&Row<'_>)) -> Pool {
+fn copy(
+    state: &mut ClusterState,
+    meanwhile: impl FnOnce(&mut ClusterState),
+    check: impl Fn(&Row<'_>),
+) -> ClusterState {
     let mut restore = Restore::default();
     let mut push = |row: &Row<'_>| {
         check(row);
         restore.push(row.clone()).expect("a consistent row");
     };
-    pool.begin_walk().expect("no other scan");
-    pool.walk(3, &mut push);
-    meanwhile(pool);
-    while pool.walk(100, &mut push) {}
+    state.begin_walk().expect("no other scan");
+    state.walk(3, &mut push);
+    meanwhile(state);
+    while state.walk(100, &mut push) {}
     restore
         .finish()
         .expect("the digest from the start of the scan")
 }
 
-fn set_back(pool: &mut Pool) {
-    let stamp = pool.stamp();
+fn set_back(state: &mut ClusterState) {
+    let stamp = state.stamp();
     let Boundaries {
         second,
         minute,
@@ -61,7 +65,7 @@ fn set_back(pool: &mut Pool) {
         day,
     };
     // Without the starts of their periods, budgets are not recounted.
-    let calendars = pool.calendars().map(|it| {
+    let calendars = state.calendars().map(|it| {
         ZoneCalendar::new(
             &it.time_zone,
             it.period,
@@ -69,7 +73,7 @@ fn set_back(pool: &mut Pool) {
         )
     });
     let change = TimeChange::new(Stamp { at, boundaries }, calendars.collect());
-    let applied = apply(pool, stamp, vec![Command::SetTime(Box::new(change))]);
+    let applied = apply(state, stamp, vec![Command::SetTime(Box::new(change))]);
     assert_eq!(
         (applied.outcomes, applied.at),
         (Ok(vec![Outcome::Done]), at)
@@ -86,13 +90,13 @@ fn has_time_near(value: &Value, at: Instant) -> bool {
     }
 }
 
-pub(super) fn check(pool: &mut Pool) {
-    let stamp = pool.stamp();
+pub(super) fn check(state: &mut ClusterState) {
+    let stamp = state.stamp();
     // A leader always supplies current calendars.
-    if pool.calendars().any(|it| it.after(stamp.at).is_empty()) {
+    if state.calendars().any(|it| it.after(stamp.at).is_empty()) {
         return;
     }
-    let mut rewound = copy(pool, |_| {}, |_| {});
+    let mut rewound = copy(state, |_| {}, |_| {});
     let mut original = copy(&mut rewound, set_back, |_| {});
     apply(&mut original, stamp, Vec::new());
     rewound.check_invariants().expect("a consistent state");

@@ -7,9 +7,9 @@ use super::event_scenarios::EventOperation;
 use super::named_quota_scenarios::QuotaOperation;
 use super::quota_scenarios::Additions;
 use super::strategies::{
-    holder, id, limits, priority, put_event, put_server, revision_guard, scope, settings, targets,
+    holder, id, limits, priority, put_event, put_worker, revision_guard, scope, settings, targets,
 };
-use fermata_pool::command::{Category, Command, EventKind, Executor, Holder, Launch, Override};
+use fermata_pool::command::{Category, Command, EventKind, Executor, Holder, JobRequest, Override};
 use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -63,9 +63,9 @@ pub(crate) enum Leader {
 pub(crate) enum Operation {
     Plain(Command),
     Triggers(super::trigger_scenarios::TriggerOperation),
-    Launch(Box<Launch>, Option<(u8, u8)>),
-    /// Repeats an earlier launch, with or without a change.
-    Relaunch {
+    Submit(Box<JobRequest>, Option<(u8, u8)>),
+    /// Repeats an earlier submission, with or without a change.
+    Resubmit {
         job: u8,
         other: bool,
     },
@@ -114,7 +114,7 @@ pub(crate) enum Sender {
     Other(u8),
 }
 
-pub(crate) fn launch() -> impl Strategy<Value = Operation> {
+pub(crate) fn submit() -> impl Strategy<Value = Operation> {
     let event = weighted(
         0.95,
         prop_oneof![20 => 0_u8..3, 10 => Just(0), 1 => Just(9)],
@@ -143,7 +143,7 @@ pub(crate) fn launch() -> impl Strategy<Value = Operation> {
     (parts, parent, workflow, lease_s).prop_map(
         |((event, priority, delay_s, limits, targets, caller), parent, workflow, lease_s)| {
             let event = event.map(|number| id("e", number));
-            let launch = Launch {
+            let request = JobRequest {
                 event: if workflow { Some("w".into()) } else { event },
                 params: priority.map(|it| it.to_string().into_bytes().into()),
                 priority,
@@ -154,13 +154,13 @@ pub(crate) fn launch() -> impl Strategy<Value = Operation> {
                     if caller {
                         Executor::Caller
                     } else {
-                        Executor::Server
+                        Executor::Worker
                     }
                 }),
                 lease_s: lease_s.filter(|_| caller == Some(true) && !workflow),
-                ..Launch::default()
+                ..JobRequest::default()
             };
-            Operation::Launch(Box::new(launch), parent)
+            Operation::Submit(Box::new(request), parent)
         },
     )
 }
@@ -227,17 +227,17 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
             settings: Box::new(settings),
             if_revision,
         }),
-        4 => put_server(),
-        6 => holder().prop_map(Command::ServerSeen),
-        1 => holder().prop_map(Command::ServerOffline),
-        1 => holder().prop_map(Command::ServerLost),
-        1 => (0_u8..3).prop_map(|number| Command::DrainServer { server: id("s", number) }),
-        1 => holder().prop_map(Command::ServerDraining),
-        1 => (holder(), 0_u64..3).prop_map(|(worker, settings_revision)| Command::ServerTold {
-            worker,
+        4 => put_worker(),
+        6 => holder().prop_map(Command::WorkerSeen),
+        1 => holder().prop_map(Command::WorkerOffline),
+        1 => holder().prop_map(Command::WorkerLost),
+        1 => (0_u8..3).prop_map(|number| Command::DrainWorker { worker: id("s", number) }),
+        1 => holder().prop_map(Command::WorkerDraining),
+        1 => (holder(), 0_u64..3).prop_map(|(worker, settings_revision)| Command::WorkerTold {
+            holder: worker,
             settings_revision,
         }),
-        1 => (0_u8..3, revision_guard()).prop_map(|(number, if_revision)| Command::DeleteServer { server: id("s", number), if_revision }),
+        1 => (0_u8..3, revision_guard()).prop_map(|(number, if_revision)| Command::DeleteWorker { worker: id("s", number), if_revision }),
         3 => scope().prop_map(|scope| Command::Reset { scope }),
         1 => Just(Command::ResetAll),
         4 => scope().prop_map(|scope| Command::DeleteOverride { scope }),
@@ -245,8 +245,8 @@ pub(crate) fn operation() -> impl Strategy<Value = Operation> {
         1 => Just(Command::RaiseFormat { to: 2 }),
     ];
     prop_oneof![
-        60 => launch(),
-        2 => (job(), any::<bool>()).prop_map(|(job, other)| Operation::Relaunch { job, other }),
+        60 => submit(),
+        2 => (job(), any::<bool>()).prop_map(|(job, other)| Operation::Resubmit { job, other }),
         25 => started.prop_map(|(job, attempt, from)| Operation::Started { job, attempt, from }),
         18 => completed.prop_map(|(job, attempt, code, from)| Operation::Completed { job, attempt, code, from }),
         1 => (job(), attempt(), sender()).prop_map(|(job, attempt, from)| Operation::Missing { job, attempt, from }),
@@ -290,25 +290,25 @@ fn step() -> impl Strategy<Value = Step> {
     })
 }
 
-/// Defines a server and brings it online.
-pub(crate) fn with_worker(server: Command) -> Vec<Command> {
-    let Command::PutServer {
-        server: definition, ..
-    } = &server
+/// Defines a worker and brings it online.
+pub(crate) fn with_worker(worker: Command) -> Vec<Command> {
+    let Command::PutWorker {
+        worker: definition, ..
+    } = &worker
     else {
         return Vec::new();
     };
     let holder = Holder {
-        server: Box::from(&*definition.id),
+        worker: Box::from(&*definition.id),
         incarnation: "i0".into(),
     };
-    vec![server, Command::ServerSeen(holder)]
+    vec![worker, Command::WorkerSeen(holder)]
 }
 
 /// The setup commands.
 fn setup() -> impl Strategy<Value = Vec<Command>> {
     let events = prop::collection::vec(put_event(), 3..6);
-    let servers = prop::collection::vec(put_server(), 1..4);
+    let workers = prop::collection::vec(put_worker(), 1..4);
     let category = limits(0.3).prop_map(|limits| {
         let category = Box::new(Category {
             id: "c0".into(),
@@ -321,8 +321,8 @@ fn setup() -> impl Strategy<Value = Vec<Command>> {
         }
     });
     let settings = weighted(0.8, settings());
-    (events, servers, weighted(0.3, category), settings).prop_map(
-        |(mut events, servers, category, settings)| {
+    (events, workers, weighted(0.3, category), settings).prop_map(
+        |(mut events, workers, category, settings)| {
             let mut setup: Vec<Command> = Vec::new();
             setup.extend(settings.map(|settings| Command::PutSettings {
                 settings: Box::new(settings),
@@ -337,7 +337,7 @@ fn setup() -> impl Strategy<Value = Vec<Command>> {
                 }
             }
             setup.extend(events);
-            setup.extend(servers.into_iter().flat_map(with_worker));
+            setup.extend(workers.into_iter().flat_map(with_worker));
             setup
         },
     )

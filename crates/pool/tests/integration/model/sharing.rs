@@ -64,14 +64,14 @@ impl Model {
             (Reverse(under), self.creation_of(&pool_id(level.quota)))
         });
         let is_full = |level: &&Level<'_>| {
-            let pool = pool_id(level.quota);
+            let state = pool_id(level.quota);
             let holders = jobs
                 .iter()
-                .filter(|it| it.is_running() && it.is_under(&pool));
+                .filter(|it| it.is_running() && it.is_under(&state));
             let used = holders.filter(|it| Some(it.number) != starting).count() as u64;
-            let max = self.effective_amount(job, &pool).map(u64::from);
+            let max = self.effective_amount(job, &state).map(u64::from);
             let max = max.filter(|max| *max == 0 || !job.is_take());
-            max.is_some_and(|max| used + reserve_at(job, &pool, max) + 1 >= max)
+            max.is_some_and(|max| used + reserve_at(job, &state, max) + 1 >= max)
         };
         let has_limit = |it: &&Level<'_>| it.quota.max.is_some() || !it.quota.rates.is_empty();
         let scarce = inwards.iter().find(|level| self.has_scarce_rates(level));
@@ -93,12 +93,12 @@ impl Model {
                     .into_iter()
                     .find(|it| it.0 == *scope)?;
                 let window_s = settings_of(rate).window_s.min(3_600);
-                let pool = pool_id(if self.has_format(5) { quota } else { own });
+                let state = pool_id(if self.has_format(5) { quota } else { own });
                 let until = self.now().plus_s(window_s.into());
-                Some(vec![Fact::ScarceRates(pool, until)])
+                Some(vec![Fact::ScarceRates(state, until)])
             }
-            Gate::Slot(pool) if !self.lacks_rates(&job) => {
-                let lightest = self.lightest_rival(holder, pool)?;
+            Gate::Slot(state) if !self.lacks_rates(&job) => {
+                let lightest = self.lightest_rival(holder, state)?;
                 let mut facts = self.move_before(&self.job(lightest), holder);
                 facts.extend(self.exemption_from_flow(lightest));
                 Some(facts)
@@ -125,7 +125,7 @@ impl Model {
         let can_use_slot = |other: &Job<'_>| {
             let is_of_quotas = |gate: &Gate| match gate {
                 Gate::Rate(scope) => !scope.starts_with("rate:"),
-                other => *other != Gate::Server,
+                other => *other != Gate::Worker,
             };
             let mut gates = gates_of(other).into_iter().filter(is_of_quotas);
             !self.lacks_rates(other) && gates.all(|gate| self.is_open(other, &gate))

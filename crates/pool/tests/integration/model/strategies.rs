@@ -1,7 +1,7 @@
 //! Generates valid limits, definitions and settings, including boundary values.
 
 use fermata_pool::command::{
-    Algo, Command, Event, EventKind, Holder, Node, ResolveLimits, ServerDefinition, Settings,
+    Algo, Command, Event, EventKind, Holder, Node, ResolveLimits, Settings, WorkerDefinition,
 };
 use fermata_pool::limits::{
     Align, JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, RetryLimit, Style, TimeLimit,
@@ -193,7 +193,7 @@ pub(crate) fn event() -> impl Strategy<Value = Event> {
             resolve: if first_start {
                 ResolveLimits::FirstStart
             } else {
-                ResolveLimits::Launch
+                ResolveLimits::Submission
             },
             ..Event::default()
         },
@@ -233,13 +233,13 @@ pub(crate) fn put_event() -> impl Strategy<Value = Command> {
     })
 }
 
-pub(crate) fn put_server() -> impl Strategy<Value = Command> {
+pub(crate) fn put_worker() -> impl Strategy<Value = Command> {
     let groups = prop::collection::vec(select(vec!["g0", "g1"]).prop_map(Into::into), 0..2);
     let max_jobs = weighted(0.5, 1_u32..6);
     let enabled = prop::bool::weighted(0.9);
     (0_u8..3, groups, max_jobs, enabled, revision_guard()).prop_map(
-        |(number, groups, max_jobs, enabled, if_revision)| Command::PutServer {
-            server: ServerDefinition {
+        |(number, groups, max_jobs, enabled, if_revision)| Command::PutWorker {
+            worker: WorkerDefinition {
                 id: id("s", number).into(),
                 groups,
                 max_jobs,
@@ -252,7 +252,7 @@ pub(crate) fn put_server() -> impl Strategy<Value = Command> {
 
 pub(crate) fn holder() -> impl Strategy<Value = Holder> {
     (0_u8..3, prop_oneof![4 => Just(0_u8), 1 => 1_u8..3]).prop_map(|(number, life)| Holder {
-        server: id("s", number),
+        worker: id("s", number),
         incarnation: id("i", life),
     })
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::query::JobResult;
-use fermata_pool::quota::LaunchOptions;
+use fermata_pool::quota::JobOptions;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::{Firing, Notification};
 
-use super::commands::{JobResult as Launched, Response};
+use super::commands::{JobResult as Submitted, Response};
 use super::compare::{Check, same};
 use super::coverage::Case;
 use super::history::{Fact, Job, Model, Number, Phase};
@@ -191,7 +191,7 @@ impl Model {
             } else {
                 response = firing.job.as_deref().and_then(|job| {
                     let due = Attribute::ScheduledAt(*due);
-                    self.launch_triggered((job, id), due).ok()
+                    self.submit_triggered((job, id), due).ok()
                 });
                 let admitted = response
                     .map(|it| it.0)
@@ -201,7 +201,7 @@ impl Model {
             self.reach_if(true, Case::Run(kind));
             (self.facts).push(Fact::Trigger(TriggerFact::Run(id.clone(), *due, kind, job)));
         }
-        self.respond_if_launched(response)
+        self.respond_if_submitted(response)
     }
 
     pub(crate) fn notify(&mut self, notification: &Notification) -> Response {
@@ -215,33 +215,33 @@ impl Model {
         if !is_due {
             return self.respond(Err("invalid_request"));
         }
-        let launched = self
-            .launch_triggered((&notification.job, id), Attribute::Notification)
+        let submitted = self
+            .submit_triggered((&notification.job, id), Attribute::Notification)
             .ok();
-        let job = launched
+        let job = submitted
             .map(|it| it.0)
             .filter(|it| !self.job(*it).is_final());
         (self.facts).push(Fact::Trigger(TriggerFact::Notified(id.clone(), last, job)));
-        self.respond_if_launched(launched)
+        self.respond_if_submitted(submitted)
     }
 
-    fn launch_triggered(&mut self, (id, event): (&str, &str), trigger: Attribute) -> Launched {
-        let launch = Launch {
+    fn submit_triggered(&mut self, (id, event): (&str, &str), trigger: Attribute) -> Submitted {
+        let request = JobRequest {
             id: id.into(),
             event: Some(event.into()),
-            executor: Some(Executor::Server),
-            ..Launch::default()
+            executor: Some(Executor::Worker),
+            ..JobRequest::default()
         };
         let source = self.trigger_records().sources.remove(event);
-        let options = LaunchOptions {
+        let options = JobOptions {
             tenant: source.and_then(|it| it.tenant).map(Into::into),
-            ..LaunchOptions::NONE
+            ..JobOptions::NONE
         };
-        self.launch(&launch, &options, &[trigger])
+        self.submit(&request, &options, &[trigger])
     }
 
-    fn respond_if_launched(&mut self, launched: Option<(Number, bool)>) -> Response {
-        match launched {
+    fn respond_if_submitted(&mut self, submitted: Option<(Number, bool)>) -> Response {
+        match submitted {
             Some(job) => self.respond(Ok(job)),
             None => {
                 self.schedule();
@@ -251,7 +251,7 @@ impl Model {
     }
 }
 
-pub(super) fn compare(model: &Model, pool: &Pool) -> Check {
+pub(super) fn compare(model: &Model, state: &ClusterState) -> Check {
     let records = model.trigger_records();
     for id in model.event_ids() {
         let source = records
@@ -265,7 +265,7 @@ pub(super) fn compare(model: &Model, pool: &Pool) -> Check {
                 ["submitted", "missed", "skipped", "rejected"].map(count),
             )
         });
-        let found = pool.schedule_state(id).map(|it| {
+        let found = state.schedule_state(id).map(|it| {
             let runs = it.counts;
             (
                 it.watermark,
@@ -278,7 +278,7 @@ pub(super) fn compare(model: &Model, pool: &Pool) -> Check {
             let last = &unreported[unreported.len().saturating_sub(10)..];
             (unreported.len() as u64, last.to_vec(), it.job.is_some())
         });
-        let found = pool.notification_state(id).map(|it| {
+        let found = state.notification_state(id).map(|it| {
             let cases = it.cases.iter();
             let cases = cases.map(|case| {
                 (

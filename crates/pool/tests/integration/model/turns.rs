@@ -71,7 +71,7 @@ fn first_at<'a>(jobs: &'a [Job<'a>], queue: &Queue, priority: i8) -> Option<&'a 
 }
 
 fn is_managed(jobs: &[Job<'_>], job: &Job<'_>) -> bool {
-    let is_heavy = job.plan.executor == Executor::Server && job.weight() > 1;
+    let is_heavy = job.plan.executor == Executor::Worker && job.weight() > 1;
     !job.plan.options.costs.is_empty()
         || job.quota.is_some()
         || job.has_event_gate
@@ -104,7 +104,7 @@ impl Model {
     /// Without options or quotas there are no turns or holds, and the searches for them can be skipped.
     pub(crate) fn has_options(&self) -> bool {
         self.facts.iter().any(|fact| match fact {
-            Fact::Launched { plan, .. } => !plan.options.is_default(),
+            Fact::Submitted { plan, .. } => !plan.options.is_default(),
             Fact::LanesCompete => true,
             other => matches!(other, Fact::Configured(Command::PutQuota { .. })),
         })
@@ -124,7 +124,7 @@ impl Model {
                 | Fact::Requeued { .. }
                 | Fact::Started(_)
                 | Fact::Retried { .. }
-                | Fact::AwaitsServer { .. }
+                | Fact::AwaitsWorker { .. }
                 | Fact::Ended { .. }
                 | Fact::Turn(..)
                 | Fact::TurnJoined(..)
@@ -193,12 +193,12 @@ impl Model {
         takes_turns(jobs, job) || queue.3.is_some() && is_kept_by_lane()
     }
 
-    /// Whether a lane's head was launched after its turn (S169).
-    fn is_outgrown(&self, jobs: &[Job<'_>], (queue, priority, (launched, _)): &Turn) -> bool {
+    /// Whether a lane's head was submitted after its turn (S169).
+    fn is_outgrown(&self, jobs: &[Job<'_>], (queue, priority, (submitted, _)): &Turn) -> bool {
         let head = self
             .head_of_queue(jobs, queue)
             .filter(|_| queue.3.is_some());
-        head.is_some_and(|head| head.priority == *priority && head.age() > *launched)
+        head.is_some_and(|head| head.priority == *priority && head.age() > *submitted)
     }
 
     fn head_of_queue<'a>(&self, jobs: &'a [Job<'a>], queue: &Queue) -> Option<&'a Job<'a>> {
@@ -239,15 +239,15 @@ impl Model {
 
     fn turns(&self) -> Vec<Turn> {
         let mut turns: Vec<Turn> = Vec::new();
-        let (mut launched, mut place) = (0, 0);
+        let (mut submitted, mut place) = (0, 0);
         for fact in &self.facts {
             match fact {
-                Fact::Launched { job, .. } => launched = *job + 1,
+                Fact::Submitted { job, .. } => submitted = *job + 1,
                 Fact::Turn(queues, priority) => {
                     place += 1;
                     turns.retain(|it| !(queues.contains(&it.0) && it.1 == *priority));
                     let taken = queues.iter().cloned();
-                    turns.extend(taken.map(|queue| (queue, *priority, (launched, place))));
+                    turns.extend(taken.map(|queue| (queue, *priority, (submitted, place))));
                 }
                 Fact::TurnJoined(queue, priority, place) => {
                     turns.retain(|it| (&it.0, it.1) != (queue, *priority));
@@ -291,15 +291,15 @@ impl Model {
             Fact::Contended(gate) => Some(gate),
             _ => None,
         });
-        let server = started.server().and_then(|id| self.server(id));
-        let is_shared = |gate: &&Gate| match (gate, &server) {
+        let worker = started.worker().and_then(|id| self.worker(id));
+        let is_shared = |gate: &&Gate| match (gate, &worker) {
             (Gate::Rate(scope), _) => {
                 scope.starts_with("rate:") && uses(started, scope) && uses(other, scope)
             }
-            (Gate::Server, Some(server)) => {
-                other.plan.executor == Executor::Server && self.may_run(other, server.definition)
+            (Gate::Worker, Some(worker)) => {
+                other.plan.executor == Executor::Worker && self.may_run(other, worker.definition)
             }
-            (Gate::Event | Gate::TenantSlot(_) | Gate::Slot(_) | Gate::Server, _) => false,
+            (Gate::Event | Gate::TenantSlot(_) | Gate::Slot(_) | Gate::Worker, _) => false,
         };
         contended.filter(is_shared).collect()
     }

@@ -1,9 +1,9 @@
 //! The model's joins, replacements and promotions (S101, S186, S187, S189–S191).
 
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::Launch;
+use fermata_pool::command::JobRequest;
 use fermata_pool::outcome::Reason;
-use fermata_pool::quota::LaunchOptions;
+use fermata_pool::quota::JobOptions;
 use fermata_pool::time::Instant;
 
 use super::commands::JobResult;
@@ -42,18 +42,18 @@ impl Model {
             .map(|job| job.number)
     }
 
-    /// Records a launch that joins a job, which takes its priority and time if they are more urgent.
-    pub(crate) fn join(&mut self, launch: &Launch, plan: Plan, joined: Number) {
+    /// Records a submission that joins a job, which takes its priority and time if they are more urgent.
+    pub(crate) fn join(&mut self, request: &JobRequest, plan: Plan, joined: Number) {
         let (row, priority) = (self.jobs().len(), plan.priority);
-        self.free_id(&launch.id);
-        self.facts.push(Fact::Launched {
+        self.free_id(&request.id);
+        self.facts.push(Fact::Submitted {
             job: row,
-            request: Box::new(launch.clone()),
+            request: Box::new(request.clone()),
             plan: Box::new(plan),
         });
         self.facts.push(Fact::Joined { row, joined });
         let job = self.job(joined);
-        let wanted = self.now().plus_s(launch.delay_s.unwrap_or(0));
+        let wanted = self.now().plus_s(request.delay_s.unwrap_or(0));
         let is_due_later = matches!(job.phase, Phase::Delayed(due) if due > wanted);
         let keeps_backoff = job.retries > 0 && self.has_format(6);
         if priority > job.priority {
@@ -81,11 +81,11 @@ impl Model {
         jobs
     }
 
-    /// If a launch replaces waiting jobs, when the first launch was made that they kept from running.
+    /// If a submission replaces waiting jobs, when the first submission was made that they kept from running.
     pub(crate) fn wait_to_continue(
         &self,
-        launch: &Launch,
-        options: &LaunchOptions,
+        request: &JobRequest,
+        options: &JobOptions,
         attributes: &[Attribute],
     ) -> Option<Instant> {
         if !attributes.contains(&Attribute::Replace) || !self.has_format(7) {
@@ -96,7 +96,7 @@ impl Model {
         jobs.retain(|old| {
             let has_key = find_attribute!(&old.plan.attributes, DedupKey) == key;
             let is_same_work =
-                old.plan.event == launch.event && old.plan.options.tenant == options.tenant;
+                old.plan.event == request.event && old.plan.options.tenant == options.tenant;
             has_key && is_same_work && !old.is_running() && !old.is_final()
         });
         let since = |old: &Job<'_>| {
@@ -111,16 +111,16 @@ impl Model {
 
     pub(crate) fn with_bounded_delay(
         &self,
-        launch: &Launch,
+        request: &JobRequest,
         attributes: &[Attribute],
         since: Option<Instant>,
-    ) -> Launch {
-        let mut launch = launch.clone();
+    ) -> JobRequest {
+        let mut request = request.clone();
         if let Some((since, max_s)) = since.zip(find_attribute!(attributes, DelayMax)) {
             let is_in_time = |delay_s: &u64| self.now().plus_s(*delay_s) <= since.plus_s(*max_s);
-            launch.delay_s = (0..=launch.delay_s.unwrap_or(0)).rfind(is_in_time);
+            request.delay_s = (0..=request.delay_s.unwrap_or(0)).rfind(is_in_time);
         }
-        launch
+        request
     }
 
     /// Admits or delays a new job, and lets it replace others.
@@ -250,7 +250,7 @@ impl Model {
         if is_delayed {
             self.reorder(number, priority.unwrap_or(before), job.promotion);
             self.facts.push(Fact::Exempted(number));
-            self.facts.push(Fact::ServerWaitEnded(number));
+            self.facts.push(Fact::WorkerWaitEnded(number));
             self.reach_if(true, Case::PromotedWhileDelayed);
             self.consider_new(number);
         }

@@ -38,7 +38,7 @@ pub(crate) struct Window {
     pruned_until: Instant,
     /// The tokens of a bucket, in units of 1/(length in µs) of a token.
     tokens: i128,
-    /// The most recently launched job that started in it.
+    /// The most recently submitted job that started in it.
     pub(crate) newest: Option<Number>,
     /// A former, longer length of a sliding window, and when it has passed (S89).
     retention: Option<(u32, Instant)>,

@@ -1,4 +1,4 @@
-//! The model's interruptions, retry placement and server expiry (S75–S77), and scenarios for them.
+//! The model's interruptions, retry placement and worker expiry (S75–S77), and scenarios for them.
 
 use super::commands::Response;
 use super::coverage::Case;
@@ -7,7 +7,7 @@ use super::job_spec;
 use super::scenarios::{Advance, Leader, Operation, Scenario, Sender, Step, with_worker};
 use super::strategies::id;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Algo, Command, Event, Launch, ServerDefinition, Settings};
+use fermata_pool::command::{Algo, Command, Event, JobRequest, Settings, WorkerDefinition};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, RetryLimit};
 use fermata_pool::named_quota::VendorReading;
 use fermata_pool::time::Instant;
@@ -45,11 +45,11 @@ impl Model {
         true
     }
 
-    /// Whether a server's worker has asked for that since it was last lost (S217).
-    pub(crate) fn requeues_if_lost(&self, server: &str) -> bool {
+    /// Whether a worker has asked for that since it was last lost (S217).
+    pub(crate) fn requeues_if_lost(&self, worker: &str) -> bool {
         let last = self.facts.iter().rev().find_map(|fact| match fact {
-            Fact::RequeueIfLost(of, requeues) if **of == *server => Some(*requeues),
-            Fact::Configured(Command::DeleteServer { server: of, .. }) if **of == *server => {
+            Fact::RequeueIfLost(of, requeues) if **of == *worker => Some(*requeues),
+            Fact::Configured(Command::DeleteWorker { worker: of, .. }) if **of == *worker => {
                 Some(false)
             }
             _ => None,
@@ -57,45 +57,45 @@ impl Model {
         last.unwrap_or(false)
     }
 
-    /// Records the server of a job that is about to be retried (S76).
-    pub(crate) fn remember_server(&mut self, number: Number) {
+    /// Records the worker of a job that is about to be retried (S76).
+    pub(crate) fn remember_worker(&mut self, number: Number) {
         let job = self.job(number);
         let applies = job.phase == Phase::Active && self.has_format(3);
-        let server: Option<Box<str>> = job.server().filter(|_| applies).map(Box::from);
-        if let Some(server) = server {
-            self.push(Fact::FailedOn(number, server));
+        let worker: Option<Box<str>> = job.worker().filter(|_| applies).map(Box::from);
+        if let Some(worker) = worker {
+            self.push(Fact::FailedOn(number, worker));
         }
     }
 
-    /// The servers that a job remembers, the newest first (S76).
+    /// The workers that a job remembers, the newest first (S76).
     fn failed_on(&self, job: &Job<'_>) -> Vec<&str> {
         let mut newest_first: Vec<&str> = Vec::new();
         for fact in self.facts.iter().rev() {
-            if let Fact::FailedOn(number, server) = fact
+            if let Fact::FailedOn(number, worker) = fact
                 && *number == job.number
-                && !newest_first.contains(&&**server)
+                && !newest_first.contains(&&**worker)
             {
-                newest_first.push(server);
+                newest_first.push(worker);
             }
         }
         newest_first.truncate(8);
         newest_first
     }
 
-    /// Whether a server on which the job has not failed could run it, once it has room.
-    fn has_other_server(&self, job: &Job<'_>) -> bool {
-        self.targeted(job).iter().any(|(server, _)| {
-            let fits = server
+    /// Whether a worker on which the job has not failed could run it, once it has room.
+    fn has_other_worker(&self, job: &Job<'_>) -> bool {
+        self.targeted(job).iter().any(|(worker, _)| {
+            let fits = worker
                 .max_jobs
                 .is_none_or(|max| job.weight() <= u64::from(max));
-            fits && !self.failed_on(job).contains(&&*server.id)
+            fits && !self.failed_on(job).contains(&&*worker.id)
         })
     }
 
-    fn server_wait_s(&self, job: &Job<'_>) -> u64 {
+    fn worker_wait_s(&self, job: &Job<'_>) -> u64 {
         let failed_on = |job: &Job<'_>| BTreeSet::from_iter(self.failed_on(job));
         let is_ahead = |other: &&Job<'_>| {
-            other.server_wait.is_some()
+            other.worker_wait.is_some()
                 && matches!(other.phase, Phase::Delayed(_))
                 && (&other.plan.event, &other.plan.targets) == (&job.plan.event, &job.plan.targets)
                 && (other.weight(), failed_on(other)) == (job.weight(), failed_on(job))
@@ -104,38 +104,38 @@ impl Model {
     }
 
     /// Delays a last attempt that could start, but only where its job has failed (S204).
-    pub(crate) fn await_other_server(&mut self, number: Number) -> bool {
+    pub(crate) fn await_other_worker(&mut self, number: Number) -> bool {
         let job = self.job(number);
         let retry = job.limits.and_then(job_spec::retry);
         let due = job
-            .server_wait
-            .unwrap_or_else(|| self.now().plus_s(self.server_wait_s(&job)));
+            .worker_wait
+            .unwrap_or_else(|| self.now().plus_s(self.worker_wait_s(&job)));
         let waits = self.has_format(7)
             && retry.is_some_and(|retry| u64::from(job.retries) >= retry.amount)
             && self.now() < due
             && self
                 .pick(&job)
                 .is_some_and(|it| self.failed_on(&job).contains(&&*it))
-            && self.has_other_server(&job);
+            && self.has_other_worker(&job);
         if waits {
-            self.reach_if(true, Case::AwaitedOtherServer);
-            self.push(Fact::AwaitsServer { job: number, due });
+            self.reach_if(true, Case::AwaitedOtherWorker);
+            self.push(Fact::AwaitsWorker { job: number, due });
         }
         waits
     }
 
-    /// The oldest such job for which another server has room, or none is left.
-    pub(crate) fn next_server_waiter(&self) -> Option<Number> {
+    /// The oldest such job for which another worker has room, or none is left.
+    pub(crate) fn next_worker_waiter(&self) -> Option<Number> {
         let is_over = |job: &&Job<'_>| {
-            let is_other = |it: &&ServerDefinition| !self.failed_on(job).contains(&&*it.id);
-            job.server_wait.is_some()
+            let is_other = |it: &&WorkerDefinition| !self.failed_on(job).contains(&&*it.id);
+            job.worker_wait.is_some()
                 && matches!(job.phase, Phase::Delayed(_))
-                && (self.unreserved(job).iter().any(is_other) || !self.has_other_server(job))
+                && (self.unreserved(job).iter().any(is_other) || !self.has_other_worker(job))
         };
         self.jobs().iter().find(is_over).map(|job| job.number)
     }
 
-    /// The eligible servers that `algo` chooses from (S76).
+    /// The eligible workers that `algo` chooses from (S76).
     pub(crate) fn preferred(&self, job: &Job<'_>, mut eligible: Vec<Box<str>>) -> Vec<Box<str>> {
         let newest_first = self.failed_on(job);
         let age = |id: &str| {
@@ -149,14 +149,14 @@ impl Model {
         eligible
     }
 
-    /// Stores a server's definition for its own worker (S77).
+    /// Stores a worker's own definition (S77).
     pub(crate) fn register(
         &mut self,
         id: &str,
         put: &Command,
         attributes: &[Attribute],
     ) -> Response {
-        let may_expire = self.server(id).is_none() || self.is_self_registered(id);
+        let may_expire = self.worker(id).is_none() || self.is_self_registered(id);
         let response = self.non_job_command(put, attributes);
         if matches!(response, Response::Stored(_)) {
             self.push(Fact::SelfRegistered(id.into(), may_expire));
@@ -166,15 +166,15 @@ impl Model {
 
     fn is_self_registered(&self, id: &str) -> bool {
         let last = self.facts.iter().rev().find_map(|fact| match fact {
-            Fact::SelfRegistered(server, is) if **server == *id => Some(*is),
-            Fact::Configured(Command::PutServer { server, .. }) if *server.id == *id => Some(false),
+            Fact::SelfRegistered(worker, is) if **worker == *id => Some(*is),
+            Fact::Configured(Command::PutWorker { worker, .. }) if *worker.id == *id => Some(false),
             _ => None,
         });
         last.unwrap_or(false)
     }
 
-    /// When an existing server expires (S77).
-    pub(crate) fn server_expires_at(&self, id: &str) -> Option<Instant> {
+    /// When an existing worker expires (S77).
+    pub(crate) fn worker_expires_at(&self, id: &str) -> Option<Instant> {
         if !self.is_self_registered(id) {
             return None;
         }
@@ -184,14 +184,14 @@ impl Model {
             let was_busy = online || !held.is_empty();
             match fact {
                 Fact::Entry { at, .. } => now = *at,
-                Fact::SelfRegistered(server, _) if **server == *id => since = now,
-                Fact::Seen { server, .. } if **server == *id => online = true,
-                Fact::Offline(server) | Fact::Configured(Command::DeleteServer { server, .. })
-                    if **server == *id =>
+                Fact::SelfRegistered(worker, _) if **worker == *id => since = now,
+                Fact::Seen { worker, .. } if **worker == *id => online = true,
+                Fact::Offline(worker) | Fact::Configured(Command::DeleteWorker { worker, .. })
+                    if **worker == *id =>
                 {
                     online = false;
                 }
-                Fact::Started(start) if start.server.as_deref() == Some(id) => held.push(start.job),
+                Fact::Started(start) if start.worker.as_deref() == Some(id) => held.push(start.job),
                 Fact::Requeued { job, .. }
                 | Fact::Retried { job, .. }
                 | Fact::Ended { job, .. } => {
@@ -206,19 +206,19 @@ impl Model {
         (!online && held.is_empty()).then(|| since.plus_s(86_400))
     }
 
-    /// The servers that will expire, with the time.
-    pub(crate) fn server_expiries(&self) -> Vec<(Box<str>, Instant)> {
-        let servers = self.servers();
-        let ids = servers.iter().map(|server| &*server.definition.id);
-        ids.filter_map(|id| Some((id.into(), self.server_expires_at(id)?)))
+    /// The workers that will expire, with the time.
+    pub(crate) fn worker_expiries(&self) -> Vec<(Box<str>, Instant)> {
+        let workers = self.workers();
+        let ids = workers.iter().map(|worker| &*worker.definition.id);
+        ids.filter_map(|id| Some((id.into(), self.worker_expires_at(id)?)))
             .collect()
     }
 
-    pub(crate) fn expire_servers(&mut self) {
-        for (server, at) in self.server_expiries() {
+    pub(crate) fn expire_workers(&mut self) {
+        for (worker, at) in self.worker_expiries() {
             if at <= self.now() {
-                let delete = Command::DeleteServer {
-                    server,
+                let delete = Command::DeleteWorker {
+                    worker,
                     if_revision: None,
                 };
                 self.configure(&delete);
@@ -228,7 +228,7 @@ impl Model {
     }
 }
 
-/// Adds attributes to some completions, takes and servers, from the point where the format allows
+/// Adds attributes to some completions, takes and workers, from the point where the format allows
 /// it. `position` is that of the entry.
 pub(crate) fn add_attributes(commands: &mut [Command], mut format: u32, position: usize) {
     for (place, command) in (position..).zip(commands) {
@@ -247,10 +247,10 @@ pub(crate) fn add_attributes(commands: &mut [Command], mut format: u32, position
             {
                 exhausted_vendor()
             }
-            Command::ServerDraining(_) if format >= 8 && !place.is_multiple_of(4) => {
+            Command::WorkerDraining(_) if format >= 8 && !place.is_multiple_of(4) => {
                 Attribute::RequeueIfLost
             }
-            Command::PutServer { .. } if !place.is_multiple_of(4) => Attribute::SelfRegistered,
+            Command::PutWorker { .. } if !place.is_multiple_of(4) => Attribute::SelfRegistered,
             Command::Completed { .. } | Command::CompletedWithReport { .. }
                 if place.is_multiple_of(5) =>
             {
@@ -324,7 +324,7 @@ fn failing_event() -> impl Strategy<Value = Event> {
     })
 }
 
-/// A few jobs that fail again and again, on up to more servers than a job remembers.
+/// A few jobs that fail again and again, on up to more workers than a job remembers.
 pub(crate) fn failing_jobs() -> impl Strategy<Value = Scenario> {
     let advance_s = prop_oneof![9 => Just(1), 1 => Just(400)];
     let step =
@@ -345,7 +345,7 @@ pub(crate) fn failing_jobs() -> impl Strategy<Value = Scenario> {
                 },
             ],
         });
-    let servers = prop_oneof![
+    let workers = prop_oneof![
         prop::collection::vec((any::<bool>(), 1_u32..9), 1..12),
         // So few that a last attempt finds the others full.
         prop::collection::vec((any::<bool>(), 1_u32..4), 2..4),
@@ -354,11 +354,11 @@ pub(crate) fn failing_jobs() -> impl Strategy<Value = Scenario> {
     let inputs = (
         select(vec![3, 7, 7]),
         failing_event(),
-        servers,
+        workers,
         1_u8..9,
         steps,
     );
-    inputs.prop_map(|(format, event, servers, jobs, steps)| {
+    inputs.prop_map(|(format, event, workers, jobs, steps)| {
         let settings = Settings {
             start_timeout_s: 86_400,
             ..Settings::default()
@@ -374,23 +374,23 @@ pub(crate) fn failing_jobs() -> impl Strategy<Value = Scenario> {
                 if_revision: None,
             },
         ];
-        for (number, (in_group, max_jobs)) in (0_u8..).zip(servers) {
-            let server = ServerDefinition {
+        for (number, (in_group, max_jobs)) in (0_u8..).zip(workers) {
+            let worker = WorkerDefinition {
                 id: id("s", number).into(),
                 groups: Vec::from_iter(in_group.then(|| "g0".into())),
                 max_jobs: Some(max_jobs),
                 enabled: true,
             };
-            setup.extend(with_worker(Command::PutServer {
-                server,
+            setup.extend(with_worker(Command::PutWorker {
+                worker,
                 if_revision: None,
             }));
         }
         setup.extend((0..jobs).map(|number| {
-            Command::Launch(Box::new(Launch {
+            Command::Submit(Box::new(JobRequest {
                 id: id("j", number),
                 event: Some("e".into()),
-                ..Launch::default()
+                ..JobRequest::default()
             }))
         }));
         Scenario {

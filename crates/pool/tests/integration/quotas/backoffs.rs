@@ -29,7 +29,7 @@ fn a_backoff_only_extends_and_survives_a_takeover_and_a_reset() {
         let mut cluster = Cluster::new(formats);
         cluster.define("e", slots(JobLimit::default()));
         cluster.apply_all(vec![back_off("event:e", 30), back_off("event:e", 1)]);
-        cluster.apply(job("j").of("e").launch());
+        cluster.apply(job("j").of("e").submit());
         cluster.apply_all(vec![Command::Takeover, Command::ResetAll]);
         assert!(cluster.starts.is_empty());
         cluster.tick();
@@ -51,10 +51,10 @@ fn backoffs_and_overrides_are_independent() {
             scope: "rate:k".into(),
             sizes: hold.clone(),
         });
-        cluster.apply_all(vec![back_off("rate:k", 1), job("j").of("e").launch()]);
+        cluster.apply_all(vec![back_off("rate:k", 1), job("j").of("e").submit()]);
         cluster.now = BEGIN.plus_s(2);
         cluster.apply(back_off("rate:k", 60));
-        assert_eq!(cluster.pool.override_of("rate:k"), Some(&hold));
+        assert_eq!(cluster.state.override_of("rate:k"), Some(&hold));
         cluster.apply(Command::DeleteOverride {
             scope: "rate:k".into(),
         });
@@ -78,7 +78,7 @@ fn a_throttled_job_keeps_its_place_a_bounded_number_of_times() {
         cluster.define("e", limits);
         cluster.apply_all(
             ["first", "second"]
-                .map(|id| job(id).of("e").launch())
+                .map(|id| job(id).of("e").submit())
                 .into(),
         );
         for round in 1..=THROTTLES_MAX {
@@ -87,12 +87,12 @@ fn a_throttled_job_keeps_its_place_a_bounded_number_of_times() {
             assert_eq!(cluster.now, BEGIN.plus_s(5 * u64::from(round)));
         }
         assert_eq!(cluster.starts, ["first"; 11]);
-        assert_eq!(cluster.pool.job("first").map(|it| it.job.retries), Some(0));
+        assert_eq!(cluster.state.job("first").map(|it| it.job.retries), Some(0));
         cluster.finish("first", throttled(5));
         let failed = JobStatus::Complete {
             code: CODE_THROTTLED,
         };
-        assert_eq!(cluster.pool.standing("first"), Some(failed));
-        assert_eq!(cluster.pool.standing("second"), Some(JobStatus::Queued));
+        assert_eq!(cluster.state.job_status("first"), Some(failed));
+        assert_eq!(cluster.state.job_status("second"), Some(JobStatus::Queued));
     });
 }

@@ -31,11 +31,11 @@ fn cluster(formats: Formats) -> Cluster {
 }
 
 fn permit_of(quota: &str, id: &str, tenant: Option<&str>, lender: Option<&str>) -> Command {
-    let launch = job(id).with([Limit::quota(quota)]).0;
+    let request = job(id).with([Limit::quota(quota)]).0;
     let mut attributes = vec![Attribute::Confirm];
     attributes.extend(tenant.map(|tenant| Attribute::Tenant(tenant.into())));
     attributes.extend(lender.map(|lender| Attribute::Borrows(lender.into())));
-    Command::Launch(Box::new(launch)).with(attributes)
+    Command::Submit(Box::new(request)).with(attributes)
 }
 
 fn permit(id: &str, tenant: Option<&str>, lender: Option<&str>) -> Command {
@@ -96,7 +96,7 @@ fn format_4_lender_is_an_active_permit_of_the_same_quota() {
         permit_of("other", "foreign", None, None),
     ]);
     let without_quota =
-        Command::Launch(Box::new(job("x").0)).with(vec![Attribute::Borrows("a".into())]);
+        Command::Submit(Box::new(job("x").0)).with(vec![Attribute::Borrows("a".into())]);
     let wrong = ["unknown", "ended", "queued", "foreign"].map(|id| permit("x", None, Some(id)));
     for command in wrong.into_iter().chain([without_quota]) {
         let outcome = cluster.apply(command);
@@ -105,7 +105,7 @@ fn format_4_lender_is_an_active_permit_of_the_same_quota() {
             "{outcome:?}"
         );
     }
-    assert!(cluster.pool.job("x").is_none());
+    assert!(cluster.state.job("x").is_none());
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn forced_cancellation_ends_the_borrowers_too() {
         lenders.map(|(id, lender)| permit(id, None, lender)),
     ));
     cluster.apply(Command::Cancel { job: "a".into() }.with(vec![Attribute::Force]));
-    let is_final = |id: &str| cluster.pool.standing(id).is_some_and(|it| it.is_final());
+    let is_final = |id: &str| cluster.state.job_status(id).is_some_and(|it| it.is_final());
     assert_eq!(
         lenders.map(|(id, _)| is_final(id)),
         [true, false, true, false, true, true]
@@ -151,7 +151,7 @@ fn nested_permits_never_deadlock_or_exceed_the_slots() {
             [None, None, Some("t"), Some("t"), Some("u")].map(|it| (it, Vec::<String>::new()));
         let is_active = |cluster: &Cluster, id: &str| {
             cluster
-                .pool
+                .state
                 .job(id)
                 .is_some_and(|it| matches!(it.job.state, State::Active(_)))
         };
@@ -176,8 +176,8 @@ fn nested_permits_never_deadlock_or_exceed_the_slots() {
                 cluster.restart();
             }
             assert_eq!(
-                cluster.pool.digest(),
-                twin.pool.digest(),
+                cluster.state.digest(),
+                twin.state.digest(),
                 "seed {seed}, step {step}"
             );
             let outermost = holders.iter().filter_map(|(_, stack)| stack.first());

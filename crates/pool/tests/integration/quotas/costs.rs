@@ -14,7 +14,7 @@ use fermata_pool::snapshot::Row;
 const STYLES: [Style; 3] = [Style::Fixed, Style::Sliding, Style::TokenBucket];
 
 fn remaining(cluster: &Cluster, window: &str) -> Option<u64> {
-    let usage = cluster.pool.window_usage(window, cluster.now);
+    let usage = cluster.state.window_usage(window, cluster.now);
     usage.map(|usage| usage.remaining)
 }
 
@@ -31,8 +31,8 @@ fn with_tokens(formats: Formats, count: u64, style: Style) -> Cluster {
     cluster
 }
 
-fn launch(cluster: &mut Cluster, id: &str, cost: u64) -> Outcome {
-    cluster.apply(job(id).of("e").cost("rate:t", cost).launch())
+fn submit(cluster: &mut Cluster, id: &str, cost: u64) -> Outcome {
+    cluster.apply(job(id).of("e").cost("rate:t", cost).submit())
 }
 
 fn rejection(outcome: Outcome) -> String {
@@ -57,8 +57,8 @@ fn a_start_takes_all_costs_or_none_and_a_refund_returns_them() {
                     .map(|(key, count)| bucket(key, count, 60, style))
                     .into(),
             );
-            launch(&mut cluster, "first", 7 * unit);
-            launch(&mut cluster, "second", 4 * unit);
+            submit(&mut cluster, "first", 7 * unit);
+            submit(&mut cluster, "second", 4 * unit);
             assert_eq!(cluster.starts, ["first"]);
             assert_eq!(remaining(&cluster, "rate:requests"), Some(4));
             assert_eq!(remaining(&cluster, "rate:t"), Some(3 * unit));
@@ -76,17 +76,17 @@ fn impossible_costs_are_rejected() {
     on_each_format(|formats| {
         let mut cluster = with_tokens(formats, 100, Style::Fixed);
         assert_eq!(
-            rejection(launch(&mut cluster, "j", 101)),
+            rejection(submit(&mut cluster, "j", 101)),
             "invalid cost.rate:t: got 101, expected 1 to 100, the capacity of that window"
         );
-        assert!(rejection(launch(&mut cluster, "j", 0)).contains("expected 1 to"));
+        assert!(rejection(submit(&mut cluster, "j", 0)).contains("expected 1 to"));
         assert_eq!(
-            rejection(cluster.apply(job("j").of("e").cost("rate:typo", 1).launch())),
+            rejection(cluster.apply(job("j").of("e").cost("rate:typo", 1).submit())),
             r#"invalid cost: got "rate:typo", expected one of the job's windows: "rate:t""#
         );
         let too_large = job("j").with([bucket("k", COUNT_MAX + 1, 1, Style::Sliding)]);
-        assert!(rejection(cluster.apply(too_large.launch())).contains("limits[0].count"));
-        assert_eq!(cluster.pool.stats().launched, 0);
+        assert!(rejection(cluster.apply(too_large.submit())).contains("limits[0].count"));
+        assert_eq!(cluster.state.stats().submitted, 0);
     });
 }
 
@@ -102,12 +102,12 @@ fn an_oversized_job_waits_and_lets_other_pools_pass() {
             scope: "rate:t".into(),
             sizes,
         });
-        launch(&mut cluster, "large", 50);
-        launch(&mut cluster, "behind", 1);
+        submit(&mut cluster, "large", 50);
+        submit(&mut cluster, "behind", 1);
         cluster.apply(
             job("other")
                 .with([bucket("t", 100, 60, Style::Sliding)])
-                .launch(),
+                .submit(),
         );
         assert_eq!(cluster.starts, ["other"]);
         cluster.apply(Command::DeleteOverride {
@@ -122,11 +122,11 @@ fn cheap_jobs_and_takes_do_not_starve_an_expensive_job() {
     on_each_format(|formats| {
         for style in STYLES {
             let mut cluster = with_tokens(formats, 100, style);
-            launch(&mut cluster, "first", 1);
-            launch(&mut cluster, "expensive", 100);
+            submit(&mut cluster, "first", 1);
+            submit(&mut cluster, "expensive", 100);
             for cheap in 0..20 {
                 let cheap = job(&format!("cheap{cheap}")).with([bucket("t", 100, 60, style)]);
-                cluster.apply(cheap.launch());
+                cluster.apply(cheap.submit());
             }
             let take = Take {
                 limit: rate("t", 100, 60, style),
@@ -142,8 +142,8 @@ fn cheap_jobs_and_takes_do_not_starve_an_expensive_job() {
                 continue;
             }
             assert_eq!(taken, Outcome::Refused(Refusal::RateLimited));
-            let view = cluster.pool.job("cheap0").expect("launched");
-            let rates = cluster.pool.job_rates(&view, cluster.now);
+            let view = cluster.state.job("cheap0").expect("launched");
+            let rates = cluster.state.job_rates(&view, cluster.now);
             assert_eq!(rates[0].reserved_by.as_deref(), Some("expensive"));
             cluster.tick();
             assert_eq!(cluster.starts, ["first", "expensive"]);
@@ -157,14 +157,14 @@ fn cheap_jobs_and_takes_do_not_starve_an_expensive_job() {
 fn a_surplus_returns_once_and_only_to_the_charged_window() {
     on_each_format(|formats| {
         let mut cluster = with_tokens(formats, 100, Style::Fixed);
-        launch(&mut cluster, "early", 40);
-        launch(&mut cluster, "late", 40);
+        submit(&mut cluster, "early", 40);
+        submit(&mut cluster, "late", 40);
         for _ in 0..2 {
             cluster.finish("early", actual(10));
             assert_eq!(remaining(&cluster, "rate:t"), Some(50));
         }
         cluster.now = BEGIN.plus_s(60);
-        launch(&mut cluster, "next", 90);
+        submit(&mut cluster, "next", 90);
         cluster.finish("late", actual(0));
         assert_eq!(remaining(&cluster, "rate:t"), Some(10));
     });
@@ -175,10 +175,10 @@ fn an_overrun_delays_later_starts() {
     on_each_format(|formats| {
         for (style, delay_s) in STYLES.into_iter().zip([60, 70, 46]) {
             let mut cluster = with_tokens(formats, 60, style);
-            launch(&mut cluster, "first", 10);
+            submit(&mut cluster, "first", 10);
             cluster.now = BEGIN.plus_s(10);
             cluster.finish("first", actual(105));
-            launch(&mut cluster, "second", 1);
+            submit(&mut cluster, "second", 1);
             assert_eq!(cluster.starts, ["first"]);
             cluster.tick();
             assert_eq!(
@@ -206,14 +206,14 @@ fn a_large_sliding_window_keeps_a_bounded_history() {
         Some(COUNT_MAX - TAKES * 1_000)
     );
     let mut runs = 0;
-    cluster.pool.begin_walk().expect("no snapshot in progress");
-    while cluster.pool.walk(1_000, &mut |row| {
+    cluster.state.begin_walk().expect("no snapshot in progress");
+    while cluster.state.walk(1_000, &mut |row| {
         runs += u64::from(matches!(row, Row::Run(..)));
     }) {}
     // 100 exact takes, then one run per 36 ms.
     assert_eq!(runs, 100 + 25_000_u64.div_ceil(36));
     let expires_at = cluster
-        .pool
+        .state
         .window("rate:t", cluster.now)
         .and_then(|it| it.expires_at);
     let late_us = expires_at.expect("an end").us() - cluster.now.plus_s(3_600).us();
@@ -224,7 +224,7 @@ fn a_large_sliding_window_keeps_a_bounded_history() {
 fn takes_share_the_bucket_with_jobs_and_store_no_job() {
     on_each_format(|formats| {
         let mut cluster = with_tokens(formats, 10, Style::Sliding);
-        launch(&mut cluster, "job", 4);
+        submit(&mut cluster, "job", 4);
         let outcomes = [6, 1, 11].map(|cost| {
             let limit = rate("t", 10, 60, Style::Sliding);
             cluster.apply(Command::Take(Box::new(Take { limit, cost })))
@@ -237,7 +237,7 @@ fn takes_share_the_bucket_with_jobs_and_store_no_job() {
             rejection(outcomes[2].clone()),
             "invalid cost: got 11, expected 1 to 10"
         );
-        assert_eq!(cluster.pool.stats().launched, 1);
+        assert_eq!(cluster.state.stats().submitted, 1);
     });
 }
 
@@ -251,8 +251,8 @@ fn a_take_does_not_change_the_settings_of_a_queued_job() {
         });
         limits.push(bucket("t", 10, 60, Style::Sliding));
         cluster.define("e", limits);
-        launch(&mut cluster, "running", 1);
-        launch(&mut cluster, "queued", 1);
+        submit(&mut cluster, "running", 1);
+        submit(&mut cluster, "queued", 1);
         let limit = rate("t", 1_000, 60, Style::Sliding);
         cluster.apply(Command::Take(Box::new(Take { limit, cost: 1 })));
         // On format 2 the take's settings apply until the job starts (S72, S89).
@@ -264,7 +264,7 @@ fn a_take_does_not_change_the_settings_of_a_queued_job() {
 }
 
 #[test]
-fn a_launch_or_event_can_drop_inherited_rates() {
+fn a_submission_or_event_can_drop_inherited_rates() {
     on_each_format(|formats| {
         let key = |key| bucket(key, 9, 60, Style::Fixed);
         let mut cluster = Cluster::new(formats);
@@ -277,7 +277,7 @@ fn a_launch_or_event_can_drop_inherited_rates() {
             category,
             if_revision: None,
         });
-        for (id, event_inherits, launch_drops, expected) in [
+        for (id, event_inherits, submission_drops, expected) in [
             (
                 "a",
                 true,
@@ -302,11 +302,11 @@ fn a_launch_or_event_can_drop_inherited_rates() {
                 if_revision: None,
                 inherit_rates: event_inherits,
             });
-            let mut launch = job(id).of("e").with([key("launch")]);
-            launch.1.drops_inherited_rates = launch_drops;
-            cluster.apply(launch.launch());
-            let view = cluster.pool.job(id).expect("launched");
-            let rates = cluster.pool.job_rates(&view, cluster.now);
+            let mut request = job(id).of("e").with([key("launch")]);
+            request.1.drops_inherited_rates = submission_drops;
+            cluster.apply(request.submit());
+            let view = cluster.state.job(id).expect("launched");
+            let rates = cluster.state.job_rates(&view, cluster.now);
             let windows: Vec<String> = rates.into_iter().map(|it| it.window).collect();
             assert_eq!(windows.join(" "), expected);
         }
@@ -323,9 +323,9 @@ fn dry_run_with_options_counts_earlier_costs() {
         .map(|job| [Attribute::Costs(job.1.costs.clone())]);
     let batch = [0, 1].map(|at| Submission::new(&jobs[at].0, &costs[at]));
     let calendar = fermata_pool::time::Boundaries::utc;
-    let rehearsal = cluster.pool.dry_run_batch(&batch, cluster.now, &calendar);
-    let mut rehearsal = rehearsal.expect("a small batch");
-    rehearsal.submit(&batch[0]);
-    let second = rehearsal.predict(&batch[1]);
-    assert_eq!(second.map(|why| why.standing), Ok(JobStatus::Queued));
+    let dry_run = cluster.state.dry_run_batch(&batch, cluster.now, &calendar);
+    let mut dry_run = dry_run.expect("a small batch");
+    dry_run.submit(&batch[0]);
+    let second = dry_run.predict(&batch[1]);
+    assert_eq!(second.map(|why| why.status), Ok(JobStatus::Queued));
 }

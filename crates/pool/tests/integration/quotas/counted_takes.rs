@@ -52,7 +52,7 @@ fn counted_takes_equal_single_ones() {
             request.id = Some(id.as_str().into());
             let command = Command::UseQuota(request).with(vec![Attribute::Takes(count)]);
             let outcome = counted.apply(command);
-            let granted = counted.pool.takes_granted(&id, &[]).unwrap_or(0);
+            let granted = counted.state.takes_granted(&id, &[]).unwrap_or(0);
             let outcomes = single.apply_all(vec![Command::UseQuota(take(step)); count as usize]);
             let passed = outcomes.iter().filter(|it| **it == Outcome::Done).count();
             assert_eq!(granted as usize, passed, "{style:?}, step {step}");
@@ -67,9 +67,9 @@ fn counted_takes_equal_single_ones() {
             }
         }
         assert!(full > 0 && partial > 0 && denied > 0, "{style:?}");
-        let totals = |cluster: &Cluster| format!("{:?}", cluster.pool.usage_totals("cap:q"));
+        let totals = |cluster: &Cluster| format!("{:?}", cluster.state.usage_totals("cap:q"));
         assert_eq!(totals(&counted), totals(&single));
-        assert_eq!(counted.pool.stats(), single.pool.stats());
-        assert_eq!(counted.pool.check_invariants(), Ok(()));
+        assert_eq!(counted.state.stats(), single.state.stats());
+        assert_eq!(counted.state.check_invariants(), Ok(()));
     }
 }

@@ -1,13 +1,13 @@
 //! A pool on a format with quotas, and builders for its commands.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{
-    Claim, Command, Entry, Event, Executor, Holder, Launch, ServerDefinition, Settings,
+    Command, Entry, Event, Executor, Holder, JobRequest, Settings, Term, WorkerDefinition,
 };
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::outcome::{JobStatus, Outcome};
-use fermata_pool::quota::{Cost, LaunchOptions, Report};
+use fermata_pool::quota::{Cost, JobOptions, Report};
 use fermata_pool::snapshot::Restore;
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::trace::TraceContext;
@@ -53,7 +53,7 @@ pub(crate) fn on_each_format(test: fn(Formats)) {
 }
 
 pub(crate) struct Cluster {
-    pub(crate) pool: Pool,
+    pub(crate) state: ClusterState,
     pub(crate) now: Instant,
     /// The ids of the jobs that started, in order.
     pub(crate) starts: Vec<String>,
@@ -76,7 +76,7 @@ impl Cluster {
 
     fn with_log(formats: Formats, log: Option<Vec<Entry>>) -> Cluster {
         let mut cluster = Cluster {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             now: BEGIN,
             starts: Vec::new(),
             completions: Vec::new(),
@@ -106,23 +106,23 @@ impl Cluster {
         let takes_over = commands.first() == Some(&Command::Takeover);
         let encode = |command: Command| command.for_format(self.formats.commands);
         let entry = Entry {
-            claim: Claim(self.pool.claim().0 + u64::from(takes_over)),
+            term: Term(self.state.term().0 + u64::from(takes_over)),
             stamp: Stamp::utc(self.now),
             commands: commands.into_iter().map(encode).collect(),
         };
-        let applied = self.pool.apply(self.index, &entry);
+        let applied = self.state.apply(self.index, &entry);
         if let Some(log) = &mut self.log {
             log.push(entry);
         }
         let starts = applied
             .moves
             .iter()
-            .filter(|it| matches!(it.standing, JobStatus::Starting { .. }));
+            .filter(|it| matches!(it.status, JobStatus::Starting { .. }));
         self.starts.extend(starts.map(|it| it.job.to_string()));
         let completions = applied
             .moves
             .iter()
-            .filter(|moved| matches!(moved.standing, JobStatus::Complete { .. }));
+            .filter(|moved| matches!(moved.status, JobStatus::Complete { .. }));
         self.completions
             .extend(completions.map(|moved| moved.job.to_string()));
         applied.outcomes.expect("the current leader")
@@ -135,16 +135,16 @@ impl Cluster {
     /// Continues from a snapshot, as a restarted node does.
     pub(crate) fn restart(&mut self) {
         let mut restore = Restore::default();
-        self.pool.begin_walk().expect("no other walk");
-        while self.pool.walk(100, &mut |row| {
+        self.state.begin_walk().expect("no other walk");
+        while self.state.walk(100, &mut |row| {
             restore.push(row.clone()).expect("a consistent row");
         }) {}
-        self.pool = restore.finish().expect("a complete snapshot");
+        self.state = restore.finish().expect("a complete snapshot");
     }
 
     /// Advances to the next deadline.
     pub(crate) fn tick(&mut self) {
-        self.now = self.pool.next_deadline().expect("a deadline");
+        self.now = self.state.next_deadline().expect("a deadline");
         self.apply_all(Vec::new());
     }
 
@@ -155,29 +155,29 @@ impl Cluster {
         });
     }
 
-    pub(crate) fn add_server(&mut self, max_jobs: u32) {
-        let server = ServerDefinition {
+    pub(crate) fn add_worker(&mut self, max_jobs: u32) {
+        let worker = WorkerDefinition {
             id: "s".into(),
             groups: Vec::new(),
             max_jobs: Some(max_jobs),
             enabled: true,
         };
         let holder = Holder {
-            server: "s".into(),
+            worker: "s".into(),
             incarnation: "1".into(),
         };
         self.apply_all(vec![
-            Command::PutServer {
-                server,
+            Command::PutWorker {
+                worker,
                 if_revision: None,
             },
-            Command::ServerSeen(holder),
+            Command::WorkerSeen(holder),
         ]);
     }
 
     /// Confirms the current attempt and completes it with code 0.
     pub(crate) fn finish(&mut self, job: &str, report: Report) -> Outcome {
-        let attempt = self.pool.job(job).expect("a known job").job.attempt;
+        let attempt = self.state.job(job).expect("a known job").job.attempt;
         let started = Command::Started {
             job: job.into(),
             attempt,
@@ -238,16 +238,16 @@ pub(crate) fn costs(window: &str, amount: u64) -> Vec<Cost> {
     }]
 }
 
-/// A launch that its caller executes, unless it is put on a server.
-pub(crate) struct Job(pub(crate) Launch, pub(crate) LaunchOptions);
+/// A submission that its caller executes, unless it is put on a worker.
+pub(crate) struct Job(pub(crate) JobRequest, pub(crate) JobOptions);
 
 pub(crate) fn job(id: &str) -> Job {
-    let launch = Launch {
+    let request = JobRequest {
         id: id.into(),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    Job(launch, LaunchOptions::NONE)
+    Job(request, JobOptions::NONE)
 }
 
 impl Job {
@@ -261,7 +261,7 @@ impl Job {
         self
     }
 
-    pub(crate) fn on_server(mut self) -> Job {
+    pub(crate) fn on_worker(mut self) -> Job {
         self.0.executor = None;
         self
     }
@@ -276,11 +276,11 @@ impl Job {
         self
     }
 
-    pub(crate) fn launch(self) -> Command {
+    pub(crate) fn submit(self) -> Command {
         self.command(None)
     }
 
-    pub(crate) fn traced_launch(self) -> Command {
+    pub(crate) fn traced_submission(self) -> Command {
         self.command(Some(TraceContext {
             trace_id: [1; 16],
             span_id: [2; 8],
@@ -289,8 +289,8 @@ impl Job {
     }
 
     fn command(self, trace: Option<TraceContext>) -> Command {
-        Command::LaunchWithOptions {
-            launch: Box::new(self.0),
+        Command::SubmitWithOptions {
+            request: Box::new(self.0),
             options: Box::new(self.1),
             key: None,
             trace,

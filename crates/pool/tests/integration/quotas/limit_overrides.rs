@@ -68,8 +68,8 @@ fn pause(expires_at: Option<Instant>) -> Command {
 
 /// The overridden `max`, and the overridden count of the first rate.
 fn values(cluster: &Cluster) -> (Option<u32>, Option<u64>) {
-    let max = cluster.pool.override_of_max(POOL).and_then(|it| it.amount);
-    (max, cluster.pool.override_count(POOL))
+    let max = cluster.state.override_of_max(POOL).and_then(|it| it.amount);
+    (max, cluster.state.override_count(POOL))
 }
 
 #[test]
@@ -79,12 +79,12 @@ fn max_and_first_rate_expire_alone() {
         let outcome = cluster.apply(pause(Some(BEGIN.plus_s(pause_s))));
         assert_eq!(outcome, Outcome::Done);
         cluster.restart();
-        let pool = &cluster.pool;
-        assert_eq!(pool.max_override_author(POOL), Some("pause"));
-        assert_eq!(pool.override_author(POOL), Some("slow"));
-        assert_eq!(&*pool.override_of_rate(POOL).unwrap().note, "slow");
+        let state = &cluster.state;
+        assert_eq!(state.max_override_author(POOL), Some("pause"));
+        assert_eq!(state.override_author(POOL), Some("slow"));
+        assert_eq!(&*state.override_of_rate(POOL).unwrap().note, "slow");
         let last = BEGIN.plus_s(pause_s.max(600));
-        assert_eq!(pool.override_of(POOL).unwrap().expires_at, Some(last));
+        assert_eq!(state.override_of(POOL).unwrap().expires_at, Some(last));
 
         cluster.tick();
         assert_eq!(cluster.now, BEGIN.plus_s(pause_s.min(600)));
@@ -111,7 +111,7 @@ fn clearing_max_starts_jobs_under_the_lowered_rate() {
     let mut cluster = throttled(LATEST);
     cluster.apply(pause(None));
     for id in ["a", "b", "c"] {
-        cluster.apply(job(id).with([Limit::quota("q")]).launch());
+        cluster.apply(job(id).with([Limit::quota("q")]).submit());
     }
     assert!(cluster.starts.is_empty());
     cluster.apply(clear(None, true, &[]));
@@ -148,7 +148,7 @@ fn override_by_id_replaces_both_limits() {
         },
     });
     assert_eq!(values(&cluster), (Some(1), None));
-    assert_eq!(cluster.pool.next_deadline(), None);
+    assert_eq!(cluster.state.next_deadline(), None);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn deleted_quota_leaves_no_override_of_a_rate() {
         quota: "q".into(),
         if_revision: None,
     });
-    assert_eq!(cluster.pool.overrides("").count(), 0);
+    assert_eq!(cluster.state.overrides("").count(), 0);
 }
 
 #[test]

@@ -36,9 +36,9 @@ fn cluster() -> Cluster {
 
 fn rows(cluster: &mut Cluster) -> Vec<String> {
     let mut rows = Vec::new();
-    cluster.pool.begin_walk().expect("no snapshot in progress");
+    cluster.state.begin_walk().expect("no snapshot in progress");
     while cluster
-        .pool
+        .state
         .walk(100, &mut |it| rows.push(format!("{it:?}")))
     {}
     rows
@@ -58,11 +58,11 @@ fn idle_tenant_leaves_no_rows() {
     for number in 0..20 {
         let tenant = format!("tenant-{number}");
         for id in [format!("a{number}"), format!("b{number}")] {
-            cluster.apply(job(&id).with([Limit::quota("q")]).tenant(&tenant).launch());
+            cluster.apply(job(&id).with([Limit::quota("q")]).tenant(&tenant).submit());
         }
         cluster.apply(take(&tenant, Some(&format!("t{number}")), 600));
     }
-    assert_eq!(cluster.pool.quota_tenants("q", "").count(), 20);
+    assert_eq!(cluster.state.quota_tenants("q", "").count(), 20);
     for next in 0..40 {
         while next == cluster.starts.len() {
             cluster.tick();
@@ -75,10 +75,10 @@ fn idle_tenant_leaves_no_rows() {
         cluster.now = cluster.now.plus_s(435 * 86_400);
         cluster.apply_all(Vec::new());
     }
-    assert_eq!(cluster.pool.quota_tenants("q", "").count(), 0);
+    assert_eq!(cluster.state.quota_tenants("q", "").count(), 0);
     let after = rows(&mut cluster);
     assert_eq!(after.len(), before, "{after:#?}");
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! `FERMATA_MODEL_SEED` runs one seed, and `FERMATA_MODEL_CASES` sets their number.
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch, Override};
+use fermata_pool::command::{Command, Executor, JobRequest, Override};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{QuotaRate, QuotaReset, QuotaUse};
 use fermata_pool::outcome::Outcome;
@@ -92,19 +92,19 @@ impl Generator {
                 Command::UseQuota(take)
             }
             5..9 => {
-                let launch = Launch {
+                let request = JobRequest {
                     id: id.into(),
                     limits: vec![Limit::quota("q")],
                     executor: Some(Executor::Caller),
-                    ..Launch::default()
+                    ..JobRequest::default()
                 };
                 let mut attributes = Vec::from_iter(costs.map(Attribute::Costs));
                 attributes.extend(tenant.map(|tenant| Attribute::Tenant(tenant.into())));
                 attributes.push(Attribute::Confirm);
-                Command::Launch(Box::new(launch)).with(attributes)
+                Command::Submit(Box::new(request)).with(attributes)
             }
             9..13 => {
-                let running = cluster.pool.running_jobs("cap:q").next();
+                let running = cluster.state.running_jobs("cap:q").next();
                 Command::Completed {
                     job: running.map_or("none", |view| &view.job.id).into(),
                     attempt: 1,
@@ -138,28 +138,31 @@ impl Generator {
 
 /// The usage and override of each limit, without window IDs.
 fn observe(cluster: &Cluster) -> Vec<String> {
-    let pool = &cluster.pool;
-    let quota = pool.quota("q").expect("a quota").definition;
+    let state = &cluster.state;
+    let quota = state.quota("q").expect("a quota").definition;
     let details = |it: &Override| (it.expires_at, it.note.clone());
-    let max = pool.override_of_max("cap:q");
-    let max = max.map(|it| (it.amount, details(it), pool.max_override_author("cap:q")));
+    let max = state.override_of_max("cap:q");
+    let max = max.map(|it| (it.amount, details(it), state.max_override_author("cap:q")));
     let mut lines = vec![format!("max: {max:?}"), format!("{:?}", cluster.starts)];
     let mut overridden = 0;
     for tenant in TENANTS {
-        let usage = pool.quota_usage("q", tenant, cluster.now).expect("a quota");
+        let usage = state
+            .quota_usage("q", tenant, cluster.now)
+            .expect("a quota");
         lines.push(format!("{tenant:?}: {:?}", (usage.running, usage.queued)));
         let rates = tenant.map_or(&quota.rates, |_| &quota.per_tenant.rates);
         for (rate, usage) in rates.iter().zip(&usage.rates) {
             let id = &usage.window;
-            let r#override = pool.override_of_rate(id);
-            let r#override = r#override.map(|it| (it.count, details(it), pool.override_author(id)));
+            let r#override = state.override_of_rate(id);
+            let r#override =
+                r#override.map(|it| (it.count, details(it), state.override_author(id)));
             overridden += usize::from(r#override.is_some());
             let counts = (usage.used, usage.limit, usage.resets_at);
             let name = rate.name();
             lines.push(format!("{tenant:?} {name}: {counts:?} {:?}", r#override));
         }
     }
-    let stored = pool.quota_overrides("q");
+    let stored = state.quota_overrides("q");
     let stored = stored.filter(|(_, it)| it.count.is_some()).count();
     assert_eq!(stored, overridden, "an override outlived its rate");
     lines.sort();
@@ -175,7 +178,7 @@ fn summary(outcome: Outcome) -> String {
 }
 
 fn advance(cluster: &mut Cluster, to: Instant) {
-    while cluster.pool.next_deadline().is_some_and(|at| at <= to) {
+    while cluster.state.next_deadline().is_some_and(|at| at <= to) {
         cluster.tick();
     }
     cluster.now = to;

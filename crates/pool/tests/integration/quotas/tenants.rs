@@ -12,11 +12,11 @@ fn amount(amount: u64) -> JobLimit {
     }
 }
 
-/// Launches jobs whose tenant is the first letter of their id.
-fn launch(cluster: &mut Cluster, tenant: &str, count: usize, shape: impl Fn(usize, Job) -> Job) {
+/// Submits jobs whose tenant is the first letter of their id.
+fn submit(cluster: &mut Cluster, tenant: &str, count: usize, shape: impl Fn(usize, Job) -> Job) {
     for number in 0..count {
         let job = job(&format!("{tenant}{number}")).tenant(tenant);
-        cluster.apply(shape(number, job).launch());
+        cluster.apply(shape(number, job).submit());
     }
 }
 
@@ -35,7 +35,7 @@ fn a_tenant_that_waits_for_its_own_rate_blocks_nobody() {
         for has_tenants in [false, true] {
             let mut cluster = Cluster::new(formats);
             // Before lanes, only a tenant separated the jobs of one pool.
-            let is_separate = has_tenants || cluster.pool.format() >= 6;
+            let is_separate = has_tenants || cluster.state.format() >= 6;
             let expected = if is_separate {
                 &["a0", "b0"][..]
             } else {
@@ -43,7 +43,7 @@ fn a_tenant_that_waits_for_its_own_rate_blocks_nobody() {
             };
             cluster.define("e", slots(amount(10)));
             for (tenant, count) in [("a", 2), ("b", 1)] {
-                launch(&mut cluster, tenant, count, |_, mut job| {
+                submit(&mut cluster, tenant, count, |_, mut job| {
                     job.1.tenant = job.1.tenant.filter(|_| has_tenants);
                     job.of("e").with([bucket(tenant, 1, 3_600, Style::Fixed)])
                 });
@@ -58,14 +58,14 @@ fn tenants_take_turns_in_a_pool_after_higher_priorities() {
     on_each_format(|formats| {
         let mut cluster = Cluster::new(formats);
         cluster.define("e", slots(amount(1)));
-        launch(&mut cluster, "a", 40, |_, job| job.of("e"));
-        launch(&mut cluster, "b", 2, |_, job| job.of("e"));
+        submit(&mut cluster, "a", 40, |_, job| job.of("e"));
+        submit(&mut cluster, "b", 2, |_, job| job.of("e"));
         cluster.apply_all(
             ["plain0", "plain1"]
-                .map(|id| job(id).of("e").launch())
+                .map(|id| job(id).of("e").submit())
                 .into(),
         );
-        launch(&mut cluster, "c", 2, |_, mut job| {
+        submit(&mut cluster, "c", 2, |_, mut job| {
             job.0.priority = Some(1);
             job.of("e")
         });
@@ -77,7 +77,7 @@ fn tenants_take_turns_in_a_pool_after_higher_priorities() {
 }
 
 #[test]
-fn a_tenant_gets_one_turn_at_a_server_however_many_pools_it_uses() {
+fn a_tenant_gets_one_turn_at_a_worker_however_many_pools_it_uses() {
     on_each_format(|formats| {
         let own_pools = |_, job: Job| job.with(slots(amount(0)));
         let one_event = |_, job: Job| job.of("e0");
@@ -88,11 +88,11 @@ fn a_tenant_gets_one_turn_at_a_server_however_many_pools_it_uses() {
             for event in 0..6 {
                 cluster.define(&format!("e{event}"), slots(amount(0)));
             }
-            launch(&mut cluster, "a", 40, |number, job| {
-                shape(number, job).on_server()
+            submit(&mut cluster, "a", 40, |number, job| {
+                shape(number, job).on_worker()
             });
-            launch(&mut cluster, "b", 3, |_, job| job.of("e5").on_server());
-            cluster.add_server(capacity);
+            submit(&mut cluster, "b", 3, |_, job| job.of("e5").on_worker());
+            cluster.add_worker(capacity);
             assert_eq!(run(&mut cluster, 8), "a0 b0 a1 b1 a2 b2 a3 a4");
         }
     });
@@ -112,12 +112,12 @@ fn a_busy_pool_does_not_cost_a_tenant_its_turn_in_another() {
                 }),
             );
         }
-        cluster.add_server(100);
-        launch(&mut cluster, "a", 40, |number, job| {
+        cluster.add_worker(100);
+        submit(&mut cluster, "a", 40, |number, job| {
             job.of(if number < 20 { "busy" } else { "shared" })
-                .on_server()
+                .on_worker()
         });
-        launch(&mut cluster, "b", 20, |_, job| job.of("shared").on_server());
+        submit(&mut cluster, "b", 20, |_, job| job.of("shared").on_worker());
         cluster.starts.clear();
         cluster.tick();
         let of_b = cluster.starts.iter().filter(|id| id.starts_with('b'));
@@ -131,7 +131,7 @@ fn turns_survive_a_takeover() {
         let mut cluster = Cluster::new(formats);
         cluster.define("e", slots(amount(1)));
         for tenant in ["a", "b", "c"] {
-            launch(&mut cluster, tenant, 3, |_, job| job.of("e"));
+            submit(&mut cluster, tenant, 3, |_, job| job.of("e"));
         }
         assert_eq!(run(&mut cluster, 3), "a0 a1 b0");
         cluster.starts.clear();
@@ -141,11 +141,11 @@ fn turns_survive_a_takeover() {
 }
 
 #[test]
-fn freed_server_is_offered_to_heads_between_two_tenants() {
+fn freed_worker_is_offered_to_heads_between_two_tenants() {
     on_each_format(|formats| {
         let mut cluster = Cluster::new(formats);
-        cluster.add_server(1);
-        let own_pool = |id: &str| job(id).with(slots(amount(0))).on_server();
+        cluster.add_worker(1);
+        let own_pool = |id: &str| job(id).with(slots(amount(0))).on_worker();
         let key = |key| [bucket(key, 1, 3_600, Style::Fixed)];
         let waiting = [
             own_pool("running"),
@@ -156,9 +156,9 @@ fn freed_server_is_offered_to_heads_between_two_tenants() {
             own_pool("last"),
             job("exhausts").with(key("shared")).with(key("a")),
         ];
-        cluster.apply_all(waiting.map(Job::launch).into());
+        cluster.apply_all(waiting.map(Job::submit).into());
         cluster.finish("running", Report::default());
         assert_eq!(cluster.starts, ["running", "exhausts", "b"]);
-        assert_eq!(cluster.pool.stats().throttled, 3, "first, a and second");
+        assert_eq!(cluster.state.stats().throttled, 3, "first, a and second");
     });
 }

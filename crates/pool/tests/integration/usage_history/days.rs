@@ -48,7 +48,7 @@ fn read(cluster: &Cluster, days: std::ops::Range<u64>, resolution: Resolution) -
     (options.midnights, options.tenants_max) = ((0..60).map(midnight).collect(), Some(20_000));
     let range = (midnight(days.start)..midnight(days.end), resolution);
     cluster
-        .pool
+        .state
         .usage_history("cap:q", range, Some(&|_| true), &options, cluster.now)
         .expect("a history")
 }
@@ -62,12 +62,12 @@ fn changed_period_starts_with_what_was_used_in_it() {
         let mut cluster = cluster_with(from);
         cluster.apply_all(vec![charge(Some("a"), 200), charge(Some("b"), 400)]);
         cluster.now = midnight(1).plus_s(7_200);
-        cluster.apply_all(vec![charge(Some("a"), 30), launch("unconfirmed", "a", 7)]);
+        cluster.apply_all(vec![charge(Some("a"), 30), submit("unconfirmed", "a", 7)]);
         cluster.apply(put_period(to, 1));
         cluster.restart();
         let used = [None, Some("a"), Some("b")].map(|tenant| {
             cluster
-                .pool
+                .state
                 .quota_usage("q", tenant, cluster.now)
                 .unwrap()
                 .rates[0]
@@ -88,7 +88,7 @@ fn days_and_tenants_give_the_same_totals() {
                 .collect(),
         );
         if day == 1 {
-            cluster.apply(launch("late", "t59", 100));
+            cluster.apply(submit("late", "t59", 100));
             confirm(&mut cluster, "late");
         }
     }
@@ -115,8 +115,8 @@ fn daily_totals_are_bounded_and_expire() {
     for _ in 0..6 {
         cluster.apply_all(Vec::new());
     }
-    cluster.pool.begin_walk().unwrap();
-    while cluster.pool.walk(100, &mut |row| {
+    cluster.state.begin_walk().unwrap();
+    while cluster.state.walk(100, &mut |row| {
         assert!(!matches!(row, Row::UsageDay(..) | Row::DailyTotal(..)));
     }) {}
 }

@@ -18,7 +18,7 @@ fn peak(figures: &Figures) -> (u64, u64) {
 #[test]
 fn start_that_a_takeover_refunds_counts_once() {
     let mut cluster = cluster(None);
-    cluster.apply(launch("j", "a", 100));
+    cluster.apply(submit("j", "a", 100));
     cluster.apply(Command::Takeover);
     assert_eq!(attempt(&cluster, "j"), 2);
     assert_eq!(by_minute(&cluster, |it| it.counts.starts), [0]);
@@ -32,7 +32,7 @@ fn start_that_a_takeover_refunds_counts_once() {
 #[test]
 fn actual_cost_replaces_the_estimate_in_the_period_of_the_start() {
     let mut cluster = cluster(None);
-    cluster.apply(launch("j", "a", 100));
+    cluster.apply(submit("j", "a", 100));
     confirm(&mut cluster, "j");
     cluster.now = minute(61);
     complete(&mut cluster, "j", 0, actual(30));
@@ -46,7 +46,7 @@ fn actual_cost_replaces_the_estimate_in_the_period_of_the_start() {
     // The counter never falls: it waits for later costs to make up for the refund.
     for expected in [100, 130] {
         cluster.apply(charge(None, 50));
-        let totals = cluster.pool.usage_totals("cap:q").expect("totals");
+        let totals = cluster.state.usage_totals("cap:q").expect("totals");
         assert_eq!(totals.units().next(), Some(("tokens", expected)));
     }
 }
@@ -58,7 +58,7 @@ fn reservation_in_one_rate_is_not_usage() {
         let mut cluster = Cluster::new(Formats::of(format));
         cluster.apply(put_quota(None, &[rate("tokens", 1_000, 600, Style::Fixed)]));
         let job = job("j").with([Limit::quota("q")]).cost("cap:q", 900);
-        cluster.apply(job.cost("tokens", 100).launch());
+        cluster.apply(job.cost("tokens", 100).submit());
         confirm(&mut cluster, "j");
         let tokens =
             |cluster: &Cluster| by_minute(cluster, |figures| figures.counts.units_of("tokens"))[0];
@@ -74,7 +74,7 @@ fn reservation_in_one_rate_is_not_usage() {
 fn quiet_minutes_keep_their_backlog_and_usage() {
     let mut cluster = cluster(Some(1));
     for id in ["running", "second", "third"] {
-        cluster.apply(launch(id, "a", 400));
+        cluster.apply(submit(id, "a", 400));
     }
     confirm(&mut cluster, "running");
     let levels = |it: &Figures| (it.peaks.running, it.peaks.queued, peak(it).0);
@@ -93,7 +93,7 @@ fn quiet_minutes_keep_their_backlog_and_usage() {
 
     // A range that ends in a quiet stretch reads the same.
     let range = (minute(5)..minute(6), Resolution::Minute);
-    let part = cluster.pool.usage_history(
+    let part = cluster.state.usage_history(
         "cap:q",
         range,
         None,
@@ -175,9 +175,9 @@ fn pools_and_buckets_count_their_own_costs_and_throttles() {
     limits.push(bucket("k", 10, 60, Style::Fixed));
     cluster.define("e", limits);
     for id in ["failed", "throttled", "cancelled"] {
-        cluster.apply(job(id).of("e").cost("rate:k", 4).launch());
+        cluster.apply(job(id).of("e").cost("rate:k", 4).submit());
     }
-    cluster.apply(job("own-pool").launch());
+    cluster.apply(job("own-pool").submit());
     cluster.apply(Command::Cancel {
         job: "cancelled".into(),
     });
@@ -213,17 +213,17 @@ fn pools_and_buckets_count_their_own_costs_and_throttles() {
     assert_eq!(sums("event:e"), [2, 2, 1, 1, 1]);
     assert_eq!(sums("rate:k"), [2, 8, 0, 1, 1]);
     assert_eq!(peak(&total("rate:k")), (8, 10));
-    assert!(cluster.pool.recorded_scopes().eq(["event:e", "rate:k"]));
+    assert!(cluster.state.recorded_scopes().eq(["event:e", "rate:k"]));
 }
 
 #[test]
 fn denied_permit_is_not_a_failure() {
     let mut cluster = cluster(None);
-    cluster.apply(launch("first", "a", 1_000));
+    cluster.apply(submit("first", "a", 1_000));
     for (id, timeout_s) in [("rejected", 0), ("timed-out", 5)] {
         let job = job(id).with([Limit::quota("q")]).0;
         cluster
-            .apply(Command::Launch(Box::new(job)).with(vec![Attribute::QueueTimeout(timeout_s)]));
+            .apply(Command::Submit(Box::new(job)).with(vec![Attribute::QueueTimeout(timeout_s)]));
     }
     cluster.tick();
     let counts = of_quota(&cluster, Resolution::Minute).total.counts;
@@ -242,7 +242,7 @@ fn history_begins_with_the_backlog_when_the_format_rises() {
     };
     cluster.define("e", slots(mutex));
     for id in ["running", "waiting"] {
-        cluster.apply(job(id).of("e").launch());
+        cluster.apply(job(id).of("e").submit());
     }
     confirm(&mut cluster, "running");
     assert_eq!(history(&cluster, "event:e", Resolution::Minute), None);
@@ -276,8 +276,8 @@ fn calendar_rate_runs_out_at_the_recent_pace() {
         )],
     });
     let runs_out = |cluster: &Cluster, at| {
-        let usage = cluster.pool.quota_usage("q", None, at).expect("a quota");
-        cluster.pool.runs_out_at("q", &usage.rates[0], at)
+        let usage = cluster.state.quota_usage("q", None, at).expect("a quota");
+        cluster.state.runs_out_at("q", &usage.rates[0], at)
     };
     let mut spend = |at, tokens| {
         cluster.now = hour(at);

@@ -10,8 +10,8 @@ use fermata_pool::snapshot::Row;
 /// The numbers of series, closed points and tracked tenants.
 fn rows(cluster: &mut Cluster) -> [usize; 3] {
     let mut rows = [0; 3];
-    cluster.pool.begin_walk().expect("no snapshot in progress");
-    while cluster.pool.walk(100, &mut |row| match row {
+    cluster.state.begin_walk().expect("no snapshot in progress");
+    while cluster.state.walk(100, &mut |row| match row {
         Row::Series(..) => rows[0] += 1,
         Row::SeriesPoint(..) => rows[1] += 1,
         Row::SeriesTenant(..) => rows[2] += 1,
@@ -23,7 +23,7 @@ fn rows(cluster: &mut Cluster) -> [usize; 3] {
 /// Adds enough jobs that debug builds stop checking the whole state after each command.
 fn large_cluster() -> Cluster {
     let mut cluster = cluster(None);
-    cluster.apply_all((0..65).map(|it| job(&format!("j{it}")).launch()).collect());
+    cluster.apply_all((0..65).map(|it| job(&format!("j{it}")).submit()).collect());
     cluster
 }
 
@@ -52,7 +52,7 @@ fn large_tenant_is_found_after_thousands_of_small_ones() {
     for resolution in [Resolution::Minute, Resolution::Hour] {
         let range = (minute(0)..minute(60), resolution);
         let history = cluster
-            .pool
+            .state
             .usage_history(
                 "cap:q",
                 range,
@@ -71,14 +71,14 @@ fn large_tenant_is_found_after_thousands_of_small_ones() {
             .sum();
         assert_eq!(named + history.other.units_of("tokens"), 64_400);
     }
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
 }
 
 #[test]
 fn idle_pools_give_way_but_quotas_and_pools_with_jobs_do_not() {
     let mut cluster = large_cluster();
     cluster.define("busy", Vec::new());
-    cluster.apply(job("long").of("busy").launch());
+    cluster.apply(job("long").of("busy").submit());
     cluster.apply_all(
         (0..OTHER_SERIES_MAX)
             .map(|it| take(&format!("k{it}")))
@@ -99,7 +99,7 @@ fn idle_pools_give_way_but_quotas_and_pools_with_jobs_do_not() {
         assert!(starts(&cluster, kept).is_some(), "{kept}");
     }
     assert_eq!(rows(&mut cluster)[0], OTHER_SERIES_MAX + 1);
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
 }
 
 #[test]

@@ -6,7 +6,7 @@ mod limits;
 mod tally;
 
 use crate::quotas::harness::{BEGIN, Cluster, LATEST, costs, job};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::limits::{Limit, Style};
@@ -54,13 +54,13 @@ fn charge(tenant: Option<&str>, tokens: u64) -> Command {
     Command::UseQuota(quota_use(tenant, tokens, true))
 }
 
-fn launch(id: &str, tenant: &str, tokens: u64) -> Command {
+fn submit(id: &str, tenant: &str, tokens: u64) -> Command {
     let job = job(id).with([Limit::quota("q")]).tenant(tenant);
-    job.cost("tokens", tokens).launch()
+    job.cost("tokens", tokens).submit()
 }
 
 fn attempt(cluster: &Cluster, id: &str) -> u32 {
-    cluster.pool.job(id).expect("a known job").job.attempt
+    cluster.state.job(id).expect("a known job").job.attempt
 }
 
 fn confirm(cluster: &mut Cluster, id: &str) -> Outcome {
@@ -93,8 +93,8 @@ fn minute(number: u64) -> Instant {
 /// The whole history of a pool, with its tenants.
 fn history(cluster: &Cluster, scope: &str, resolution: Resolution) -> Option<UsageHistory> {
     let range = (BEGIN..cluster.now.plus_s(1), resolution);
-    let pool = &cluster.pool;
-    pool.usage_history(
+    let state = &cluster.state;
+    state.usage_history(
         scope,
         range,
         Some(&|_| true),
@@ -112,10 +112,10 @@ fn by_minute<T>(cluster: &Cluster, value: impl Fn(&Figures) -> T) -> Vec<T> {
     points.iter().map(|(_, figures)| value(figures)).collect()
 }
 
-fn restored(pool: &mut Pool) -> Pool {
+fn restored(state: &mut ClusterState) -> ClusterState {
     let mut restore = Restore::default();
-    pool.begin_walk().expect("no snapshot in progress");
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().expect("no snapshot in progress");
+    while state.walk(100, &mut |row| {
         restore.push(row.clone()).expect("a consistent row");
     }) {}
     restore.finish().expect("a consistent snapshot")

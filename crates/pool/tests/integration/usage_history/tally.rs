@@ -65,8 +65,8 @@ impl Run {
 
     /// Looks at the levels and the waiting takes, as a caller does after each response.
     fn observe(&mut self) {
-        let (pool, minute) = (&self.cluster.pool, self.minute());
-        let usage = pool
+        let (state, minute) = (&self.cluster.state, self.minute());
+        let usage = state
             .quota_usage("q", None, self.cluster.now)
             .expect("a quota");
         let tokens = usage
@@ -82,11 +82,11 @@ impl Run {
             *peak = level.max(*peak);
         }
         for take in std::mem::take(&mut self.waiting_takes) {
-            if self.cluster.pool.takes_granted(&take.id, &[]).is_some() {
+            if self.cluster.state.takes_granted(&take.id, &[]).is_some() {
                 self.count_start(Some(take.tenant), take.tokens);
                 continue;
             }
-            match &self.cluster.pool.job(&take.id).expect("a take").job.state {
+            match &self.cluster.state.job(&take.id).expect("a take").job.state {
                 State::Ended(end) if end.result.is_ok() => {
                     self.count_start(Some(take.tenant), take.tokens);
                 }
@@ -116,7 +116,7 @@ impl Run {
         match self.below(100) {
             0..15 => {
                 self.cluster
-                    .apply(launch(&work.id, work.tenant, work.tokens));
+                    .apply(submit(&work.id, work.tenant, work.tokens));
                 self.jobs.push(work);
             }
             15..55 => self.advance_job(),
@@ -140,7 +140,7 @@ impl Run {
             72..76 => {
                 self.cluster.apply(Command::Takeover);
             }
-            76..79 => self.cluster.pool = restored(&mut self.cluster.pool),
+            76..79 => self.cluster.state = restored(&mut self.cluster.state),
             79..81 => {
                 let mut rates = [
                     rate("tokens", 1_000, 600, Style::Fixed),
@@ -157,7 +157,7 @@ impl Run {
 
     /// The waiting jobs go first, so that none starts.
     fn cancel_unconfirmed(&mut self) {
-        let state = |id: &str| &self.cluster.pool.job(id).expect("a job").job.state;
+        let state = |id: &str| &self.cluster.state.job(id).expect("a job").job.state;
         let mut ids = Vec::from_iter(self.jobs.iter().map(|it| it.id.as_str()));
         ids.retain(|id| !matches!(state(id), State::Active(_)));
         ids.sort_by_key(|id| *state(id) != State::Queued);
@@ -168,7 +168,7 @@ impl Run {
 
     /// Confirms, cancels or completes one of the jobs that have started.
     fn advance_job(&mut self) {
-        let state = |id: &str| &self.cluster.pool.job(id).expect("a job").job.state;
+        let state = |id: &str| &self.cluster.state.job(id).expect("a job").job.state;
         let states = self.jobs.iter().map(|it| state(&it.id)).enumerate();
         let started = states.filter(|(_, it)| **it != State::Queued);
         let started = Vec::from_iter(started.map(|(at, it)| (at, matches!(it, State::Active(_)))));
@@ -208,7 +208,7 @@ impl Run {
         let Outcome::Job(outcome) = complete(&mut self.cluster, &work.id, code, report) else {
             panic!("{} was not completed", work.id);
         };
-        match outcome.standing {
+        match outcome.status {
             JobStatus::Complete { code } => self.sums(now, tenant)[2] += u64::from(code != 0),
             _ => self.jobs.push(work),
         }
@@ -281,7 +281,7 @@ fn history_equals_an_independent_tally() {
             run.compare(resolution);
         }
         let [starts, _, failures, _] = run.total(|_, _| true);
-        let totals = run.cluster.pool.usage_totals("cap:q").expect("totals");
+        let totals = run.cluster.state.usage_totals("cap:q").expect("totals");
         assert_eq!((totals.starts, totals.failures), (starts, failures));
         assert!(starts > 0);
     }

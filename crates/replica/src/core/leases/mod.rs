@@ -2,7 +2,7 @@
 //!
 //! Renewals are too frequent for the log. It records only what must survive a failover: a holder's
 //! first renewal in a term, new incarnations and expiries. [`Leases`] tracks the rest in
-//! monotonic time, with one row per server and per unfinished caller job.
+//! monotonic time, with one row per worker and per unfinished caller job.
 //!
 //! The table does no IO. Its owner proposes what [`Leases::due`] returns and reports the result.
 //! Recording a renewal only postpones expiry; the holder gets its response once a quorum has
@@ -12,29 +12,29 @@
 //! next renewal is committed after the expiry.
 //!
 //! A worker's jobs are kept for the longest lease that it may rely on: shorter settings apply once
-//! it acknowledges them ([`Leases::shorten_server_lease`]). Going offline revokes nothing, so it
+//! it acknowledges them ([`Leases::shorten_worker_lease`]). Going offline revokes nothing, so it
 //! follows new settings at once.
 //!
-//! A new leader loads the table from the pool. The takeover grants a full lease to holders seen
+//! A new leader loads the table from the state. The takeover grants a full lease to holders seen
 //! since the previous takeover; the others keep their deadlines.
 
 use crate::platform::time::to_us;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Holder;
 use fermata_pool::query::LeaseView;
-use fermata_pool::server::Server;
 use fermata_pool::time::Instant;
+use fermata_pool::worker::Worker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Maximum expiries per batch.
 pub(crate) const DUE_MAX: usize = 1_000;
 
-/// Server lease timeouts.
+/// Worker lease timeouts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Timeouts {
-    /// Time without a renewal until the server is offline.
-    pub server_us: i64,
+    /// Time without a renewal until the worker is offline.
+    pub worker_us: i64,
     /// Additional time until its active jobs are lost.
     pub job_us: i64,
 }
@@ -51,9 +51,9 @@ pub(crate) enum Renewal {
 /// An expired lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// The server goes offline.
+    /// The worker goes offline.
     Offline(Holder),
-    /// The server's jobs are lost.
+    /// The worker's jobs are lost.
     Lost(Holder),
     /// A caller's lease on this job expired.
     Expired(Box<str>),
@@ -63,7 +63,7 @@ pub(crate) enum Due {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExpiryResult {
     Committed,
-    /// The pool had nothing to expire.
+    /// The state had nothing to expire.
     Refused,
     /// Not proposed, or the outcome is unknown. The lease falls due again.
     Failed,
@@ -78,7 +78,7 @@ enum Phase {
 }
 
 #[derive(Debug)]
-struct ServerRow {
+struct WorkerRow {
     incarnation: Box<str>,
     heard_us: i64,
     /// False if `heard_us` comes from a takeover instead of a renewal.
@@ -90,7 +90,7 @@ struct ServerRow {
     phase: Phase,
 }
 
-impl ServerRow {
+impl WorkerRow {
     fn new(incarnation: Box<str>, phase: Phase) -> Self {
         Self {
             incarnation,
@@ -106,7 +106,7 @@ impl ServerRow {
     /// Restarts the timeouts from `heard_us`.
     fn renew(&mut self, heard_us: i64, timeouts: Timeouts) {
         self.heard_us = heard_us;
-        self.offline_us = heard_us.saturating_add(timeouts.server_us);
+        self.offline_us = heard_us.saturating_add(timeouts.worker_us);
         let lost_us = self.offline_us.saturating_add(timeouts.job_us);
         self.lost_us = self.lost_us.max(lost_us);
     }
@@ -125,7 +125,7 @@ struct CallerRow {
 pub(crate) struct Leases {
     /// The timeouts for new renewals.
     timeouts: Timeouts,
-    servers: BTreeMap<Box<str>, ServerRow>,
+    workers: BTreeMap<Box<str>, WorkerRow>,
     /// Ordered by `offline_us`.
     online: BTreeSet<(i64, Box<str>)>,
     /// Ordered by `lost_us`.
@@ -141,54 +141,54 @@ impl Leases {
         self.timeouts = timeouts;
     }
 
-    /// Loads a server after the takeover at `at`, which is `now_us` in monotonic time.
-    pub(crate) fn load_server(&mut self, server: &Server, at: Instant, now_us: i64) {
-        let Some(incarnation) = server.incarnation.clone() else {
+    /// Loads a worker after the takeover at `at`, which is `now_us` in monotonic time.
+    pub(crate) fn load_worker(&mut self, worker: &Worker, at: Instant, now_us: i64) {
+        let Some(incarnation) = worker.incarnation.clone() else {
             return;
         };
-        let phase = match (server.online, server.jobs) {
+        let phase = match (worker.online, worker.jobs) {
             (true, _) => Phase::Online,
             (false, 0) => return,
             (false, _) => Phase::Offline,
         };
-        let mut row = ServerRow::new(incarnation, phase);
-        row.lost_us = now_us.saturating_add(server.told_until.since_us(at));
-        let heard_us = now_us.saturating_sub(at.since_us(server.heard_at));
+        let mut row = WorkerRow::new(incarnation, phase);
+        row.lost_us = now_us.saturating_add(worker.told_until.since_us(at));
+        let heard_us = now_us.saturating_sub(at.since_us(worker.heard_at));
         row.renew(heard_us, self.timeouts);
-        self.put_server(Box::from(&*server.definition.id), row);
+        self.put_worker(Box::from(&*worker.definition.id), row);
     }
 
-    /// Like [`Leases::load_server`], for a caller's lease.
+    /// Like [`Leases::load_worker`], for a caller's lease.
     pub(crate) fn load_caller(&mut self, lease: &LeaseView<'_>, at: Instant, now_us: i64) {
         let heard_us = now_us.saturating_sub(at.since_us(lease.heard_at));
         self.put_caller(lease.job, lease.lease_s, heard_us, lease.seen);
     }
 
-    /// The server must not have a row yet.
-    fn put_server(&mut self, id: Box<str>, row: ServerRow) {
+    /// The worker must not have a row yet.
+    fn put_worker(&mut self, id: Box<str>, row: WorkerRow) {
         match row.phase {
             Phase::Online => self.online.insert((row.offline_us, id.clone())),
             Phase::Offline => self.offline.insert((row.lost_us, id.clone())),
             Phase::Ending => false,
         };
-        self.servers.insert(id, row);
+        self.workers.insert(id, row);
     }
 
-    fn remove_server(&mut self, id: &str) -> Option<ServerRow> {
-        let row = self.servers.remove(id)?;
+    fn remove_worker(&mut self, id: &str) -> Option<WorkerRow> {
+        let row = self.workers.remove(id)?;
         self.online.remove(&(row.offline_us, Box::from(id)));
         self.offline.remove(&(row.lost_us, Box::from(id)));
         Some(row)
     }
 
-    /// Records a worker's renewal. `is_online`: the pool has this incarnation online.
-    pub(crate) fn renew_server(
+    /// Records a worker's renewal. `is_online`: the state has this incarnation online.
+    pub(crate) fn renew_worker(
         &mut self,
         holder: &Holder,
         arrived_us: i64,
         is_online: bool,
     ) -> Renewal {
-        let Some(row) = self.servers.get_mut(&holder.server) else {
+        let Some(row) = self.workers.get_mut(&holder.worker) else {
             return Renewal::Commit;
         };
         if row.incarnation != holder.incarnation {
@@ -204,8 +204,8 @@ impl Leases {
                 (&mut self.offline, lost_us, row.lost_us),
             ];
             for (set, before_us, now_us) in moves {
-                if set.remove(&(before_us, holder.server.clone())) {
-                    set.insert((now_us, holder.server.clone()));
+                if set.remove(&(before_us, holder.worker.clone())) {
+                    set.insert((now_us, holder.worker.clone()));
                 }
             }
         }
@@ -217,39 +217,39 @@ impl Leases {
     }
 
     /// How long a worker's jobs are kept after its last renewal.
-    pub(crate) fn server_kept_us(&self, server: &str) -> Option<i64> {
-        let row = self.servers.get(server)?;
+    pub(crate) fn worker_kept_us(&self, worker: &str) -> Option<i64> {
+        let row = self.workers.get(worker)?;
         Some(row.lost_us.saturating_sub(row.heard_us))
     }
 
     /// Applies timeouts that the worker has acknowledged.
-    pub(crate) fn shorten_server_lease(&mut self, worker: &Holder, timeouts: Timeouts) {
-        let Some(mut row) = self.remove_server(&worker.server) else {
+    pub(crate) fn shorten_worker_lease(&mut self, holder: &Holder, timeouts: Timeouts) {
+        let Some(mut row) = self.remove_worker(&holder.worker) else {
             return;
         };
-        if row.incarnation == worker.incarnation {
-            let lease_us = timeouts.server_us.saturating_add(timeouts.job_us);
+        if row.incarnation == holder.incarnation {
+            let lease_us = timeouts.worker_us.saturating_add(timeouts.job_us);
             row.lost_us = row.lost_us.min(row.heard_us.saturating_add(lease_us));
         }
-        self.put_server(worker.server.clone(), row);
+        self.put_worker(holder.worker.clone(), row);
     }
 
-    /// Monotonic time of a server's last renewal in this term. Kept until its jobs are lost.
-    pub(crate) fn server_heard_us(&self, server: &str) -> Option<i64> {
-        let row = self.servers.get(server).filter(|row| row.is_heard)?;
+    /// Monotonic time of a worker's last renewal in this term. Kept until its jobs are lost.
+    pub(crate) fn worker_heard_us(&self, worker: &str) -> Option<i64> {
+        let row = self.workers.get(worker).filter(|row| row.is_heard)?;
         Some(row.heard_us)
     }
 
-    /// Marks the server as online and seen.
-    pub(crate) fn server_renewal_committed(&mut self, holder: &Holder, arrived_us: i64) {
+    /// Marks the worker as online and seen.
+    pub(crate) fn worker_renewal_committed(&mut self, holder: &Holder, arrived_us: i64) {
         let before = self
-            .remove_server(&holder.server)
+            .remove_worker(&holder.worker)
             .filter(|row| row.incarnation == holder.incarnation);
-        let new = || ServerRow::new(holder.incarnation.clone(), Phase::Online);
+        let new = || WorkerRow::new(holder.incarnation.clone(), Phase::Online);
         let mut row = before.unwrap_or_else(new);
         row.renew(row.heard_us.max(arrived_us), self.timeouts);
         (row.is_heard, row.seen, row.phase) = (true, true, Phase::Online);
-        self.put_server(holder.server.clone(), row);
+        self.put_worker(holder.worker.clone(), row);
     }
 
     /// Records the result of an expiry from [`Leases::due`].
@@ -263,14 +263,14 @@ impl Leases {
             (Due::Expired(job), end) => return self.caller_ended(job, end),
         };
         let is_ending =
-            |row: &ServerRow| row.incarnation == holder.incarnation && row.phase == Phase::Ending;
-        if !self.servers.get(&holder.server).is_some_and(is_ending) {
+            |row: &WorkerRow| row.incarnation == holder.incarnation && row.phase == Phase::Ending;
+        if !self.workers.get(&holder.worker).is_some_and(is_ending) {
             return;
         }
-        if let Some(row) = self.remove_server(&holder.server)
+        if let Some(row) = self.remove_worker(&holder.worker)
             && let Some(phase) = phase
         {
-            self.put_server(holder.server.clone(), ServerRow { phase, ..row });
+            self.put_worker(holder.worker.clone(), WorkerRow { phase, ..row });
         }
     }
 
@@ -285,7 +285,7 @@ impl Leases {
         }
     }
 
-    /// Starts a caller's lease at `heard_us`. `seen`: the pool has a renewal in this term.
+    /// Starts a caller's lease at `heard_us`. `seen`: the state has a renewal in this term.
     pub(crate) fn put_caller(&mut self, job: &str, lease_s: u32, heard_us: i64, seen: bool) {
         let lease_us = i64::from(lease_s) * 1_000_000;
         let mut deadline_us = heard_us.saturating_add(lease_us);
@@ -345,12 +345,12 @@ impl Leases {
     pub(crate) fn due(&mut self, now_us: i64) -> Vec<Due> {
         let mut due = Vec::new();
         while due.len() < DUE_MAX
-            && let Some(holder) = end_first(&mut self.offline, &mut self.servers, now_us)
+            && let Some(holder) = end_first(&mut self.offline, &mut self.workers, now_us)
         {
             due.push(Due::Lost(holder));
         }
         while due.len() < DUE_MAX
-            && let Some(holder) = end_first(&mut self.online, &mut self.servers, now_us)
+            && let Some(holder) = end_first(&mut self.online, &mut self.workers, now_us)
         {
             due.push(Due::Offline(holder));
         }
@@ -382,50 +382,50 @@ fn take_first(set: &mut BTreeSet<(i64, Box<str>)>, until_us: i64) -> Option<(i64
 
 fn end_first(
     set: &mut BTreeSet<(i64, Box<str>)>,
-    servers: &mut BTreeMap<Box<str>, ServerRow>,
+    workers: &mut BTreeMap<Box<str>, WorkerRow>,
     until_us: i64,
 ) -> Option<Holder> {
-    let (_, server) = take_first(set, until_us)?;
-    let row = servers.get_mut(&server)?;
+    let (_, worker) = take_first(set, until_us)?;
+    let row = workers.get_mut(&worker)?;
     row.phase = Phase::Ending;
     row.seen = false;
     Some(Holder {
         incarnation: row.incarnation.clone(),
-        server,
+        worker,
     })
 }
 
-/// A server's lease, measured from when the worker *sent* its renewal (S42).
+/// A worker's lease, measured from when it *sent* its renewal (S42).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ServerLease {
-    /// Time without a renewal until the server is offline.
-    pub server_timeout: Duration,
+pub struct WorkerLease {
+    /// Time without a renewal until the worker is offline.
+    pub worker_timeout: Duration,
     /// Additional time until its active jobs are lost.
     pub job_timeout: Duration,
 }
 
-impl ServerLease {
+impl WorkerLease {
     /// The timeouts of the cluster's settings.
     #[must_use]
-    pub fn of(pool: &Pool) -> ServerLease {
-        let settings = pool.settings();
-        ServerLease {
-            server_timeout: Duration::from_secs(u64::from(settings.server_timeout_s)),
+    pub fn of(state: &ClusterState) -> WorkerLease {
+        let settings = state.settings();
+        WorkerLease {
+            worker_timeout: Duration::from_secs(u64::from(settings.server_timeout_s)),
             job_timeout: Duration::from_secs(u64::from(settings.job_timeout_s)),
         }
     }
 
     pub(crate) fn timeouts(self) -> Timeouts {
         Timeouts {
-            server_us: to_us(self.server_timeout),
+            worker_us: to_us(self.worker_timeout),
             job_us: to_us(self.job_timeout),
         }
     }
 
     /// The lease that a worker may rely on if the settings change between request and response.
-    pub(crate) fn or_shorter(self, other: ServerLease) -> ServerLease {
-        ServerLease {
-            server_timeout: self.server_timeout.min(other.server_timeout),
+    pub(crate) fn or_shorter(self, other: WorkerLease) -> WorkerLease {
+        WorkerLease {
+            worker_timeout: self.worker_timeout.min(other.worker_timeout),
             job_timeout: self.job_timeout.min(other.job_timeout),
         }
     }
@@ -433,7 +433,7 @@ impl ServerLease {
     /// The total duration. The worker must have stopped its jobs by its end.
     #[must_use]
     pub fn whole(&self) -> Duration {
-        self.server_timeout + self.job_timeout
+        self.worker_timeout + self.job_timeout
     }
 }
 

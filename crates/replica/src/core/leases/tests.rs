@@ -1,25 +1,25 @@
 use super::*;
-use fermata_pool::command::ServerDefinition;
+use fermata_pool::command::WorkerDefinition;
 use std::slice::from_ref;
 
 const SECOND: i64 = 1_000_000;
 const TIMEOUTS: Timeouts = Timeouts {
-    server_us: 30 * SECOND,
+    worker_us: 30 * SECOND,
     job_us: 120 * SECOND,
 };
 
 fn holder(incarnation: &str) -> Holder {
     Holder {
-        server: "s1".into(),
+        worker: "s1".into(),
         incarnation: incarnation.into(),
     }
 }
 
-fn server(online: bool, jobs: u32, heard_s: i64) -> Server {
-    Server {
-        definition: ServerDefinition {
+fn worker(online: bool, jobs: u32, heard_s: i64) -> Worker {
+    Worker {
+        definition: WorkerDefinition {
             id: "s1".into(),
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         },
         revision: 1,
         incarnation: Some("a".into()),
@@ -40,9 +40,9 @@ fn leases() -> Leases {
     leases
 }
 
-fn load(leases: &mut Leases, server: &Server, at_s: i64, now_s: i64) {
+fn load(leases: &mut Leases, worker: &Worker, at_s: i64, now_s: i64) {
     let at = Instant::from_us(at_s * SECOND);
-    leases.load_server(server, at, now_s * SECOND);
+    leases.load_worker(worker, at, now_s * SECOND);
 }
 
 fn due(leases: &mut Leases, at_s: i64) -> Vec<Due> {
@@ -57,36 +57,36 @@ fn next_s(leases: &Leases) -> Option<i64> {
 fn first_renewal_is_committed_and_later_ones_stay_in_memory() {
     let mut leases = leases();
     let a = holder("a");
-    assert_eq!(leases.renew_server(&a, 0, false), Renewal::Commit);
-    leases.server_renewal_committed(&a, 0);
+    assert_eq!(leases.renew_worker(&a, 0, false), Renewal::Commit);
+    leases.worker_renewal_committed(&a, 0);
     assert_eq!(
-        leases.renew_server(&a, 10 * SECOND, true),
+        leases.renew_worker(&a, 10 * SECOND, true),
         Renewal::InMemory
     );
     assert_eq!(next_s(&leases), Some(40));
     assert_eq!(
-        leases.renew_server(&a, 5 * SECOND, true),
+        leases.renew_worker(&a, 5 * SECOND, true),
         Renewal::InMemory,
         "one that arrived earlier and was confirmed later"
     );
     assert_eq!(next_s(&leases), Some(40), "a deadline never moves back");
     assert_eq!(
-        leases.renew_server(&a, 11 * SECOND, false),
+        leases.renew_worker(&a, 11 * SECOND, false),
         Renewal::Commit,
         "the state does not list the server as online"
     );
     assert_eq!(
-        leases.renew_server(&holder("b"), 12 * SECOND, false),
+        leases.renew_worker(&holder("b"), 12 * SECOND, false),
         Renewal::Commit,
         "a new incarnation"
     );
 }
 
 #[test]
-fn silence_makes_a_server_offline_and_then_lost() {
+fn silence_makes_a_worker_offline_and_then_lost() {
     let mut leases = leases();
     let a = holder("a");
-    leases.server_renewal_committed(&a, 0);
+    leases.worker_renewal_committed(&a, 0);
     assert_eq!(due(&mut leases, 29), []);
     let offline = Due::Offline(a.clone());
     assert_eq!(due(&mut leases, 30), from_ref(&offline));
@@ -109,7 +109,7 @@ fn silence_makes_a_server_offline_and_then_lost() {
 #[test]
 fn rejected_expiry_drops_lease() {
     let mut leases = leases();
-    leases.server_renewal_committed(&holder("a"), 0);
+    leases.worker_renewal_committed(&holder("a"), 0);
     for expiry in due(&mut leases, 30) {
         leases.ended(&expiry, ExpiryResult::Refused);
     }
@@ -124,11 +124,11 @@ fn rejected_expiry_drops_lease() {
 fn renewal_during_pending_expiry_is_committed() {
     let mut leases = leases();
     let a = holder("a");
-    leases.server_renewal_committed(&a, 0);
+    leases.worker_renewal_committed(&a, 0);
     let offline = Due::Offline(a.clone());
     assert_eq!(due(&mut leases, 30), from_ref(&offline));
-    assert_eq!(leases.renew_server(&a, 30 * SECOND, true), Renewal::Commit);
-    leases.server_renewal_committed(&a, 30 * SECOND);
+    assert_eq!(leases.renew_worker(&a, 30 * SECOND, true), Renewal::Commit);
+    leases.worker_renewal_committed(&a, 30 * SECOND);
     leases.ended(&offline, ExpiryResult::Committed);
     assert_eq!(
         next_s(&leases),
@@ -136,7 +136,7 @@ fn renewal_during_pending_expiry_is_committed() {
         "the renewal came last and stands"
     );
     assert_eq!(
-        leases.renew_server(&a, 31 * SECOND, true),
+        leases.renew_worker(&a, 31 * SECOND, true),
         Renewal::InMemory
     );
 }
@@ -144,39 +144,39 @@ fn renewal_during_pending_expiry_is_committed() {
 #[test]
 fn pending_renewal_prevents_expiry() {
     let mut leases = leases();
-    load(&mut leases, &server(false, 1, 0), 100, 100);
+    load(&mut leases, &worker(false, 1, 0), 100, 100);
     assert_eq!(next_s(&leases), Some(150));
     assert_eq!(
-        leases.renew_server(&holder("a"), 149 * SECOND, false),
+        leases.renew_worker(&holder("a"), 149 * SECOND, false),
         Renewal::Commit
     );
     assert_eq!(due(&mut leases, 151), []);
-    leases.server_renewal_committed(&holder("a"), 149 * SECOND);
+    leases.worker_renewal_committed(&holder("a"), 149 * SECOND);
     assert_eq!(next_s(&leases), Some(179));
 }
 
 #[test]
 fn new_leader_resumes_leases_from_state() {
-    let loaded = |server: &Server| {
+    let loaded = |worker: &Worker| {
         let mut leases = leases();
-        load(&mut leases, server, 1_000, 7);
+        load(&mut leases, worker, 1_000, 7);
         leases
     };
-    let mut renewed = loaded(&server(true, 1, 1_000));
+    let mut renewed = loaded(&worker(true, 1, 1_000));
     assert_eq!(next_s(&renewed), Some(37), "a full new lease");
     assert_eq!(
-        renewed.renew_server(&holder("a"), 8 * SECOND, true),
+        renewed.renew_worker(&holder("a"), 8 * SECOND, true),
         Renewal::Commit,
         "the first renewal in this term"
     );
-    assert_eq!(next_s(&loaded(&server(true, 1, 980))), Some(17));
-    assert_eq!(next_s(&loaded(&server(false, 1, 980))), Some(137));
+    assert_eq!(next_s(&loaded(&worker(true, 1, 980))), Some(17));
+    assert_eq!(next_s(&loaded(&worker(false, 1, 980))), Some(137));
     assert_eq!(
-        next_s(&loaded(&server(false, 0, 980))),
+        next_s(&loaded(&worker(false, 0, 980))),
         None,
         "offline with nothing to lose"
     );
-    let mut overdue = loaded(&server(true, 1, 0));
+    let mut overdue = loaded(&worker(true, 1, 0));
     let offline = Due::Offline(holder("a"));
     assert_eq!(due(&mut overdue, 7), from_ref(&offline));
     overdue.ended(&offline, ExpiryResult::Committed);
@@ -270,18 +270,18 @@ fn finished_job_drops_caller_lease() {
 fn jobs_are_kept_for_longest_granted_lease() {
     let a = holder("a");
     let shorter = Timeouts {
-        server_us: 3 * SECOND,
+        worker_us: 3 * SECOND,
         job_us: SECOND,
     };
     let offline = Due::Offline(a.clone());
     let lost = [Due::Lost(a.clone())];
 
     let mut leases = leases();
-    leases.server_renewal_committed(&a, 0);
+    leases.worker_renewal_committed(&a, 0);
     leases.set_timeouts(shorter);
     assert_eq!(next_s(&leases), Some(30), "no renewal since the change");
     assert_eq!(
-        leases.renew_server(&a, 10 * SECOND, true),
+        leases.renew_worker(&a, 10 * SECOND, true),
         Renewal::InMemory
     );
     assert_eq!(
@@ -294,12 +294,12 @@ fn jobs_are_kept_for_longest_granted_lease() {
     assert_eq!(due(&mut leases, 149), [], "the answer may not have arrived");
     assert_eq!(due(&mut leases, 150), lost);
 
-    // The pool stores this deadline, so it survives a failover.
+    // The state stores this deadline, so it survives a failover.
     let mut leases = Leases::default();
     leases.set_timeouts(shorter);
-    let row = Server {
+    let row = Worker {
         told_until: Instant::from_us(1_140 * SECOND),
-        ..server(false, 1, 1_000)
+        ..worker(false, 1, 1_000)
     };
     load(&mut leases, &row, 1_000, 0);
     assert_eq!(due(&mut leases, 139), []);

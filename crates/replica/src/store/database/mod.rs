@@ -2,7 +2,7 @@
 //!
 //! Each snapshot is a generation: its chunks are made durable first, then its manifest. The
 //! previous generation stays until then, so an acknowledged snapshot always exists. Startup loads
-//! the newest that verifies, down to the pool's digest, and removes the others.
+//! the newest that verifies, down to the state's digest, and removes the others.
 //!
 //! One thread owns the database, so neither Raft nor the state machine blocks in sled. It deletes
 //! old generations in small steps when idle.
@@ -30,7 +30,7 @@ use crate::format::snapshot::{
 };
 use crate::format::wire::SnapshotOutline;
 use crate::model::error::ReplicaError;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -61,13 +61,13 @@ const CLOSING_POLL: Duration = Duration::from_millis(1);
 pub(crate) struct Recovered {
     pub(crate) manifest: Manifest,
     pub(crate) generation: u64,
-    pub(crate) pool: Pool,
+    pub(crate) state: ClusterState,
 }
 
 /// The snapshot database.
 #[derive(Debug)]
 pub(super) struct Database {
-    folder: PathBuf,
+    directory: PathBuf,
     pub(super) db: sled::Db,
     pub(super) chunks: sled::Tree,
     pub(super) manifests: sled::Tree,
@@ -83,23 +83,23 @@ pub(super) struct Database {
 /// The database's subdirectory.
 pub(super) const FOLDER: &str = "state";
 
-pub(super) fn exists(folder: &Path) -> bool {
-    folder.join("db").exists()
+pub(super) fn exists(directory: &Path) -> bool {
+    directory.join("db").exists()
 }
 
 impl Database {
-    pub(super) fn open(folder: &Path) -> Result<Database, ReplicaError> {
-        let failed = |cause| sled_error(folder, cause);
-        await_closed(folder)?;
+    pub(super) fn open(directory: &Path) -> Result<Database, ReplicaError> {
+        let failed = |cause| sled_error(directory, cause);
+        await_closed(directory)?;
         let db = sled::Config::new()
-            .path(folder)
+            .path(directory)
             .cache_capacity(CACHE_BYTES)
             .flush_every_ms(Some(FLUSH_EVERY_MS))
             .open()
             .map_err(failed)?;
         let chunks = db.open_tree(b"chunks").map_err(failed)?;
         let manifests = db.open_tree(b"manifests").map_err(failed)?;
-        let path = folder.join("db");
+        let path = directory.join("db");
         let file = File::open(&path).map_err(ReplicaError::io("opening", &path))?;
         let mut next = 0;
         for tree in [&chunks, &manifests] {
@@ -108,7 +108,7 @@ impl Database {
             }
         }
         let database = Database {
-            folder: folder.to_path_buf(),
+            directory: directory.to_path_buf(),
             db,
             chunks,
             manifests,
@@ -118,7 +118,7 @@ impl Database {
             unsynced_bytes: 0,
         };
         database.sync()?;
-        sync_tree(folder)?;
+        sync_tree(directory)?;
         Ok(database)
     }
 
@@ -167,7 +167,11 @@ impl Database {
 
     fn rollback_error(&self, found: &RollbackMarker) -> ReplicaError {
         ReplicaError::NotWhole {
-            file: self.folder.parent().unwrap_or(&self.folder).to_path_buf(),
+            file: self
+                .directory
+                .parent()
+                .unwrap_or(&self.directory)
+                .to_path_buf(),
             why: found.why(),
         }
     }
@@ -197,7 +201,7 @@ impl Database {
                     found = Some(Recovered {
                         manifest,
                         generation,
-                        pool,
+                        state: pool,
                     });
                     break;
                 }
@@ -237,7 +241,7 @@ impl Database {
         Ok(found)
     }
 
-    fn restore(&self, generation: u64, manifest: &Manifest) -> Result<Pool, ReplicaError> {
+    fn restore(&self, generation: u64, manifest: &Manifest) -> Result<ClusterState, ReplicaError> {
         let format = self.format_of(generation, manifest)?;
         let fault = |why| {
             if format > FORMAT_LATEST {
@@ -401,8 +405,8 @@ impl Database {
         self.db.flush().map_err(|cause| self.failed(cause))?;
         self.file
             .sync_data()
-            .map_err(ReplicaError::io("syncing", &self.folder.join("db")))?;
-        let blobs = self.folder.join("blobs");
+            .map_err(ReplicaError::io("syncing", &self.directory.join("db")))?;
+        let blobs = self.directory.join("blobs");
         if fs::read_dir(&blobs).is_ok_and(|mut files| files.next().is_some()) {
             sync_tree(&blobs)?;
         }
@@ -410,12 +414,12 @@ impl Database {
     }
 
     pub(super) fn failed(&self, cause: sled::Error) -> ReplicaError {
-        sled_error(&self.folder, cause)
+        sled_error(&self.directory, cause)
     }
 
     pub(super) fn damaged(&self, why: impl Into<String>) -> ReplicaError {
         ReplicaError::Damaged {
-            file: self.folder.clone(),
+            file: self.directory.clone(),
             why: why.into(),
         }
     }
@@ -439,11 +443,11 @@ pub(super) fn key_number(key: &[u8]) -> u64 {
     clippy::disallowed_methods,
     reason = "opening is blocking anyway, and a lock release has no notification"
 )]
-pub(super) fn await_closed(folder: &Path) -> Result<(), ReplicaError> {
-    if !exists(folder) {
+pub(super) fn await_closed(directory: &Path) -> Result<(), ReplicaError> {
+    if !exists(directory) {
         return Ok(());
     }
-    let path = folder.join("db");
+    let path = directory.join("db");
     let file = File::open(&path).map_err(ReplicaError::io("opening", &path))?;
     let begun = Instant::now();
     loop {
@@ -455,7 +459,7 @@ pub(super) fn await_closed(folder: &Path) -> Result<(), ReplicaError> {
             }
             Err(TryLockError::WouldBlock) => {
                 return Err(ReplicaError::InUse {
-                    folder: folder.to_path_buf(),
+                    directory: directory.to_path_buf(),
                 });
             }
             Err(TryLockError::Error(cause)) => {
@@ -479,14 +483,14 @@ fn sync_tree(path: &Path) -> Result<(), ReplicaError> {
     durable::sync(path)
 }
 
-fn sled_error(folder: &Path, cause: sled::Error) -> ReplicaError {
+fn sled_error(directory: &Path, cause: sled::Error) -> ReplicaError {
     match cause {
         sled::Error::Corruption { .. } | sled::Error::ReportableBug(_) => ReplicaError::Damaged {
-            file: folder.to_path_buf(),
+            file: directory.to_path_buf(),
             why: cause.to_string(),
         },
         other => ReplicaError::Sled {
-            folder: folder.to_path_buf(),
+            directory: directory.to_path_buf(),
             cause: Arc::new(other.into()),
         },
     }

@@ -14,21 +14,21 @@ impl Database {
         self,
         requests: mpsc::Receiver<Request>,
     ) -> Result<JoinHandle<()>, ReplicaError> {
-        let folder = self.folder.clone();
+        let directory = self.directory.clone();
         let removals = self.leftovers()?;
         let run = move || {
-            let folder = self.folder.clone();
+            let directory = self.directory.clone();
             if let Err(error) = self.run(&requests, removals) {
                 tracing::error!(%error, "cannot reclaim space in the snapshot database");
             }
-            discard_copy(&folder);
+            discard_copy(&directory);
         };
         std::thread::Builder::new()
             .name("snapshots".to_owned())
             .spawn(run)
             .map_err(ReplicaError::io(
                 "starting the database thread for",
-                &folder,
+                &directory,
             ))
     }
 

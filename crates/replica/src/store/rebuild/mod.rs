@@ -98,8 +98,10 @@ pub async fn restore(
 /// disk failed.
 pub async fn recover(directory: &Path, after_index: Option<u64>) -> Result<Rebuilt, ReplicaError> {
     let identity = || {
-        let folder = directory.to_path_buf();
-        Store::identity(directory)?.ok_or(ReplicaError::NothingThere { folder })
+        let data_dir = directory.to_path_buf();
+        Store::identity(directory)?.ok_or(ReplicaError::NothingThere {
+            directory: data_dir,
+        })
     };
     let (working, staging) = (directory.join(RECOVERING), directory.join(RECOVERED));
     if !staging.exists() {

@@ -16,8 +16,8 @@ use std::sync::Arc;
 /// Cuts the log of the data directory `copy` at its first damage, so that it opens. The damaged file and
 /// all later ones are stored whole in the new directory `kept`. Returns whether it had any.
 pub(super) fn cut_at_damage(copy: &Path, kept: &Path) -> Result<bool, ReplicaError> {
-    let folder = copy.join(LOG);
-    let Some(found) = log_file::first_damage(&folder)? else {
+    let directory = copy.join(LOG);
+    let Some(found) = log_file::first_damage(&directory)? else {
         return Ok(false);
     };
     fs::create_dir(kept).map_err(ReplicaError::io("creating", kept))?;
@@ -31,7 +31,7 @@ pub(super) fn cut_at_damage(copy: &Path, kept: &Path) -> Result<bool, ReplicaErr
     let intact = &found.contents[..found.damage.offset];
     if intact.is_empty() {
         // If no file is left, this creates an empty log, and the snapshot is the whole state.
-        LogStore::open(&folder, &Arc::new(DirectoryLock::take(copy)?))?;
+        LogStore::open(&directory, &Arc::new(DirectoryLock::take(copy)?))?;
     } else {
         fs::write(&found.path, intact).map_err(ReplicaError::io("writing", &found.path))?;
     }
@@ -53,13 +53,13 @@ pub(super) struct Salvage {
 
 impl Salvage {
     /// Reads the log in `folder`, past any damage that has cost no entry after `snapshot`.
-    pub(super) fn read(folder: &Path, snapshot: Option<LogId>) -> Result<Self, ReplicaError> {
+    pub(super) fn read(directory: &Path, snapshot: Option<LogId>) -> Result<Self, ReplicaError> {
         let mut salvage = Self {
             first: snapshot.map_or(0, |last| last.index + 1),
             ..Self::default()
         };
         let mut expected = None;
-        for path in log_file::list(folder)? {
+        for path in log_file::list(directory)? {
             let contents = fs::read(&path).map_err(ReplicaError::io("reading", &path))?;
             let (position, mut end) = (log_file::position(&path), 0);
             salvage.has_gap |= expected.is_some() && expected != position;

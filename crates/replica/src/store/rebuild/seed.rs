@@ -6,7 +6,7 @@ use crate::format::raft::{StoredMembership, Vote};
 use crate::model::error::ReplicaError;
 use crate::store::data_dir::{Owner, Store};
 use crate::store::database;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use std::io;
 use std::path::Path;
@@ -49,7 +49,7 @@ pub(super) fn verify(directory: &Path, owner: Owner, digest: u64) -> Result<(), 
     let found = Store::open(directory, owner)?
         .machine
         .shared()
-        .read(Pool::digest);
+        .read(ClusterState::digest);
     if found != digest {
         let cause = io::Error::other("the state differs from what was written");
         return Err(ReplicaError::io("verifying", directory)(cause));

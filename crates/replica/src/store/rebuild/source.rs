@@ -9,7 +9,7 @@ use crate::store::data_dir::{LOG, Owner, Store};
 use crate::store::database::{self, Database};
 use crate::store::inspection::{self, LogFound, Replay};
 use crate::store::restore::RowRestore;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::format::FORMAT_LATEST;
 use std::fs::File;
 use std::io::Read;
@@ -23,7 +23,7 @@ pub(super) struct Source {
     pub(super) last: LogId,
     /// When the state was current, in Unix microseconds.
     pub(super) at_us: i64,
-    pub(super) pool: Box<Pool>,
+    pub(super) pool: Box<ClusterState>,
     pub(super) dropped_log_bytes: Option<u64>,
 }
 
@@ -106,7 +106,7 @@ async fn replay(
         inspection::replay(&mut store, &mut LogFound::default(), Replay::All).await
     };
     replayed.map_err(ReplicaError::io("reading the log in", copy))?;
-    let (last, pool) = store.machine.into_state();
+    let (last, state) = store.machine.into_state();
     let Some(last) = last else {
         let found = match dropped_log_bytes {
             Some(_) => "has no snapshot, and its log is damaged before the first entry",
@@ -115,20 +115,21 @@ async fn replay(
         let why = format!("node {node} {found}: recover another node, or restore a backup");
         return Err(ReplicaError::Invalid { why });
     };
-    check(&pool).map_err(|why| ReplicaError::Damaged {
+    check(&state).map_err(|why| ReplicaError::Damaged {
         file: copy.to_path_buf(),
         why,
     })?;
     Ok(Source {
         cluster,
         last: last.into(),
-        at_us: pool.stamp().at.us(),
-        pool: Box::new(pool),
+        at_us: state.stamp().at.us(),
+        pool: Box::new(state),
         dropped_log_bytes,
     })
 }
 
-fn check(pool: &Pool) -> Result<(), String> {
-    pool.check_invariants()
+fn check(state: &ClusterState) -> Result<(), String> {
+    state
+        .check_invariants()
         .map_err(|why| format!("the state violates an invariant: {why}"))
 }

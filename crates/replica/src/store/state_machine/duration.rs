@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, Entry};
 
 /// Under half of the shortest heartbeat interval, and a tenth of the shortest election timeout.
@@ -35,20 +35,20 @@ impl ApplyTimes {
 
 /// The items of an entry, if its time follows from their number. An edit, a takeover or a deadline
 /// can concern thousands of jobs, however small its entry is.
-pub(super) fn routine_items(pool: &Pool, entry: &Entry) -> Option<u32> {
-    let is_due = pool.next_deadline().is_some_and(|at| at <= entry.stamp.at);
+pub(super) fn routine_items(state: &ClusterState, entry: &Entry) -> Option<u32> {
+    let is_due = state.next_deadline().is_some_and(|at| at <= entry.stamp.at);
     let items: usize = entry.commands.iter().map(Command::items).sum();
     let is_routine = items > 0 && entry.commands.iter().all(is_routine);
     let items = u32::try_from(items).ok()?;
-    (is_routine && !is_due && !pool.has_maintenance()).then_some(items)
+    (is_routine && !is_due && !state.has_maintenance()).then_some(items)
 }
 
 fn is_routine(command: &Command) -> bool {
     match command {
         Command::With { command, .. } => is_routine(command),
-        Command::Launch(_)
-        | Command::LaunchWith { .. }
-        | Command::LaunchWithOptions { .. }
+        Command::Submit(_)
+        | Command::SubmitWith { .. }
+        | Command::SubmitWithOptions { .. }
         | Command::Step(_)
         | Command::Started { .. }
         | Command::Completed { .. }

@@ -1,4 +1,4 @@
-//! Adapts the [`Pool`] to openraft's state machine interface.
+//! Adapts the [`ClusterState`] to openraft's state machine interface.
 //!
 //! Entries are applied one at a time, under a lock shared with readers. Each result goes to the
 //! proposer and to subscribers. Blank and membership entries only advance the applied index.
@@ -36,7 +36,7 @@ use crate::format::raft::{LogEntry, LogId, Response, SnapshotMeta, StoredMembers
 use crate::format::snapshot::{CHUNK_BYTES, Manifest};
 use crate::model::error::ReplicaError;
 use crate::platform::blocking::{self, long_work};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::outcome::Applied;
 use fermata_pool::state::{FORMAT_LATEST, FORMAT_SERVED_MIN};
 use futures_util::{Stream, TryStreamExt};
@@ -84,11 +84,11 @@ pub struct Shared {
 
 #[derive(Debug)]
 struct Machine {
-    pool: Pool,
+    state: ClusterState,
     applied: Option<LogId>,
     membership: StoredMembership,
     snapshot: Option<(SnapshotMeta, SnapshotReader)>,
-    /// Counts installed snapshots, so that a builder can detect a replaced pool.
+    /// Counts installed snapshots, so that a builder can detect a replaced state.
     installed: u64,
     growth: Growth,
     /// The largest size of the jobs since the last snapshot began.
@@ -105,30 +105,30 @@ struct Machine {
 }
 
 impl Shared {
-    /// Reads the local pool. Keep the closure short: it blocks applying entries.
-    pub fn read<R>(&self, read: impl FnOnce(&Pool) -> R) -> R {
-        read(&self.lock().pool)
+    /// Reads the local state. Keep the closure short: it blocks applying entries.
+    pub fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
+        read(&self.lock().state)
     }
 
     /// Like [`Shared::read`], but also returns the applied index.
-    pub fn read_applied<R>(&self, read: impl FnOnce(&Pool) -> R) -> (Option<u64>, R) {
+    pub fn read_applied<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> (Option<u64>, R) {
         let machine = self.lock();
-        (machine.applied.map(|id| id.index), read(&machine.pool))
+        (machine.applied.map(|id| id.index), read(&machine.state))
     }
 
     /// Whether the format has risen, and a restart from `snapshot` would still replay entries of one that is
     /// no longer served.
     pub(crate) fn has_unserved_entries_after(&self, snapshot: Option<LogId>) -> bool {
         let machine = self.lock();
-        machine.pool.format() >= FORMAT_SERVED_MIN && machine.last_unserved > snapshot
+        machine.state.format() >= FORMAT_SERVED_MIN && machine.last_unserved > snapshot
     }
 
     pub(crate) fn summary(&self) -> Summary {
         *self.summary.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn summarize(&self, pool: &Pool) {
-        *self.summary.lock().unwrap_or_else(PoisonError::into_inner) = Summary::of(pool);
+    fn summarize(&self, state: &ClusterState) {
+        *self.summary.lock().unwrap_or_else(PoisonError::into_inner) = Summary::of(state);
     }
 
     /// The index of the last entry that was applied; 0 before the first.
@@ -218,7 +218,7 @@ impl StateMachine {
         recovered: Option<Recovered>,
     ) -> Result<StateMachine, ReplicaError> {
         let mut machine = Machine {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             applied: None,
             membership: StoredMembership::default(),
             snapshot: None,
@@ -237,12 +237,12 @@ impl StateMachine {
         if let Some(found) = recovered {
             let meta = found.manifest.meta()?;
             let reader = recovery.reader(found.generation, &found.manifest);
-            machine.replace(found.pool, &meta, reader);
+            machine.replace(found.state, &meta, reader);
         }
         let applied = watch::Sender::new(machine.applied.map_or(0, |id| id.index));
         Ok(StateMachine {
             shared: Arc::new(Shared {
-                summary: Mutex::new(Summary::of(&machine.pool)),
+                summary: Mutex::new(Summary::of(&machine.state)),
                 disk_demand: AtomicI64::new(machine.disk_demand()),
                 machine: Mutex::new(machine),
                 applied,
@@ -271,7 +271,7 @@ impl StateMachine {
                 Some(Recovered {
                     manifest,
                     generation,
-                    pool,
+                    state: pool,
                 })
             }
         };
@@ -284,17 +284,17 @@ impl StateMachine {
         Arc::clone(&self.shared)
     }
 
-    /// Takes the pool, with the last applied entry.
-    pub(super) fn into_state(self) -> (Option<LogId>, Pool) {
+    /// Takes the state, with the last applied entry.
+    pub(super) fn into_state(self) -> (Option<LogId>, ClusterState) {
         let mut machine = self.shared.lock();
-        (machine.applied, std::mem::take(&mut machine.pool))
+        (machine.applied, std::mem::take(&mut machine.state))
     }
 
     /// Sets the state of a new store. It is durable only after a snapshot.
-    pub(super) fn seed(&self, pool: Pool, applied: LogId, membership: StoredMembership) {
+    pub(super) fn seed(&self, state: ClusterState, applied: LogId, membership: StoredMembership) {
         let mut machine = self.shared.lock();
-        self.shared.summarize(&pool);
-        machine.pool = pool;
+        self.shared.summarize(&state);
+        machine.state = state;
         machine.applied = Some(applied);
         machine.membership = membership;
     }
@@ -315,28 +315,28 @@ impl StateMachine {
         // Declared first, so that the commands are freed after the lock is released.
         let decoded;
         let mut machine = self.shared.lock();
-        machine.pool.record_rate_checks(is_own && spans::enabled());
+        machine.state.record_rate_checks(is_own && spans::enabled());
         let applied = match &entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(proposal) => {
                 decoded = proposal.take_entry()?;
                 // A new cluster begins on the first format too, but has nothing to replay.
-                if machine.pool.format() < FORMAT_SERVED_MIN && machine.pool.takeovers() > 0 {
+                if machine.state.format() < FORMAT_SERVED_MIN && machine.state.takeovers() > 0 {
                     machine.last_unserved = Some(entry.log_id);
                 }
-                let items = routine_items(&machine.pool, &decoded);
+                let items = routine_items(&machine.state, &decoded);
                 let is_quick = items.is_some_and(|items| machine.apply_times.is_quick(items));
                 let mut apply = || {
                     let began = Instant::now();
-                    let applied = machine.pool.apply(entry.log_id.index, &decoded);
+                    let applied = machine.state.apply(entry.log_id.index, &decoded);
                     if let Some(items) = items {
                         machine.apply_times.record(items, began.elapsed());
                     }
                     applied
                 };
                 let applied = if is_quick { apply() } else { long_work(apply) };
-                self.shared.summarize(&machine.pool);
-                if machine.pool.has_due_steps() {
+                self.shared.summarize(&machine.state);
+                if machine.state.has_due_steps() {
                     self.shared.steps_due.notify_one();
                 }
                 machine.record_growth(proposal.bytes().len() as u64, &decoded);
@@ -351,7 +351,7 @@ impl StateMachine {
         };
         machine.applied = Some(entry.log_id);
         machine.peak_bytes = machine.peak_bytes.max(machine.used_bytes());
-        let digest = machine.pool.digest();
+        let digest = machine.state.digest();
         machine.history.record(entry.log_id.index, digest);
         let known = machine.check_format();
         drop(machine);
@@ -370,7 +370,7 @@ impl StateMachine {
 impl Machine {
     /// Fails if the state's format is too new for this binary.
     fn check_format(&self) -> Result<(), ReplicaError> {
-        let (format, most) = (self.pool.format(), self.format_max);
+        let (format, most) = (self.state.format(), self.format_max);
         if format > most {
             return Err(ReplicaError::TooNew { format, most });
         }
@@ -378,15 +378,15 @@ impl Machine {
     }
 
     fn used_bytes(&self) -> u64 {
-        self.pool.memory().used_bytes
+        self.state.memory().used_bytes
     }
 
-    fn replace(&mut self, pool: Pool, meta: &SnapshotMeta, reader: SnapshotReader) {
-        self.pool = pool;
+    fn replace(&mut self, state: ClusterState, meta: &SnapshotMeta, reader: SnapshotReader) {
+        self.state = state;
         self.applied = meta.last_log_id;
         self.history = DigestHistory::default();
         if let Some(last) = meta.last_log_id {
-            self.history.record(last.index, self.pool.digest());
+            self.history.record(last.index, self.state.digest());
         }
         self.membership = meta.last_membership.clone();
         self.growth.log_bytes = 0;
@@ -503,7 +503,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             return Ok(());
         }
         machine.installed += 1;
-        let old = std::mem::take(&mut machine.pool);
+        let old = std::mem::take(&mut machine.state);
         self.shared.summarize(&pool);
         machine.replace(pool, meta, snapshot);
         let known = machine.check_format();

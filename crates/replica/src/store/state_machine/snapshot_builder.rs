@@ -23,7 +23,7 @@ const ROWS_PER_CHECK: usize = 10;
 /// Builds a snapshot of the state as of the builder's creation.
 #[derive(Debug)]
 pub struct SnapshotBuilder {
-    /// Whether this builder owns the pool's traversal. False if another did, or once finished.
+    /// Whether this builder owns the state's traversal. False if another did, or once finished.
     pub(super) owns_walk: bool,
     pace: Pace,
     /// The expected number of rows.
@@ -101,7 +101,7 @@ impl StateMachine {
 
     fn begin_walk(&self, pace: Pace) -> SnapshotBuilder {
         let mut machine = self.shared.lock();
-        let begun = machine.pool.begin_walk();
+        let begun = machine.state.begin_walk();
         SnapshotBuilder {
             owns_walk: begun.is_ok(),
             pace,
@@ -161,7 +161,7 @@ impl SnapshotBuilder {
         }
         let (mut rows, mut fault) = (0, None);
         for _ in 0..ROWS_PER_STEP / ROWS_PER_CHECK {
-            self.owns_walk = machine.pool.walk(ROWS_PER_CHECK, &mut |row| {
+            self.owns_walk = machine.state.walk(ROWS_PER_CHECK, &mut |row| {
                 rows += 1;
                 if let Err(error) = encode_row(row, stream) {
                     fault.get_or_insert(error);
@@ -231,7 +231,7 @@ impl Drop for SnapshotBuilder {
     fn drop(&mut self) {
         let mut machine = self.shared.lock();
         if self.owns_walk && machine.installed == self.installed {
-            machine.pool.end_walk();
+            machine.state.end_walk();
         }
     }
 }

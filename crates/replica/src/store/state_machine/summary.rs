@@ -3,7 +3,7 @@
 //! They are copied after each entry, so that their readers do not wait for the next one to apply.
 //! On the replica's own threads, that wait would also hold up heartbeats.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::time::Instant;
 
 #[derive(Clone, Copy, Debug)]
@@ -17,13 +17,13 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn of(pool: &Pool) -> Summary {
+    pub(super) fn of(state: &ClusterState) -> Summary {
         Summary {
-            stamp: pool.stamp().at,
-            time_changes: pool.time_changes(),
-            clock_step_s_max: pool.settings().max_clock_step_s,
-            format: pool.format(),
-            has_caller_leases: pool.leases().next().is_some(),
+            stamp: state.stamp().at,
+            time_changes: state.time_changes(),
+            clock_step_s_max: state.settings().max_clock_step_s,
+            format: state.format(),
+            has_caller_leases: state.leases().next().is_some(),
         }
     }
 }

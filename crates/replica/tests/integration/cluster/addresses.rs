@@ -1,8 +1,8 @@
 //! A cluster forms again after all of its nodes change their addresses.
 
-use crate::cluster::harness::{Cluster, eventually, launch, propose};
+use crate::cluster::harness::{Cluster, eventually, propose, submit};
 use fermata_replica::environment::{Accept, Environment, Later, Stream, Transport};
-use fermata_replica::store::Folder;
+use fermata_replica::store::Directory;
 use fermata_replica::{Replica, Start};
 use std::collections::BTreeMap;
 use std::io;
@@ -28,7 +28,7 @@ impl Transport for Resolver {
 }
 
 async fn restart_at(mut cluster: Cluster, addresses: &[String], join: &[String]) {
-    propose(&cluster, &launch("before")).await;
+    propose(&cluster, &submit("before")).await;
     for node in 1..=3 {
         cluster.kill(node).await;
     }
@@ -40,7 +40,7 @@ async fn restart_at(mut cluster: Cluster, addresses: &[String], join: &[String])
         let mut config = cluster.config(node, Start::Join { peers });
         config.peer_listen.set_port(0);
         config.peer_advertise.clone_from(address);
-        let directory = Folder(config.data.clone());
+        let directory = Directory(config.data.clone());
         let opened = Replica::open_in(config, environment.clone(), directory).await;
         let replica = opened.expect("the node restarts");
         let bound = replica.peer_address().to_string();
@@ -56,7 +56,7 @@ async fn restart_at(mut cluster: Cluster, addresses: &[String], join: &[String])
         nodes.all(|node| node.members().iter().map(|it| &it.peer).eq(addresses))
     })
     .await;
-    propose(&cluster, &launch("after")).await;
+    propose(&cluster, &submit("after")).await;
     cluster.wait_for_same_state().await;
 }
 

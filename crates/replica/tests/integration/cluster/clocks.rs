@@ -1,6 +1,6 @@
 //! How a new leader picks its time from the nodes' wall clocks (S36).
 
-use crate::cluster::harness::{Cluster, launch, propose};
+use crate::cluster::harness::{Cluster, propose, submit};
 use fermata_replica::environment::{Environment, WallClock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -49,7 +49,7 @@ async fn assert_takeover_uses_current_time(is_slow: bool) {
         (node, wall)
     });
     cluster.grow(3).await;
-    propose(&cluster, &launch("j")).await;
+    propose(&cluster, &submit("j")).await;
 
     for (node, wall) in &walls {
         cluster.shut_down(*node).await;
@@ -62,10 +62,10 @@ async fn assert_takeover_uses_current_time(is_slow: bool) {
     for node in [1, 2] {
         cluster.restart(node).await;
     }
-    assert!(cluster.leader().await.read(|pool| pool.stamp().at).us() >= idle_until);
+    assert!(cluster.leader().await.read(|state| state.stamp().at).us() >= idle_until);
     cluster.restart(3).await;
     cluster.wait_for_same_state().await;
     assert_eq!(cluster.leader().await.transfer(Some(3)).await, Ok(3));
-    let timestamp = cluster.leader().await.read(|pool| pool.stamp().at);
+    let timestamp = cluster.leader().await.read(|state| state.stamp().at);
     assert!(timestamp.us() >= idle_until, "{timestamp}, an hour ago");
 }

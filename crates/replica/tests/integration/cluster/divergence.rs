@@ -1,7 +1,7 @@
 //! A node that diverges from the quorum stops. If no quorum agrees, all nodes stop (S37).
 
 use crate::cluster::harness::{
-    Cluster, DEADLINE, eventually, is_leader, launch, node_id, propose, server,
+    Cluster, DEADLINE, eventually, is_leader, node_id, propose, submit, worker,
 };
 use fermata_pool::command::Entry;
 use fermata_replica::raft::{LogEntry, Proposal};
@@ -12,7 +12,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use std::path::Path;
 
-/// Stops a node and adds a server to its snapshot that the other nodes lack.
+/// Stops a node and adds a worker to its snapshot that the other nodes lack.
 async fn make_diverge(cluster: &mut Cluster, node: NodeId) {
     let replica = &cluster.running[&node];
     replica
@@ -36,14 +36,14 @@ async fn write_diverged_snapshot(directory: &Path, owner: Owner) {
         .await
         .expect("the applied state");
     let last = applied.0.expect("the snapshot's last entry");
-    let (claim, stamp) = store
+    let (term, stamp) = store
         .machine
         .shared()
-        .read(|pool| (pool.claim(), pool.stamp()));
+        .read(|state| (state.term(), state.stamp()));
     let entry = Entry {
-        claim,
+        term,
         stamp,
-        commands: vec![server("forged")],
+        commands: vec![worker("forged")],
     };
     let proposal = Proposal::new(entry).expect("within the size limit");
     let entry = LogEntry::new(last, EntryPayload::Normal(proposal));
@@ -70,7 +70,7 @@ async fn wait_for_failure(replica: &Replica) -> ReplicaError {
 #[tokio::test(flavor = "multi_thread")]
 async fn diverged_follower_stops_and_cluster_continues() {
     let mut cluster = Cluster::with_nodes(3).await;
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     let diverged = node_id(&cluster.follower().await);
     make_diverge(&mut cluster, diverged).await;
     let replica = cluster.restart(diverged).await;
@@ -82,14 +82,14 @@ async fn diverged_follower_stops_and_cluster_continues() {
     assert!(error.to_string().contains("new node id"), "{error}");
     drop(replica);
     cluster.kill(diverged).await;
-    propose(&cluster, &launch("j2")).await;
+    propose(&cluster, &submit("j2")).await;
     cluster.wait_for_same_state().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn diverged_leader_stops() {
     let mut cluster = Cluster::with_nodes(3).await;
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     make_diverge(&mut cluster, 1).await;
     cluster.kill(2).await;
     cluster.kill(3).await;
@@ -111,14 +111,14 @@ async fn diverged_leader_stops() {
     assert!(matches!(error, ReplicaError::Diverged { .. }), "{error}");
     drop(diverged);
     cluster.kill(1).await;
-    propose(&cluster, &launch("j2")).await;
+    propose(&cluster, &submit("j2")).await;
     cluster.wait_for_same_state().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_stop_without_majority_digest() {
     let mut cluster = Cluster::with_nodes(2).await;
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     make_diverge(&mut cluster, 2).await;
     cluster.restart(2).await;
     for replica in cluster.running.values() {

@@ -1,6 +1,6 @@
 //! Early elections after the leader's process has exited.
 
-use crate::cluster::harness::{Cluster, eventually, is_leader, launch, propose};
+use crate::cluster::harness::{Cluster, eventually, is_leader, propose, submit};
 use fermata_replica::environment::{Accept, Environment, Later, Stream, Transport};
 use fermata_replica::format::wire::{FRAME_HEADER_BYTES, Header, Hello, Purpose, Request};
 use fermata_replica::{NodeId, Timers};
@@ -159,10 +159,10 @@ async fn start(size: u64) -> (Cluster, Firewall) {
     (cluster, firewall)
 }
 
-async fn kill_leader_and_launch(cluster: &mut Cluster) {
+async fn kill_leader_and_submit(cluster: &mut Cluster) {
     let failover = async {
         cluster.kill(1).await;
-        propose(cluster, &launch("after")).await;
+        propose(cluster, &submit("after")).await;
     };
     tokio::time::timeout(EARLY_ELECTION_DEADLINE, failover)
         .await
@@ -184,15 +184,15 @@ async fn expect_no_election(cluster: &Cluster, firewall: &Firewall, follower: u6
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_before_the_election_timeout() {
     let (mut cluster, _) = start(3).await;
-    kill_leader_and_launch(&mut cluster).await;
+    kill_leader_and_submit(&mut cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_a_longer_log_wins_over_the_first_candidate() {
     let (mut cluster, firewall) = start(3).await;
     firewall.lock().lagging.insert((1, 3));
-    propose(&cluster, &launch("before")).await;
-    kill_leader_and_launch(&mut cluster).await;
+    propose(&cluster, &submit("before")).await;
+    kill_leader_and_submit(&mut cluster).await;
     assert!(is_leader(&cluster.running[&2]));
 }
 
@@ -200,7 +200,7 @@ async fn a_follower_with_a_longer_log_wins_over_the_first_candidate() {
 async fn one_refused_follower_causes_no_election() {
     let (cluster, firewall) = start(3).await;
     expect_no_election(&cluster, &firewall, 3, 2).await;
-    propose(&cluster, &launch("after")).await;
+    propose(&cluster, &submit("after")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,11 @@
 //! In-process clusters on loopback, with a data directory per node.
 
 use fermata_calendar::Zone;
-use fermata_pool::command::{Command, Holder, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Holder, JobRequest, WorkerDefinition};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::Outcome;
 use fermata_replica::environment::{Environment, Transport};
-use fermata_replica::store::{Disk, Folder};
+use fermata_replica::store::{Directory, Disk};
 use fermata_replica::{
     Config, FORMAT_LATEST, Leadership, NodeId, ProposeError, Replica, ReplicaError, Start, Timers,
     UpgradePolicy,
@@ -132,7 +132,7 @@ impl Cluster {
         let config = self.config(node, start);
         let replica = match self.environments.get(&node) {
             Some(environment) => {
-                let directory = Folder(config.data.clone());
+                let directory = Directory(config.data.clone());
                 Replica::open_in(config, environment.clone(), directory).await?
             }
             None => {
@@ -290,9 +290,9 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Launches a job that stays queued, because there is no server.
-pub(crate) fn launch(id: &str) -> Command {
-    Command::Launch(Box::new(Launch {
+/// Submits a job that stays queued, because there is no worker.
+pub(crate) fn submit(id: &str) -> Command {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         limits: vec![
             Limit {
@@ -301,20 +301,20 @@ pub(crate) fn launch(id: &str) -> Command {
             },
             concurrency(),
         ],
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
-/// The size of the params of a [`large_launch`].
+/// The size of the params of a [`large_submission`].
 pub(crate) const PARAMS_BYTES: usize = 16_000;
 
-/// A launch with large params. A few thousand trigger a snapshot.
-pub(crate) fn large_launch(id: &str) -> Command {
-    let Command::Launch(request) = launch(id) else {
+/// A submission with large params. A few thousand trigger a snapshot.
+pub(crate) fn large_submission(id: &str) -> Command {
+    let Command::Submit(request) = submit(id) else {
         panic!("expected a launch");
     };
     let params = format!("\"{}\"", "x".repeat(PARAMS_BYTES));
-    Command::Launch(Box::new(Launch {
+    Command::Submit(Box::new(JobRequest {
         params: Some(params.into_bytes().into()),
         ..*request
     }))
@@ -331,20 +331,20 @@ fn concurrency() -> Limit {
     }
 }
 
-pub(crate) fn server(id: &str) -> Command {
-    Command::PutServer {
-        server: ServerDefinition {
+pub(crate) fn worker(id: &str) -> Command {
+    Command::PutWorker {
+        worker: WorkerDefinition {
             id: id.into(),
             enabled: true,
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         },
         if_revision: None,
     }
 }
 
-pub(crate) fn holder(server: &str) -> Holder {
+pub(crate) fn holder(worker: &str) -> Holder {
     Holder {
-        server: server.into(),
+        worker: worker.into(),
         incarnation: "i1".into(),
     }
 }

@@ -1,6 +1,6 @@
 //! Health agrees with whether a write can commit, and readiness with the node's vote.
 
-use crate::cluster::harness::{Cluster, DEADLINE, eventually, launch, node_id, propose};
+use crate::cluster::harness::{Cluster, DEADLINE, eventually, node_id, propose, submit};
 use fermata_replica::environment::{Accept, Environment, Later, Stream, Transport};
 use fermata_replica::{Config, FORMAT_LATEST, Health, Replica, ReplicaError, Start};
 use std::io;
@@ -45,7 +45,7 @@ async fn minority_with_the_leader_reports_no_quorum() {
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_node_is_ready_only_as_a_committed_voter() {
     let mut cluster = Cluster::with_nodes(1).await;
-    propose(&cluster, &launch("j")).await;
+    propose(&cluster, &submit("j")).await;
     for node in [2, 3] {
         let joiner = cluster.join(node).await.expect("the node joins");
         wait_for_health(&joiner, Health::Ready).await;

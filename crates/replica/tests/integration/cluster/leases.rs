@@ -1,9 +1,9 @@
 //! Lease renewal and expiry (S41, S42, S46).
 
 use crate::cluster::harness::{
-    Cluster, DEADLINE, eventually, holder, is_leader, launch, node_id, propose, server,
+    Cluster, DEADLINE, eventually, holder, is_leader, node_id, propose, submit, worker,
 };
-use fermata_pool::command::{Command, Executor, Holder, Launch, Settings};
+use fermata_pool::command::{Command, Executor, Holder, JobRequest, Settings};
 use fermata_pool::limits::{Limit, LimitKind, RetryLimit};
 use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use fermata_pool::time::Instant;
@@ -30,21 +30,21 @@ async fn put_settings(cluster: &Cluster, settings: &Settings) {
     propose(cluster, &settings).await;
 }
 
-fn online(replica: &Replica, server: &str) -> bool {
-    replica.read(|pool| pool.server(server).is_some_and(|row| row.online))
+fn online(replica: &Replica, worker: &str) -> bool {
+    replica.read(|state| state.worker(worker).is_some_and(|row| row.online))
 }
 
 fn job_status(replica: &Replica, job: &str) -> Option<JobStatus> {
-    replica.read(|pool| pool.standing(job))
+    replica.read(|state| state.job_status(job))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_first_renewal_of_a_term_is_logged() {
     let cluster = Cluster::with_nodes(3).await;
-    propose(&cluster, &server("s1")).await;
+    propose(&cluster, &worker("s1")).await;
     let leader = cluster.leader().await;
     let lease = leader
-        .server_heard(holder("s1"))
+        .worker_heard(holder("s1"))
         .await
         .expect("the renewal succeeds");
     assert_eq!(lease.whole(), Duration::from_secs(150));
@@ -52,7 +52,7 @@ async fn only_first_renewal_of_a_term_is_logged() {
     let before = leader.status().last_log;
     for _ in 0..20 {
         leader
-            .server_heard(holder("s1"))
+            .worker_heard(holder("s1"))
             .await
             .expect("the renewal succeeds");
     }
@@ -63,7 +63,7 @@ async fn only_first_renewal_of_a_term_is_logged() {
     let next = cluster.leader().await;
     let before = next.status().last_log;
     for _ in 0..3 {
-        next.server_heard(holder("s1"))
+        next.worker_heard(holder("s1"))
             .await
             .expect("the renewal succeeds");
     }
@@ -78,7 +78,7 @@ async fn only_first_renewal_of_a_term_is_logged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_renew_worker_lease() {
     let cluster = Cluster::with_nodes(3).await;
-    propose(&cluster, &server("s1")).await;
+    propose(&cluster, &worker("s1")).await;
     let leader = cluster.leader().await;
     let reported = |incarnation: &str, job: &str| {
         let from = Holder {
@@ -91,7 +91,7 @@ async fn reports_renew_worker_lease() {
             from: Some(from.clone()),
         };
         let leader = leader.clone();
-        async move { leader.server_reported(from, vec![started]).await }
+        async move { leader.worker_reported(from, vec![started]).await }
     };
     let written = || leader.status().last_log.unwrap_or(0);
     let before = written();
@@ -103,13 +103,13 @@ async fn reports_renew_worker_lease() {
     assert!(online(&leader, "s1"));
     assert_eq!(written() - before, 2, "the first renewal and the report");
 
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     let before = written();
     let (_, outcomes) = reported("i1", "j1").await.expect("the renewal succeeds");
     assert!(matches!(&outcomes[..], [Outcome::Job(_)]), "{outcomes:?}");
     assert_eq!(written() - before, 1, "only the report");
     let (_, none) = leader
-        .server_reported(holder("s1"), Vec::new())
+        .worker_reported(holder("s1"), Vec::new())
         .await
         .expect("the renewal succeeds");
     assert_eq!(none, []);
@@ -118,7 +118,7 @@ async fn reports_renew_worker_lease() {
     reported("i2", "nobody")
         .await
         .expect("a newer incarnation takes over");
-    propose(&cluster, &launch("j2")).await;
+    propose(&cluster, &submit("j2")).await;
     let old = reported("i1", "j2").await;
     assert_eq!(old, Err(HeardError::Refused(Refusal::Superseded)));
     assert!(
@@ -130,10 +130,10 @@ async fn reports_renew_worker_lease() {
 #[tokio::test(flavor = "multi_thread")]
 async fn renewals_of_many_workers_are_batched() {
     let cluster = Cluster::with_nodes(3).await;
-    let servers: Vec<String> = (0..2_000).map(|number| format!("s{number}")).collect();
+    let workers: Vec<String> = (0..2_000).map(|number| format!("s{number}")).collect();
     let until = tokio::time::Instant::now() + DEADLINE;
     let written = loop {
-        if let Some(written) = entries_of_renewals(&cluster.leader().await, &servers).await {
+        if let Some(written) = entries_of_renewals(&cluster.leader().await, &workers).await {
             break written;
         }
         assert!(
@@ -147,17 +147,17 @@ async fn renewals_of_many_workers_are_batched() {
 
 /// The number of entries written by each of two rounds of renewals, or `None` if the leader
 /// changed.
-async fn entries_of_renewals(leader: &Replica, servers: &[String]) -> Option<[u64; 2]> {
+async fn entries_of_renewals(leader: &Replica, workers: &[String]) -> Option<[u64; 2]> {
     let term = leader.status().term;
-    let defined = servers.iter().map(|id| server(id)).collect();
+    let defined = workers.iter().map(|id| worker(id)).collect();
     leader.propose_all(defined).await.ok()?;
     let mut written = [0; 2];
     for entries in &mut written {
         let before = leader.status().last_log.unwrap_or(0);
         let mut renewal = JoinSet::new();
-        for id in servers {
+        for id in workers {
             let (leader, holder) = (leader.clone(), holder(id));
-            renewal.spawn(async move { leader.server_heard(holder).await });
+            renewal.spawn(async move { leader.worker_heard(holder).await });
         }
         while let Some(lease) = renewal.join_next().await {
             match lease {
@@ -174,18 +174,18 @@ async fn entries_of_renewals(leader: &Replica, servers: &[String]) -> Option<[u6
 #[tokio::test(flavor = "multi_thread")]
 async fn long_poll_renews_lease_from_arrival() {
     let cluster = Cluster::with_nodes(3).await;
-    propose(&cluster, &server("s1")).await;
+    propose(&cluster, &worker("s1")).await;
     let leader = cluster.leader().await;
     let before = leader.status().last_log.unwrap_or(0);
     for round in 0..3 {
         let arrived_at = tokio::time::Instant::now();
-        let arrival = leader.server_came(&holder("s1"));
+        let arrival = leader.worker_came(&holder("s1"));
         assert_eq!(arrival.is_known, round > 0, "round {round}");
         if round == 2 {
             let is_confirmed = || leader.copy_age() < arrived_at.elapsed();
             eventually("a majority has answered a heartbeat since", is_confirmed).await;
         }
-        let renewal = leader.server_heard_at(holder("s1"), arrival).await;
+        let renewal = leader.worker_heard_at(holder("s1"), arrival).await;
         assert_eq!(renewal.expect("the renewal succeeds"), arrival.lease);
         let written = leader.status().last_log.unwrap_or(0) - before;
         assert_eq!(written, 1, "round {round}: only the first is committed");
@@ -194,18 +194,18 @@ async fn long_poll_renews_lease_from_arrival() {
     let (long, short) = (Settings::default(), use_shortest_leases(&cluster).await);
     for (before, then) in [(&short, &long), (&long, &short)] {
         put_settings(&cluster, before).await;
-        let arrival = leader.server_came(&holder("s1"));
+        let arrival = leader.worker_came(&holder("s1"));
         put_settings(&cluster, then).await;
-        let renewal = leader.server_heard_at(holder("s1"), arrival).await;
+        let renewal = leader.worker_heard_at(holder("s1"), arrival).await;
         assert_eq!(
             renewal.expect("the renewal succeeds").whole(),
             Duration::from_secs(2)
         );
     }
     let follower = cluster.follower().await;
-    let arrival = follower.server_came(&holder("s1"));
+    let arrival = follower.worker_came(&holder("s1"));
     assert!(!arrival.is_known, "a follower tracks no leases");
-    let on_follower = follower.server_heard_at(holder("s1"), arrival).await;
+    let on_follower = follower.worker_heard_at(holder("s1"), arrival).await;
     assert!(
         matches!(
             on_follower,
@@ -215,9 +215,9 @@ async fn long_poll_renews_lease_from_arrival() {
     );
 }
 
-/// Launches a job that the worker of `s1` confirms.
+/// Submits a job that the worker of `s1` confirms.
 async fn start(cluster: &Cluster, job: &str) {
-    propose(cluster, &launch(job)).await;
+    propose(cluster, &submit(job)).await;
     let started = Command::Started {
         job: job.into(),
         attempt: 1,
@@ -226,17 +226,17 @@ async fn start(cluster: &Cluster, job: &str) {
     let Outcome::Job(job) = propose(cluster, &started).await else {
         panic!("the start must be confirmed");
     };
-    assert!(matches!(job.standing, JobStatus::Active { .. }));
+    assert!(matches!(job.status, JobStatus::Active { .. }));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_server_goes_offline_and_loses_jobs() {
+async fn silent_worker_goes_offline_and_loses_jobs() {
     let cluster = Cluster::with_nodes(3).await;
     use_shortest_leases(&cluster).await;
-    propose(&cluster, &server("s1")).await;
+    propose(&cluster, &worker("s1")).await;
     let leader = cluster.leader().await;
     leader
-        .server_heard(holder("s1"))
+        .worker_heard(holder("s1"))
         .await
         .expect("the renewal succeeds");
     start(&cluster, "j1").await;
@@ -246,7 +246,7 @@ async fn silent_server_goes_offline_and_loses_jobs() {
         Some(JobStatus::Active { .. })
     ));
     let lost = JobStatus::Aborted {
-        reason: Reason::ServerLost,
+        reason: Reason::WorkerLost,
     };
     eventually("its job is lost", || {
         job_status(&leader, "j1") == Some(lost.clone())
@@ -254,7 +254,7 @@ async fn silent_server_goes_offline_and_loses_jobs() {
     .await;
     let before = leader.status().last_log;
     leader
-        .server_heard(holder("s1"))
+        .worker_heard(holder("s1"))
         .await
         .expect("the renewal succeeds");
     assert!(online(&leader, "s1"));
@@ -270,10 +270,10 @@ async fn grant_lease_then_shorten(cluster: &Cluster, job_timeout_s: u32) -> (Rep
         ..shorter.clone()
     };
     put_settings(cluster, &longer).await;
-    propose(cluster, &server("s1")).await;
+    propose(cluster, &worker("s1")).await;
     let leader = cluster.leader().await;
     let granted_at = leader.now();
-    let granted = leader.server_heard(holder("s1")).await;
+    let granted = leader.worker_heard(holder("s1")).await;
     let granted = granted.expect("the renewal succeeds").whole();
     assert_eq!(granted, Duration::from_secs(u64::from(job_timeout_s) + 1));
     start(cluster, "j1").await;
@@ -289,7 +289,7 @@ async fn wait_until_lost(cluster: &Cluster, leader: &Replica, changes_leader: bo
     }
     let leader = cluster.leader().await;
     eventually("its job is lost", || {
-        job_status(&leader, "j1").is_some_and(|standing| standing.is_final())
+        job_status(&leader, "j1").is_some_and(|status| status.is_final())
     })
     .await;
     leader.now()
@@ -304,7 +304,7 @@ async fn shorter_timeouts_do_not_cut_granted_lease() {
         let (leader, granted_at) = grant_lease_then_shorten(&cluster, 4).await;
         // The worker renews once more, and the response is lost.
         leader
-            .server_heard(holder("s1"))
+            .worker_heard(holder("s1"))
             .await
             .expect("the renewal succeeds");
         let lost_at = wait_until_lost(&cluster, &leader, changes_leader).await;
@@ -319,32 +319,32 @@ async fn shorter_timeouts_apply_once_acknowledged() {
     for changes_leader in [false, true] {
         let cluster = Cluster::with_nodes(3).await;
         let (leader, _) = grant_lease_then_shorten(&cluster, 86_400).await;
-        let arrival = leader.server_came(&holder("s1"));
+        let arrival = leader.worker_came(&holder("s1"));
         assert_eq!(arrival.lease.whole(), Duration::from_secs(2));
         assert!(arrival.longest > Duration::from_secs(86_000));
-        let granted = leader.server_told(holder("s1"), arrival).await;
+        let granted = leader.worker_told(holder("s1"), arrival).await;
         assert_eq!(granted, Ok(()));
-        let arrival = leader.server_came(&holder("s1"));
+        let arrival = leader.worker_came(&holder("s1"));
         assert_eq!(arrival.longest, arrival.lease.whole());
         wait_until_lost(&cluster, &leader, changes_leader).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn renewing_server_stays_online() {
+async fn renewing_worker_stays_online() {
     let cluster = Cluster::with_nodes(3).await;
     use_shortest_leases(&cluster).await;
-    propose(&cluster, &server("s1")).await;
+    propose(&cluster, &worker("s1")).await;
     let leader = cluster.leader().await;
     let mut events = leader.events();
     leader
-        .server_heard(holder("s1"))
+        .worker_heard(holder("s1"))
         .await
         .expect("the renewal succeeds");
     let began = leader.now();
     while leader.now().since_us(began) < 3_000_000 {
         leader
-            .server_heard(holder("s1"))
+            .worker_heard(holder("s1"))
             .await
             .expect("the renewal succeeds");
         assert!(online(&leader, "s1"));
@@ -357,45 +357,45 @@ async fn renewing_server_stays_online() {
 async fn renewal_without_lease_is_rejected() {
     let cluster = Cluster::with_nodes(3).await;
     let leader = cluster.leader().await;
-    propose(&cluster, &server("s1")).await;
+    propose(&cluster, &worker("s1")).await;
     leader
-        .server_heard(holder("s1"))
+        .worker_heard(holder("s1"))
         .await
         .expect("the renewal succeeds");
     let newer = Holder {
         incarnation: "i2".into(),
         ..holder("s1")
     };
-    leader.server_heard(newer).await.expect("a new incarnation");
-    let old = leader.server_heard(holder("s1")).await;
+    leader.worker_heard(newer).await.expect("a new incarnation");
+    let old = leader.worker_heard(holder("s1")).await;
     assert_eq!(old, Err(HeardError::Refused(Refusal::Superseded)));
     let unknown = leader.caller_heard("nobody").await;
     assert_eq!(unknown, Err(HeardError::Refused(Refusal::UnknownJob)));
     let follower = cluster.follower().await;
-    let on_follower = follower.server_heard(holder("s1")).await;
+    let on_follower = follower.worker_heard(holder("s1")).await;
     let not_leader = |error| matches!(error, HeardError::Propose(ProposeError::NotLeader { .. }));
     assert!(on_follower.is_err_and(not_leader));
 }
 
-/// Launches a job that its caller executes.
-async fn launch_leased(cluster: &Cluster, job: &str, lease_s: u64, limits: Vec<Limit>) {
-    let Command::Launch(request) = launch(job) else {
+/// Submits a job that its caller executes.
+async fn submit_leased(cluster: &Cluster, job: &str, lease_s: u64, limits: Vec<Limit>) {
+    let Command::Submit(request) = submit(job) else {
         panic!("expected a launch");
     };
-    let request = Launch {
+    let request = JobRequest {
         executor: Some(Executor::Caller),
         lease_s: Some(lease_s),
         limits,
         ..*request
     };
-    propose(cluster, &Command::Launch(Box::new(request))).await;
+    propose(cluster, &Command::Submit(Box::new(request))).await;
 }
 
 /// S41. The next leader must know of the renewal, or it could give away the slot of a running job.
 #[tokio::test(flavor = "multi_thread")]
 async fn confirmation_renews_lease() {
     let cluster = Cluster::with_nodes(3).await;
-    launch_leased(&cluster, "j", 3_600, Vec::new()).await;
+    submit_leased(&cluster, "j", 3_600, Vec::new()).await;
     let leader = cluster.leader().await;
     let to = node_id(&cluster.follower().await);
     assert_eq!(leader.transfer(Some(to)).await, Ok(to));
@@ -408,7 +408,7 @@ async fn confirmation_renews_lease() {
         attempt,
         from: None,
     };
-    let seen = || leader.read(|pool| pool.leases().all(|lease| lease.seen));
+    let seen = || leader.read(|state| state.leases().all(|lease| lease.seen));
     assert!(!seen(), "the lease is not renewed yet");
     propose(&cluster, &started).await;
     assert!(seen(), "the renewal is in the replicated state");
@@ -437,7 +437,7 @@ async fn retried_job_lease_expires() {
             backoff: None,
         }),
     };
-    launch_leased(&cluster, "j", 1, vec![retry]).await;
+    submit_leased(&cluster, "j", 1, vec![retry]).await;
     let to = node_id(&cluster.follower().await);
     let leader = cluster.leader().await;
     assert_eq!(leader.transfer(Some(to)).await, Ok(to));
@@ -456,7 +456,7 @@ async fn caller_keeps_job_while_renewing() {
     let cluster = Cluster::with_nodes(3).await;
     let leader = cluster.leader().await;
     for id in ["kept", "confirming", "left"] {
-        launch_leased(&cluster, id, 1, Vec::new()).await;
+        submit_leased(&cluster, id, 1, Vec::new()).await;
     }
     let before = leader.status().last_log;
     leader
@@ -492,10 +492,10 @@ async fn caller_keeps_job_while_renewing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_without_quorum_rejects_renewals() {
     let mut cluster = Cluster::with_nodes(3).await;
-    propose(&cluster, &server("s1")).await;
+    propose(&cluster, &worker("s1")).await;
     let leader = cluster.leader().await;
     leader
-        .server_heard(holder("s1"))
+        .worker_heard(holder("s1"))
         .await
         .expect("the renewal succeeds");
     for node in 1..=3 {
@@ -503,7 +503,7 @@ async fn leader_without_quorum_rejects_renewals() {
             cluster.kill(node).await;
         }
     }
-    let renewal = tokio::time::timeout(Duration::from_secs(5), leader.server_heard(holder("s1")));
+    let renewal = tokio::time::timeout(Duration::from_secs(5), leader.worker_heard(holder("s1")));
     let renewal = renewal.await.expect("in bounded time");
     assert!(
         matches!(renewal, Err(HeardError::Propose(_))),

@@ -1,6 +1,6 @@
 //! A follower's disk zeroes its last synced write, which only the stopped leader still has (S176).
 
-use crate::cluster::harness::{Cluster, DEADLINE, applied, eventually, launch, node_id, propose};
+use crate::cluster::harness::{Cluster, DEADLINE, applied, eventually, node_id, propose, submit};
 use fermata_replica::store::log_file::examine;
 use fermata_replica::{Health, Leadership, NodeId};
 use std::fs;
@@ -15,12 +15,12 @@ fn log_file(cluster: &Cluster, node: NodeId) -> PathBuf {
 
 /// Stops all nodes, and returns the intact, the faulty and the lagging one.
 async fn lose_a_write(cluster: &mut Cluster) -> [NodeId; 3] {
-    propose(cluster, &launch("earlier")).await;
+    propose(cluster, &submit("earlier")).await;
     cluster.wait_for_same_state().await;
     let intact = node_id(&cluster.leader().await);
     let [faulty, lagging] = [1, 2].map(|step| (intact - 1 + step) % 3 + 1);
     cluster.kill(lagging).await;
-    propose(cluster, &launch("acknowledged")).await;
+    propose(cluster, &submit("acknowledged")).await;
     let file = log_file(cluster, faulty);
     cluster.kill(faulty).await;
     let mut bytes = fs::read(&file).unwrap();
@@ -55,7 +55,7 @@ async fn faulty_node_waits_for_the_intact_one_also_after_a_restart() {
     let index = cluster.leader().await.status().applied.unwrap();
     for node in &nodes {
         applied(node, index).await;
-        assert!(node.read(|pool| pool.job("acknowledged").is_some()));
+        assert!(node.read(|state| state.job("acknowledged").is_some()));
     }
     let marker = cluster.directory(faulty).join("log/catching-up");
     eventually("the node has caught up", || !marker.exists()).await;
@@ -70,13 +70,13 @@ async fn two_nodes_recover_alone_and_a_late_one_keeps_what_they_lost() {
     let is_known = |it: &_| *it != Leadership::Unknown;
     let elected = tokio::time::timeout(2 * DEADLINE, changes.wait_for(is_known)).await;
     assert!(elected.is_ok_and(|it| it.is_ok()));
-    propose(&cluster, &launch("later")).await;
+    propose(&cluster, &submit("later")).await;
 
     for _ in 0..2 {
         let late = cluster.restart(intact).await;
         let cause = tokio::time::timeout(DEADLINE, late.failed()).await.unwrap();
         assert!(cause.to_string().contains("fermata recover"), "{cause}");
-        assert!(late.read(|pool| pool.job("acknowledged").is_some()));
+        assert!(late.read(|state| state.job("acknowledged").is_some()));
         drop(late);
         cluster.kill(intact).await;
     }

@@ -1,7 +1,7 @@
 //! Joining, removal and identity checks.
 
 use crate::cluster::harness::{
-    self, Cluster, DEADLINE, applied, eventually, launch, node_id, propose,
+    self, Cluster, DEADLINE, applied, eventually, node_id, propose, submit,
 };
 use fermata_replica::environment::Environment;
 use fermata_replica::format::wire::{Greeting, Hello, Purpose, frame};
@@ -27,7 +27,7 @@ fn voters(replica: &Replica) -> Vec<u64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_grows_shrinks_and_replaces_a_member() {
     let mut cluster = Cluster::with_nodes(1).await;
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     for node in [2, 3] {
         cluster.join(node).await.expect("the node joins");
         let leader = cluster.leader().await;
@@ -48,7 +48,7 @@ async fn a_cluster_grows_shrinks_and_replaces_a_member() {
 
     cluster.join(4).await.expect("the node joins");
     wait_for_voter(&leader, 4).await;
-    propose(&cluster, &launch("j2")).await;
+    propose(&cluster, &submit("j2")).await;
     cluster.wait_for_same_state().await;
 }
 
@@ -69,7 +69,7 @@ async fn removal_that_would_lose_quorum_is_rejected() {
         .remove_member(silent)
         .await
         .expect("a dead node can be removed");
-    propose(&cluster, &launch("j")).await;
+    propose(&cluster, &submit("j")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,7 +191,7 @@ async fn node_announces_new_address() {
     })
     .await;
     let proposed = leader
-        .propose_all(vec![launch("j1")])
+        .propose_all(vec![submit("j1")])
         .await
         .expect("the node leads");
     applied(&replica, proposed.index).await;
@@ -260,5 +260,5 @@ async fn invalid_handshake_is_rejected() {
     handshake(&replica, &huge)
         .await
         .expect_err("the connection is closed");
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
 }

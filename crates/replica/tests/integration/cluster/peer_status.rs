@@ -1,6 +1,6 @@
 //! Peer status reports and operator warnings (S24).
 
-use crate::cluster::harness::{self, Cluster, DEADLINE, launch, propose};
+use crate::cluster::harness::{self, Cluster, DEADLINE, propose, submit};
 use fermata_pool::time::Instant;
 use fermata_replica::environment::Environment;
 use fermata_replica::{CLOCK_SKEW_MS_MAX, NodeId, Replica, Start, Status, WarningKind, Zone};
@@ -59,7 +59,7 @@ fn nodes_with_other_zone(status: &Status) -> Vec<NodeId> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_reports_status_of_all_nodes() {
     let mut cluster = start_in_zones().await;
-    propose(&cluster, &launch("j")).await;
+    propose(&cluster, &submit("j")).await;
     let leader = cluster.leader().await;
     let leader_id = harness::node_id(&leader);
     let expected: Vec<NodeId> = (1..)
@@ -120,9 +120,9 @@ async fn timestamp_carries_boundaries_of_its_instant() {
     assert_eq!(shown(in_kolkata.hour), "2026-03-02T12:30:00.000Z");
     assert_eq!(shown(in_kolkata.day), "2026-03-02T18:30:00.000Z");
 
-    propose(&cluster, &launch("j")).await;
+    propose(&cluster, &submit("j")).await;
     let leader = cluster.leader().await;
-    let stamp = leader.read(|pool| pool.stamp());
+    let stamp = leader.read(|state| state.stamp());
     assert_eq!(stamp.boundaries, leader.boundaries_after(stamp.at));
 }
 

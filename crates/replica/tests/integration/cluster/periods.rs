@@ -55,7 +55,7 @@ impl Nodes {
         nodes.cluster.grow(size).await;
         let leader = nodes.cluster.leader().await;
         eventually("the format has risen", || {
-            leader.read(|pool| pool.format()) == FORMAT_LATEST
+            leader.read(|state| state.format()) == FORMAT_LATEST
         })
         .await;
         nodes
@@ -104,7 +104,7 @@ impl Nodes {
 
 async fn wait_for_reset_at(node: &Replica, expected: Instant) {
     eventually("the window ends at midnight", || {
-        let usage = node.read(|pool| pool.quota_usage("vendor", None, pool.stamp().at));
+        let usage = node.read(|state| state.quota_usage("vendor", None, state.stamp().at));
         usage.is_some_and(|usage| usage.rates[0].resets_at == Some(expected))
     })
     .await;
@@ -127,7 +127,7 @@ async fn period_holds_across_failovers_and_an_exhausted_calendar() {
     let leader = nodes.restart_at(MIDNIGHT.plus_s(22 * HOUR_S)).await;
     assert!(!nodes.take().await);
     wait_for_reset_at(&leader, next_midnight).await;
-    assert!(leader.read(|pool| pool.calendars().eq(&calendars)));
+    assert!(leader.read(|state| state.calendars().eq(&calendars)));
     drop(leader);
 
     // No leader has run for longer than the calendar reaches.

@@ -1,9 +1,9 @@
 //! Proposals, failover and restart in clusters of one and three nodes.
 
 use crate::cluster::harness::{
-    Cluster, DEADLINE, applied, eventually, is_leader, launch, node_id, propose,
+    Cluster, DEADLINE, applied, eventually, is_leader, node_id, propose, submit,
 };
-use fermata_pool::command::{Command, Launch};
+use fermata_pool::command::{Command, JobRequest};
 use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_replica::environment::Environment;
 use fermata_replica::{Leadership, ProposeError, Replica, Start, Timers};
@@ -14,14 +14,14 @@ use tokio::task::JoinSet;
 
 fn leader_term(replica: &Replica) -> u64 {
     match *replica.leadership().borrow() {
-        Leadership::Leader { claim } => claim.0,
+        Leadership::Leader { term } => term.0,
         _ => panic!("the node is not the leader"),
     }
 }
 
 fn jobs(replica: &Replica) -> BTreeSet<String> {
-    replica.read(|pool| {
-        let page = pool.select_jobs(&Default::default(), None, 10_000, 10_000);
+    replica.read(|state| {
+        let page = state.select_jobs(&Default::default(), None, 10_000, 10_000);
         page.jobs
             .iter()
             .map(|view| view.job.id.to_string())
@@ -43,10 +43,10 @@ async fn cluster_for_large_entries() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn single_node_keeps_state_across_restart() {
     let mut cluster = Cluster::with_nodes(1).await;
-    let Outcome::Job(job) = propose(&cluster, &launch("j1")).await else {
+    let Outcome::Job(job) = propose(&cluster, &submit("j1")).await else {
         panic!("a launch has a job");
     };
-    assert_eq!((&*job.job, job.standing), ("j1", JobStatus::Queued));
+    assert_eq!((&*job.job, job.status), ("j1", JobStatus::Queued));
     let before = cluster.leader().await.status();
     cluster.shut_down(1).await;
 
@@ -68,7 +68,7 @@ async fn proposals_apply_identically_on_all_nodes() {
     for number in 0..300 {
         let leader = leader.clone();
         proposals.spawn(async move {
-            let command = launch(&format!("j{number}"));
+            let command = submit(&format!("j{number}"));
             leader.propose(command).await.expect("the node leads")
         });
     }
@@ -76,7 +76,7 @@ async fn proposals_apply_identically_on_all_nodes() {
         assert!(matches!(outcome.expect("no panic"), Outcome::Job(_)));
     }
     let batch = (0..2_500)
-        .map(|number| launch(&format!("b{number}")))
+        .map(|number| submit(&format!("b{number}")))
         .collect();
     let proposed = leader.propose_all(batch).await.expect("the node leads");
     let names = proposed.outcomes.iter().map(|outcome| match outcome {
@@ -102,7 +102,7 @@ async fn concurrent_commands_are_batched() {
     let mut proposals = JoinSet::new();
     for number in 0..1_000 {
         let leader = leader.clone();
-        proposals.spawn(async move { leader.propose(launch(&format!("j{number}"))).await });
+        proposals.spawn(async move { leader.propose(submit(&format!("j{number}"))).await });
     }
     while let Some(outcome) = proposals.join_next().await {
         outcome.expect("no panic").expect("the node leads");
@@ -122,7 +122,7 @@ async fn barrier_waits_for_earlier_proposals_and_writes_nothing() {
             };
             ahead
         ];
-        batch.push(launch(id));
+        batch.push(submit(id));
         // The first poll enqueues the commands, and dropping the future does not withdraw them.
         drop(leader.propose_all(batch).now_or_never());
         leader.confirm_proposals().await.expect("the node leads");
@@ -139,18 +139,18 @@ async fn barrier_waits_for_earlier_proposals_and_writes_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failover_keeps_acknowledged_writes() {
     let mut cluster = Cluster::with_nodes(3).await;
-    let mut terms = BTreeSet::new();
+    let mut spec = BTreeSet::new();
     for round in 0..3 {
         let id = format!("j{round}");
-        propose(&cluster, &launch(&id)).await;
+        propose(&cluster, &submit(&id)).await;
         let leader = cluster.leader().await;
-        assert!(terms.insert(leader_term(&leader)), "a term is never reused");
+        assert!(spec.insert(leader_term(&leader)), "a term is never reused");
         let node = node_id(&leader);
         drop(leader);
         cluster.kill(node).await;
         let next = cluster.leader().await;
         assert_ne!(node_id(&next), node);
-        assert!(leader_term(&next) > *terms.last().expect("one"));
+        assert!(leader_term(&next) > *spec.last().expect("one"));
         assert!(jobs(&next).contains(&id), "an acknowledged job is lost");
         cluster.restart(node).await;
         cluster.wait_for_same_state().await;
@@ -158,7 +158,7 @@ async fn failover_keeps_acknowledged_writes() {
 }
 
 /// F06. The quorum is lost while the first entry of a large batch is in flight. Reporting "nothing
-/// changed" would make a retry launch jobs twice.
+/// changed" would make a retry submit jobs twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn partly_proposed_batch_has_unknown_outcome() {
     let mut cluster = cluster_for_large_entries().await;
@@ -168,7 +168,7 @@ async fn partly_proposed_batch_has_unknown_outcome() {
             cluster.kill(node).await;
         }
     }
-    let batch = (0..2_500).map(|number| launch(&format!("b{number}")));
+    let batch = (0..2_500).map(|number| submit(&format!("b{number}")));
     let proposed = tokio::time::timeout(DEADLINE, leader.propose_all(batch.collect())).await;
     let error = proposed.expect("in bounded time").map(|it| it.index);
     assert_eq!(error, Err(ProposeError::Unknown));
@@ -177,7 +177,7 @@ async fn partly_proposed_batch_has_unknown_outcome() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_cluster_writes_no_entry() {
     let cluster = Cluster::with_nodes(3).await;
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     cluster.wait_for_same_state().await;
     let leader = cluster.leader().await;
     let before = leader.status().last_log;
@@ -193,18 +193,18 @@ async fn an_idle_cluster_writes_no_entry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn delayed_job_becomes_due_without_requests() {
     let cluster = Cluster::with_nodes(3).await;
-    let Command::Launch(mut request) = launch("later") else {
+    let Command::Submit(mut request) = submit("later") else {
         panic!("expected a launch");
     };
     request.delay_s = Some(1);
-    let delayed: Launch = *request;
-    let Outcome::Job(job) = propose(&cluster, &Command::Launch(Box::new(delayed))).await else {
+    let delayed: JobRequest = *request;
+    let Outcome::Job(job) = propose(&cluster, &Command::Submit(Box::new(delayed))).await else {
         panic!("a launch has a job");
     };
-    assert_eq!(job.standing, JobStatus::Delayed);
+    assert_eq!(job.status, JobStatus::Delayed);
     for replica in cluster.running.values() {
         eventually("the job is due on every member", || {
-            replica.read(|pool| pool.standing("later")) == Some(JobStatus::Queued)
+            replica.read(|state| state.job_status("later")) == Some(JobStatus::Queued)
         })
         .await;
     }
@@ -224,7 +224,7 @@ async fn requests_fail_promptly_without_quorum() {
         cluster.kill(node).await;
     }
     let bounded = Duration::from_secs(5);
-    let outcome = tokio::time::timeout(bounded, leader.propose(launch("j1"))).await;
+    let outcome = tokio::time::timeout(bounded, leader.propose(submit("j1"))).await;
     let error = outcome
         .expect("in bounded time")
         .expect_err("there is no quorum");
@@ -240,12 +240,12 @@ async fn requests_fail_promptly_without_quorum() {
         .expect("in bounded time")
         .expect_err("there is no quorum");
     eventually("the leader steps down", || !is_leader(&leader)).await;
-    let refused = leader.propose(launch("j2")).await;
+    let refused = leader.propose(submit("j2")).await;
     assert!(matches!(refused, Err(ProposeError::NotLeader { .. })));
 
     let back = *cluster.running.keys().next().expect("one is left") % 3 + 1;
     cluster.restart(back).await;
-    propose(&cluster, &launch("j3")).await;
+    propose(&cluster, &submit("j3")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -253,7 +253,7 @@ async fn a_follower_refuses_and_names_the_leader() {
     let cluster = Cluster::with_nodes(3).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
-    let refused = follower.propose(launch("j1")).await;
+    let refused = follower.propose(submit("j1")).await;
     let Err(ProposeError::NotLeader {
         leader: Some(named),
     }) = refused
@@ -279,7 +279,7 @@ async fn leadership_transfer_under_load_has_definite_outcomes() {
             let mut done = Vec::new();
             for number in 0.. {
                 let id = format!("j{number}");
-                match first.propose(launch(&id)).await {
+                match first.propose(submit(&id)).await {
                     Ok(_) => done.push(id),
                     Err(ProposeError::NotLeader { .. }) => return (done, id),
                     Err(error) => panic!("{id}: {error}"),
@@ -365,14 +365,14 @@ async fn reports_successor_late(cluster: &Cluster) -> bool {
 async fn shutdown_transfers_leadership() {
     let mut cluster = Cluster::with_nodes(3).await;
     let leader = node_id(&cluster.leader().await);
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     let stopping = cluster
         .running
         .get(&leader)
         .expect("the node is running")
         .clone();
     cluster.shut_down(leader).await;
-    let refused = stopping.propose(launch("j2")).await;
+    let refused = stopping.propose(submit("j2")).await;
     assert_eq!(refused, Err(ProposeError::Stopping));
     drop(stopping);
     assert!(jobs(&cluster.leader().await).contains("j1"));
@@ -384,7 +384,7 @@ async fn shutdown_transfers_leadership() {
 
 async fn propose_index(cluster: &Cluster) -> u64 {
     let leader = cluster.leader().await;
-    let proposed = leader.propose_all(vec![launch("last")]).await;
+    let proposed = leader.propose_all(vec![submit("last")]).await;
     proposed.expect("the node leads").index
 }
 
@@ -392,7 +392,7 @@ async fn propose_index(cluster: &Cluster) -> u64 {
 async fn full_cluster_restart_keeps_state() {
     let mut cluster = Cluster::with_nodes(3).await;
     for number in 0..20 {
-        propose(&cluster, &launch(&format!("j{number}"))).await;
+        propose(&cluster, &submit(&format!("j{number}"))).await;
     }
     let before = jobs(&cluster.leader().await);
     for node in 1..=3 {

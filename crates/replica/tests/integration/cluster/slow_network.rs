@@ -1,7 +1,7 @@
 //! Slow connects, late responses and dead connections. The simulation checks election stability,
 //! which needs virtual time.
 
-use crate::cluster::harness::{Cluster, eventually, launch, propose};
+use crate::cluster::harness::{Cluster, eventually, propose, submit};
 use fermata_replica::environment::{Accept, Environment, Later, Stream, Transport};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ async fn read(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn connecting_may_take_longer_than_a_heartbeat() {
     let (cluster, _) = pair(LATE_MS).await;
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     read(&cluster).await;
 }
 
@@ -97,7 +97,7 @@ async fn silently_dead_connections_are_replaced() {
     conditions
         .dead_below
         .store(conditions.connections.load(Relaxed), Relaxed);
-    propose(&cluster, &launch("j1")).await;
+    propose(&cluster, &submit("j1")).await;
     read(&cluster).await;
 }
 

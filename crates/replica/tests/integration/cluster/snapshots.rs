@@ -1,6 +1,8 @@
 //! The log is purged behind a snapshot, and lagging followers receive that snapshot.
 
-use crate::cluster::harness::{Cluster, PARAMS_BYTES, eventually, large_launch, launch, propose};
+use crate::cluster::harness::{
+    Cluster, PARAMS_BYTES, eventually, large_submission, propose, submit,
+};
 
 /// Enough log to trigger a snapshot.
 const LOG_BYTES: usize = 70 << 20;
@@ -11,7 +13,8 @@ async fn new_node_catches_up_from_snapshot() {
     let leader = cluster.leader().await;
     let jobs = LOG_BYTES / PARAMS_BYTES;
     for from in (0..jobs).step_by(25) {
-        let batch = (from..jobs.min(from + 25)).map(|number| large_launch(&format!("j{number}")));
+        let batch =
+            (from..jobs.min(from + 25)).map(|number| large_submission(&format!("j{number}")));
         leader
             .propose_all(batch.collect())
             .await
@@ -26,11 +29,11 @@ async fn new_node_catches_up_from_snapshot() {
         status.members.iter().filter(|member| member.voter).count() == 2 && !status.changing
     })
     .await;
-    propose(&cluster, &launch("last")).await;
+    propose(&cluster, &submit("last")).await;
     cluster.wait_for_same_state().await;
     let late = cluster.running[&2].status();
     assert!(late.snapshot.is_some(), "the new node installed a snapshot");
-    assert!(cluster.running[&2].read(|pool| pool.job("j0").is_some()));
+    assert!(cluster.running[&2].read(|state| state.job("j0").is_some()));
 
     drop(leader);
     cluster.kill(2).await;

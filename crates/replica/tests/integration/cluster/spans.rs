@@ -1,7 +1,7 @@
 //! Each rate limit check is traced once, by the leader (S44).
 
 use crate::cluster::harness::{Cluster, propose};
-use fermata_pool::command::{Command, Executor, Launch, Override};
+use fermata_pool::command::{Command, Executor, JobRequest, Override};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, RateLimit, Style};
 use fermata_replica::RATE_SPANS_TARGET;
 use std::collections::BTreeMap;
@@ -75,8 +75,8 @@ fn enabled(kind: LimitKind) -> Limit {
 }
 
 /// The pool allows one start a week and queues the rest. The bucket allows five.
-fn launch(id: &str) -> Command {
-    Command::Launch(Box::new(Launch {
+fn submit(id: &str) -> Command {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         executor: Some(Executor::Caller),
         limits: vec![
@@ -90,7 +90,7 @@ fn launch(id: &str) -> Command {
             })),
             bucket(None),
         ],
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
@@ -113,7 +113,7 @@ async fn leader_emits_one_span_per_rate_check() {
     assert!(tracing::subscriber::set_global_default(subscriber).is_ok());
 
     let cluster = Cluster::with_nodes(3).await;
-    propose(&cluster, &launch("a")).await;
+    propose(&cluster, &submit("a")).await;
     cluster.wait_for_same_state().await;
     let started = [
         "cap:pool 1 604800 sliding acquired",
@@ -125,7 +125,7 @@ async fn leader_emits_one_span_per_rate_check() {
         "one span each, although three nodes applied the entry"
     );
 
-    propose(&cluster, &launch("b")).await;
+    propose(&cluster, &submit("b")).await;
     assert_eq!(spans.take(), ["cap:pool 1 604800 sliding throttled"]);
 
     let block = Command::PutOverride {
@@ -137,11 +137,11 @@ async fn leader_emits_one_span_per_rate_check() {
         },
     };
     propose(&cluster, &block).await;
-    let skipping = Command::Launch(Box::new(Launch {
+    let skipping = Command::Submit(Box::new(JobRequest {
         id: "c".into(),
         executor: Some(Executor::Caller),
         limits: vec![bucket(Some(Mode::Skip))],
-        ..Launch::default()
+        ..JobRequest::default()
     }));
     spans.take();
     propose(&cluster, &skipping).await;

@@ -3,8 +3,8 @@
 //!
 //! Other binaries are simulated by the format that a node claims to support.
 
-use crate::cluster::harness::{Cluster, DEADLINE, eventually, launch, propose};
-use fermata_pool::Pool;
+use crate::cluster::harness::{Cluster, DEADLINE, eventually, propose, submit};
+use fermata_pool::ClusterState;
 use fermata_pool::format::FORMAT_SERVED_MIN;
 use fermata_replica::{
     FORMAT_LATEST, FormatBlocker, Health, Replica, ReplicaError, UpgradePolicy, WarningKind,
@@ -18,9 +18,9 @@ const NEWER: u32 = FORMAT_LATEST + 1;
 async fn format_rises_after_last_node_is_upgraded() {
     let mut cluster = Cluster::with_nodes(3).await;
     for node in 1..=3 {
-        propose(&cluster, &launch(&format!("before-{node}"))).await;
+        propose(&cluster, &submit(&format!("before-{node}"))).await;
         for replica in cluster.running.values() {
-            assert_eq!(replica.read(Pool::format), FORMAT_LATEST);
+            assert_eq!(replica.read(ClusterState::format), FORMAT_LATEST);
         }
         cluster.kill(node).await;
         cluster.set_format_max(node, NEWER);
@@ -39,11 +39,14 @@ async fn format_rises_after_last_node_is_upgraded() {
         }
     }
     eventually("all members have the newer format", || {
-        let mut formats = cluster.running.values().map(|it| it.read(Pool::format));
+        let mut formats = cluster
+            .running
+            .values()
+            .map(|it| it.read(ClusterState::format));
         formats.all(|format| format == NEWER)
     })
     .await;
-    propose(&cluster, &launch("after")).await;
+    propose(&cluster, &submit("after")).await;
     cluster.wait_for_same_state().await;
 }
 
@@ -55,7 +58,10 @@ async fn node_stops_on_unsupported_format() {
     }
     cluster.grow(3).await;
     eventually("the format has risen", || {
-        let mut formats = cluster.running.values().map(|it| it.read(Pool::format));
+        let mut formats = cluster
+            .running
+            .values()
+            .map(|it| it.read(ClusterState::format));
         formats.all(|format| format == NEWER)
     })
     .await;
@@ -66,7 +72,7 @@ async fn node_stops_on_unsupported_format() {
             cluster.set_format_max(3, NEWER);
             let replica = cluster.restart(3).await;
             eventually("the node has caught up", || {
-                replica.read(Pool::format) == NEWER
+                replica.read(ClusterState::format) == NEWER
             })
             .await;
             replica
@@ -96,7 +102,7 @@ async fn node_stops_on_unsupported_format() {
             "{error}"
         );
     }
-    propose(&cluster, &launch("j")).await;
+    propose(&cluster, &submit("j")).await;
     cluster.wait_for_same_state().await;
 }
 
@@ -106,7 +112,7 @@ async fn node_cannot_join_on_unsupported_format() {
     cluster.set_format_max(1, NEWER);
     cluster.grow(1).await;
     eventually("the format has risen", || {
-        cluster.running[&1].read(Pool::format) == NEWER
+        cluster.running[&1].read(ClusterState::format) == NEWER
     })
     .await;
     let Err(refused) = cluster.join(2).await else {
@@ -156,7 +162,7 @@ async fn one_hold_keeps_the_rollback_window_open() {
         // A new leader considers a raise at once.
         for node in [1, 2] {
             let _ = cluster.leader().await.transfer(Some(node)).await;
-            propose(&cluster, &launch("j")).await;
+            propose(&cluster, &submit("j")).await;
         }
         blocked_by(&cluster, expected).await;
     }
@@ -165,7 +171,7 @@ async fn one_hold_keeps_the_rollback_window_open() {
     cluster.policies.clear();
     let replica = cluster.restart(3).await;
     eventually("the format rises", || {
-        replica.read(Pool::format) == FORMAT_LATEST
+        replica.read(ClusterState::format) == FORMAT_LATEST
     })
     .await;
     cluster.wait_for_same_state().await;
@@ -176,7 +182,10 @@ async fn new_cluster_starts_on_the_newest_format_despite_a_hold() {
     let mut cluster = Cluster::empty();
     cluster.policies.insert(1, UpgradePolicy::Hold);
     cluster.grow(1).await;
-    assert_eq!(cluster.leader().await.read(Pool::format), FORMAT_LATEST);
+    assert_eq!(
+        cluster.leader().await.read(ClusterState::format),
+        FORMAT_LATEST
+    );
 }
 
 /// Three nodes of an old release, which all have a job.
@@ -186,7 +195,7 @@ async fn old_cluster() -> Cluster {
         cluster.set_format_max(node, OLD);
     }
     cluster.grow(3).await;
-    propose(&cluster, &launch("old")).await;
+    propose(&cluster, &submit("old")).await;
     cluster.wait_for_same_state().await;
     cluster
 }
@@ -212,8 +221,8 @@ async fn takeover_raises_an_old_state_with_a_node_missing_and_each_node_takes_a_
     stop_and_install(&mut cluster).await;
     let before = cluster.restart(1).await.status().last_log;
     cluster.restart(2).await;
-    assert_eq!(cluster.leader().await.read(Pool::format), PREVIOUS);
-    propose(&cluster, &launch("new")).await;
+    assert_eq!(cluster.leader().await.read(ClusterState::format), PREVIOUS);
+    propose(&cluster, &submit("new")).await;
 
     cluster.restart(3).await;
     for replica in cluster.running.values() {
@@ -222,7 +231,7 @@ async fn takeover_raises_an_old_state_with_a_node_missing_and_each_node_takes_a_
             status.format == FORMAT_LATEST && status.snapshot > before
         })
         .await;
-        assert!(replica.read(|pool| pool.job("old").is_some()));
+        assert!(replica.read(|state| state.job("old").is_some()));
     }
     cluster.wait_for_same_state().await;
 }
@@ -245,11 +254,11 @@ async fn new_nodes_leave_an_old_state_to_the_old_node_that_runs() {
             replica.status().term >= term + 2
         })
         .await;
-        propose(&cluster, &launch(&format!("beside-{node}"))).await;
+        propose(&cluster, &submit(&format!("beside-{node}"))).await;
         assert_eq!(cluster.leader().await.format_max(), OLD);
     }
     cluster.wait_for_same_state().await;
-    assert_eq!(cluster.running[&1].read(Pool::format), OLD);
+    assert_eq!(cluster.running[&1].read(ClusterState::format), OLD);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -266,6 +275,6 @@ async fn node_refuses_to_hold_an_old_state_and_can_be_rolled_back() {
 
     cluster.set_format_max(2, OLD);
     cluster.restart(2).await;
-    propose(&cluster, &launch("after")).await;
+    propose(&cluster, &submit("after")).await;
     cluster.wait_for_same_state().await;
 }

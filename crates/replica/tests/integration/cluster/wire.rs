@@ -91,7 +91,7 @@ fn version_1_variant_indexes_are_frozen() {
         hex(bytes(&resume, &[])),
         "015300000000000000fd3c74410c000000070000000000000001030000000000000001060000000000000029000000000000000001000000000000000100000000000000010000000000000000000000000000000787000000000000efbeadde"
     );
-    let rolled_back = Request::PutBack {
+    let rolled_back = Request::Rollback {
         vote: Vote {
             term: 7,
             committed: true,
@@ -176,7 +176,7 @@ fn lengths_are_checked_before_anything_is_read() {
 
 #[test]
 fn unknown_version_or_message_is_rejected() {
-    let mut newer = bytes(&Request::Standing, &[]);
+    let mut newer = bytes(&Request::Status, &[]);
     newer[0] = 2;
     let refused = read::<Request>(&newer);
     assert!(

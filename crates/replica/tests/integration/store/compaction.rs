@@ -1,6 +1,6 @@
 //! The snapshot database shrinks with the state, while its snapshots stay in use.
 
-use super::snapshots::{apply, build, digest, launch_entry};
+use super::snapshots::{apply, build, digest, submission_entry};
 use super::{copy_directory, open, run};
 use fermata_replica::format::snapshot::CHUNK_BYTES;
 use fermata_replica::store::Store;
@@ -43,11 +43,11 @@ fn readers_and_writers_outlive_a_compaction() {
     let directory = TempDir::new().unwrap();
     let mut store = open(directory.path());
     let garbage = write_garbage(&store);
-    let entries = (0..4).map(|index| launch_entry(index, 20, 5_000));
+    let entries = (0..4).map(|index| submission_entry(index, 20, 5_000));
     apply(&mut store.machine, entries.collect());
     let (_, superseded) = build(&mut store.machine);
     let sent = run(superseded.read(0, usize::MAX)).unwrap();
-    apply(&mut store.machine, vec![launch_entry(4, 1, 1)]);
+    apply(&mut store.machine, vec![submission_entry(4, 1, 1)]);
     build(&mut store.machine);
     let mut writer = run(store.machine.recovery().begin()).unwrap();
     run(writer.write(&sent[..3 * CHUNK_BYTES])).unwrap();
@@ -75,7 +75,7 @@ fn readers_and_writers_outlive_a_compaction() {
 fn abandoned_snapshot_is_reclaimed_at_the_next_start() {
     let (directory, stopped) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let mut store = open(directory.path());
-    let entries = (0..30).map(|index| launch_entry(index, 20, 5_000));
+    let entries = (0..30).map(|index| submission_entry(index, 20, 5_000));
     apply(&mut store.machine, entries.collect());
     build(&mut store.machine);
     // Too little for the usual threshold.

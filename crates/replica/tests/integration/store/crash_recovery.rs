@@ -3,7 +3,7 @@
 //! A child process appends, votes, snapshots and purges, recording each acknowledgement, until it
 //! gets SIGKILL at a random point. The test checks the store and starts the next child.
 
-use super::snapshots::{apply, build, digest, launch_entry, start};
+use super::snapshots::{apply, build, digest, start, submission_entry};
 use super::{append, id, open, run};
 use fermata_replica::ReplicaError;
 use fermata_replica::raft::Vote;
@@ -47,7 +47,7 @@ fn child(directory: &Path) {
         acknowledge(format!("vote {term}"));
         for _ in 0..3 {
             let index = next(&mut store);
-            let entry = launch_entry(index, JOBS, PARAMS_BYTES);
+            let entry = submission_entry(index, JOBS, PARAMS_BYTES);
             append(&mut store.log, vec![entry.clone()]);
             acknowledge(format!("entry {index}"));
             apply(&mut store.machine, vec![entry]);
@@ -124,7 +124,7 @@ fn snapshot_without_manifest_is_discarded() {
         apply(
             &mut store.machine,
             (0..4)
-                .map(|index| launch_entry(index, JOBS, PARAMS_BYTES))
+                .map(|index| submission_entry(index, JOBS, PARAMS_BYTES))
                 .collect(),
         );
         build(&mut store.machine);
@@ -215,7 +215,7 @@ fn check(directory: &Path, acknowledged: &Acknowledged, round: u32) {
     let mut naive = open(other.path());
     // The child may have been killed before its first entry.
     let entries = last.map_or(0, |last| last + 1);
-    let all = (0..entries).map(|index| launch_entry(index, JOBS, PARAMS_BYTES));
+    let all = (0..entries).map(|index| submission_entry(index, JOBS, PARAMS_BYTES));
     apply(&mut naive.machine, all.collect());
     assert_eq!(
         digest(&store.machine),

@@ -59,7 +59,9 @@ fn locked_directory_is_rejected_unchanged() {
     let mut first = open(directory.path());
     append(&mut first.log, vec![entry(1, 0)]);
     let refusal = open_error(directory.path(), OWNER);
-    assert!(matches!(&refusal, ReplicaError::InUse { folder: named } if named == directory.path()));
+    assert!(
+        matches!(&refusal, ReplicaError::InUse { directory: named } if named == directory.path())
+    );
     assert!(refusal.to_string().contains("is in use by another process"));
     append(&mut first.log, vec![entry(1, 1)]);
     drop(first);

@@ -4,11 +4,11 @@
 //! means that a type change altered the encoding and needs a new version. `frozen_fixtures.rs`
 //! rejects edits to the fixtures of every released format.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{
-    Algo, Category, Claim, Command, Entry, Event, EventKind, Executor, Header, Holder, Launch,
-    MemberChange, Node, OnFailure, Override, Parent, ResolveLimits, ServerDefinition, Settings,
-    StartAction,
+    Algo, Category, Command, Entry, Event, EventKind, Executor, Header, Holder, JobRequest,
+    MemberChange, Node, OnFailure, Override, Parent, ResolveLimits, Settings, StartAction, Term,
+    WorkerDefinition,
 };
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::{
@@ -35,7 +35,7 @@ use openraft::storage::{RaftLogReader, RaftStateMachine};
 use raft_log::codeq::{Decode, Encode};
 use tempfile::TempDir;
 
-use super::snapshots::{apply, build, digest, launch_entry};
+use super::snapshots::{apply, build, digest, submission_entry};
 use super::{entries, entry, id, membership, open, run, wal_file};
 
 fn hex(bytes: &[u8]) -> String {
@@ -81,10 +81,10 @@ pub(super) fn fixture_of(format: u32, name: &str, encoded: &[u8]) -> Vec<u8> {
 }
 
 /// Asserts that the pool's snapshot equals a fixture, and restores a pool from the fixture.
-pub(super) fn restored_fixture(format: u32, name: &str, mut pool: Pool) -> Pool {
+pub(super) fn restored_fixture(format: u32, name: &str, mut state: ClusterState) -> ClusterState {
     let mut stream = Vec::new();
-    pool.begin_walk().expect("no other snapshot");
-    while pool.walk(100, &mut |row| encode_row(row, &mut stream).expect("a row")) {}
+    state.begin_walk().expect("no other snapshot");
+    while state.walk(100, &mut |row| encode_row(row, &mut stream).expect("a row")) {}
     let (mut reader, mut restore) = (RowReader::default(), Restore::default());
     reader.push(&fixture_of(format, name, &stream));
     while let Some(row) = reader.next_row().expect("a row") {
@@ -135,7 +135,7 @@ fn limits() -> Vec<Limit> {
 fn ordinal(command: &Command) -> usize {
     match command {
         Command::Takeover => 0,
-        Command::Launch(_) => 1,
+        Command::Submit(_) => 1,
         Command::Started { .. } => 2,
         Command::Completed { .. } => 3,
         Command::Cancel { .. } => 4,
@@ -144,11 +144,11 @@ fn ordinal(command: &Command) -> usize {
         Command::PutCategory { .. } => 7,
         Command::DeleteCategory { .. } => 8,
         Command::PutSettings { .. } => 9,
-        Command::PutServer { .. } => 10,
-        Command::DeleteServer { .. } => 11,
-        Command::ServerSeen(_) => 12,
-        Command::ServerOffline(_) => 13,
-        Command::ServerLost(_) => 14,
+        Command::PutWorker { .. } => 10,
+        Command::DeleteWorker { .. } => 11,
+        Command::WorkerSeen(_) => 12,
+        Command::WorkerOffline(_) => 13,
+        Command::WorkerLost(_) => 14,
         Command::AttemptMissing { .. } => 15,
         Command::CallerSeen { .. } => 16,
         Command::LeaseExpired { .. } => 17,
@@ -159,18 +159,18 @@ fn ordinal(command: &Command) -> usize {
         Command::ResetStats => 22,
         Command::By { .. } => 23,
         Command::MembersChanged(_) => 24,
-        Command::DrainServer { .. } => 25,
-        Command::ServerDraining(_) => 26,
+        Command::DrainWorker { .. } => 25,
+        Command::WorkerDraining(_) => 26,
         Command::StartActionFailed { .. } => 27,
         Command::RaiseFormat { .. } => 28,
-        Command::ServerTold { .. } => 29,
+        Command::WorkerTold { .. } => 29,
         Command::SetMemoryBudget { .. } => 30,
-        Command::LaunchWith { .. } => 31,
+        Command::SubmitWith { .. } => 31,
         Command::CreateKey(_) => 32,
         Command::RevokeKey { .. } => 33,
         Command::RequireKeys(_) => 34,
-        Command::ClaimServer { .. } => 35,
-        Command::LaunchWithOptions { .. } => 36,
+        Command::ClaimWorker { .. } => 35,
+        Command::SubmitWithOptions { .. } => 36,
         Command::CompletedWithReport { .. } => 37,
         Command::BackOff { .. } => 38,
         Command::ClearBackoff { .. } => 39,
@@ -210,7 +210,7 @@ fn ordinal(command: &Command) -> usize {
 
 fn holder() -> Holder {
     Holder {
-        server: "s1".into(),
+        worker: "s1".into(),
         incarnation: "i1".into(),
     }
 }
@@ -227,7 +227,7 @@ fn every_command() -> Vec<Command> {
 fn job_commands() -> Vec<Command> {
     vec![
         Command::Takeover,
-        Command::Launch(Box::new(Launch {
+        Command::Submit(Box::new(JobRequest {
             id: "j1".into(),
             event: Some("e1".into()),
             priority: Some(-3),
@@ -315,8 +315,8 @@ fn definition_commands() -> Vec<Command> {
             }),
             if_revision: Some(0),
         },
-        Command::PutServer {
-            server: ServerDefinition {
+        Command::PutWorker {
+            worker: WorkerDefinition {
                 id: "s1".into(),
                 groups: vec!["group".into()],
                 max_jobs: Some(8),
@@ -324,8 +324,8 @@ fn definition_commands() -> Vec<Command> {
             },
             if_revision: None,
         },
-        Command::DeleteServer {
-            server: "s1".into(),
+        Command::DeleteWorker {
+            worker: "s1".into(),
             if_revision: None,
         },
     ]
@@ -333,9 +333,9 @@ fn definition_commands() -> Vec<Command> {
 
 fn lease_and_window_commands() -> Vec<Command> {
     vec![
-        Command::ServerSeen(holder()),
-        Command::ServerOffline(holder()),
-        Command::ServerLost(holder()),
+        Command::WorkerSeen(holder()),
+        Command::WorkerOffline(holder()),
+        Command::WorkerLost(holder()),
         Command::AttemptMissing {
             job: "j1".into(),
             attempt: 2,
@@ -369,18 +369,18 @@ fn lease_and_window_commands() -> Vec<Command> {
             from: 1,
             to: Some(2),
         }),
-        Command::DrainServer {
-            server: "s1".into(),
+        Command::DrainWorker {
+            worker: "s1".into(),
         },
-        Command::ServerDraining(holder()),
+        Command::WorkerDraining(holder()),
         Command::StartActionFailed {
             job: "j1".into(),
             attempt: 3,
             description: "no answer".into(),
         },
         Command::RaiseFormat { to: 1 },
-        Command::ServerTold {
-            worker: holder(),
+        Command::WorkerTold {
+            holder: holder(),
             settings_revision: 2,
         },
     ]
@@ -392,7 +392,7 @@ fn entries_of_version_1() {
     let ordinals: Vec<usize> = commands.iter().map(ordinal).collect();
     assert_eq!(ordinals, (0..commands.len()).collect::<Vec<_>>());
     let entry = Entry {
-        claim: Claim(7),
+        term: Term(7),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands,
     };
@@ -548,7 +548,7 @@ fn a_snapshot_of_version_1() {
     let mut store = open(directory.path());
     let proposal = |commands| {
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
             commands,
         };
@@ -560,14 +560,14 @@ fn a_snapshot_of_version_1() {
             command,
             Command::DeleteEvent { .. }
                 | Command::DeleteCategory { .. }
-                | Command::DeleteServer { .. }
+                | Command::DeleteWorker { .. }
                 | Command::DeleteOverride { .. }
                 | Command::Cancel { .. }
                 | Command::ResetAll
         );
         !removes
     });
-    let waiting = launch_entry(1, 3, 10);
+    let waiting = submission_entry(1, 3, 10);
     let log = vec![
         LogEntry::new(id(1, 0), proposal(vec![Command::Takeover])),
         waiting,
@@ -632,7 +632,7 @@ fn newer_version_is_named_in_error() {
 #[test]
 fn entry_size_limit_applies_to_encode_and_decode() {
     let entry_of = |bytes: usize| Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::default(),
         commands: vec![Command::Cancel {
             job: "x".repeat(bytes).into(),
@@ -685,7 +685,7 @@ fn stream_in(format: u32) -> Vec<u8> {
                 Command::PutEvent { if_revision, .. }
                 | Command::PutCategory { if_revision, .. }
                 | Command::PutSettings { if_revision, .. }
-                | Command::PutServer { if_revision, .. } => *if_revision = None,
+                | Command::PutWorker { if_revision, .. } => *if_revision = None,
                 Command::DeleteCategory { .. } => return None,
                 _ => {}
             }
@@ -693,15 +693,15 @@ fn stream_in(format: u32) -> Vec<u8> {
         }));
     }
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands,
     };
-    let mut pool = fermata_pool::Pool::new();
-    pool.apply(1, &entry);
+    let mut state = fermata_pool::ClusterState::new();
+    state.apply(1, &entry);
     let mut stream = Vec::new();
-    pool.begin_walk().expect("no other walk");
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().expect("no other walk");
+    while state.walk(100, &mut |row| {
         encode_row(row, &mut stream).expect("it fits");
     }) {}
     stream
@@ -715,9 +715,9 @@ fn a_snapshot_of_format_2() {
     while let Some(row) = reader.next_row().unwrap() {
         restore.push(row).unwrap();
     }
-    let pool = restore.finish().unwrap();
-    assert_eq!(pool.format(), 2);
-    assert!(pool.audit_values(1).is_some());
+    let state = restore.finish().unwrap();
+    assert_eq!(state.format(), 2);
+    assert!(state.audit_values(1).is_some());
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Pins the commands, rows and job sizes that format 2 adds.
 
 use super::encoding::{fixture_of, restored_fixture};
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Event, Executor, JobRequest, Term};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::{decode_entry, encode_entry};
 
@@ -13,14 +13,14 @@ fn entry() -> Entry {
         params: Some(b"[1]"[..].into()),
         ..Event::default()
     };
-    let launch = Launch {
+    let request = JobRequest {
         id: "j".into(),
         event: Some("e".into()),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: vec![
             Command::Takeover,
@@ -30,7 +30,7 @@ fn entry() -> Entry {
                 event: Box::new(event),
                 if_revision: None,
             },
-            Command::Launch(Box::new(launch)),
+            Command::Submit(Box::new(request)),
             Command::Started {
                 job: "j".into(),
                 attempt: 1,
@@ -56,12 +56,12 @@ fn an_entry_with_a_budget() {
 
 #[test]
 fn a_snapshot_with_a_budget_shared_params_and_an_exit_code() {
-    let mut pool = Pool::new();
-    pool.apply(1, &entry());
-    let pool = restored_fixture(2, "snapshot-jobs", pool);
-    let view = pool.job("j").unwrap();
+    let mut state = ClusterState::new();
+    state.apply(1, &entry());
+    let state = restored_fixture(2, "snapshot-jobs", state);
+    let view = state.job("j").unwrap();
     assert_eq!(view.params, Some(&b"[1]"[..]));
     assert_eq!(view.job.exit_code(), Some(7));
-    assert_eq!(pool.memory().budget_bytes, Some(5 << 30));
-    assert_eq!(pool.memory().used_bytes, 640 + 2_048 + 3);
+    assert_eq!(state.memory().budget_bytes, Some(5 << 30));
+    assert_eq!(state.memory().used_bytes, 640 + 2_048 + 3);
 }

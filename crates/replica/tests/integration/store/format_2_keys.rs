@@ -1,9 +1,9 @@
 //! Pins the commands and rows of API keys, owners and trace contexts.
 
 use super::encoding::{fixture_of, restored_fixture};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Role};
-use fermata_pool::command::{Claim, Command, Entry, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Entry, JobRequest, Term, WorkerDefinition};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::trace::TraceContext;
 use fermata_replica::format::{decode_entry, encode_entry};
@@ -33,11 +33,11 @@ fn entry() -> Entry {
         ..key("ci", Role::Submitter)
     };
     let worker = ApiKey {
-        server: Some("s".into()),
+        worker: Some("s".into()),
         ..key("w", Role::Worker)
     };
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: vec![
             Command::Takeover,
@@ -48,21 +48,21 @@ fn entry() -> Entry {
             Command::CreateKey(key("ops", Role::Admin).into()),
             Command::CreateKey(key("old", Role::Viewer).into()),
             Command::RevokeKey { key: "old".into() },
-            Command::PutServer {
-                server: ServerDefinition {
+            Command::PutWorker {
+                worker: WorkerDefinition {
                     id: "s".into(),
-                    ..ServerDefinition::default()
+                    ..WorkerDefinition::default()
                 },
                 if_revision: None,
             },
-            Command::ClaimServer {
-                server: "s".into(),
+            Command::ClaimWorker {
+                worker: "s".into(),
                 key: "w".into(),
             },
-            Command::LaunchWith {
-                launch: Box::new(Launch {
+            Command::SubmitWith {
+                request: Box::new(JobRequest {
                     id: "j".into(),
-                    ..Launch::default()
+                    ..JobRequest::default()
                 }),
                 key: Some("ops".into()),
                 trace: Some(TRACE),
@@ -79,13 +79,13 @@ fn an_entry_with_keys() {
 
 #[test]
 fn a_snapshot_with_keys_and_owners() {
-    let mut pool = Pool::new();
-    pool.apply(1, &entry());
-    let pool = restored_fixture(2, "snapshot-keys", pool);
-    assert!(pool.requires_keys());
-    assert_eq!((pool.keys("").count(), pool.revocations()), (3, 1));
-    assert_eq!(pool.server_owner("s"), Some("team"));
-    assert_eq!(pool.trace_context("j"), Some(TRACE));
-    let submitter = pool.key_with_hash(&[1; 32]).unwrap();
-    assert!(pool.owns_job(submitter, pool.job("j").unwrap().number));
+    let mut state = ClusterState::new();
+    state.apply(1, &entry());
+    let state = restored_fixture(2, "snapshot-keys", state);
+    assert!(state.requires_keys());
+    assert_eq!((state.keys("").count(), state.revocations()), (3, 1));
+    assert_eq!(state.worker_owner("s"), Some("team"));
+    assert_eq!(state.trace_context("j"), Some(TRACE));
+    let submitter = state.key_with_hash(&[1; 32]).unwrap();
+    assert!(state.owns_job(submitter, state.job("j").unwrap().number));
 }

@@ -1,12 +1,12 @@
 //! Pins the commands and rows of costs, settlements, backoffs and tenants.
 
 use super::encoding::{fixture_of, restored_fixture};
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch, Override};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Event, Executor, JobRequest, Override, Term};
 use fermata_pool::job::Note;
 use fermata_pool::limits::{COUNT_MAX, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::outcome::{JobStatus, Outcome};
-use fermata_pool::quota::{Cost, LaunchOptions, Report, Take, Throttle};
+use fermata_pool::quota::{Cost, JobOptions, Report, Take, Throttle};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::{decode_entry, encode_entry};
 
@@ -43,16 +43,16 @@ fn cost(window: &str, amount: u64) -> Cost {
 }
 
 /// Without an event, the job has a pool of its own and drops inherited rates.
-fn launch(id: &str, event: Option<&str>, tenant: &str) -> Command {
-    Command::LaunchWithOptions {
-        launch: Box::new(Launch {
+fn submit(id: &str, event: Option<&str>, tenant: &str) -> Command {
+    Command::SubmitWithOptions {
+        request: Box::new(JobRequest {
             id: id.into(),
             event: event.map(Into::into),
             limits: event.map_or_else(limits, |_| Vec::new()),
             executor: Some(Executor::Caller),
-            ..Launch::default()
+            ..JobRequest::default()
         }),
-        options: Box::new(LaunchOptions {
+        options: Box::new(JobOptions {
             costs: vec![cost(TOKENS, COST)],
             tenant: Some(tenant.into()),
             drops_inherited_rates: event.is_none(),
@@ -64,7 +64,7 @@ fn launch(id: &str, event: Option<&str>, tenant: &str) -> Command {
 
 fn run(job: &str, report: Report) -> [Command; 3] {
     [
-        launch(job, Some("e"), "acme"),
+        submit(job, Some("e"), "acme"),
         Command::Started {
             job: job.into(),
             attempt: 1,
@@ -106,9 +106,9 @@ fn job_commands() -> Vec<Command> {
     commands.extend(run("settled", settlement));
     commands.extend(run("throttled", throttle));
     commands.extend([
-        launch("acme-2", Some("e"), "acme"),
-        launch("bolt-1", Some("e"), "bolt"),
-        launch("alone", None, "bolt"),
+        submit("acme-2", Some("e"), "acme"),
+        submit("bolt-1", Some("e"), "bolt"),
+        submit("alone", None, "bolt"),
         // One start fits, so that acme has a turn when the next backoff begins.
         Command::ClearBackoff {
             scope: TOKENS.into(),
@@ -139,19 +139,19 @@ fn entry() -> Entry {
     ];
     commands.extend(job_commands());
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(NOW_MS)),
         commands,
     }
 }
 
 /// Applies the entry, and restores the frozen snapshot of the result.
-fn restored() -> Pool {
-    let mut pool = Pool::new();
-    for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
+fn restored() -> ClusterState {
+    let mut state = ClusterState::new();
+    for outcome in state.apply(1, &entry()).outcomes.unwrap() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
-    restored_fixture(2, "snapshot-quotas", pool)
+    restored_fixture(2, "snapshot-quotas", state)
 }
 
 #[test]
@@ -162,41 +162,44 @@ fn an_entry_with_quotas() {
 
 #[test]
 fn a_snapshot_with_large_counts_and_a_backoff() {
-    let (pool, now) = (restored(), Instant::from_ms(NOW_MS));
-    let remaining = |window| pool.window_usage(window, now).unwrap().remaining;
-    assert_eq!(pool.window_usage(TOKENS, now).unwrap().count, COUNT_MAX - 1);
+    let (state, now) = (restored(), Instant::from_ms(NOW_MS));
+    let remaining = |window| state.window_usage(window, now).unwrap().remaining;
+    assert_eq!(
+        state.window_usage(TOKENS, now).unwrap().count,
+        COUNT_MAX - 1
+    );
     assert_eq!(remaining("rate:sliding"), 2);
     assert_eq!(remaining("rate:bucket"), 2);
-    assert_eq!(pool.override_count("rate:overridden"), Some(COUNT_MAX - 3));
+    assert_eq!(state.override_count("rate:overridden"), Some(COUNT_MAX - 3));
     let until = Instant::from_ms(NOW_MS + 45_000);
-    assert_eq!(pool.backoff_until(TOKENS, now), Some(until));
-    assert!(!pool.inherits_rates("e"));
+    assert_eq!(state.backoff_until(TOKENS, now), Some(until));
+    assert!(!state.inherits_rates("e"));
 }
 
 #[test]
 fn a_snapshot_with_tenants_and_reports() {
-    let mut pool = restored();
-    let number = |id| pool.job(id).unwrap().number;
-    assert_eq!(pool.throttles(number("throttled")), 1);
-    let options = pool.launch_options(number("alone"));
+    let mut state = restored();
+    let number = |id| state.job(id).unwrap().number;
+    assert_eq!(state.throttles(number("throttled")), 1);
+    let options = state.job_options(number("alone"));
     assert_eq!(options.cost_of(TOKENS), COST);
     assert!(options.drops_inherited_rates);
-    let notes = &pool.job("settled").unwrap().job.meta;
+    let notes = &state.job("settled").unwrap().job.meta;
     let is_settled = |note: &Note| matches!(note, Note::Settled(it) if it.actual == 3 * COST - 1);
     assert!(notes.iter().any(|line| is_settled(&line.note)));
-    let heads: Vec<_> = pool.tenants("event:e", "").map(|it| it.head).collect();
+    let heads: Vec<_> = state.tenants("event:e", "").map(|it| it.head).collect();
     assert_eq!(heads, ["acme-2", "bolt-1"]);
 
     // acme had the last turn, so bolt is first in the next window.
     let next_window = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(NOW_MS + 60_000)),
         commands: Vec::new(),
     };
-    let moves = pool.apply(2, &next_window).moves;
+    let moves = state.apply(2, &next_window).moves;
     let starts = moves
         .iter()
-        .filter(|it| matches!(it.standing, JobStatus::Starting { .. }));
+        .filter(|it| matches!(it.status, JobStatus::Starting { .. }));
     let position = |id: &str| starts.clone().position(|it| *it.job == *id).unwrap();
     assert!(position("bolt-1") < position("acme-2"));
 }

@@ -2,10 +2,10 @@
 
 use super::encoding::fixture_of;
 use super::released_data::variants;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch, Override};
+use fermata_pool::command::{Command, Entry, Event, Executor, JobRequest, Override, Term};
 use fermata_pool::limits::{COUNT_MAX, Limit, LimitKind, Mode, QueueLimit, RateLimit, Style};
 use fermata_pool::outcome::Outcome;
 use fermata_pool::quota::{Cost, Throttle};
@@ -65,11 +65,11 @@ fn entry() -> Entry {
         owner: "team".into(),
         ..ApiKey::default()
     };
-    let launch = Command::Launch(Box::new(Launch {
+    let request = Command::Submit(Box::new(JobRequest {
         id: "j".into(),
         event: Some("e".into()),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     }));
     let completed = Command::Completed {
         job: "j".into(),
@@ -88,14 +88,14 @@ fn entry() -> Entry {
     };
     let put_event_without_rates = put_event().with(vec![Attribute::NoInheritedRates]);
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: vec![
             Command::Takeover,
             Command::RaiseFormat { to: 3 },
             Command::CreateKey(key.into()),
             put_event_without_rates,
-            launch.with(vec![
+            request.with(vec![
                 Attribute::Key("ops".into()),
                 Attribute::Trace(TRACE),
                 costs(100),
@@ -123,13 +123,13 @@ fn entry_with_attributes() {
 
 #[test]
 fn snapshot_with_job_and_definition_attributes() {
-    let mut pool = Pool::new();
-    for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
+    let mut state = ClusterState::new();
+    for outcome in state.apply(1, &entry()).outcomes.unwrap() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
     let mut stream = Vec::new();
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
 
     let mut reader = RowReader::default();
     reader.push(&fixture_of(3, "snapshot-attributes", &stream));
@@ -139,13 +139,13 @@ fn snapshot_with_job_and_definition_attributes() {
     for row in rows {
         restore.push(row).unwrap();
     }
-    let pool = restore.finish().unwrap();
-    let job = pool.job("j").unwrap().number;
-    assert_eq!(pool.format(), 3);
-    assert_eq!(pool.trace_context("j"), Some(TRACE));
-    assert!(!pool.inherits_rates("e"));
-    assert_eq!(pool.launch_options(job).tenant.as_deref(), Some("acme"));
-    assert_eq!(pool.launch_options(job).cost_of(TOKENS), 100);
-    assert_eq!(pool.throttles(job), 1);
-    assert_eq!(pool.override_count(TOKENS), Some(COUNT_MAX));
+    let state = restore.finish().unwrap();
+    let job = state.job("j").unwrap().number;
+    assert_eq!(state.format(), 3);
+    assert_eq!(state.trace_context("j"), Some(TRACE));
+    assert!(!state.inherits_rates("e"));
+    assert_eq!(state.job_options(job).tenant.as_deref(), Some("acme"));
+    assert_eq!(state.job_options(job).cost_of(TOKENS), 100);
+    assert_eq!(state.throttles(job), 1);
+    assert_eq!(state.override_count(TOKENS), Some(COUNT_MAX));
 }

@@ -1,9 +1,9 @@
 //! Pins the commands, attributes and row for failed jobs, reruns and dedup keys (S98–S101).
 
 use super::encoding::fixture_of;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Event, Holder, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Entry, Event, Holder, JobRequest, Term, WorkerDefinition};
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::rerun::{BulkKind, BulkStep, JobLink};
@@ -12,15 +12,15 @@ use fermata_replica::format::snapshot::encode_row;
 use fermata_replica::format::{decode_entry, encode_entry};
 
 fn entry() -> Entry {
-    let launch = |id: &str| {
-        Command::Launch(Box::new(Launch {
+    let submit = |id: &str| {
+        Command::Submit(Box::new(JobRequest {
             id: id.into(),
             event: Some("e".into()),
             delay_s: Some(60),
-            ..Launch::default()
+            ..JobRequest::default()
         }))
     };
-    let keyed = |id| launch(id).with(vec![Attribute::DedupKey("k".into())]);
+    let keyed = |id| submit(id).with(vec![Attribute::DedupKey("k".into())]);
     let event = Box::new(Event {
         id: "e".into(),
         enabled: true,
@@ -29,7 +29,7 @@ fn entry() -> Entry {
     let audit = |kind| Command::AuditBulk(Box::new(BulkStep::new(kind, b"{}"[..].into())));
     let original = JobLink::new(JobNumber(1), "old".into());
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: vec![
             Command::Takeover,
@@ -39,25 +39,25 @@ fn entry() -> Entry {
                 event,
                 if_revision: None,
             },
-            Command::PutServer {
-                server: ServerDefinition {
+            Command::PutWorker {
+                worker: WorkerDefinition {
                     id: "s".into(),
                     enabled: true,
-                    ..ServerDefinition::default()
+                    ..WorkerDefinition::default()
                 },
                 if_revision: None,
             },
-            Command::ServerSeen(Holder {
-                server: "s".into(),
+            Command::WorkerSeen(Holder {
+                worker: "s".into(),
                 incarnation: "1".into(),
             }),
-            launch("old"),
+            submit("old"),
             audit(BulkKind::Cancel),
             Command::Cancel { job: "old".into() },
             keyed("waiting"),
             keyed("twin"),
             audit(BulkKind::Retry),
-            launch("new").with(vec![
+            submit("new").with(vec![
                 Attribute::DedupKey("k".into()),
                 Attribute::RetryOf(original),
             ]),
@@ -73,18 +73,18 @@ fn entry_with_reruns_and_dedup_keys() {
 
 #[test]
 fn snapshot_with_links_and_failed_retention() {
-    let mut pool = Pool::new();
-    for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
+    let mut state = ClusterState::new();
+    for outcome in state.apply(1, &entry()).outcomes.unwrap() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
     let rerun = Attribute::RetriedAs(JobLink::new(JobNumber(4), "new".into()));
-    assert_eq!(pool.job_attributes(JobNumber(1)), [rerun]);
+    assert_eq!(state.job_attributes(JobNumber(1)), [rerun]);
     assert_eq!(
-        pool.job_attributes(JobNumber(3)),
+        state.job_attributes(JobNumber(3)),
         [Attribute::DuplicateOf(JobNumber(2))]
     );
     let mut stream = Vec::new();
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| encode_row(row, &mut stream).unwrap()) {}
     fixture_of(3, "snapshot-jobs", &stream);
 }

@@ -1,17 +1,17 @@
 //! Pins the attributes and rows of restricted API keys.
 
 use super::encoding::{fixture_of, restored_fixture};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Entry, JobRequest, Term, WorkerDefinition};
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 fn entry_of(commands: Vec<Command>) -> Entry {
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands,
     }
@@ -36,23 +36,23 @@ fn create_key() -> Command {
     Command::CreateKey(key.into()).with(vec![Attribute::Restrictions(restrictions.into())])
 }
 
-fn launch(id: &str, target: &str) -> Command {
-    let launch = Launch {
+fn submit(id: &str, target: &str) -> Command {
+    let request = JobRequest {
         id: id.into(),
         targets: Some(vec![target.into()]),
         delay_s: Some(60),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    Command::Launch(Box::new(launch))
+    Command::Submit(Box::new(request))
         .with(vec![Attribute::Key("k".into()), Attribute::BackoffMax(60)])
 }
 
 fn entry() -> Entry {
-    let put_server = Command::PutServer {
-        server: ServerDefinition {
+    let put_worker = Command::PutWorker {
+        worker: WorkerDefinition {
             id: "s".into(),
             groups: vec!["g".into()],
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         },
         if_revision: None,
     };
@@ -64,9 +64,9 @@ fn entry() -> Entry {
         Command::Takeover,
         Command::RaiseFormat { to: 3 },
         create_key(),
-        launch("j", "g"),
+        submit("j", "g"),
         back_off.with(vec![Attribute::Key("k".into())]),
-        put_server.with(vec![Attribute::Key("bootstrap".into())]),
+        put_worker.with(vec![Attribute::Key("bootstrap".into())]),
     ])
 }
 
@@ -84,15 +84,15 @@ fn format_2_never_drops_restrictions() {
 
 #[test]
 fn restrictions_apply_after_a_restore() {
-    let mut pool = Pool::new();
-    for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
+    let mut state = ClusterState::new();
+    for outcome in state.apply(1, &entry()).outcomes.unwrap() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
-    let mut pool = restored_fixture(3, "snapshot-keys", pool);
-    assert_eq!(pool.backoff_key("rate:r"), Some("k"));
-    assert_eq!(pool.admin_groups("s"), Some(&[Box::from("g")][..]));
-    let launches = entry_of(vec![launch("elsewhere", "h"), launch("second", "g")]);
-    let outcomes = pool.apply(2, &launches).outcomes.unwrap();
+    let mut state = restored_fixture(3, "snapshot-keys", state);
+    assert_eq!(state.backoff_key("rate:r"), Some("k"));
+    assert_eq!(state.admin_groups("s"), Some(&[Box::from("g")][..]));
+    let submissions = entry_of(vec![submit("elsewhere", "h"), submit("second", "g")]);
+    let outcomes = state.apply(2, &submissions).outcomes.unwrap();
     assert!(
         matches!(
             &outcomes[..],

@@ -1,10 +1,10 @@
 //! Pins the commands, attributes and rows of named quotas and fair scheduling (S78–S95).
 
 use super::encoding::fixture_of;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
-    Claim, Command, Entry, Event, Executor, Holder, Launch, ServerDefinition,
+    Command, Entry, Event, Executor, Holder, JobRequest, Term, WorkerDefinition,
 };
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, Style};
 use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, ZoneCalendar};
@@ -61,13 +61,13 @@ fn use_quota(id: &str, amount: u64, timeout_s: u64) -> Command {
     Command::UseQuota(Box::new(request))
 }
 
-fn launch(id: &str, event: Option<&str>, limits: Vec<Limit>) -> Command {
-    Command::Launch(Box::new(Launch {
+fn submit(id: &str, event: Option<&str>, limits: Vec<Limit>) -> Command {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         event: event.map(Into::into),
         executor: Some(Executor::Caller),
         limits,
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
@@ -98,7 +98,7 @@ fn entry() -> Entry {
         command: Box::new(command),
     };
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(NOW),
         commands: vec![
             Command::Takeover,
@@ -111,10 +111,10 @@ fn entry() -> Entry {
             }),
             Command::SetCalendar(calendar(Period::Week)),
             by_ops(put_event.with(vec![Attribute::QueueTimeout(60)])),
-            launch("confirmed", Some("e"), Vec::new()).with(vec![Attribute::Confirm]),
-            launch("waiting", Some("e"), Vec::new()),
-            launch("timed-out", Some("e"), Vec::new()).with(vec![Attribute::QueueTimeout(0)]),
-            launch("governed", None, own_numbers.into()),
+            submit("confirmed", Some("e"), Vec::new()).with(vec![Attribute::Confirm]),
+            submit("waiting", Some("e"), Vec::new()),
+            submit("timed-out", Some("e"), Vec::new()).with(vec![Attribute::QueueTimeout(0)]),
+            submit("governed", None, own_numbers.into()),
             use_quota("charge", 900, 0),
             use_quota("take", 500, 30),
         ],
@@ -129,13 +129,13 @@ fn entry_with_quota_commands() {
 
 #[test]
 fn snapshot_with_quotas_and_calendars() {
-    let mut pool = Pool::new();
-    for outcome in pool.apply(1, &entry()).outcomes.unwrap() {
+    let mut state = ClusterState::new();
+    for outcome in state.apply(1, &entry()).outcomes.unwrap() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
     let (mut stream, mut deadlines) = (Vec::new(), 0);
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| {
         encode_row(row, &mut stream).unwrap();
         if let Row::JobAttributes(_, list) = row {
             deadlines += usize::from(list.contains(&Attribute::QueueDeadline(NOW.plus_s(60))));
@@ -144,13 +144,13 @@ fn snapshot_with_quotas_and_calendars() {
     assert!(deadlines > 0);
 
     let restored = restore(&fixture_of(3, "snapshot-quotas", &stream));
-    assert_eq!(restored.digest(), pool.digest());
+    assert_eq!(restored.digest(), state.digest());
     assert!(restored.calendars().eq(&PERIODS.map(calendar)));
     let usage = restored.quota_usage("llm", Some("acme"), NOW).unwrap();
     assert_eq!((usage.queued, usage.rates[0].used), (1, 900));
 }
 
-/// A heavy job has waited for a slot, and now waits for a server that it has reserved.
+/// A heavy job has waited for a slot, and now waits for a worker that it has reserved.
 #[test]
 fn snapshot_with_tags_accounts_and_a_reservation() {
     let job = |id: &str, executor, weight| {
@@ -167,36 +167,36 @@ fn snapshot_with_tags_accounts_and_a_reservation() {
             enabled: true,
             kind: LimitKind::Queue(QueueLimit { amount: 9 }),
         };
-        Command::Launch(Box::new(Launch {
+        Command::Submit(Box::new(JobRequest {
             id: id.into(),
             executor: Some(executor),
             limits: vec![own, queue],
-            ..Launch::default()
+            ..JobRequest::default()
         }))
     };
     let mut commands = vec![Command::Takeover, Command::RaiseFormat { to: 3 }];
     commands.extend([
         put_quota("llm"),
-        Command::PutServer {
-            server: ServerDefinition {
+        Command::PutWorker {
+            worker: WorkerDefinition {
                 id: "s".into(),
                 enabled: true,
                 max_jobs: Some(2),
-                ..ServerDefinition::default()
+                ..WorkerDefinition::default()
             },
             if_revision: None,
         },
-        Command::ServerSeen(Holder {
-            server: "s".into(),
+        Command::WorkerSeen(Holder {
+            worker: "s".into(),
             incarnation: "1".into(),
         }),
-        Command::Launch(Box::new(Launch {
+        Command::Submit(Box::new(JobRequest {
             id: "light".into(),
-            ..Launch::default()
+            ..JobRequest::default()
         })),
         job("first", Executor::Caller, 1),
         job("second", Executor::Caller, 1),
-        job("heavy", Executor::Server, 2),
+        job("heavy", Executor::Worker, 2),
         Command::Cancel {
             job: "first".into(),
         },
@@ -204,8 +204,8 @@ fn snapshot_with_tags_accounts_and_a_reservation() {
             job: "second".into(),
         },
     ]);
-    let mut pool = Pool::new();
-    for outcome in pool
+    let mut state = ClusterState::new();
+    for outcome in state
         .apply(
             1,
             &Entry {
@@ -219,8 +219,8 @@ fn snapshot_with_tags_accounts_and_a_reservation() {
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
     let (mut stream, mut rows) = (Vec::new(), 0);
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| {
         encode_row(row, &mut stream).unwrap();
         rows += usize::from(matches!(
             row,
@@ -229,11 +229,11 @@ fn snapshot_with_tags_accounts_and_a_reservation() {
     }) {}
     assert_eq!(rows, 4);
     let restored = restore(&fixture_of(3, "snapshot-scheduling", &stream));
-    assert_eq!(restored.digest(), pool.digest());
+    assert_eq!(restored.digest(), state.digest());
     restored.check_invariants().unwrap();
 }
 
-fn restore(bytes: &[u8]) -> Pool {
+fn restore(bytes: &[u8]) -> ClusterState {
     let mut reader = RowReader::default();
     reader.push(bytes);
     let mut restore = Restore::default();

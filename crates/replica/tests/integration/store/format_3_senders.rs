@@ -1,10 +1,10 @@
 //! Pins the command, attribute and rows that keep senders apart (S110–S112).
 
 use super::encoding::fixture_of;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Entry, JobRequest, Term, WorkerDefinition};
 use fermata_pool::snapshot::Row;
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::snapshot::encode_row;
@@ -19,19 +19,19 @@ fn entry() -> Entry {
         role: Role::Worker,
         ..ApiKey::default()
     };
-    let put_server = Command::PutServer {
-        server: ServerDefinition {
+    let put_worker = Command::PutWorker {
+        worker: WorkerDefinition {
             id: "s".into(),
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         },
         if_revision: None,
     };
-    let launch = Launch {
+    let request = JobRequest {
         id: "j".into(),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(NOW),
         commands: vec![
             Command::Takeover,
@@ -39,9 +39,9 @@ fn entry() -> Entry {
             Command::CreateKey(key.into()),
             Command::By {
                 actor: "w@192.0.2.7".into(),
-                command: Box::new(put_server),
+                command: Box::new(put_worker),
             },
-            Command::Launch(Box::new(launch)).with(vec![Attribute::DerivedId]),
+            Command::Submit(Box::new(request)).with(vec![Attribute::DerivedId]),
             Command::EndSession {
                 key: "w".into(),
                 ends_at: NOW.plus_s(60),
@@ -58,11 +58,11 @@ fn entry_with_a_derived_id_and_a_logout() {
 
 #[test]
 fn rows_of_non_admin_records_and_ended_sessions() {
-    let mut pool = Pool::new();
-    pool.apply(1, &entry());
+    let mut state = ClusterState::new();
+    state.apply(1, &entry());
     let (mut stream, mut rows) = (Vec::new(), 0);
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| {
         if matches!(row, Row::NonAdminAudit(2) | Row::EndedSessions(..)) {
             encode_row(row, &mut stream).unwrap();
             rows += 1;

@@ -1,8 +1,8 @@
 //! Pins the rows of the usage history (S102–S104).
 
 use super::encoding::fixture_of;
-use fermata_pool::Pool;
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{Length, Period, Quota, QuotaRate, QuotaUse, ZoneCalendar};
 use fermata_pool::snapshot::Row;
@@ -39,7 +39,7 @@ fn rows_of_open_and_closed_points() {
     let mut take = Box::new(QuotaUse::new("llm"));
     take.tenant = Some("acme".into());
     let take = Command::UseQuota(take);
-    let mut pool = Pool::new();
+    let mut state = ClusterState::new();
     for (index, commands) in (1..).zip([
         vec![
             Command::Takeover,
@@ -50,15 +50,15 @@ fn rows_of_open_and_closed_points() {
         vec![take],
     ]) {
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(NOW.plus_s(3_600 * index)),
             commands,
         };
-        pool.apply(index, &entry);
+        state.apply(index, &entry);
     }
     let (mut stream, mut rows) = (Vec::new(), 0);
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| {
         if matches!(
             row,
             Row::Series(..) | Row::SeriesPoint(..) | Row::SeriesTenant(..)

@@ -1,10 +1,10 @@
-//! Pins the attributes and rows for interruptions, retry placement and server expiry (S75–S77).
+//! Pins the attributes and rows for interruptions, retry placement and worker expiry (S75–S77).
 
 use super::encoding::fixture_of;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Holder, Launch, ServerDefinition};
-use fermata_pool::job::{JobNumber, PastAttempts, ServerNumber};
+use fermata_pool::command::{Command, Entry, Holder, JobRequest, Term, WorkerDefinition};
+use fermata_pool::job::{JobNumber, PastAttempts, WorkerNumber};
 use fermata_pool::limits::{Limit, LimitKind, RetryLimit};
 use fermata_pool::snapshot::Row;
 use fermata_pool::time::{Instant, Stamp};
@@ -15,13 +15,13 @@ const NOW: Instant = Instant::from_ms(1_780_000_000_123);
 
 fn entry() -> Entry {
     let register = |id: &str| {
-        let server = ServerDefinition {
+        let worker = WorkerDefinition {
             id: id.into(),
             enabled: true,
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         };
-        Command::PutServer {
-            server,
+        Command::PutWorker {
+            worker,
             if_revision: None,
         }
         .with(vec![Attribute::SelfRegistered])
@@ -44,24 +44,24 @@ fn entry() -> Entry {
         from: None,
     };
     Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(NOW),
         commands: vec![
             Command::Takeover,
             Command::RaiseFormat { to: 3 },
             register("online"),
             register("idle"),
-            Command::ServerSeen(Holder {
-                server: "online".into(),
+            Command::WorkerSeen(Holder {
+                worker: "online".into(),
                 incarnation: "1".into(),
             }),
-            Command::Launch(Box::new(Launch {
+            Command::Submit(Box::new(JobRequest {
                 id: "j".into(),
                 limits: vec![Limit {
                     enabled: true,
                     kind: retry,
                 }],
-                ..Launch::default()
+                ..JobRequest::default()
             })),
             started(1),
             failed(1).with(vec![Attribute::Interrupted]),
@@ -78,15 +78,15 @@ fn entry_with_worker_attributes() {
 }
 
 #[test]
-fn snapshot_with_past_attempts_and_server_expiries() {
-    let mut pool = Pool::new();
-    pool.apply(1, &entry());
+fn snapshot_with_past_attempts_and_worker_expiries() {
+    let mut state = ClusterState::new();
+    state.apply(1, &entry());
     let (mut stream, mut expiries, mut past) = (Vec::new(), Vec::new(), Vec::new());
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| {
         encode_row(row, &mut stream).unwrap();
         match row {
-            Row::ServerExpiry(server, at) => expiries.push((*server, *at)),
+            Row::WorkerExpiry(worker, at) => expiries.push((*worker, *at)),
             Row::PastAttempts(job, it) => past.push((*job, PastAttempts::clone(it))),
             _ => {}
         }
@@ -94,7 +94,7 @@ fn snapshot_with_past_attempts_and_server_expiries() {
     let tomorrow = Some(NOW.plus_s(86_400));
     assert_eq!(
         expiries,
-        [(ServerNumber(1), None), (ServerNumber(2), tomorrow)]
+        [(WorkerNumber(1), None), (WorkerNumber(2), tomorrow)]
     );
     let mut expected = PastAttempts {
         interruptions: 1,

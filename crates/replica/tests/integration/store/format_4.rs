@@ -1,8 +1,8 @@
 //! Pins the attributes and rows of format 4 (S115–S138).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
+use fermata_pool::command::{Command, Entry, Executor, JobRequest, Term};
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{
@@ -16,10 +16,10 @@ use super::encoding::{fixture_of, restored_fixture};
 #[test]
 fn entry_with_the_new_attributes() {
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: vec![
-            Command::Launch(Box::default()).with(vec![Attribute::Borrows("outer".into())]),
+            Command::Submit(Box::default()).with(vec![Attribute::Borrows("outer".into())]),
             Command::UseQuota(Box::new(QuotaUse::new("q"))).with(vec![Attribute::Lease(10)]),
             Command::Cancel { job: "j".into() }.with(vec![Attribute::Force]),
         ],
@@ -63,7 +63,7 @@ fn snapshot_with_a_receipt_a_tenant_an_edit_and_a_migration() {
     };
     let at = Instant::from_ms(1_780_000_000_123);
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(at),
         commands: vec![
             Command::Takeover,
@@ -78,16 +78,16 @@ fn snapshot_with_a_receipt_a_tenant_an_edit_and_a_migration() {
             put_quota(6),
         ],
     };
-    let mut pool = Pool::new();
-    pool.apply(1, &entry);
-    let pool = restored_fixture(4, "snapshot-tenants", pool);
-    let rates = pool.quota_usage("q", Some("new"), at).unwrap().rates;
+    let mut state = ClusterState::new();
+    state.apply(1, &entry);
+    let state = restored_fixture(4, "snapshot-tenants", state);
+    let rates = state.quota_usage("q", Some("new"), at).unwrap().rates;
     assert_eq!(
         Vec::from_iter(rates.iter().map(|rate| rate.remaining)),
         [5, 5, 5, 999_999_999_999]
     );
-    assert_eq!(pool.takes_granted("new", &[]), Some(1));
-    assert!(pool.has_maintenance());
+    assert_eq!(state.takes_granted("new", &[]), Some(1));
+    assert!(state.has_maintenance());
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn entry_and_snapshot_with_an_override_and_a_reset() {
     let mut reset = Box::<QuotaReset>::default();
     (reset.quota, reset.tenant) = ("q".into(), Some("a".into()));
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: vec![
             Command::Takeover,
@@ -117,10 +117,10 @@ fn entry_and_snapshot_with_an_override_and_a_reset() {
         ],
     };
     let bytes = fixture_of(4, "entry-controls", &encode_entry(&entry).unwrap());
-    let mut pool = Pool::new();
-    pool.apply(1, &decode_entry(&bytes).unwrap());
-    let pool = restored_fixture(4, "snapshot-controls", pool);
-    assert_eq!(pool.override_author("quota:q/requests/10s/a"), Some("ops"));
+    let mut state = ClusterState::new();
+    state.apply(1, &decode_entry(&bytes).unwrap());
+    let state = restored_fixture(4, "snapshot-controls", state);
+    assert_eq!(state.override_author("quota:q/requests/10s/a"), Some("ops"));
 }
 
 #[test]
@@ -149,11 +149,11 @@ fn entry_and_snapshot_with_a_parent_a_plan_and_a_pace() {
     let mut assignment = Box::<Assignment>::default();
     (assignment.quota, assignment.tenant, assignment.plan) =
         ("child".into(), "a".into(), Some("gold".into()));
-    let launch = Launch {
+    let request = JobRequest {
         id: "j".into(),
         limits: vec![Limit::quota("child")],
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let completion = Command::Completed {
         job: "j".into(),
@@ -174,7 +174,7 @@ fn entry_and_snapshot_with_a_parent_a_plan_and_a_pace() {
             vec![Attribute::PeriodStarts(vec![at])],
         ),
         Command::AssignPlan(assignment),
-        Command::Launch(Box::new(launch))
+        Command::Submit(Box::new(request))
             .with(vec![Attribute::Confirm, Attribute::Tenant("a".into())]),
         completion
             .clone()
@@ -183,15 +183,15 @@ fn entry_and_snapshot_with_a_parent_a_plan_and_a_pace() {
         Command::Dismiss(JobNumber(1)),
     ];
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(at),
         commands,
     };
     let bytes = fixture_of(4, "entry-options", &encode_entry(&entry).unwrap());
-    let mut pool = Pool::new();
-    pool.apply(1, &decode_entry(&bytes).unwrap());
-    let pool = restored_fixture(4, "snapshot-options", pool);
-    assert_eq!(pool.quota("child").unwrap().definition, &child);
-    assert_eq!(pool.tenant_plan("child", "a"), Some("gold"));
-    assert_eq!(pool.vendor_limit("cap:child", at).unwrap().count, 4);
+    let mut state = ClusterState::new();
+    state.apply(1, &decode_entry(&bytes).unwrap());
+    let state = restored_fixture(4, "snapshot-options", state);
+    assert_eq!(state.quota("child").unwrap().definition, &child);
+    assert_eq!(state.tenant_plan("child", "a"), Some("gold"));
+    assert_eq!(state.vendor_limit("cap:child", at).unwrap().count, 4);
 }

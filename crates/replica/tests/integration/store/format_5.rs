@@ -1,8 +1,8 @@
 //! Pins the commands and rows of format 5.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Executor, Launch, TimeChange};
+use fermata_pool::command::{Command, Entry, Executor, JobRequest, Term, TimeChange};
 use fermata_pool::ledger::{Denials, QuotaCredit};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{
@@ -21,7 +21,7 @@ fn time_is_set_only_from_format_5() {
     let calendar = ZoneCalendar::new("UTC", Period::Day, vec![to.boundaries.day]);
     let set_time = Command::SetTime(Box::new(TimeChange::new(to, vec![calendar])));
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(to.at.plus_s(1_000_000)),
         commands: vec![
             Command::Takeover,
@@ -32,10 +32,10 @@ fn time_is_set_only_from_format_5() {
         ],
     };
     let bytes = fixture_of(5, "entry-time", &encode_entry(&entry).unwrap());
-    let mut pool = Pool::new();
-    pool.apply(1, &decode_entry(&bytes).unwrap());
-    let pool = restored_fixture(5, "snapshot-time", pool);
-    assert_eq!((pool.stamp(), pool.time_changes()), (to, 1));
+    let mut state = ClusterState::new();
+    state.apply(1, &decode_entry(&bytes).unwrap());
+    let state = restored_fixture(5, "snapshot-time", state);
+    assert_eq!((state.stamp(), state.time_changes()), (to, 1));
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn limits_have_separate_overrides() {
     let mut cleared = QuotaLimits::default();
     (cleared.quota, cleared.rates) = ("q".into(), quota.rates[1..].to_vec());
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp,
         commands: vec![
             Command::Takeover,
@@ -67,13 +67,13 @@ fn limits_have_separate_overrides() {
         ],
     };
     let bytes = fixture_of(5, "entry-overrides", &encode_entry(&entry).unwrap());
-    let mut pool = Pool::new();
-    pool.apply(1, &decode_entry(&bytes).unwrap());
-    let pool = restored_fixture(5, "snapshot-overrides", pool);
-    assert_eq!(pool.overrides("").count(), 1);
+    let mut state = ClusterState::new();
+    state.apply(1, &decode_entry(&bytes).unwrap());
+    let state = restored_fixture(5, "snapshot-overrides", state);
+    assert_eq!(state.overrides("").count(), 1);
     let limits = [
-        pool.override_of_max("cap:q"),
-        pool.override_of_rate("cap:q"),
+        state.override_of_max("cap:q"),
+        state.override_of_rate("cap:q"),
     ];
     let ends = limits.map(|limit| limit.unwrap().expires_at);
     assert_eq!(ends, [None, Some(stamp.at.plus_s(600))]);
@@ -97,11 +97,11 @@ fn ledger_commands(stamp: Stamp) -> Vec<Command> {
     (credit.rates, credit.id) = (vec![budget], Some("order".into()));
     let mut denials = Denials::default();
     (denials.quota, denials.tenant, denials.count) = ("q".into(), Some("acme".into()), 3);
-    let launch = Launch {
+    let request = JobRequest {
         id: "running".into(),
         limits: vec![Limit::quota("q")],
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     vec![
         Command::put_quota(quota, None, vec![calendar], Vec::new()),
@@ -111,7 +111,7 @@ fn ledger_commands(stamp: Stamp) -> Vec<Command> {
         Command::UseQuota(take),
         Command::CreditQuota(credit),
         Command::CountDenials(vec![denials]),
-        Command::Launch(Box::new(launch)),
+        Command::Submit(Box::new(request)),
     ]
 }
 
@@ -121,16 +121,16 @@ fn ledger_keeps_charges_resets_and_credits() {
     let mut commands = vec![Command::Takeover, Command::RaiseFormat { to: 5 }];
     commands.extend(ledger_commands(stamp));
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp,
         commands,
     };
     let bytes = fixture_of(5, "entry-ledger", &encode_entry(&entry).unwrap());
-    let mut pool = Pool::new();
-    pool.apply(1, &decode_entry(&bytes).unwrap());
-    let pool = restored_fixture(5, "snapshot-ledger", pool);
+    let mut state = ClusterState::new();
+    state.apply(1, &decode_entry(&bytes).unwrap());
+    let state = restored_fixture(5, "snapshot-ledger", state);
     let counts = [None, Some("acme")].map(|tenant| {
-        let usage = pool.quota_usage("q", tenant, stamp.at).unwrap();
+        let usage = state.quota_usage("q", tenant, stamp.at).unwrap();
         (usage.rates[0].used, usage.rates[0].credit)
     });
     assert_eq!(counts, [(2, 0), (1, 9)]);

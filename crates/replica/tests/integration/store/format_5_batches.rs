@@ -1,8 +1,8 @@
 //! Pins the batches of format 5, and the receipt of one that passed in part.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, PermitBatch, TakeBatch};
+use fermata_pool::command::{Command, Entry, PermitBatch, TakeBatch, Term};
 use fermata_pool::limits::Style;
 use fermata_pool::named_quota::{Length, QuotaRate, QuotaUse};
 use fermata_pool::outcome::{Outcome, Refusal};
@@ -49,18 +49,18 @@ fn outcomes_of_a_batch_are_restored() {
     }));
     commands.push(Command::TakeBatch(batch));
     let mut entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_000)),
         commands: PermitBatch::combine(commands),
     };
-    let (mut pool, bytes) = (
-        Pool::new(),
+    let (mut state, bytes) = (
+        ClusterState::new(),
         fixture_of(5, "entry-batches", &encode_entry(&entry).unwrap()),
     );
-    pool.apply(1, &decode_entry(&bytes).unwrap());
-    let mut pool = restored_fixture(5, "snapshot-batches", pool);
+    state.apply(1, &decode_entry(&bytes).unwrap());
+    let mut state = restored_fixture(5, "snapshot-batches", state);
 
     entry.commands.drain(..4);
     let repeat = vec![Outcome::Refused(Refusal::RateLimited), Outcome::Done];
-    assert_eq!(pool.apply(2, &entry).outcomes, Ok(repeat));
+    assert_eq!(state.apply(2, &entry).outcomes, Ok(repeat));
 }

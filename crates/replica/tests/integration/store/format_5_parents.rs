@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Executor, Launch};
+use fermata_pool::command::{Command, Entry, Executor, JobRequest, Term};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{Length, Quota, QuotaRate};
 use fermata_pool::outcome::{JobStatus, Reason};
@@ -21,14 +21,14 @@ pub(super) fn put(name: &str, change: impl FnOnce(&mut Quota)) -> Command {
 }
 
 pub(super) fn permit(id: &str, quota: &str, more: &[Attribute]) -> Command {
-    let launch = Launch {
+    let request = JobRequest {
         id: id.into(),
         limits: vec![Limit::quota(quota)],
         executor: Some(Executor::Caller),
         priority: Some(-1),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    Command::Launch(Box::new(launch)).with([&[Attribute::Confirm], more].concat())
+    Command::Submit(Box::new(request)).with([&[Attribute::Confirm], more].concat())
 }
 
 #[test]
@@ -63,30 +63,30 @@ fn loans_accounts_paces_and_dormant_queues_are_restored() {
     let prepare = vec![Command::PrepareEdit {
         quota: "org".into(),
     }];
-    let mut pool = Pool::new();
+    let mut state = ClusterState::new();
     for (index, name, commands) in [
         (1, "entry-nested", commands),
         (2, "entry-prepare-edit", prepare),
     ] {
         let stamp = Stamp::utc(Instant::from_ms(1_780_000_000_000).plus_s(10 * index));
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp,
             commands,
         };
         let bytes = fixture_of(5, name, &encode_entry(&entry).unwrap());
-        pool.apply(index, &decode_entry(&bytes).unwrap());
+        state.apply(index, &decode_entry(&bytes).unwrap());
     }
-    let mut pool = restored_fixture(5, "snapshot-parents", pool);
+    let mut state = restored_fixture(5, "snapshot-parents", state);
     let reason = Reason::ConcurrencyLimited;
     assert_eq!(
-        pool.standing("deadlocked"),
+        state.job_status("deadlocked"),
         Some(JobStatus::Aborted { reason })
     );
 
     let mut kinds = BTreeSet::new();
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| {
         kinds.extend(match row {
             Row::Nesting(..) => Some("nesting"),
             Row::HeadAccount(..) => Some("account"),

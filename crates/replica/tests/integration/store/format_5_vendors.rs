@@ -1,8 +1,8 @@
 //! Pins the commands and rows of format 5 that concern refusals, maximum costs and usage IDs.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::named_quota::{QuotaUse, VendorReading, VendorRefusal};
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::quota::Cost;
@@ -55,21 +55,21 @@ fn slowdowns_free_queues_and_usage_ids_are_restored() {
             Attribute::IfKnown,
         ]),
     ];
-    let (mut pool, at) = (Pool::new(), Instant::from_ms(1_780_000_000_000));
+    let (mut state, at) = (ClusterState::new(), Instant::from_ms(1_780_000_000_000));
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(at),
         commands,
     };
     let bytes = fixture_of(5, "entry-vendors", &encode_entry(&entry).unwrap());
-    pool.apply(1, &decode_entry(&bytes).unwrap());
-    let mut pool = restored_fixture(5, "snapshot-vendors", pool);
-    assert_eq!(pool.standing("free"), Some(JobStatus::Queued));
-    assert_eq!(pool.next_deadline(), Some(at.plus_s(9)));
+    state.apply(1, &decode_entry(&bytes).unwrap());
+    let mut state = restored_fixture(5, "snapshot-vendors", state);
+    assert_eq!(state.job_status("free"), Some(JobStatus::Queued));
+    assert_eq!(state.next_deadline(), Some(at.plus_s(9)));
 
     let mut usage_ids = 0;
-    pool.begin_walk().unwrap();
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().unwrap();
+    while state.walk(100, &mut |row| {
         usage_ids += u32::from(matches!(row, Row::DeferredUsage(..)));
     }) {}
     assert_eq!(usage_ids, 1);

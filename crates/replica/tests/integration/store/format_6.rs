@@ -1,9 +1,9 @@
 //! Pins the rows of format 6.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
-    Claim, Command, Entry, Event, Executor, Holder, Launch, ServerDefinition,
+    Command, Entry, Event, Executor, Holder, JobRequest, Term, WorkerDefinition,
 };
 use fermata_pool::job::Note;
 use fermata_pool::limits::{Limit, LimitKind, Mode, RateLimit};
@@ -20,7 +20,7 @@ use super::encoding::{fixture_of, restored_fixture};
 use super::format_5_parents::{permit, put};
 
 /// A pool of this format with the quota `q`, which has one slot, after these commands.
-pub(super) fn pool_after(format: u32, more: impl IntoIterator<Item = Command>) -> Pool {
+pub(super) fn pool_after(format: u32, more: impl IntoIterator<Item = Command>) -> ClusterState {
     let mut commands = vec![
         Command::Takeover,
         Command::RaiseFormat { to: format },
@@ -28,20 +28,20 @@ pub(super) fn pool_after(format: u32, more: impl IntoIterator<Item = Command>) -
     ];
     commands.extend(more);
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands,
     };
-    let mut pool = Pool::new();
-    pool.apply(1, &entry);
-    pool
+    let mut state = ClusterState::new();
+    state.apply(1, &entry);
+    state
 }
 
 /// The encoding of the rows that pass a test.
-pub(super) fn encoded_rows(pool: &mut Pool, is_wanted: fn(&Row) -> bool) -> Vec<u8> {
+pub(super) fn encoded_rows(state: &mut ClusterState, is_wanted: fn(&Row) -> bool) -> Vec<u8> {
     let mut encoded = Vec::new();
-    pool.begin_walk().expect("no other snapshot");
-    while pool.walk(100, &mut |row| {
+    state.begin_walk().expect("no other snapshot");
+    while state.walk(100, &mut |row| {
         if is_wanted(row) {
             encode_row(row, &mut encoded).expect("a row");
         }
@@ -59,13 +59,13 @@ fn permit_with_key(key: u32) -> Command {
         mode: Some(Mode::Wait),
     });
     let enabled = true;
-    let launch = Launch {
+    let request = JobRequest {
         id: format!("p{key}").into(),
         limits: vec![Limit::quota("q"), Limit { enabled, kind }],
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    Command::Launch(Box::new(launch)).with(vec![Attribute::Confirm, Attribute::Tenant("a".into())])
+    Command::Submit(Box::new(request)).with(vec![Attribute::Confirm, Attribute::Tenant("a".into())])
 }
 
 /// The stored lanes include their hashes, so this also pins the hash function.
@@ -79,19 +79,19 @@ fn lanes_flows_and_followers_are_restored() {
         from: None,
     };
     let commands = (0..22).map(permit_with_key);
-    let pool = pool_after(6, commands.chain([complete("p0"), complete("p1")]));
-    let mut pool = restored_fixture(6, "snapshot-lanes", pool);
-    assert_eq!(pool.job_counts().queued, 19);
-    assert!(!encoded_rows(&mut pool, |row| matches!(row, Row::Flow(..))).is_empty());
-    assert!(!encoded_rows(&mut pool, |row| matches!(row, Row::Follower(..))).is_empty());
+    let state = pool_after(6, commands.chain([complete("p0"), complete("p1")]));
+    let mut state = restored_fixture(6, "snapshot-lanes", state);
+    assert_eq!(state.job_counts().queued, 19);
+    assert!(!encoded_rows(&mut state, |row| matches!(row, Row::Flow(..))).is_empty());
+    assert!(!encoded_rows(&mut state, |row| matches!(row, Row::Follower(..))).is_empty());
 }
 
 /// The migration outlasts an entry only in a large state, so its row is pinned alone.
 #[test]
 fn lane_migration_row_keeps_its_position() {
     let permits = (0..2_010).map(|number| permit(&format!("p{number}"), "q", &[]));
-    let mut pool = pool_after(5, permits.chain([Command::RaiseFormat { to: 6 }]));
-    let encoded = encoded_rows(&mut pool, |row| matches!(row, Row::LaneMigration(_)));
+    let mut state = pool_after(5, permits.chain([Command::RaiseFormat { to: 6 }]));
+    let encoded = encoded_rows(&mut state, |row| matches!(row, Row::LaneMigration(_)));
     let mut reader = RowReader::default();
     reader.push(&fixture_of(6, "rows-migration", &encoded));
     let row = reader.next_row().unwrap();
@@ -100,12 +100,12 @@ fn lane_migration_row_keeps_its_position() {
 
 #[test]
 fn refunds_reached_limits_and_leader_changes_are_restored() {
-    let launch = |id: &str, limits| {
-        Command::Launch(Box::new(Launch {
+    let submit = |id: &str, limits| {
+        Command::Submit(Box::new(JobRequest {
             id: id.into(),
             limits,
             executor: Some(Executor::Caller),
-            ..Launch::default()
+            ..JobRequest::default()
         }))
     };
     let once = || {
@@ -122,34 +122,34 @@ fn refunds_reached_limits_and_leader_changes_are_restored() {
             kind,
         }]
     };
-    let no_slot = launch("no-slot", vec![Limit::quota("q")]).with(vec![Attribute::QueueTimeout(0)]);
-    let mut pool = pool_after(
+    let no_slot = submit("no-slot", vec![Limit::quota("q")]).with(vec![Attribute::QueueTimeout(0)]);
+    let mut state = pool_after(
         6,
         [
-            launch("starting", once()),
-            launch("skipped", once()),
+            submit("starting", once()),
+            submit("skipped", once()),
             permit("holder", "q", &[]),
             no_slot,
         ],
     );
     let entry = Entry {
-        claim: Claim(2),
-        stamp: pool.stamp(),
+        term: Term(2),
+        stamp: state.stamp(),
         commands: vec![
             Command::Takeover.with(vec![Attribute::Leader(3)]),
             Command::ResetAll.with(vec![Attribute::KeepBudgets]),
         ],
     };
     let bytes = fixture_of(6, "entry-takeover", &encode_entry(&entry).unwrap());
-    pool.apply(2, &decode_entry(&bytes).unwrap());
+    state.apply(2, &decode_entry(&bytes).unwrap());
 
-    let pool = restored_fixture(6, "snapshot-refunds", pool);
-    assert_eq!(pool.refunds(RefundCause::Takeover), 1);
-    let changes = pool
+    let state = restored_fixture(6, "snapshot-refunds", state);
+    assert_eq!(state.refunds(RefundCause::Takeover), 1);
+    let changes = state
         .leader_changes()
         .map(|(term, change)| (term, change.leader, change.refunded));
     assert_eq!(Vec::from_iter(changes), [(2, Some(3), 1)]);
-    let note = |job, line: usize| &pool.job(job).unwrap().job.meta[line].note;
+    let note = |job, line: usize| &state.job(job).unwrap().job.meta[line].note;
     assert!(matches!(note("starting", 1), Note::Refunded { .. }));
     assert!(matches!(note("skipped", 0), Note::LimitReached(_)));
     assert!(matches!(note("no-slot", 0), Note::LimitReached(_)));
@@ -163,21 +163,21 @@ fn dedicated_event() -> Vec<Command> {
         limits: vec![Limit::quota("q")],
         ..Event::default()
     });
-    let server = ServerDefinition {
+    let worker = WorkerDefinition {
         id: "s".into(),
         enabled: true,
-        ..ServerDefinition::default()
+        ..WorkerDefinition::default()
     };
     let if_revision = None;
     vec![
         Command::PutEvent { event, if_revision }.with(vec![Attribute::Max(1)]),
-        Command::PutServer {
-            server,
+        Command::PutWorker {
+            worker,
             if_revision,
         }
         .with(vec![Attribute::Events(vec!["e".into()])]),
-        Command::ServerSeen(Holder {
-            server: "s".into(),
+        Command::WorkerSeen(Holder {
+            worker: "s".into(),
             incarnation: "1".into(),
         }),
     ]
@@ -185,14 +185,14 @@ fn dedicated_event() -> Vec<Command> {
 
 #[test]
 fn pauses_filters_results_and_promotions_are_restored() {
-    let launch = |id: &str, key: &str| {
-        let launch = Launch {
+    let submit = |id: &str, key: &str| {
+        let submit = JobRequest {
             id: id.into(),
             event: Some("e".into()),
-            ..Launch::default()
+            ..JobRequest::default()
         };
         let attributes = vec![Attribute::DedupKey(key.into()), Attribute::Replace];
-        Command::Launch(Box::new(launch)).with(attributes)
+        Command::Submit(Box::new(submit)).with(attributes)
     };
     let pause = |scope: &str| Command::Pause {
         scope: scope.into(),
@@ -202,10 +202,10 @@ fn pauses_filters_results_and_promotions_are_restored() {
     let (job, attempt) = (Box::<str>::from("failed"), 1);
     let mut commands = dedicated_event();
     commands.extend([
-        launch("failed", "a"),
-        launch("replaced", "b"),
-        launch("second", "b"),
-        launch("promoted", "c"),
+        submit("failed", "a"),
+        submit("replaced", "b"),
+        submit("second", "b"),
+        submit("promoted", "c"),
         Command::Promote {
             job: "promoted".into(),
             priority: Some(0),
@@ -229,36 +229,36 @@ fn pauses_filters_results_and_promotions_are_restored() {
         }
         .with(vec![Attribute::NoRetry]),
     ]);
-    let mut pool = pool_after(6, []);
+    let mut state = pool_after(6, []);
     let entry = Entry {
-        claim: Claim(1),
-        stamp: pool.stamp(),
+        term: Term(1),
+        stamp: state.stamp(),
         commands,
     };
     let bytes = fixture_of(6, "entry-events", &encode_entry(&entry).unwrap());
-    pool.apply(2, &decode_entry(&bytes).unwrap());
+    state.apply(2, &decode_entry(&bytes).unwrap());
 
-    let pool = restored_fixture(6, "snapshot-events", pool);
+    let state = restored_fixture(6, "snapshot-events", state);
     assert_eq!(
-        &*pool.pause("event:e", entry.stamp.at).unwrap().note,
+        &*state.pause("event:e", entry.stamp.at).unwrap().note,
         "incident"
     );
-    assert_eq!(pool.pause("cap:q", entry.stamp.at), None);
+    assert_eq!(state.pause("cap:q", entry.stamp.at), None);
     assert_eq!(
-        (pool.event_max("e"), pool.server_events("s")),
+        (state.event_max("e"), state.worker_events("s")),
         (Some(1), &["e".into()][..])
     );
-    assert_eq!(&*pool.event_results("e").unwrap().recent[0].job, "failed");
+    assert_eq!(&*state.event_results("e").unwrap().recent[0].job, "failed");
     assert_eq!(
-        ["promoted", "second"].map(|job| pool.position(job)),
+        ["promoted", "second"].map(|job| state.position(job)),
         [Some(0), Some(1)]
     );
 }
 
 #[test]
 fn adoptions_and_named_resets_are_restored() {
-    let mut pool = pool_after(6, [put("org", |_| {})]);
-    let at = pool.stamp().at.plus_s(40 * 86_400);
+    let mut state = pool_after(6, [put("org", |_| {})]);
+    let at = state.stamp().at.plus_s(40 * 86_400);
     let (period, time_zone) = (Period::Month, "UTC".into());
     let budget = QuotaRate::new("requests", 9, Length::Period { period, time_zone });
     let put_child = |parents: &[&str]| {
@@ -271,7 +271,7 @@ fn adoptions_and_named_resets_are_restored() {
     let mut reset = Box::<QuotaReset>::default();
     (reset.quota, reset.rates) = ("q".into(), vec![budget.clone()]);
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(at),
         commands: vec![
             put_child(&[]),
@@ -280,10 +280,10 @@ fn adoptions_and_named_resets_are_restored() {
             put_child(&["org"]),
         ],
     };
-    pool.apply(2, &entry);
+    state.apply(2, &entry);
 
-    let mut pool = restored_fixture(6, "snapshot-ledger", pool);
-    assert!(!encoded_rows(&mut pool, |row| matches!(row, Row::Adoptions(..))).is_empty());
-    let spent = |name| pool.budget_use((name, None), &budget, at);
+    let mut state = restored_fixture(6, "snapshot-ledger", state);
+    assert!(!encoded_rows(&mut state, |row| matches!(row, Row::Adoptions(..))).is_empty());
+    let spent = |name| state.budget_use((name, None), &budget, at);
     assert_eq!(["q", "org"].map(spent), [Some((0, 0)), Some((1, 0))]);
 }

@@ -1,21 +1,21 @@
 //! Pins the attribute and rows of a permit that borrows the slot of an event (S196).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch};
+use fermata_pool::command::{Command, Entry, Event, Executor, JobRequest, Term};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 use super::encoding::{fixture_of, restored_fixture};
 
 fn permit(id: &str, more: &[Attribute]) -> Command {
-    let launch = Launch {
+    let request = JobRequest {
         id: id.into(),
         event: Some("e".into()),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    Command::Launch(Box::new(launch)).with([&[Attribute::Confirm], more].concat())
+    Command::Submit(Box::new(request)).with([&[Attribute::Confirm], more].concat())
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn loans_of_an_events_slot_are_restored() {
         Attribute::BorrowsAttempt(1),
     ];
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: vec![
             Command::Takeover,
@@ -43,14 +43,14 @@ fn loans_of_an_events_slot_are_restored() {
         ],
     };
     let bytes = fixture_of(7, "entry-nesting", &encode_entry(&entry).unwrap());
-    let mut pool = Pool::new();
-    pool.apply(1, &decode_entry(&bytes).unwrap());
+    let mut state = ClusterState::new();
+    state.apply(1, &decode_entry(&bytes).unwrap());
 
-    let pool = restored_fixture(7, "snapshot-nesting", pool);
-    let is_queued = |job| pool.position(job).is_some();
+    let state = restored_fixture(7, "snapshot-nesting", state);
+    let is_queued = |job| state.position(job).is_some();
     assert_eq!(
         ["outer", "borrows", "waits"].map(is_queued),
         [false, false, true]
     );
-    assert_eq!(pool.event_running("e"), 1);
+    assert_eq!(state.event_running("e"), 1);
 }

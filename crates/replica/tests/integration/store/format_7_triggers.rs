@@ -1,8 +1,8 @@
 //! Pins the commands, attributes and rows of schedules and notifications (S198–S203).
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Event, Executor, Launch};
+use fermata_pool::command::{Command, Entry, Event, Executor, JobRequest, Term};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::triggers::{Firing, Notification};
 use fermata_replica::format::{decode_entry, encode_entry};
@@ -31,11 +31,11 @@ fn fire(after: u64, seconds: &[u64], job: Option<&str>) -> Command {
 }
 
 fn failing_permit() -> [Command; 2] {
-    let launch = Launch {
+    let request = JobRequest {
         id: "fails".into(),
         event: Some("e".into()),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let completion = Command::Completed {
         job: "fails".into(),
@@ -45,7 +45,7 @@ fn failing_permit() -> [Command; 2] {
         from: None,
     };
     [
-        Command::Launch(Box::new(launch)).with(vec![Attribute::Confirm]),
+        Command::Submit(Box::new(request)).with(vec![Attribute::Confirm]),
         completion,
     ]
 }
@@ -77,25 +77,25 @@ fn schedules_and_unreported_cases_are_restored() {
         Command::Notify(Box::new(notification)),
     ];
     firings.extend(failing_permit());
-    let mut pool = Pool::new();
+    let mut state = ClusterState::new();
     for (index, name, commands) in [
         (0, "entry-schedules", definitions),
         (1, "entry-firings", firings),
     ] {
         let entry = Entry {
-            claim: Claim(1),
+            term: Term(1),
             stamp: Stamp::utc(BEGIN.plus_s(10 * index)),
             commands,
         };
         let bytes = fixture_of(7, name, &encode_entry(&entry).unwrap());
-        pool.mark_restored();
-        pool.apply(index + 1, &decode_entry(&bytes).unwrap());
+        state.mark_restored();
+        state.apply(index + 1, &decode_entry(&bytes).unwrap());
     }
 
-    let pool = restored_fixture(7, "snapshot-triggers", pool);
-    let cases = pool.notification_state("alert").unwrap().cases.iter();
+    let state = restored_fixture(7, "snapshot-triggers", state);
+    let cases = state.notification_state("alert").unwrap().cases.iter();
     let kinds = Vec::from_iter(cases.map(|case| case.cause.kind()));
     assert_eq!(kinds, ["missed", "rejected", "missed", "skipped", "failed"]);
-    assert_eq!(pool.oldest_waiting_run(), Some(BEGIN.plus_s(4)));
-    assert!(pool.position("n").is_some());
+    assert_eq!(state.oldest_waiting_run(), Some(BEGIN.plus_s(4)));
+    assert!(state.position("n").is_some());
 }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Entry, Event, EventKind, Executor, Launch, Node};
+use fermata_pool::command::{Command, Entry, Event, EventKind, Executor, JobRequest, Node, Term};
 use fermata_pool::job::JobNumber;
 use fermata_pool::time::{Instant, Stamp};
-use fermata_pool::workflow::{Graph, GraphNode, StepLaunch, StepState};
+use fermata_pool::workflow::{Graph, GraphNode, StepRequest, StepState};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 use super::encoding::{fixture_of, restored_fixture};
@@ -25,10 +25,10 @@ fn put(id: &str, kind: EventKind, nodes: Vec<Node>) -> Command {
 }
 
 fn step(node: u16) -> Command {
-    let mut launch = StepLaunch::default();
-    (launch.step.run, launch.step.node) = (JobNumber(1), node);
-    (launch.job, launch.params) = (format!("s{node}").into(), Some(Box::from(*b"{}")));
-    Command::Step(Box::new(launch))
+    let mut request = StepRequest::default();
+    (request.step.run, request.step.node) = (JobNumber(1), node);
+    (request.job, request.params) = (format!("s{node}").into(), Some(Box::from(*b"{}")));
+    Command::Step(Box::new(request))
 }
 
 #[test]
@@ -46,10 +46,10 @@ fn steps_in_every_state_are_restored() {
     };
     (graph.nodes[3].after, graph.nodes[3].params) = (vec![1, 2], Some(Box::from(*b"[1]")));
     let workflow = put("w", EventKind::Workflow, nodes.collect());
-    let run = Launch {
+    let run = JobRequest {
         id: "run".into(),
         event: Some("w".into()),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let (scope, note) = ("event:w".into(), "".into());
     let commands = vec![
@@ -57,7 +57,7 @@ fn steps_in_every_state_are_restored() {
         Command::RaiseFormat { to: 7 },
         put("e", EventKind::Event, Vec::new()),
         workflow.with(vec![Attribute::Graph(Arc::new(graph))]),
-        Command::Launch(Box::new(run)),
+        Command::Submit(Box::new(run)),
         step(0),
         step(1),
         step(2),
@@ -73,16 +73,16 @@ fn steps_in_every_state_are_restored() {
         },
     ];
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands,
     };
     let bytes = fixture_of(7, "entry-workflows", &encode_entry(&entry).unwrap());
-    let mut pool = Pool::new();
-    pool.apply(1, &decode_entry(&bytes).unwrap());
+    let mut state = ClusterState::new();
+    state.apply(1, &decode_entry(&bytes).unwrap());
 
-    let pool = restored_fixture(7, "snapshot-workflows", pool);
-    let (graph, run) = pool.workflow_run(JobNumber(1)).unwrap();
+    let state = restored_fixture(7, "snapshot-workflows", state);
+    let (graph, run) = state.workflow_run(JobNumber(1)).unwrap();
     assert_eq!(graph.nodes[3].after, [1, 2]);
     assert_eq!(
         run.steps[0].end().unwrap().error.as_deref(),
@@ -97,15 +97,15 @@ fn steps_in_every_state_are_restored() {
 
 #[test]
 fn jobs_of_results_are_restored() {
-    let permit = Launch {
+    let permit = JobRequest {
         id: "last-night".into(),
         event: Some("e".into()),
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let at = Instant::from_ms(1_780_000_000_123);
     let entry = |at, commands| Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(at),
         commands,
     };
@@ -113,7 +113,7 @@ fn jobs_of_results_are_restored() {
         Command::Takeover,
         Command::RaiseFormat { to: 7 },
         put("e", EventKind::Event, Vec::new()),
-        Command::Launch(Box::new(permit)).with(vec![Attribute::Confirm]),
+        Command::Submit(Box::new(permit)).with(vec![Attribute::Confirm]),
         Command::Completed {
             job: "last-night".into(),
             attempt: 1,
@@ -122,13 +122,13 @@ fn jobs_of_results_are_restored() {
             from: None,
         },
     ];
-    let mut pool = Pool::new();
-    pool.apply(1, &entry(at, commands));
+    let mut state = ClusterState::new();
+    state.apply(1, &entry(at, commands));
 
-    let mut pool = restored_fixture(7, "snapshot-results", pool);
-    assert_eq!(pool.result_jobs("e").unwrap().recent, [JobNumber(1)]);
-    pool.apply(2, &entry(at.plus_s(86_400), Vec::new()));
-    assert!(pool.job("last-night").is_some());
+    let mut state = restored_fixture(7, "snapshot-results", state);
+    assert_eq!(state.result_jobs("e").unwrap().recent, [JobNumber(1)]);
+    state.apply(2, &entry(at.plus_s(86_400), Vec::new()));
+    assert!(state.job("last-night").is_some());
 }
 
 #[test]
@@ -139,26 +139,26 @@ fn inherited_targets_are_restored() {
         targets: vec!["eu".into()],
         ..Event::default()
     });
-    let launch = Launch {
+    let request = JobRequest {
         id: "j".into(),
         event: Some("e".into()),
-        ..Launch::default()
+        ..JobRequest::default()
     };
     let if_revision = None;
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: vec![
             Command::Takeover,
             Command::RaiseFormat { to: 7 },
             Command::PutEvent { event, if_revision },
-            Command::Launch(Box::new(launch)),
+            Command::Submit(Box::new(request)),
         ],
     };
-    let mut pool = Pool::new();
-    pool.apply(1, &entry);
+    let mut state = ClusterState::new();
+    state.apply(1, &entry);
 
-    let pool = restored_fixture(7, "snapshot-targets", pool);
-    let attributes = pool.job_attributes(JobNumber(1));
+    let state = restored_fixture(7, "snapshot-targets", state);
+    let attributes = state.job_attributes(JobNumber(1));
     assert_eq!(attributes, [Attribute::InheritedTargets]);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch, ServerDefinition};
+use fermata_pool::command::{Command, Executor, JobRequest, WorkerDefinition};
 use fermata_pool::declaration::{Declaration, Ownership};
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::Limit;
@@ -29,11 +29,11 @@ fn plans_declarations_and_usage_ids_are_restored() {
             ownership,
         }))
     };
-    let permit = Command::Launch(Box::new(Launch {
+    let permit = Command::Submit(Box::new(JobRequest {
         id: "p".into(),
         limits: vec![Limit::quota("q")],
         executor: Some(Executor::Caller),
-        ..Launch::default()
+        ..JobRequest::default()
     }));
     let mut charge = Box::new(QuotaUse::new("q"));
     charge.is_charge = true;
@@ -45,21 +45,22 @@ fn plans_declarations_and_usage_ids_are_restored() {
         permit.with(vec![Attribute::Confirm, Attribute::OnlyImmediate]),
         Command::UseQuota(charge).with(vec![Attribute::UsageId("order".into())]),
     ];
-    let pool = pinned("declarations", commands);
+    let state = pinned("declarations", commands);
     assert_eq!(
-        pool.quota("q").unwrap().definition.inheritance,
+        state.quota("q").unwrap().definition.inheritance,
         quota.inheritance
     );
-    let record = pool.declarations("q");
+    let record = state.declarations("q");
     assert!(record.owns("max") && (1..=3).all(|max| record.has("max", [max, 0])));
     assert!(
-        pool.job_attributes(JobNumber(1))
+        state
+            .job_attributes(JobNumber(1))
             .contains(&Attribute::OnlyImmediate)
     );
 }
 
 #[test]
-fn bound_keys_and_isolated_servers_are_restored() {
+fn bound_keys_and_isolated_workers_are_restored() {
     let key = |id: &str, role, byte| {
         Arc::new(ApiKey {
             id: id.into(),
@@ -73,24 +74,24 @@ fn bound_keys_and_isolated_servers_are_restored() {
         reads_own: true,
         ..Restrictions::default()
     };
-    let server = ServerDefinition {
+    let worker = WorkerDefinition {
         id: "w".into(),
-        ..ServerDefinition::default()
+        ..WorkerDefinition::default()
     };
     let (shop, if_revision) = (key("shop", Role::Submitter, 1), None);
     let commands = vec![
         Command::CreateKey(Arc::clone(&shop)).with(vec![Attribute::ReadsBound]),
         Command::CreateKey(key("team", Role::Worker, 2))
             .with(vec![Attribute::Restrictions(Arc::new(own))]),
-        Command::PutServer {
-            server,
+        Command::PutWorker {
+            worker,
             if_revision,
         },
-        Command::ClaimServer {
-            server: "w".into(),
+        Command::ClaimWorker {
+            worker: "w".into(),
             key: "team".into(),
         },
     ];
-    let pool = pinned("keys", commands);
-    assert!(pool.reads_bound(&shop) && pool.is_isolated("w"));
+    let state = pinned("keys", commands);
+    assert!(state.reads_bound(&shop) && state.is_isolated("w"));
 }

@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{
-    Claim, Command, Entry, Event, EventKind, Holder, Launch, Node, ServerDefinition,
+    Command, Entry, Event, EventKind, Holder, JobRequest, Node, Term, WorkerDefinition,
 };
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind};
 use fermata_pool::named_quota::{Quota, QuotaUse};
 use fermata_pool::time::{Instant, Stamp};
-use fermata_pool::workflow::{Graph, GraphNode, StepLaunch};
+use fermata_pool::workflow::{Graph, GraphNode, StepRequest};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 use super::encoding::{fixture_of, restored_fixture};
 
 /// Applies these commands to a new state, through both fixtures with this name.
-pub(super) fn pinned(name: &str, commands: Vec<Command>) -> Pool {
+pub(super) fn pinned(name: &str, commands: Vec<Command>) -> ClusterState {
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: [
             vec![Command::Takeover, Command::RaiseFormat { to: 8 }],
@@ -28,9 +28,9 @@ pub(super) fn pinned(name: &str, commands: Vec<Command>) -> Pool {
         .concat(),
     };
     let bytes = fixture_of(8, &format!("entry-{name}"), &encode_entry(&entry).unwrap());
-    let mut pool = Pool::new();
-    pool.apply(1, &decode_entry(&bytes).unwrap());
-    restored_fixture(8, &format!("snapshot-{name}"), pool)
+    let mut state = ClusterState::new();
+    state.apply(1, &decode_entry(&bytes).unwrap());
+    restored_fixture(8, &format!("snapshot-{name}"), state)
 }
 
 fn put(id: &str, event: Event) -> Command {
@@ -43,23 +43,23 @@ fn put(id: &str, event: Event) -> Command {
     Command::PutEvent { event, if_revision }
 }
 
-fn launch(id: &str, event: &str) -> Command {
-    Command::Launch(Box::new(Launch {
+fn submit(id: &str, event: &str) -> Command {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         event: Some(event.into()),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
 #[test]
 fn drain_and_dedicated_event_are_restored() {
-    let server = ServerDefinition {
+    let worker_id = WorkerDefinition {
         id: "w".into(),
         enabled: true,
-        ..ServerDefinition::default()
+        ..WorkerDefinition::default()
     };
     let worker = Holder {
-        server: "w".into(),
+        worker: "w".into(),
         incarnation: "1".into(),
     };
     let filter = Attribute::Events(vec!["a".into(), "b".into()]);
@@ -67,14 +67,14 @@ fn drain_and_dedicated_event_are_restored() {
     let commands = vec![
         put("a", Event::default()),
         put("b", Event::default()),
-        Command::PutServer {
-            server,
+        Command::PutWorker {
+            worker: worker_id,
             if_revision,
         }
         .with(vec![filter, Attribute::SelfRegistered]),
-        Command::ServerSeen(worker.clone()),
+        Command::WorkerSeen(worker.clone()),
         Command::ReleaseEvent { event: "b".into() },
-        launch("j", "a"),
+        submit("j", "a"),
         Command::Started {
             job: job(),
             attempt,
@@ -85,12 +85,12 @@ fn drain_and_dedicated_event_are_restored() {
             attempt,
             from: worker.clone(),
         },
-        Command::ServerDraining(worker).with(vec![Attribute::RequeueIfLost]),
+        Command::WorkerDraining(worker).with(vec![Attribute::RequeueIfLost]),
     ];
-    let pool = pinned("drains", commands);
-    assert!(pool.requeues_if_lost("w"));
-    assert_eq!(pool.job_attributes(JobNumber(1)), [Attribute::NoRetry]);
-    assert_eq!(["a", "b"].map(|it| pool.is_dedicated(it)), [true, false]);
+    let state = pinned("drains", commands);
+    assert!(state.requeues_if_lost("w"));
+    assert_eq!(state.job_attributes(JobNumber(1)), [Attribute::NoRetry]);
+    assert_eq!(["a", "b"].map(|it| state.is_dedicated(it)), [true, false]);
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn step_pools_and_chosen_ids_are_restored() {
     let mut graph = Graph::default();
     graph.nodes.push(GraphNode::default());
     let graph = Attribute::Graph(Arc::new(graph));
-    let mut step = StepLaunch::default();
+    let mut step = StepRequest::default();
     (step.step.run, step.job) = (JobNumber(1), "step".into());
     let mut charge = Box::new(QuotaUse::new("q"));
     (charge.id, charge.is_charge) = (Some("order".into()), true);
@@ -125,23 +125,25 @@ fn step_pools_and_chosen_ids_are_restored() {
         ),
         put("own", workflow.clone()).with(vec![graph.clone()]),
         put("imported", workflow).with(vec![graph, Attribute::NodePools]),
-        launch("run", "own").with(vec![Attribute::ChosenId]),
+        submit("run", "own").with(vec![Attribute::ChosenId]),
         Command::Step(Box::new(step)),
         Command::put_quota(Quota::new("q"), None, Vec::new(), Vec::new()),
         Command::UseQuota(charge).with(vec![Attribute::ChosenId]),
     ];
-    let pool = pinned("steps", commands);
+    let state = pinned("steps", commands);
     assert!(
-        pool.job_attributes(JobNumber(1))
+        state
+            .job_attributes(JobNumber(1))
             .contains(&Attribute::ChosenId)
     );
     assert_eq!(
-        pool.pool_name(&pool.job("step").unwrap()).as_deref(),
+        state.pool_name(&state.job("step").unwrap()).as_deref(),
         Some("event:e")
     );
     assert!(
-        pool.event_attributes("imported")
+        state
+            .event_attributes("imported")
             .contains(&Attribute::NodePools)
     );
-    assert_eq!(pool.takes_granted("order", &[]), Some(1));
+    assert_eq!(state.takes_granted("order", &[]), Some(1));
 }

@@ -2,7 +2,7 @@
 //!
 //! The test reruns itself as a child, which marks each acknowledgement by writing to a file.
 
-use super::snapshots::{apply, build, launch_entry};
+use super::snapshots::{apply, build, submission_entry};
 use super::{append, entry, open, save_vote};
 use fermata_replica::raft::Vote;
 use std::collections::HashMap;
@@ -21,7 +21,9 @@ fn child(directory: &Path) {
     mark("MADE");
     apply(
         &mut store.machine,
-        (0..4).map(|index| launch_entry(index, 20, 500)).collect(),
+        (0..4)
+            .map(|index| submission_entry(index, 20, 500))
+            .collect(),
     );
     mark("BEGIN");
     build(&mut store.machine);

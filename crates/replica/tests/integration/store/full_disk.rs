@@ -4,7 +4,7 @@
 //! A child process with a file size limit simulates the full disk.
 
 use super::{entries, id, open};
-use fermata_pool::command::{Claim, Command as PoolCommand, Entry};
+use fermata_pool::command::{Command as PoolCommand, Entry, Term};
 use fermata_pool::time::Stamp;
 use fermata_replica::raft::{LogEntry, Proposal, TypeConfig};
 use openraft::EntryPayload;
@@ -22,7 +22,7 @@ const LIMIT_KIB: usize = 8 << 10;
 
 fn large_entry(index: u64) -> LogEntry {
     let proposal = Proposal::new(Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::default(),
         commands: vec![PoolCommand::Cancel {
             job: "x".repeat(256 << 10).into(),

@@ -1,6 +1,6 @@
 //! Inspection finds what startup would, without modifying the data directory.
 
-use super::snapshots::{apply, build, digest, launch_entry};
+use super::snapshots::{apply, build, digest, submission_entry};
 use super::{append, copy_directory, id, open, run, save_vote, wal_file};
 use fermata_replica::ReplicaError;
 use fermata_replica::format::log::LogId;
@@ -24,7 +24,7 @@ fn populate(directory: &Path) -> u64 {
     let mut store = open(directory);
     save_vote(&mut store.log, Vote::new_committed(1, 1));
     for index in 0..8 {
-        let entry = launch_entry(index, JOBS, PARAMS_BYTES);
+        let entry = submission_entry(index, JOBS, PARAMS_BYTES);
         append(&mut store.log, vec![entry.clone()]);
         if index <= 5 {
             apply(&mut store.machine, vec![entry]);

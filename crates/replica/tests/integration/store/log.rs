@@ -1,7 +1,7 @@
 //! The log against a naive model, reopened after every operation.
 
 use super::{append, entries, entry, id, membership, open, run, save_vote};
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::time::Stamp;
 use fermata_replica::raft::{LogEntry, LogId, Proposal, Vote};
 use fermata_replica::store::{LogStore, Store, log};
@@ -193,7 +193,7 @@ fn replication_read_is_bounded_and_never_empty() {
 
 fn large_entry(index: u64, bytes: usize) -> LogEntry {
     let proposal = Proposal::new(Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::default(),
         commands: vec![Command::Cancel {
             job: "x".repeat(bytes).into(),

@@ -48,7 +48,7 @@ mod released_backups;
 mod released_data;
 mod snapshots;
 
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::raft::{LogEntry, LogId, Node, Proposal, Vote};
 use fermata_replica::store::{LogStore, Owner, Store};
@@ -84,7 +84,7 @@ fn id(term: u64, index: u64) -> LogId {
 fn entry(term: u64, index: u64) -> LogEntry {
     let job = format!("job-{term}-{index}").into();
     let proposal = Proposal::new(Entry {
-        claim: Claim(term),
+        term: Term(term),
         stamp: Stamp::utc(Instant::from_us(1_000_000 + index as i64)),
         commands: vec![Command::Cancel { job }],
     })

@@ -1,7 +1,7 @@
 //! A partial snapshot survives restarts, resumes only the same snapshot, and is dropped when it is
 //! replaced or obsolete.
 
-use super::snapshots::{apply, build, digest, launch_entry};
+use super::snapshots::{apply, build, digest, submission_entry};
 use super::{open, run};
 use fermata_replica::ReplicaError;
 use fermata_replica::format::log::MembershipRecord;
@@ -32,7 +32,7 @@ fn outline(meta: &SnapshotMeta, reader: &SnapshotReader) -> SnapshotOutline {
 /// A store with a snapshot of many pieces.
 fn sender(directory: &Path) -> (Store, SnapshotMeta, SnapshotReader) {
     let mut store = open(directory);
-    let entries = (0..4).map(|index| launch_entry(index, 60, 9_000));
+    let entries = (0..4).map(|index| submission_entry(index, 60, 9_000));
     apply(&mut store.machine, entries.collect());
     let (meta, reader) = build(&mut store.machine);
     assert!(reader.bytes() > 10 * PIECE_BYTES as u64);
@@ -169,7 +169,7 @@ fn rejected_or_obsolete_partial_snapshot_is_removed() {
 
     // The node reaches the same index through the log, and takes its own snapshot.
     send(&mut resume(&recovery, &outline), &reader, 3);
-    let entries = (0..4).map(|index| launch_entry(index, 60, 9_000));
+    let entries = (0..4).map(|index| submission_entry(index, 60, 9_000));
     apply(&mut store.machine, entries.collect());
     assert_ne!(resume(&recovery, &outline).bytes(), 0);
     build(&mut store.machine);

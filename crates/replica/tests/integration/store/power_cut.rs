@@ -2,7 +2,7 @@
 
 use super::snapshots::{apply, build};
 use super::{OWNER, append, copy_directory, entries, id, open, run, save_vote, wal_file};
-use fermata_pool::command::{Claim, Command, Entry};
+use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::time::Stamp;
 use fermata_replica::ReplicaError;
 use fermata_replica::backup::recover;
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 fn large_entry(index: u64, bytes: usize) -> LogEntry {
     let job = "x".repeat(bytes).into();
     let entry = Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::default(),
         commands: vec![Command::Cancel { job }],
     };

@@ -6,7 +6,7 @@ use super::released_data::{
     apply_and_restart, assert_inspection, copy_release, reencode_log, reencode_snapshot, variants,
 };
 use super::snapshots::start;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::limits::Style;
 use fermata_pool::outcome::JobStatus;
@@ -25,14 +25,14 @@ const NOTE: &str = "\"a\" 'b' \\ \0\t\r\n\u{1b}\u{7f} e\u{301} é \u{1f980}\u{20
 const ESCAPED_NOTE: &str = r#""\"a\" 'b' \\ \0\t\r\n\u{1b}\u{7f} e\u{301} é 🦀\u{200d}\u{fe0f} \u{378}\u{e000}\u{10ffff}""#;
 
 /// Checks what one run of the generator's scenario left in the state.
-fn assert_scenario(pool: &Pool, prefix: &str) {
+fn assert_scenario(cluster_state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
     // These jobs are named after their state or abort reason.
     let jobs = "delayed queued starting active complete rate_limited concurrency_limited \
         queue_full no_server server_lost start_timeout lease_expired cancelled event_missing \
         time_limit";
     for name in jobs.split(' ') {
-        let state = match pool.standing(&id(name)) {
+        let state = match cluster_state.job_status(&id(name)) {
             Some(JobStatus::Delayed) => "delayed",
             Some(JobStatus::Queued) => "queued",
             Some(JobStatus::Starting { .. }) => "starting",
@@ -43,9 +43,9 @@ fn assert_scenario(pool: &Pool, prefix: &str) {
         };
         assert_eq!(state, name);
     }
-    let params = pool.job(&id("delayed")).unwrap().params;
+    let params = cluster_state.job(&id("delayed")).unwrap().params;
     assert_eq!(params.unwrap(), br#"{"account":17}"#);
-    let queue: Vec<&str> = pool.queue(&format!("cap:{prefix}-pool")).collect();
+    let queue: Vec<&str> = cluster_state.queue(&format!("cap:{prefix}-pool")).collect();
     assert_eq!(queue, [id("queued"), id("behind")]);
 
     for (name, style, count) in [
@@ -53,32 +53,40 @@ fn assert_scenario(pool: &Pool, prefix: &str) {
         ("sliding", Style::Sliding, 1),
         ("bucket", Style::TokenBucket, 0),
     ] {
-        let window = pool
-            .window(&format!("rate:{prefix}-{name}"), pool.stamp().at)
+        let window = cluster_state
+            .window(&format!("rate:{prefix}-{name}"), cluster_state.stamp().at)
             .unwrap();
         assert_eq!((window.settings.style, window.count), (style, count));
     }
 
     assert_eq!(
-        &*pool.event(&id("edited")).unwrap().definition.title,
+        &*cluster_state.event(&id("edited")).unwrap().definition.title,
         "Événement"
     );
     assert_eq!(
-        &*pool.category(&id("category")).unwrap().definition.title,
+        &*cluster_state
+            .category(&id("category"))
+            .unwrap()
+            .definition
+            .title,
         "Catégorie"
     );
     assert_eq!(
-        pool.server(&id("server")).unwrap().definition.max_jobs,
+        cluster_state
+            .worker(&id("server"))
+            .unwrap()
+            .definition
+            .max_jobs,
         Some(8)
     );
-    assert!(pool.event(&id("deleted")).is_none());
-    assert!(pool.category(&id("deleted")).is_none());
-    assert!(pool.server(&id("deleted")).is_none());
+    assert!(cluster_state.event(&id("deleted")).is_none());
+    assert!(cluster_state.category(&id("deleted")).is_none());
+    assert!(cluster_state.worker(&id("deleted")).is_none());
 
     let scope = format!("cap:{prefix}-kept");
-    let sizes = pool.override_of(&scope).unwrap();
+    let sizes = cluster_state.override_of(&scope).unwrap();
     assert_eq!(&*sizes.note, NOTE);
-    let records = || pool.audit(None).map(|(_, record)| record);
+    let records = || cluster_state.audit(None).map(|(_, record)| record);
     let record = records().find(|record| *record.target == scope).unwrap();
     let expiry = sizes.expires_at.unwrap();
     assert_eq!(
@@ -87,7 +95,7 @@ fn assert_scenario(pool: &Pool, prefix: &str) {
     );
     let actions = variants(records().map(|record| record.action));
     assert_eq!(actions, (0..AUDIT_ACTIONS).collect());
-    pool.check_invariants().unwrap();
+    cluster_state.check_invariants().unwrap();
 }
 
 #[test]
@@ -109,12 +117,18 @@ fn replay_reaches_the_released_state_and_digest() {
     let directory = copy_release(VERSION);
     let mut store = open(directory.path());
     let state = store.machine.shared();
-    state.read(|pool| assert_scenario(pool, "snapshot"));
+    state.read(|cluster_state| assert_scenario(cluster_state, "snapshot"));
     start(&mut store);
-    state.read(|pool| {
-        assert_scenario(pool, "log");
-        assert_eq!(pool.standing("binary-queued"), Some(JobStatus::Queued));
-        assert_eq!((pool.format(), pool.digest()), (1, RELEASED_DIGEST));
+    state.read(|cluster_state| {
+        assert_scenario(cluster_state, "log");
+        assert_eq!(
+            cluster_state.job_status("binary-queued"),
+            Some(JobStatus::Queued)
+        );
+        assert_eq!(
+            (cluster_state.format(), cluster_state.digest()),
+            (1, RELEASED_DIGEST)
+        );
     });
 }
 
@@ -136,9 +150,9 @@ fn the_state_survives_a_rise_to_format_2_a_snapshot_and_a_restart() {
         },
     ];
     let store = apply_and_restart(directory.path(), RELEASED_APPLIED, commands);
-    store.machine.shared().read(|pool| {
-        assert_eq!(pool.format(), 2);
-        assert_eq!(pool.override_of("cap:binary"), None);
-        assert_scenario(pool, "log");
+    store.machine.shared().read(|state| {
+        assert_eq!(state.format(), 2);
+        assert_eq!(state.override_of("cap:binary"), None);
+        assert_scenario(state, "log");
     });
 }

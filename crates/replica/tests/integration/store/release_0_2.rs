@@ -2,7 +2,7 @@
 //! bytes. `tests/fixtures/release-0.2.0/README.md` describes the fixture.
 
 use super::released_data::{Release, variants};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::trace::TraceContext;
 use std::ops::Range;
@@ -25,41 +25,41 @@ const TRACE: TraceContext = TraceContext {
     flags: 1,
 };
 
-fn assert_scenario(pool: &Pool, prefix: &str) {
+fn assert_scenario(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
-    let number = |name| pool.job(&id(name)).unwrap().number;
+    let number = |name| state.job(&id(name)).unwrap().number;
 
-    assert!(pool.requires_keys());
-    assert!(pool.key(&id("revoked")).is_none());
-    let submitter = &pool.key(&id("submitter")).unwrap().key;
-    assert!(pool.owns_job(submitter, number("bolt")));
-    assert_eq!(pool.server_owner(prefix), Some(&*id("worker")));
+    assert!(state.requires_keys());
+    assert!(state.key(&id("revoked")).is_none());
+    let submitter = &state.key(&id("submitter")).unwrap().key;
+    assert!(state.owns_job(submitter, number("bolt")));
+    assert_eq!(state.worker_owner(prefix), Some(&*id("worker")));
 
-    let settled = pool.standing(&id("settled"));
+    let settled = state.job_status(&id("settled"));
     assert_eq!(settled, Some(JobStatus::Complete { code: 0 }));
-    assert_eq!(pool.throttles(number("throttled")), 1);
-    assert_eq!(pool.trace_context(&id("traced")), Some(TRACE));
-    let params = pool.job(&id("bolt")).unwrap().params;
+    assert_eq!(state.throttles(number("throttled")), 1);
+    assert_eq!(state.trace_context(&id("traced")), Some(TRACE));
+    let params = state.job(&id("bolt")).unwrap().params;
     assert_eq!(params.unwrap(), br#"{"account": 17}"#);
-    assert!(!pool.inherits_rates(prefix));
-    let uninherited = pool.launch_options(number("uninherited"));
+    assert!(!state.inherits_rates(prefix));
+    let uninherited = state.job_options(number("uninherited"));
     assert!(uninherited.drops_inherited_rates);
     let event = format!("event:{prefix}");
-    let heads: Vec<_> = pool.tenants(&event, "").map(|it| it.head).collect();
+    let heads: Vec<_> = state.tenants(&event, "").map(|it| it.head).collect();
     assert_eq!(heads, [id("throttled"), id("bolt")]);
 
-    let now = pool.stamp().at;
+    let now = state.stamp().at;
     let [tokens, taken] = ["tokens", "taken"].map(|name| format!("rate:{}", id(name)));
-    let count = |window| pool.window_usage(window, now).unwrap().count;
-    let cost = pool.launch_options(number("bolt")).cost_of(&tokens);
+    let count = |window| state.window_usage(window, now).unwrap().count;
+    let cost = state.job_options(number("bolt")).cost_of(&tokens);
     assert_eq!(cost, 5_000_000_000);
     // One job was settled at 6 * 10^9, and the throttled start stays charged.
     assert_eq!(count(&tokens), 11_000_000_000);
     assert_eq!(count(&taken), 7_000_000_000);
-    assert!(pool.backoff_until(&tokens, now).is_some());
-    assert_eq!(pool.backoff_until(&taken, now), None);
-    assert_eq!(pool.override_count(&taken), Some(400_000_000_000));
-    pool.check_invariants().unwrap();
+    assert!(state.backoff_until(&tokens, now).is_some());
+    assert_eq!(state.backoff_until(&taken, now), None);
+    assert_eq!(state.override_count(&taken), Some(400_000_000_000));
+    state.check_invariants().unwrap();
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn log_has_every_format_2_command_and_encodes_to_the_same_bytes() {
 
 #[test]
 fn replay_reaches_the_released_state_and_digest() {
-    let budgets = RELEASE.assert_replay(|pool| pool.memory().budget_bytes);
+    let budgets = RELEASE.assert_replay(|state| state.memory().budget_bytes);
     assert_eq!(budgets, [Some(1_000_000_000), Some(2_000_000_000)]);
 }
 

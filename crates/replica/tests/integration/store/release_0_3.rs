@@ -2,7 +2,7 @@
 //! bytes. `tests/fixtures/release-0.3.0/README.md` describes the fixture.
 
 use super::released_data::{Release, variants};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::outcome::JobStatus;
@@ -23,93 +23,90 @@ const COMMAND_KINDS: Range<u32> = 43..51;
 /// No request causes this command, so only a hex fixture has it.
 const SET_CALENDAR: u32 = 46;
 
-fn assert_scenario(pool: &Pool, prefix: &str) {
-    assert_quotas(pool, prefix);
-    assert_jobs(pool, prefix);
-    assert_keys(pool, prefix);
-    pool.check_invariants().unwrap();
+fn assert_scenario(state: &ClusterState, prefix: &str) {
+    assert_quotas(state, prefix);
+    assert_jobs(state, prefix);
+    assert_keys(state, prefix);
+    state.check_invariants().unwrap();
 }
 
-fn assert_quotas(pool: &Pool, prefix: &str) {
+fn assert_quotas(state: &ClusterState, prefix: &str) {
     // The time of the last entry, so that no window or backoff has ended since.
-    let now = pool.stamp().at;
+    let now = state.stamp().at;
     let scope = format!("cap:{prefix}");
 
-    let quota = pool.quota(prefix).unwrap().definition;
+    let quota = state.quota(prefix).unwrap().definition;
     assert_eq!((quota.max, quota.per_tenant.max), (Some(2), Some(1)));
-    assert!(pool.quota(&format!("{prefix}-deleted")).is_none());
+    assert!(state.quota(&format!("{prefix}-deleted")).is_none());
     // A day, a week and a month in UTC, and a day in Tokyo.
-    assert_eq!(pool.calendars().count(), 4);
+    assert_eq!(state.calendars().count(), 4);
 
-    let usage = pool.quota_usage(prefix, None, now).unwrap();
+    let usage = state.quota_usage(prefix, None, now).unwrap();
     assert_eq!((usage.running, usage.queued), (1, 5));
     // Tokens in the month and the week, and requests. The fourth rate is a bucket that refills.
     let used: Vec<u64> = usage.rates.iter().map(|rate| rate.used).collect();
     assert_eq!(used[..3], [2_298, 2_298, 9]);
     for (tenant, tokens) in [("acme", 68), ("bolt", 130), ("core", 2_100)] {
-        let usage = pool.quota_usage(prefix, Some(tenant), now).unwrap();
+        let usage = state.quota_usage(prefix, Some(tenant), now).unwrap();
         assert_eq!(usage.rates[0].used, tokens, "{tenant}");
     }
-    let history = pool.usage_totals(&scope).unwrap();
+    let history = state.usage_totals(&scope).unwrap();
     assert!(history.units().any(|total| total == ("tokens", 2_298)));
 
     // The throttle asked for a day, and its key allows two hours.
-    let throttled_until = pool.backoff_until(&scope, now).unwrap();
+    let throttled_until = state.backoff_until(&scope, now).unwrap();
     assert!(throttled_until <= now.plus_s(7_200));
     let key = format!("{prefix}-isolated");
-    assert_eq!(pool.backoff_key(&scope), Some(key.as_str()));
-    let paused_until = pool.backoff_until(&format!("{scope}-local"), now).unwrap();
+    assert_eq!(state.backoff_key(&scope), Some(key.as_str()));
+    let paused_until = state.backoff_until(&format!("{scope}-local"), now).unwrap();
     assert!(paused_until > now.plus_s(20 * 86_400));
-    assert_eq!(pool.override_of(&scope).unwrap().amount, Some(1));
-    let large = pool.override_count(&format!("rate:{prefix}-large"));
+    assert_eq!(state.override_of(&scope).unwrap().amount, Some(1));
+    let large = state.override_count(&format!("rate:{prefix}-large"));
     assert_eq!(large, Some(400_000_000_000));
 }
 
-fn assert_jobs(pool: &Pool, prefix: &str) {
+fn assert_jobs(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
-    let standing = |name: &str| pool.standing(&id(name)).unwrap();
-    let number = |name: &str| pool.job(&id(name)).unwrap().number;
+    let status = |name: &str| state.job_status(&id(name)).unwrap();
+    let number = |name: &str| state.job(&id(name)).unwrap().number;
 
-    assert_eq!(standing("settled"), JobStatus::Complete { code: 0 });
-    assert!(matches!(standing("held"), JobStatus::Active { .. }));
-    assert!(matches!(
-        standing("interrupted"),
-        JobStatus::Starting { .. }
-    ));
-    assert!(matches!(standing("cancelled"), JobStatus::Aborted { .. }));
+    assert_eq!(status("settled"), JobStatus::Complete { code: 0 });
+    assert!(matches!(status("held"), JobStatus::Active { .. }));
+    assert!(matches!(status("interrupted"), JobStatus::Starting { .. }));
+    assert!(matches!(status("cancelled"), JobStatus::Aborted { .. }));
     for name in ["throttled", "acme", "bolt", "core", "first", "heavy"] {
-        assert_eq!(standing(name), JobStatus::Queued, "{name}");
+        assert_eq!(status(name), JobStatus::Queued, "{name}");
     }
-    assert_eq!(pool.throttles(number("throttled")), 1);
-    assert!(pool.queue_deadline(number("acme")).is_some());
-    assert!(pool.trace_context(&id("held")).is_some());
+    assert_eq!(state.throttles(number("throttled")), 1);
+    assert!(state.queue_deadline(number("acme")).is_some());
+    assert!(state.trace_context(&id("held")).is_some());
 
-    let event = pool.event_attributes(prefix);
+    let event = state.event_attributes(prefix);
     assert!(event.contains(&Attribute::QueueTimeout(86_400)));
-    let first = pool.job_attributes(number("first"));
+    let first = state.job_attributes(number("first"));
     assert!(first.contains(&Attribute::DedupKey("account-17".into())));
 
-    assert_eq!(standing("failed"), JobStatus::Complete { code: 1 });
-    let failed = pool.job_attributes(number("failed"));
+    assert_eq!(status("failed"), JobStatus::Complete { code: 1 });
+    let failed = state.job_attributes(number("failed"));
     let rerun = find_attribute!(failed, RetriedAs).unwrap();
-    assert_eq!(pool.standing(&rerun.id), Some(JobStatus::Queued));
-    let attributes = pool.job_attributes(rerun.number);
+    assert_eq!(state.job_status(&rerun.id), Some(JobStatus::Queued));
+    let attributes = state.job_attributes(rerun.number);
     let original = find_attribute!(attributes, RetryOf).unwrap();
     assert_eq!(original.number, number("failed"));
 }
 
-fn assert_keys(pool: &Pool, prefix: &str) {
+fn assert_keys(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
 
-    let isolated = &pool.key(&id("isolated")).unwrap().key;
-    let restrictions = pool.restrictions(isolated).unwrap();
+    let isolated = &state.key(&id("isolated")).unwrap().key;
+    let restrictions = state.restrictions(isolated).unwrap();
     assert!(restrictions.reads_own);
     assert_eq!(restrictions.unfinished_max, Some(20));
-    assert!(pool.owns_job(isolated, pool.job(&id("held")).unwrap().number));
+    assert!(state.owns_job(isolated, state.job(&id("held")).unwrap().number));
 
-    assert_eq!(pool.server_owner(prefix), Some(&*id("worker")));
-    assert!(pool.admin_groups(prefix).is_none());
-    let groups = pool.admin_groups(&id("configured"));
+    assert_eq!(state.worker_owner(prefix), Some(&*id("worker")));
+    assert!(state.admin_groups(prefix).is_none());
+    let groups = state.admin_groups(&id("configured"));
     assert_eq!(groups, Some(&[Box::from("reserved")][..]));
 }
 
@@ -128,7 +125,7 @@ fn log_has_the_format_3_commands_and_encodes_to_the_same_bytes() {
 
 #[test]
 fn replay_reaches_the_released_state_and_digest() {
-    let retentions = RELEASE.assert_replay(Pool::failed_retention_s);
+    let retentions = RELEASE.assert_replay(ClusterState::failed_retention_s);
     assert_eq!(retentions, [Some(100_000), Some(200_000)]);
 }
 

@@ -2,7 +2,7 @@
 //! bytes. `tests/fixtures/release-0.4.0/README.md` describes the fixture.
 
 use super::released_data::{Release, variants};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
@@ -27,23 +27,23 @@ const TENANT_MIGRATION: u32 = 50;
 /// Only stored jobs have this attribute.
 const DISMISSED: u32 = 23;
 
-fn assert_scenario(pool: &Pool, prefix: &str) {
-    assert_quotas(pool, prefix);
-    assert_jobs(pool, prefix);
-    pool.check_invariants().unwrap();
+fn assert_scenario(state: &ClusterState, prefix: &str) {
+    assert_quotas(state, prefix);
+    assert_jobs(state, prefix);
+    state.check_invariants().unwrap();
 }
 
-fn assert_quotas(pool: &Pool, prefix: &str) {
+fn assert_quotas(state: &ClusterState, prefix: &str) {
     // The time of the last entry, so that no window or backoff has ended since.
-    let now = pool.stamp().at;
+    let now = state.stamp().at;
     let parent = format!("{prefix}-parent");
-    assert!(pool.quota_children(&parent).eq([prefix]));
-    assert_eq!(pool.tenant_plan(prefix, "acme"), Some("gold"));
+    assert!(state.quota_children(&parent).eq([prefix]));
+    assert_eq!(state.tenant_plan(prefix, "acme"), Some("gold"));
 
     // The isolated key's charge of 5,000 counts as 1,000 in the parent. The new billing month
     // starts from the history, which has all of it.
     for (quota, tokens) in [(parent.as_str(), 1_237), (prefix, 5_237)] {
-        let usage = pool.quota_usage(quota, None, now).unwrap();
+        let usage = state.quota_usage(quota, None, now).unwrap();
         assert_eq!(usage.rates[0].used, tokens, "{quota}");
     }
     // A plan, an override, and a reset after an edit.
@@ -52,39 +52,39 @@ fn assert_quotas(pool: &Pool, prefix: &str) {
         ("bolt", (30, 3_970)),
         ("core", (0, 2_000)),
     ] {
-        let rates = pool.quota_usage(prefix, Some(tenant), now).unwrap().rates;
+        let rates = state.quota_usage(prefix, Some(tenant), now).unwrap().rates;
         assert_eq!((rates[0].used, rates[0].remaining), tokens, "{tenant}");
     }
 
     let scope = format!("cap:{prefix}");
-    assert_eq!(pool.override_of(&scope).unwrap().amount, Some(3));
-    assert!(pool.override_author(&scope).is_some());
+    assert_eq!(state.override_of(&scope).unwrap().amount, Some(3));
+    assert!(state.override_author(&scope).is_some());
     let throttled = format!("quota:{prefix}-permits/*/*/acme");
-    assert!(pool.backoff_until(&throttled, now).is_some());
+    assert!(state.backoff_until(&throttled, now).is_some());
 
     // The inner permit holds no slot. Two jobs and a take wait.
-    let usage = pool
+    let usage = state
         .quota_usage(&format!("{prefix}-permits"), None, now)
         .unwrap();
     assert_eq!((usage.running, usage.queued), (1, 3));
 }
 
-fn assert_jobs(pool: &Pool, prefix: &str) {
+fn assert_jobs(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
-    let standing = |name: &str| pool.standing(&id(name)).unwrap();
-    let number = |name: &str| pool.job(&id(name)).unwrap().number;
+    let status = |name: &str| state.job_status(&id(name)).unwrap();
+    let number = |name: &str| state.job(&id(name)).unwrap().number;
 
     for name in ["early", "late", "outer", "inner"] {
-        assert!(matches!(standing(name), JobStatus::Active { .. }), "{name}");
+        assert!(matches!(status(name), JobStatus::Active { .. }), "{name}");
     }
     for name in ["throttled", "expedited"] {
-        assert_eq!(standing(name), JobStatus::Queued, "{name}");
+        assert_eq!(status(name), JobStatus::Queued, "{name}");
     }
-    assert!(matches!(standing("forced"), JobStatus::Aborted { .. }));
+    assert!(matches!(status("forced"), JobStatus::Aborted { .. }));
 
-    let inner = pool.job_attributes(number("inner"));
+    let inner = state.job_attributes(number("inner"));
     assert!(inner.contains(&Attribute::Borrows(id("outer").into())));
-    let failed = pool.job_attributes(number("failed"));
+    let failed = state.job_attributes(number("failed"));
     assert!(failed.contains(&Attribute::Dismissed));
 }
 

@@ -2,7 +2,7 @@
 //! bytes. `tests/fixtures/release-0.5.0/README.md` describes the fixture.
 
 use super::released_data::{Release, variants};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
@@ -29,20 +29,20 @@ const ABSENT_ROWS: [u32; 4] = [63, 64, 65, 73];
 const PREPARE_EDIT: u32 = 57;
 const NAMES_HOLDER: u32 = 28;
 
-fn assert_scenario(pool: &Pool, prefix: &str) {
-    assert_quotas(pool, prefix);
-    assert_jobs(pool, prefix);
-    pool.check_invariants().unwrap();
+fn assert_scenario(state: &ClusterState, prefix: &str) {
+    assert_quotas(state, prefix);
+    assert_jobs(state, prefix);
+    state.check_invariants().unwrap();
 }
 
-fn assert_quotas(pool: &Pool, prefix: &str) {
+fn assert_quotas(state: &ClusterState, prefix: &str) {
     // The time of the last entry, so that no window has ended since.
-    let now = pool.stamp().at;
+    let now = state.stamp().at;
     let usage = |suffix: &str, tenant| {
         let quota = format!("{prefix}{suffix}");
-        pool.quota_usage(&quota, tenant, now).unwrap()
+        state.quota_usage(&quota, tenant, now).unwrap()
     };
-    assert_eq!(pool.tenant_plan(prefix, "acme"), Some("gold"));
+    assert_eq!(state.tenant_plan(prefix, "acme"), Some("gold"));
     // A plan, a credit, a reset, two denials, and usage that arrived later.
     for (tenant, tokens) in [
         ("acme", (10, 8_990)),
@@ -65,27 +65,27 @@ fn assert_quotas(pool: &Pool, prefix: &str) {
     assert_eq!(usage("-takes", None).queued, 1);
 }
 
-fn assert_jobs(pool: &Pool, prefix: &str) {
+fn assert_jobs(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
-    let standing = |name: &str| pool.standing(&id(name)).unwrap();
+    let status = |name: &str| state.job_status(&id(name)).unwrap();
 
     for name in ["reserved", "outer", "inner", "mixed-0"] {
-        assert!(matches!(standing(name), JobStatus::Active { .. }), "{name}");
+        assert!(matches!(status(name), JobStatus::Active { .. }), "{name}");
     }
     for name in ["acme-1", "acme-2", "bolt-1", "core-1"] {
-        assert_eq!(standing(name), JobStatus::Queued, "{name}");
+        assert_eq!(status(name), JobStatus::Queued, "{name}");
     }
     let mixed = ["mixed-1", "mixed-2", "mixed-3", "mixed-4", "mixed-5"].into_iter();
-    let started = Vec::from_iter(mixed.filter(|name| standing(name) != JobStatus::Queued));
-    if pool.format() == RELEASE.format {
+    let started = Vec::from_iter(mixed.filter(|name| status(name) != JobStatus::Queued));
+    if state.format() == RELEASE.format {
         assert_eq!(started, [""; 0]);
     } else {
         // In their own lanes, they no longer wait for the key of the first (S169).
         assert_eq!(started, ["mixed-2", "mixed-5"]);
-        assert!(started.iter().all(|name| !standing(name).is_final()));
+        assert!(started.iter().all(|name| !status(name).is_final()));
     }
 
-    let inner = pool.job_attributes(pool.job(&id("inner")).unwrap().number);
+    let inner = state.job_attributes(state.job(&id("inner")).unwrap().number);
     assert!(inner.contains(&Attribute::Borrows(id("outer").into())));
 }
 

@@ -2,7 +2,7 @@
 //! bytes. `tests/fixtures/release-0.6.0/README.md` describes the fixture.
 
 use super::released_data::{Release, variants};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
@@ -64,36 +64,40 @@ const QUEUED_JOBS: [&str; 13] = [
     "light-behind",
 ];
 
-fn assert_scenario(pool: &Pool, prefix: &str) {
+fn assert_scenario(state: &ClusterState, prefix: &str) {
     for name in ACTIVE_JOBS {
-        let status = pool.standing(&format!("{prefix}-{name}")).unwrap();
+        let status = state.job_status(&format!("{prefix}-{name}")).unwrap();
         assert!(matches!(status, JobStatus::Active { .. }), "{name}");
     }
-    if pool.format() == RELEASE.format {
-        assert_waiting_jobs(pool, prefix);
+    if state.format() == RELEASE.format {
+        assert_waiting_jobs(state, prefix);
     }
-    assert_replacements(pool, prefix);
-    assert_controls(pool, prefix);
-    pool.check_invariants().unwrap();
+    assert_replacements(state, prefix);
+    assert_controls(state, prefix);
+    state.check_invariants().unwrap();
 }
 
-fn assert_waiting_jobs(pool: &Pool, prefix: &str) {
+fn assert_waiting_jobs(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
     for name in QUEUED_JOBS {
-        assert_eq!(pool.standing(&id(name)), Some(JobStatus::Queued), "{name}");
+        assert_eq!(
+            state.job_status(&id(name)),
+            Some(JobStatus::Queued),
+            "{name}"
+        );
     }
     // One of two slots is free, but `kept-head` keeps it from `kept-behind` (S93).
-    let usage = pool.quota_usage(&id("kept"), None, pool.stamp().at);
+    let usage = state.quota_usage(&id("kept"), None, state.stamp().at);
     assert_eq!(usage.map(|it| (it.running, it.queued)), Some((1, 2)));
     // The worker has room for `light-behind`, but `heavy` has reserved it (S94).
-    assert_eq!(pool.held_by(&id("small")).count(), 1);
+    assert_eq!(state.held_by(&id("small")).count(), 1);
     // A permit that borrows a slot still counts toward its event's max (S182).
-    assert_eq!(pool.event_running(&id("capped")), 2);
+    assert_eq!(state.event_running(&id("capped")), 2);
 }
 
-fn assert_replacements(pool: &Pool, prefix: &str) {
+fn assert_replacements(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
-    let status = |name: &str| pool.standing(&id(name)).unwrap();
+    let status = |name: &str| state.job_status(&id(name)).unwrap();
 
     for name in ["queued", "delayed"] {
         assert!(matches!(status(name), JobStatus::Aborted { .. }), "{name}");
@@ -104,7 +108,7 @@ fn assert_replacements(pool: &Pool, prefix: &str) {
         assert_eq!(status(name), JobStatus::Complete { code: 1 }, "{name}");
     }
     for name in ["queued", "delayed", "running", "failed"] {
-        let attributes = pool.job_attributes(pool.job(&id(name)).unwrap().number);
+        let attributes = state.job_attributes(state.job(&id(name)).unwrap().number);
         let is_link = |attribute| matches!(attribute, &Attribute::ReplacedBy(_));
         assert!(attributes.iter().any(is_link), "{name}");
     }
@@ -116,22 +120,22 @@ fn assert_replacements(pool: &Pool, prefix: &str) {
         "after-delayed",
     ];
     for (position, name) in (0..).zip(queue) {
-        assert_eq!(pool.position(&id(name)), Some(position), "{name}");
+        assert_eq!(state.position(&id(name)), Some(position), "{name}");
     }
 }
 
-fn assert_controls(pool: &Pool, prefix: &str) {
+fn assert_controls(state: &ClusterState, prefix: &str) {
     // The time of the last entry, so that no pause has ended since.
-    let now = pool.stamp().at;
-    let pause = pool.pause(&format!("cap:{prefix}-paused"), now).unwrap();
+    let now = state.stamp().at;
+    let pause = state.pause(&format!("cap:{prefix}-paused"), now).unwrap();
     assert_eq!(&*pause.note, "incident");
 
     let event = format!("{prefix}-sync");
-    assert_eq!(pool.pause(&format!("event:{event}"), now), None);
-    assert_eq!(pool.event_max(&event), Some(1));
-    assert_eq!(pool.event_results(&event).unwrap().recent.len(), 2);
+    assert_eq!(state.pause(&format!("event:{event}"), now), None);
+    assert_eq!(state.event_max(&event), Some(1));
+    assert_eq!(state.event_results(&event).unwrap().recent.len(), 2);
     let worker = format!("{prefix}-dedicated");
-    assert_eq!(pool.server_events(&worker), [event.into()]);
+    assert_eq!(state.worker_events(&worker), [event.into()]);
 }
 
 #[test]
@@ -161,7 +165,7 @@ fn log_has_the_format_6_commands_and_attributes_and_encodes_to_the_same_bytes() 
 
 #[test]
 fn replay_reaches_the_released_state_and_digest() {
-    let refunds = RELEASE.assert_replay(|pool| pool.refunds(RefundCause::Takeover));
+    let refunds = RELEASE.assert_replay(|state| state.refunds(RefundCause::Takeover));
     assert_eq!(refunds, [1, 2]);
 }
 

@@ -2,7 +2,7 @@
 //! to the same bytes. `tests/fixtures/release-0.7.0/README.md` describes the fixture.
 
 use super::released_data::{Release, apply_and_restart, copy_release, variants};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::FORMAT_LATEST;
@@ -30,40 +30,40 @@ const ATTRIBUTE_KINDS: Range<u32> = 43..58;
 const STORED_ATTRIBUTES: [u32; 3] = [44, 56, 57];
 
 const ABORTED_JOBS: [(&str, Reason); 8] = [
-    ("no-worker", Reason::NoServer),
-    ("offline-worker", Reason::NoServer),
-    ("delayed-no-worker", Reason::NoServer),
-    ("lost", Reason::ServerLost),
-    ("restarted", Reason::ServerLost),
-    ("crashed", Reason::ServerLost),
+    ("no-worker", Reason::NoWorker),
+    ("offline-worker", Reason::NoWorker),
+    ("delayed-no-worker", Reason::NoWorker),
+    ("lost", Reason::WorkerLost),
+    ("restarted", Reason::WorkerLost),
+    ("crashed", Reason::WorkerLost),
     ("replaced", Reason::Cancelled),
     ("debounced", Reason::Cancelled),
 ];
 
-fn assert_scenario(pool: &Pool, prefix: &str) {
+fn assert_scenario(state: &ClusterState, prefix: &str) {
     for (name, reason) in ABORTED_JOBS {
-        let status = pool.standing(&format!("{prefix}-{name}"));
+        let status = state.job_status(&format!("{prefix}-{name}"));
         assert_eq!(status, Some(JobStatus::Aborted { reason }), "{name}");
     }
-    assert_workers(pool, prefix);
-    assert_dedup_keys(pool, prefix);
-    assert_workflows(pool, prefix);
-    assert_triggers(pool, prefix);
-    assert_reused_ids(pool, prefix);
-    assert_charges(pool, prefix);
-    pool.check_invariants().unwrap();
+    assert_workers(state, prefix);
+    assert_dedup_keys(state, prefix);
+    assert_workflows(state, prefix);
+    assert_triggers(state, prefix);
+    assert_reused_ids(state, prefix);
+    assert_charges(state, prefix);
+    state.check_invariants().unwrap();
 }
 
-fn assert_workers(pool: &Pool, prefix: &str) {
+fn assert_workers(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
-    let status = |name: &str| pool.standing(&id(name)).unwrap();
+    let status = |name: &str| state.job_status(&id(name)).unwrap();
 
     // A worker without a filter runs a job of an event that another worker lists (S184).
-    assert_eq!(pool.server_events(&id("filtered")), [id("mail").into()]);
-    assert!(pool.server_events(&id("unfiltered")).is_empty());
+    assert_eq!(state.worker_events(&id("filtered")), [id("mail").into()]);
+    assert!(state.worker_events(&id("unfiltered")).is_empty());
     for worker in ["filtered", "unfiltered"] {
-        let job = pool.job(&id(&format!("on-{worker}"))).unwrap();
-        assert_eq!(job.server, Some(&*id(worker)));
+        let job = state.job(&id(&format!("on-{worker}"))).unwrap();
+        assert_eq!(job.worker, Some(&*id(worker)));
     }
     assert!(matches!(status("nested"), JobStatus::Active { .. }));
 
@@ -74,68 +74,72 @@ fn assert_workers(pool: &Pool, prefix: &str) {
     assert_eq!(status("last-attempt"), JobStatus::Delayed);
 }
 
-fn assert_dedup_keys(pool: &Pool, prefix: &str) {
+fn assert_dedup_keys(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
-    let number = |name: &str| pool.job(&id(name)).unwrap().number;
+    let number = |name: &str| state.job(&id(name)).unwrap().number;
 
     // The replacement has the place of the job that it replaced (S189).
     for (position, name) in (0..).zip(["replacement", "bystander", "superseding"]) {
-        assert_eq!(pool.position(&id(name)), Some(position), "{name}");
+        assert_eq!(state.position(&id(name)), Some(position), "{name}");
     }
-    let superseding = pool.superseded_by(number("superseded"));
+    let superseding = state.superseded_by(number("superseded"));
     assert_eq!(superseding, Some(&*id("superseding")));
-    let attributes = pool.job_attributes(number("debouncing"));
+    let attributes = state.job_attributes(number("debouncing"));
     let is_wait = |attribute| matches!(attribute, &Attribute::WaitingSince(_));
     assert!(attributes.iter().any(is_wait));
 
     // The second tenant joined the first one's job (S101), which the third did not replace (S186).
-    assert_eq!(pool.event_queued(&id("shared")), 2);
+    assert_eq!(state.event_queued(&id("shared")), 2);
     for name in ["key-acme", "key-core"] {
-        assert_eq!(pool.standing(&id(name)), Some(JobStatus::Queued), "{name}");
+        assert_eq!(
+            state.job_status(&id(name)),
+            Some(JobStatus::Queued),
+            "{name}"
+        );
     }
 }
 
-fn assert_workflows(pool: &Pool, prefix: &str) {
+fn assert_workflows(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
-    let failed = pool.standing(&id("run-failed"));
+    let failed = state.job_status(&id("run-failed"));
     assert_eq!(failed, Some(JobStatus::Complete { code: 1 }));
-    let run = pool.job(&id("run-active")).unwrap().number;
-    assert!(pool.workflow_run(run).is_some());
+    let run = state.job(&id("run-active")).unwrap().number;
+    assert!(state.workflow_run(run).is_some());
     // Each step has a pool of its own, so two run although their event's `job` limit is 1 (S9).
-    assert_eq!(pool.held_by(&id("steps")).count(), 2);
+    assert_eq!(state.held_by(&id("steps")).count(), 2);
 }
 
-fn assert_triggers(pool: &Pool, prefix: &str) {
+fn assert_triggers(state: &ClusterState, prefix: &str) {
     let id = |name: &str| format!("{prefix}-{name}");
     // The schedules of the first run fire again during the second.
-    let counts = |event: &str| pool.schedule_state(&id(event)).unwrap().counts;
+    let counts = |event: &str| state.schedule_state(&id(event)).unwrap().counts;
     assert!(counts("tick").submitted > 0);
     assert!(counts("full").rejected > 0);
     assert_eq!(counts("full").submitted, 0);
     // Cancelling a notification reports its cases (S203).
-    assert!(pool.notification_state(&id("alert")).unwrap().reported > 0);
+    assert!(state.notification_state(&id("alert")).unwrap().reported > 0);
 }
 
-fn assert_reused_ids(pool: &Pool, prefix: &str) {
+fn assert_reused_ids(state: &ClusterState, prefix: &str) {
     for name in ["failed", "kept", "removed"] {
-        let status = pool.standing(&format!("{prefix}-reused-{name}"));
+        let status = state.job_status(&format!("{prefix}-reused-{name}"));
         assert_eq!(status, Some(JobStatus::Delayed), "{name}");
     }
     // The old jobs that are still retained were renamed (S98, S212).
     for (name, code) in [("failed", 1), ("kept", 0)] {
-        let renamed = |number| pool.standing(&format!("{prefix}-reused-{name}:{number}"));
+        let renamed = |number| state.job_status(&format!("{prefix}-reused-{name}:{number}"));
         let old = (0..20).find_map(renamed);
         assert_eq!(old, Some(JobStatus::Complete { code }), "{name}");
     }
 }
 
-fn assert_charges(pool: &Pool, prefix: &str) {
+fn assert_charges(state: &ClusterState, prefix: &str) {
     // The time of the last entry, so that no month has ended since.
-    let now = pool.stamp().at;
+    let now = state.stamp().at;
     let quota = format!("{prefix}-budget");
     // A usage ID counts its highest total, for the tenant of its first charge (S162).
     for (tenant, tokens) in [("acme", 60), ("bolt", 0), ("core", 7)] {
-        let usage = pool.quota_usage(&quota, Some(tenant), now).unwrap();
+        let usage = state.quota_usage(&quota, Some(tenant), now).unwrap();
         assert_eq!(usage.rates[0].used, tokens, "{tenant}");
     }
 }
@@ -164,7 +168,7 @@ fn log_has_the_format_7_commands_and_attributes_and_encodes_to_the_same_bytes() 
 
 #[test]
 fn replay_reaches_the_released_state_and_digest() {
-    let has_second_run = RELEASE.assert_replay(|pool| pool.event("log-tick").is_some());
+    let has_second_run = RELEASE.assert_replay(|state| state.event("log-tick").is_some());
     assert_eq!(has_second_run, [false, true]);
 }
 
@@ -176,7 +180,7 @@ fn inspection_agrees_with_the_released_binary() {
 #[test]
 fn entry_beyond_the_stored_commit_index_is_kept() {
     // That entry reruns a notification.
-    let queued = |pool: &Pool| pool.event_queued("log-alert");
+    let queued = |state: &ClusterState| state.event_queued("log-alert");
     assert_eq!(RELEASE.assert_replay(queued), [0, 0]);
     let directory = copy_release(RELEASE.version);
     let store = apply_and_restart(directory.path(), RELEASE.applied, Vec::new());

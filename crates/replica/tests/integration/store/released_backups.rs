@@ -3,7 +3,7 @@
 
 use super::run;
 use super::snapshots::start;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::outcome::JobStatus;
 use fermata_replica::backup::{Rebuilt, restore};
 use fermata_replica::store::Store;
@@ -39,21 +39,21 @@ fn restore_into(directory: &Path, version: &str) -> Rebuilt {
 }
 
 /// Checks what the generator added to the release's data directory.
-fn assert_scenario(pool: &Pool, version: &str) {
-    let status = |name: &str| pool.standing(&format!("backup-{name}")).unwrap();
+fn assert_scenario(state: &ClusterState, version: &str) {
+    let status = |name: &str| state.job_status(&format!("backup-{name}")).unwrap();
     let failed = JobStatus::Complete { code: 3 };
     assert_eq!(status("complete"), failed, "{version}");
     let is_active = matches!(status("active"), JobStatus::Active { attempt: 1, .. });
     assert!(is_active, "{version}");
     assert_eq!(status("delayed"), JobStatus::Delayed, "{version}");
-    let queue = Vec::from_iter(pool.queue("event:backup"));
+    let queue = Vec::from_iter(state.queue("event:backup"));
     assert_eq!(queue, ["backup-first", "backup-second"], "{version}");
 
-    let params = pool.job("backup-first").unwrap().params.unwrap();
+    let params = state.job("backup-first").unwrap().params.unwrap();
     assert_eq!(params, br#"{"account": 17}"#, "{version}");
-    assert!(pool.event("backup").is_some(), "{version}");
+    assert!(state.event("backup").is_some(), "{version}");
     // The time of the last entry, so that the window has not ended since.
-    let window = pool.window_usage("rate:backup", pool.stamp().at);
+    let window = state.window_usage("rate:backup", state.stamp().at);
     assert_eq!(window.map(|usage| usage.count), Some(2), "{version}");
 }
 
@@ -74,16 +74,16 @@ fn restored_directory_opens_with_the_released_format_and_contents() {
         let rebuilt = restore_into(directory.path(), version);
         let mut store = Store::open(directory.path(), rebuilt.owner).unwrap();
         start(&mut store);
-        store.machine.shared().read(|pool| {
-            assert_eq!(pool.format(), format, "{version}");
-            let jobs = pool.job_counts();
+        store.machine.shared().read(|state| {
+            assert_eq!(state.format(), format, "{version}");
+            let jobs = state.job_counts();
             let waiting = jobs.delayed + jobs.queued + jobs.starting;
             let counts = json!({
                 "waiting": waiting, "active": jobs.active, "finished": jobs.finished,
             });
             assert_eq!(counts, report(version)["jobs"], "{version}");
-            assert_scenario(pool, version);
-            pool.check_invariants().unwrap();
+            assert_scenario(state, version);
+            state.check_invariants().unwrap();
         });
     }
 }

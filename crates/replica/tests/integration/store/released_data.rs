@@ -2,7 +2,7 @@
 
 use super::snapshots::{apply, build, digest, start};
 use super::{append, copy_directory, entries, id, run};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, Entry};
 use fermata_pool::snapshot::Row;
 use fermata_replica::format::encode_entry;
@@ -25,7 +25,7 @@ pub(super) struct Release {
     /// The last applied log index, from the same report.
     pub(super) applied: u64,
     /// Checks what the run with the given prefix left in the state.
-    pub(super) assert_scenario: fn(&Pool, &str),
+    pub(super) assert_scenario: fn(&ClusterState, &str),
 }
 
 impl Release {
@@ -43,19 +43,22 @@ impl Release {
 
     /// Asserts that the log replays to the released state. Returns what `read` finds before and
     /// after the replay, for values that the second run overwrites.
-    pub(super) fn assert_replay<T>(&self, read: impl Fn(&Pool) -> T) -> [T; 2] {
+    pub(super) fn assert_replay<T>(&self, read: impl Fn(&ClusterState) -> T) -> [T; 2] {
         let directory = copy_release(self.version);
         let mut store = open_release(directory.path());
         let state = store.machine.shared();
-        let before = state.read(|pool| {
-            (self.assert_scenario)(pool, "snapshot");
-            read(pool)
+        let before = state.read(|cluster_state| {
+            (self.assert_scenario)(cluster_state, "snapshot");
+            read(cluster_state)
         });
         start(&mut store);
-        state.read(|pool| {
-            self.assert_both_runs(pool);
-            assert_eq!((pool.format(), pool.digest()), (self.format, self.digest));
-            [before, read(pool)]
+        state.read(|cluster_state| {
+            self.assert_both_runs(cluster_state);
+            assert_eq!(
+                (cluster_state.format(), cluster_state.digest()),
+                (self.format, self.digest)
+            );
+            [before, read(cluster_state)]
         })
     }
 
@@ -74,15 +77,15 @@ impl Release {
         let directory = copy_release(self.version);
         let raise = vec![Command::RaiseFormat { to }];
         let store = apply_and_restart(directory.path(), self.applied, raise);
-        store.machine.shared().read(|pool| {
-            assert_eq!(pool.format(), to);
-            self.assert_both_runs(pool);
+        store.machine.shared().read(|state| {
+            assert_eq!(state.format(), to);
+            self.assert_both_runs(state);
         });
     }
 
-    fn assert_both_runs(&self, pool: &Pool) {
-        (self.assert_scenario)(pool, "snapshot");
-        (self.assert_scenario)(pool, "log");
+    fn assert_both_runs(&self, state: &ClusterState) {
+        (self.assert_scenario)(state, "snapshot");
+        (self.assert_scenario)(state, "log");
     }
 }
 
@@ -189,16 +192,16 @@ pub(super) fn apply_and_restart(directory: &Path, applied: u64, commands: Vec<Co
     tail.retain(|entry| entry.log_id.index > applied);
     let next = applied + tail.len() as u64 + 1;
     apply(&mut store.machine, tail);
-    let (claim, stamp) = store
+    let (term, stamp) = store
         .machine
         .shared()
-        .read(|pool| (pool.claim(), pool.stamp()));
+        .read(|state| (state.term(), state.stamp()));
     let entry = Entry {
-        claim,
+        term,
         stamp,
         commands,
     };
-    let last = id(claim.0, next);
+    let last = id(term.0, next);
     let entry = LogEntry::new(last, Payload::Normal(Proposal::new(entry).unwrap()));
     append(&mut store.log, vec![entry.clone()]);
     run(store.log.save_committed(Some(last))).unwrap();

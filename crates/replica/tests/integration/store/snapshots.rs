@@ -1,7 +1,7 @@
 //! Snapshots are point-in-time, atomic and durable.
 
 use super::{append, copy_directory, id, open, run};
-use fermata_pool::command::{Claim, Command, Entry, Launch};
+use fermata_pool::command::{Command, Entry, JobRequest, Term};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_replica::raft::{LogEntry, Proposal, SnapshotMeta, StoredMembership, TypeConfig};
@@ -15,8 +15,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
-/// Entry 0 is a takeover. Later entries launch jobs that stay queued in one pool.
-pub(super) fn launch_entry(index: u64, jobs: usize, params_bytes: usize) -> LogEntry {
+/// Entry 0 is a takeover. Later entries submit jobs that stay queued in one pool.
+pub(super) fn submission_entry(index: u64, jobs: usize, params_bytes: usize) -> LogEntry {
     let limit = |kind| Limit {
         enabled: true,
         kind,
@@ -29,8 +29,8 @@ pub(super) fn launch_entry(index: u64, jobs: usize, params_bytes: usize) -> LogE
         })),
         limit(LimitKind::Queue(QueueLimit { amount: 5_000_000 })),
     ];
-    let launch = |job: usize| {
-        Command::Launch(Box::new(Launch {
+    let submit = |job: usize| {
+        Command::Submit(Box::new(JobRequest {
             id: format!("job-{index}-{job}").into(),
             params: Some(
                 format!("\"{}\"", "x".repeat(params_bytes))
@@ -38,15 +38,15 @@ pub(super) fn launch_entry(index: u64, jobs: usize, params_bytes: usize) -> LogE
                     .into(),
             ),
             limits: limits.clone(),
-            ..Launch::default()
+            ..JobRequest::default()
         }))
     };
     let commands = match index {
         0 => vec![Command::Takeover],
-        _ => (0..jobs).map(launch).collect(),
+        _ => (0..jobs).map(submit).collect(),
     };
     let proposal = Proposal::new(Entry {
-        claim: Claim(1),
+        term: Term(1),
         stamp: Stamp::utc(Instant::from_us(1_780_000_000_000_000 + index as i64)),
         commands,
     })
@@ -60,7 +60,7 @@ pub(super) fn apply(machine: &mut StateMachine, entries: Vec<LogEntry>) {
 }
 
 pub(super) fn digest(machine: &StateMachine) -> u64 {
-    machine.shared().read(fermata_pool::Pool::digest)
+    machine.shared().read(fermata_pool::ClusterState::digest)
 }
 
 pub(super) fn build(machine: &mut StateMachine) -> (SnapshotMeta, SnapshotReader) {
@@ -93,7 +93,9 @@ pub(super) fn start(store: &mut Store) {
 #[test]
 fn restart_restores_snapshot_and_replays_log() {
     let directory = TempDir::new().unwrap();
-    let log: Vec<LogEntry> = (0..8).map(|index| launch_entry(index, 50, 200)).collect();
+    let log: Vec<LogEntry> = (0..8)
+        .map(|index| submission_entry(index, 50, 200))
+        .collect();
     let membership = super::membership(1, 8, &[1, 2]);
     let (expected_digest, growth);
     {
@@ -135,11 +137,11 @@ fn log_purged_beyond_snapshot_is_rejected() {
         let mut store = open(directory.path());
         append(
             &mut store.log,
-            (0..4).map(|index| launch_entry(index, 1, 1)).collect(),
+            (0..4).map(|index| submission_entry(index, 1, 1)).collect(),
         );
         apply(
             &mut store.machine,
-            vec![launch_entry(0, 1, 1), launch_entry(1, 1, 1)],
+            vec![submission_entry(0, 1, 1), submission_entry(1, 1, 1)],
         );
         build(&mut store.machine);
         run(store.log.purge(id(1, 2))).unwrap();
@@ -158,7 +160,7 @@ async fn snapshot_is_point_in_time_under_writes() {
     let Store { mut machine, .. } = open(directory.path());
     let mut index = 0;
     let mut apply_next = async |machine: &mut StateMachine| {
-        let entry = launch_entry(index, 300, 100);
+        let entry = submission_entry(index, 300, 100);
         index += 1;
         machine
             .apply(futures_util::stream::iter([Ok((entry, None))]))
@@ -221,14 +223,16 @@ fn install_is_durable_and_idempotent() {
     // Rows are larger than a chunk, and chunks larger than a row.
     apply(
         &mut leader.machine,
-        (0..4).map(|index| launch_entry(index, 30, 9_000)).collect(),
+        (0..4)
+            .map(|index| submission_entry(index, 30, 9_000))
+            .collect(),
     );
     apply(
         &mut leader.machine,
         vec![super::membership(1, 4, &[1, 2, 3])],
     );
     let (meta, reader) = build(&mut leader.machine);
-    apply(&mut leader.machine, vec![launch_entry(5, 10, 10)]);
+    apply(&mut leader.machine, vec![submission_entry(5, 10, 10)]);
     let (newer_meta, newer) = build(&mut leader.machine);
     let whole = run(reader.read(0, usize::MAX)).expect("an open snapshot stays readable");
     assert!(!whole.is_empty());
@@ -281,7 +285,9 @@ fn corrupt_stream_installs_nothing() {
     let mut leader = open(sender.path());
     apply(
         &mut leader.machine,
-        (0..4).map(|index| launch_entry(index, 30, 100)).collect(),
+        (0..4)
+            .map(|index| submission_entry(index, 30, 100))
+            .collect(),
     );
     let (meta, reader) = build(&mut leader.machine);
     let whole = run(reader.read(0, usize::MAX)).unwrap();
@@ -323,14 +329,18 @@ fn dropping_builder_or_installing_ends_walk() {
     let mut ahead = open(first.path());
     apply(
         &mut ahead.machine,
-        (0..6).map(|index| launch_entry(index, 20, 10)).collect(),
+        (0..6)
+            .map(|index| submission_entry(index, 20, 10))
+            .collect(),
     );
     let (meta, reader) = build(&mut ahead.machine);
 
     let mut behind = open(second.path());
     apply(
         &mut behind.machine,
-        (0..3).map(|index| launch_entry(index, 20, 10)).collect(),
+        (0..3)
+            .map(|index| submission_entry(index, 20, 10))
+            .collect(),
     );
     let begin = |machine: &mut StateMachine| run(machine.try_create_snapshot_builder(false));
     drop(begin(&mut behind.machine).expect("none is being built"));
@@ -352,8 +362,10 @@ fn dropping_builder_or_installing_ends_walk() {
 fn dropping_finished_builder_does_not_end_next_walk() {
     let directory = TempDir::new().unwrap();
     let mut store = open(directory.path());
-    let launches = (0..6).map(|index| launch_entry(index, 20, 10)).collect();
-    apply(&mut store.machine, launches);
+    let submissions = (0..6)
+        .map(|index| submission_entry(index, 20, 10))
+        .collect();
+    apply(&mut store.machine, submissions);
     let begin = |machine: &mut StateMachine| run(machine.try_create_snapshot_builder(false));
     let mut first = begin(&mut store.machine).expect("none is being built");
     let whole = run(first.build_snapshot()).unwrap().snapshot;
@@ -368,7 +380,9 @@ fn dropping_finished_builder_does_not_end_next_walk() {
 #[test]
 fn snapshot_of_applied_entries_is_kept() {
     let (first, second) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let log: Vec<LogEntry> = (0..6).map(|index| launch_entry(index, 20, 10)).collect();
+    let log: Vec<LogEntry> = (0..6)
+        .map(|index| submission_entry(index, 20, 10))
+        .collect();
     let mut ahead = open(first.path());
     apply(&mut ahead.machine, log.clone());
     let (meta, reader) = build(&mut ahead.machine);
@@ -393,12 +407,12 @@ fn applied_entries_are_published() {
     let applied = shared.applied();
     assert_eq!(*applied.borrow(), 0);
     assert_eq!(shared.growth(), Growth::default());
-    apply(&mut store.machine, vec![launch_entry(0, 0, 0)]);
+    apply(&mut store.machine, vec![submission_entry(0, 0, 0)]);
     apply(
         &mut store.machine,
         vec![LogEntry::new(id(1, 1), EntryPayload::Blank)],
     );
-    apply(&mut store.machine, vec![launch_entry(2, 3, 5)]);
+    apply(&mut store.machine, vec![submission_entry(2, 3, 5)]);
     assert_eq!(*applied.borrow(), 2);
     let mut next = || match events.try_recv().unwrap() {
         CopyEvent::Applied(applied) => applied,
@@ -418,11 +432,13 @@ fn corrupt_database_never_yields_wrong_state() {
         let mut store = open(origin.path());
         append(
             &mut store.log,
-            (0..4).map(|index| launch_entry(index, 1, 1)).collect(),
+            (0..4).map(|index| submission_entry(index, 1, 1)).collect(),
         );
         apply(
             &mut store.machine,
-            (0..4).map(|index| launch_entry(index, 40, 900)).collect(),
+            (0..4)
+                .map(|index| submission_entry(index, 40, 900))
+                .collect(),
         );
         build(&mut store.machine);
         run(store.log.purge(id(1, 3))).unwrap();

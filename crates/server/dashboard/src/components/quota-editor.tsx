@@ -189,7 +189,9 @@ function PlansEditor({ quota, onChange }: EditorProps) {
               placeholder="None"
               hint="Limits of each tenant that do not apply, such as max, tokens/month"
               value={quota.lifted?.[name]}
-              onChange={(none) => onChange({ ...quota, lifted: { ...quota.lifted, [name]: none ?? [] } })}
+              onChange={(none) =>
+                onChange({ ...quota, lifted: { ...quota.lifted, [name]: none ?? [] } })
+              }
             />
           </div>
         </LimitsCard>

@@ -25,19 +25,19 @@ pub(crate) async fn list(
     if with_values {
         items_max = items_max.min(ITEMS_WITH_VALUES_MAX);
     }
-    let page = app.replica.read(|pool| {
-        let mut records = pool.audit(before);
+    let page = app.replica.read(|state| {
+        let mut records = state.audit(before);
         let items: Vec<AuditEntry> = records
             .by_ref()
             .take(items_max)
             .map(|(number, record)| {
-                let values = pool.audit_values(number);
+                let values = state.audit_values(number);
                 let view = audit::record(number, record, values);
                 let mut entry = audit::entry(view, values.filter(|_| with_values));
                 entry.operation = audit::operation(record.action);
-                (entry.quota, entry.tenant) = audit::subject(pool, record);
+                (entry.quota, entry.tenant) = audit::subject(state, record);
                 entry.description =
-                    values.and_then(|it| audit::description(pool, record.action, it));
+                    values.and_then(|it| audit::description(state, record.action, it));
                 entry
                     .description
                     .take_if(|text| Some(&*text) == entry.record.change.as_ref());

@@ -8,7 +8,7 @@ use axum::response::Response;
 use fermata_api::auth::{AuthSettings, CreatedKey, KeyRequest, Secret};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::BOOTSTRAP;
 use fermata_pool::command::{Command, Executor};
 use fermata_pool::query::JobSelector;
@@ -64,21 +64,22 @@ pub(crate) async fn create(
     let now = app.replica.now();
     let view = app
         .replica
-        .read(|pool| Some(keys::view(pool, pool.key(&key.id)?, now)));
+        .read(|state| Some(keys::view(state, state.key(&key.id)?, now)));
     let view = view.ok_or_else(|| unknown(&key.id))?;
     let mut created = CreatedKey::new(view, secret);
     created.warnings = app
         .replica
-        .read(|pool| warnings::keys::warnings(pool, &key));
+        .read(|state| warnings::keys::warnings(state, &key));
     Ok(no_store(json(StatusCode::CREATED, &created)))
 }
 
 pub(crate) async fn list(State(app): State<AppState>, Query(query): Query<PageQuery>) -> Response {
     let now = app.replica.now();
-    let views = |pool: &Pool, after: &str, most| {
-        pool.keys(after)
+    let views = |state: &ClusterState, after: &str, most| {
+        state
+            .keys(after)
             .take(most)
-            .map(|it| keys::view(pool, it, now))
+            .map(|it| keys::view(state, it, now))
             .collect()
     };
     json(
@@ -104,7 +105,7 @@ pub(crate) async fn revoke(
     app.confirm(deadline).await?;
     let owner = app
         .replica
-        .read(|pool| Some(Arc::clone(&pool.key(&key)?.key.owner)));
+        .read(|state| Some(Arc::clone(&state.key(&key)?.key.owner)));
     let owner = owner.ok_or_else(|| unknown(&key))?;
     app.propose_by(actor, deadline, Command::RevokeKey { key })
         .await?;
@@ -120,8 +121,8 @@ pub(crate) async fn revoke(
 /// them (S116). Workers still run its jobs.
 async fn withdraw_waiting(app: &AppState, deadline: Deadline, owner: &str) -> Result<(), ApiError> {
     let now = app.replica.now();
-    let has_key = |pool: &Pool| {
-        let mut keys = pool.keys("").map(|stored| &stored.key);
+    let has_key = |state: &ClusterState| {
+        let mut keys = state.keys("").map(|stored| &stored.key);
         keys.any(|key| *key.owner == *owner && !key.is_expired(now))
     };
     if owner == BOOTSTRAP || app.replica.read(has_key) {
@@ -132,11 +133,11 @@ async fn withdraw_waiting(app: &AppState, deadline: Deadline, owner: &str) -> Re
     let mut before = None;
     loop {
         // Newest first, so that no cancellation lets a later take of the owner through.
-        let commands = app.replica.read(|pool| {
-            let page = pool.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
+        let commands = app.replica.read(|state| {
+            let page = state.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
             before = page.next;
             let jobs = page.jobs.iter();
-            let jobs = jobs.filter(|it| it.terms.executor == Executor::Caller && is_waiting(it));
+            let jobs = jobs.filter(|it| it.spec.executor == Executor::Caller && is_waiting(it));
             Vec::from_iter(jobs.map(|it| Command::Cancel {
                 job: Box::from(&*it.job.id),
             }))
@@ -155,7 +156,7 @@ pub(crate) async fn get_settings(
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Response {
     let mut settings = AuthSettings::default();
-    settings.required = app.replica.read(Pool::requires_keys);
+    settings.required = app.replica.read(ClusterState::requires_keys);
     json(StatusCode::OK, &settings)
 }
 

@@ -1,12 +1,12 @@
-//! Applies a key's bindings and ownership to jobs and servers (S58, S59).
+//! Applies a key's bindings and ownership to jobs and workers (S58, S59).
 
 use std::sync::Arc;
 
 use fermata_api::auth::Denial;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Role};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Holder, ServerDefinition};
+use fermata_pool::command::{Command, Executor, Holder, WorkerDefinition};
 use fermata_pool::job::State;
 use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::Refusal;
@@ -17,12 +17,12 @@ use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
-/// What a request does to a server.
+/// What a request does to a worker.
 #[derive(Clone, Copy)]
-pub(crate) enum ServerAction<'a> {
+pub(crate) enum WorkerAction<'a> {
     Use,
     Poll,
-    Define(&'a ServerDefinition),
+    Define(&'a WorkerDefinition),
     Delete,
 }
 
@@ -68,16 +68,16 @@ impl AppState {
         &self,
         principal: &Principal,
         confirmation: &mut Confirmation,
-        check: impl Fn(&Pool, &ApiKey) -> Result<(), ApiError>,
+        check: impl Fn(&ClusterState, &ApiKey) -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
         let Some(key) = principal.restricted_key() else {
             return Ok(());
         };
-        if self.replica.read(|pool| check(pool, key)).is_ok() {
+        if self.replica.read(|state| check(state, key)).is_ok() {
             return Ok(());
         }
         confirmation.wait(self).await?;
-        self.replica.read(|pool| check(pool, key))
+        self.replica.read(|state| check(state, key))
     }
 
     /// Checks that the sender may take from a quota or charge it, and repeats only its own request.
@@ -87,20 +87,20 @@ impl AppState {
         confirmation: &mut Confirmation,
         request: &QuotaUse,
     ) -> Result<(), ApiError> {
-        let check = |pool: &Pool, key: &ApiKey| {
+        let check = |state: &ClusterState, key: &ApiKey| {
             let (tenant, priority) = (request.tenant.as_deref(), request.priority);
             key.authorize_quota(&request.quota)
                 .and_then(|()| principal.restrictions().authorize_work(tenant, priority))
-                .and_then(|()| pool.authorize_costs(key, &request.costs))
+                .and_then(|()| state.authorize_costs(key, &request.costs))
                 .map_err(|fault| ApiError::forbidden_field(key, fault))?;
             let held = request
                 .id
                 .as_deref()
-                .filter(|id| pool.holder_of_id(id).is_some());
-            let earlier = held.and_then(|id| pool.job(id));
+                .filter(|id| state.holder_of_id(id).is_some());
+            let earlier = held.and_then(|id| state.job(id));
             earlier.map_or(Ok(()), |it| {
                 require(
-                    pool.owns_job(key, it.number),
+                    state.owns_job(key, it.number),
                     key,
                     "does not own job",
                     &it.job.id,
@@ -118,11 +118,11 @@ impl AppState {
         job: &str,
     ) -> Result<(), ApiError> {
         let visibility = &principal.visibility();
-        let check = |pool: &Pool, key: &ApiKey| {
-            let view = pool.job(job).filter(|it| visibility.sees_job(pool, it));
+        let check = |state: &ClusterState, key: &ApiKey| {
+            let view = state.job(job).filter(|it| visibility.sees_job(state, it));
             let view = view.ok_or_else(|| unknown_job(job))?;
             require(
-                pool.owns_job(key, view.number),
+                state.owns_job(key, view.number),
                 key,
                 "does not own job",
                 job,
@@ -140,17 +140,17 @@ impl AppState {
         attempt: Option<u32>,
     ) -> Result<(), ApiError> {
         let visibility = &principal.visibility();
-        let check = |pool: &Pool, key: &ApiKey| {
-            let view = pool.job(job).filter(|it| visibility.sees_job(pool, it));
+        let check = |state: &ClusterState, key: &ApiKey| {
+            let view = state.job(job).filter(|it| visibility.sees_job(state, it));
             let view = view.ok_or_else(|| unknown_job(job))?;
             let is_current = attempt.is_none_or(|attempt| attempt == view.job.attempt);
-            let is_executor = match (view.terms.executor, view.server) {
-                (Executor::Caller | Executor::Cluster, _) => pool.owns_job(key, view.number),
+            let is_executor = match (view.spec.executor, view.worker) {
+                (Executor::Caller | Executor::Cluster, _) => state.owns_job(key, view.number),
                 _ if key.role != Role::Worker => false,
-                (_, Some(server)) if is_current => pool.authorize_server(key, server).is_ok(),
+                (_, Some(worker)) if is_current => state.authorize_worker(key, worker).is_ok(),
                 // Reports about an ended job change nothing.
                 _ if matches!(view.job.state, State::Ended(_)) => true,
-                // That attempt could start on another server before this command is applied.
+                // That attempt could start on another worker before this command is applied.
                 _ => return Err(rejections::refusal(Refusal::StaleAttempt).into()),
             };
             require(is_executor, key, "is not the executor of job", job)
@@ -159,45 +159,46 @@ impl AppState {
         checked.map_err(|error| self.with_job(job, visibility, error))
     }
 
-    pub(crate) async fn authorize_server(
+    pub(crate) async fn authorize_worker(
         &self,
         principal: &Principal,
         deadline: Deadline,
-        server: &str,
-        action: ServerAction<'_>,
+        worker: &str,
+        action: WorkerAction<'_>,
     ) -> Result<(), ApiError> {
         let visibility = principal.visibility();
-        let check = |pool: &Pool, key: &ApiKey| {
-            if !visibility.sees_server(pool, server) {
-                reject_hidden_server(pool, key, server, action)?;
+        let check = |state: &ClusterState, key: &ApiKey| {
+            if !visibility.sees_worker(state, worker) {
+                reject_hidden_worker(state, key, worker, action)?;
             }
-            pool.authorize_server(key, server)
+            state
+                .authorize_worker(key, worker)
                 .and_then(|()| match action {
-                    ServerAction::Poll => pool.authorize_membership(key, server),
-                    ServerAction::Define(definition) => pool.authorize_definition(key, definition),
-                    ServerAction::Use | ServerAction::Delete => Ok(()),
+                    WorkerAction::Poll => state.authorize_membership(key, worker),
+                    WorkerAction::Define(definition) => state.authorize_definition(key, definition),
+                    WorkerAction::Use | WorkerAction::Delete => Ok(()),
                 })
                 .map_err(|fault| ApiError::forbidden_field(key, fault))?;
-            let Some(stored) = pool.server(server) else {
+            let Some(stored) = state.worker(worker) else {
                 return Ok(());
             };
             // A worker must not undo an operator's decision, also not by registering anew.
             let is_enabled = stored.definition.enabled;
             match action {
-                ServerAction::Use | ServerAction::Poll => Ok(()),
-                ServerAction::Define(new) => require(
+                WorkerAction::Use | WorkerAction::Poll => Ok(()),
+                WorkerAction::Define(new) => require(
                     is_enabled || !new.enabled,
                     key,
                     "cannot enable server",
-                    server,
+                    worker,
                 ),
-                ServerAction::Delete => {
+                WorkerAction::Delete => {
                     let is_own =
-                        key.server.is_some() || pool.server_owner(server) == Some(&key.owner);
-                    require(is_own, key, "does not own server", server)?;
+                        key.worker.is_some() || state.worker_owner(worker) == Some(&key.owner);
+                    require(is_own, key, "does not own server", worker)?;
                     let cause = "cannot delete the groups that an admin gave server";
-                    require(pool.admin_groups(server).is_none(), key, cause, server)?;
-                    require(is_enabled, key, "cannot delete disabled server", server)
+                    require(state.admin_groups(worker).is_none(), key, cause, worker)?;
+                    require(is_enabled, key, "cannot delete disabled server", worker)
                 }
             }
         };
@@ -205,29 +206,29 @@ impl AppState {
             .await
     }
 
-    /// Authorizes a poll, and makes the sender the server's owner if it is not yet.
-    pub(crate) async fn claim_server(
+    /// Authorizes a poll, and makes the sender the worker's owner if it is not yet.
+    pub(crate) async fn claim_worker(
         &self,
         principal: &Principal,
         deadline: Deadline,
-        worker: &Holder,
+        holder: &Holder,
     ) -> Result<(), ApiError> {
         let Some(key) = &principal.key else {
             return Ok(());
         };
-        let server = &worker.server;
-        self.authorize_server(principal, deadline, server, ServerAction::Poll)
+        let worker = &holder.worker;
+        self.authorize_worker(principal, deadline, worker, WorkerAction::Poll)
             .await?;
-        let must_claim = self.replica.read(|pool| {
-            // A late poll of a replaced worker must not take the server back.
-            let is_superseded = pool
-                .server(server)
-                .is_some_and(|it| it.superseded.contains(&worker.incarnation));
-            !is_superseded && pool.must_claim(key, server)
+        let must_claim = self.replica.read(|state| {
+            // A late poll of a replaced worker must not take its ID back.
+            let is_superseded = state
+                .worker(worker)
+                .is_some_and(|it| it.superseded.contains(&holder.incarnation));
+            !is_superseded && state.must_claim(key, worker)
         });
         if must_claim {
-            let command = Command::ClaimServer {
-                server: server.clone(),
+            let command = Command::ClaimWorker {
+                worker: worker.clone(),
                 key: Arc::clone(&key.id),
             };
             Box::pin(self.propose(deadline, command)).await?;
@@ -236,25 +237,25 @@ impl AppState {
     }
 }
 
-/// A server that the key does not see is absent, except that its id is taken (S113).
-fn reject_hidden_server(
-    pool: &Pool,
+/// A worker that the key does not see is absent, except that its id is taken (S113).
+fn reject_hidden_worker(
+    state: &ClusterState,
     key: &ApiKey,
-    server: &str,
-    action: ServerAction<'_>,
+    worker: &str,
+    action: WorkerAction<'_>,
 ) -> Result<(), ApiError> {
     match action {
-        ServerAction::Use | ServerAction::Poll | ServerAction::Delete => {
-            Err(crate::handlers::workers::servers::unknown(server).into())
+        WorkerAction::Use | WorkerAction::Poll | WorkerAction::Delete => {
+            Err(crate::handlers::workers::definitions::unknown(worker).into())
         }
-        ServerAction::Define(_) => {
-            let is_other = key.server.as_deref().is_some_and(|it| it != server);
-            // The binding's own error does not tell whether the server exists.
+        WorkerAction::Define(_) => {
+            let is_other = key.worker.as_deref().is_some_and(|it| it != worker);
+            // The binding's own error does not tell whether the worker exists.
             require(
-                is_other || pool.server(server).is_none(),
+                is_other || state.worker(worker).is_none(),
                 key,
                 "does not own server",
-                server,
+                worker,
             )
         }
     }

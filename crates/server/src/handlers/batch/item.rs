@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::permits::PermitTemplates;
 use crate::convert::{from_api, takes};
-use crate::handlers::jobs::launch::single::{IdSource, SingleLaunch};
+use crate::handlers::jobs::submit::single::{IdSource, SingleSubmission};
 use crate::handlers::operation::Operation;
 use crate::handlers::takes::quota::QuotaRequest;
 use crate::idempotency::job_id::IdSeed;
@@ -35,7 +35,7 @@ pub(super) struct Item {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    Launch,
+    Submit,
     Take,
     Charge,
     RateTake,
@@ -48,7 +48,7 @@ enum Kind {
 /// Returns the kind, the path template and the undecoded id.
 fn route(path: &str) -> Option<(Kind, &'static str, &str)> {
     if path == routes::JOBS {
-        return Some((Kind::Launch, routes::JOBS, ""));
+        return Some((Kind::Submit, routes::JOBS, ""));
     }
     let (resource, rest) = path.strip_prefix("/v1/")?.split_once('/')?;
     let (id, action) = rest.split_once('/')?;
@@ -71,7 +71,7 @@ pub(super) struct Parser<'a> {
     pub(super) principal: &'a Principal,
     pub(super) authorize: Authorize,
     pub(super) seed: IdSeed,
-    /// Applies to the launches without a `traceparent` of their own.
+    /// Applies to the submissions without a `traceparent` of their own.
     pub(super) trace: Option<TraceContext>,
 }
 
@@ -122,19 +122,20 @@ impl Parser<'_> {
         let body = item.body.map_or("", |body| body.get());
         let (job, name) = (|| from_api::id("id", id), || from_api::key("id", id));
         Ok(match kind {
-            Kind::Launch => {
+            Kind::Submit => {
                 let source = match key(item)? {
                     Some(key) => IdSource::Key(key.to_owned()),
                     None => IdSource::Seed(self.seed, position),
                 };
                 let own = item.traceparent.as_deref().and_then(TraceContext::parse);
                 let trace = own.or(self.trace);
-                if let Some(launch) = permits.launch(body, trace) {
-                    return Ok(Operation::Launch(launch));
+                if let Some(request) = permits.submit(body, trace) {
+                    return Ok(Operation::Submit(request));
                 }
-                let launch = SingleLaunch::new(app, parse(body.as_bytes())?, body, source, trace)?;
-                permits.add(body, &launch);
-                Operation::Launch(launch)
+                let request =
+                    SingleSubmission::new(app, parse(body.as_bytes())?, body, source, trace)?;
+                permits.add(body, &request);
+                Operation::Submit(request)
             }
             Kind::Take => {
                 let (name, body, key) = (name()?, optional(body)?, key(item)?);

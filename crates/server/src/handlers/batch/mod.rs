@@ -24,14 +24,14 @@ use fermata_api::decode::parse;
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use tokio::time::Instant;
 
 pub(crate) use self::item::Authorize;
 use self::item::{Item, Parser};
 use self::output::Output;
 use self::permits::PermitTemplates;
-use crate::handlers::jobs::launch::response::Form;
+use crate::handlers::jobs::submit::response::Form;
 use crate::handlers::operation::{Operation, Runner};
 use crate::idempotency::job_id::IdSeed;
 use crate::protocol::actor::Actor;
@@ -82,7 +82,7 @@ pub(crate) async fn batch(
     let items = parse_items(&parser, &extract::body(request).await?)?;
     // Leave half of the time for the commit.
     let until = Instant::now() + deadline.left() / 2;
-    let bytes = app.replica.read(|pool| params_bytes(pool, &items));
+    let bytes = app.replica.read(|state| params_bytes(state, &items));
     let reservation = app.capacity.reserve_response(bytes, until).await?;
     let mut output = Output::new(app, principal.visibility(), form, items.len());
     let new_runner = |bytes| {
@@ -182,12 +182,15 @@ fn segment_lengths(items: &[Item]) -> Vec<usize> {
     lengths
 }
 
-/// The operation's own job, and the workflow job that it launches from.
+/// The operation's own job, and the workflow job that it submits from.
 fn named_jobs(operation: &Operation) -> (Option<&str>, Option<&str>) {
     match operation {
-        Operation::Launch(it) => {
-            let launch = &it.job.launch;
-            (Some(&launch.id), launch.parent.as_ref().map(|it| &*it.job))
+        Operation::Submit(it) => {
+            let request = &it.job.request;
+            (
+                Some(&request.id),
+                request.parent.as_ref().map(|it| &*it.job),
+            )
         }
         Operation::UseQuota(it) => (it.request.id.as_deref(), None),
         Operation::TakeRate(_) => (None, None),
@@ -199,12 +202,12 @@ fn named_jobs(operation: &Operation) -> (Option<&str>, Option<&str>) {
 }
 
 /// A response or problem with a job repeats its parameters, so it can be far larger than its item.
-fn params_bytes(pool: &Pool, items: &[Item]) -> usize {
+fn params_bytes(state: &ClusterState, items: &[Item]) -> usize {
     let (mut total, mut largest) = (0, 0);
     for operation in items.iter().filter_map(|item| item.operation.as_ref().ok()) {
         total += match operation {
-            Operation::Launch(it) => {
-                let bytes = it.job.params_len(pool);
+            Operation::Submit(it) => {
+                let bytes = it.job.params_len(state);
                 largest = largest.max(bytes);
                 bytes
             }
@@ -213,8 +216,8 @@ fn params_bytes(pool: &Pool, items: &[Item]) -> usize {
             | Operation::Heartbeat(job, _)
             | Operation::Complete(job, _)
             | Operation::Cancel(job, _) => {
-                // An unknown job may be one that an earlier item launches.
-                let view = pool.job(job);
+                // An unknown job may be one that an earlier item submits.
+                let view = state.job(job);
                 view.map_or(largest, |view| view.params.map_or(0, <[u8]>::len))
             }
         };

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::convert::rejections::unknown_job;
 use crate::convert::summary;
 use crate::convert::visibility::Visibility;
-use crate::handlers::jobs::launch::response::{Form, mark_minimal};
+use crate::handlers::jobs::submit::response::{Form, mark_minimal};
 use crate::handlers::operation::Reply;
 use crate::handlers::takes::quota::SharedUse;
 use crate::protocol::response::{ApiError, denial_body};
@@ -123,12 +123,12 @@ impl<'a> Output<'a> {
         let (app, ok) = (self.app, StatusCode::OK);
         let is_minimal = self.form == Form::Minimal;
         Ok(match reply {
-            Reply::Launched(launched) if is_minimal => {
-                let job = app.launch_summary(&launched, &self.visibility)?;
+            Reply::Submitted(submitted) if is_minimal => {
+                let job = app.submission_summary(&submitted, &self.visibility)?;
                 self.write(StatusCode::CREATED, &job)
             }
-            Reply::Launched(launched) => {
-                let job = app.launched_job(&launched, &self.visibility)?;
+            Reply::Submitted(submitted) => {
+                let job = app.submitted_job(&submitted, &self.visibility)?;
                 self.write(StatusCode::CREATED, &job)
             }
             Reply::Job(id) => self.write_job(ok, &id)?,
@@ -165,7 +165,7 @@ impl<'a> Output<'a> {
             return Ok(self.write(status, &job));
         }
         let replica = &self.app.replica;
-        let job = replica.read(|pool| Some(summary::job(pool, &pool.job(id)?)));
+        let job = replica.read(|state| Some(summary::job(state, &state.job(id)?)));
         Ok(self.write(status, &job.ok_or_else(|| unknown_job(id))?))
     }
 

@@ -14,8 +14,8 @@ use fermata_pool::quota::Cost;
 use fermata_pool::trace::TraceContext;
 use serde_json::value::RawValue;
 
-use crate::handlers::jobs::launch::single::SingleLaunch;
-use crate::idempotency::fingerprint::LaunchFingerprints;
+use crate::handlers::jobs::submit::single::SingleSubmission;
+use crate::idempotency::fingerprint::SubmissionFingerprints;
 
 /// Bounds the time that a batch of unlike permits loses.
 const TEMPLATES_MAX: usize = 4;
@@ -27,19 +27,23 @@ const VARYING: [&str; 3] = ["cost", "cost_max", "tenant"];
 pub(super) struct PermitTemplates<'a>(Vec<Template<'a>>);
 
 impl<'a> PermitTemplates<'a> {
-    pub(super) fn add(&mut self, body: &'a str, launch: &SingleLaunch) {
-        let job = &launch.job;
-        let is_permit = job.has(&Attribute::Confirm) && !job.has_new_id && !launch.is_derived;
+    pub(super) fn add(&mut self, body: &'a str, request: &SingleSubmission) {
+        let job = &request.job;
+        let is_permit = job.has(&Attribute::Confirm) && !job.has_new_id && !request.is_derived;
         if is_permit && self.0.len() < TEMPLATES_MAX {
-            self.0.extend(Template::new(body, launch));
+            self.0.extend(Template::new(body, request));
         }
     }
 
     /// `body` must be valid JSON.
-    pub(super) fn launch(&self, body: &str, trace: Option<TraceContext>) -> Option<SingleLaunch> {
-        let mut launch = self.0.iter().find_map(|template| template.launch(body))?;
-        launch.trace = trace;
-        Some(launch)
+    pub(super) fn submit(
+        &self,
+        body: &str,
+        trace: Option<TraceContext>,
+    ) -> Option<SingleSubmission> {
+        let mut request = self.0.iter().find_map(|template| template.submit(body))?;
+        request.trace = trace;
+        Some(request)
     }
 }
 
@@ -48,12 +52,12 @@ struct Template<'a> {
     fields: Vec<(&'a str, &'a str)>,
     /// The text after the last of them.
     rest: &'a str,
-    launch: SingleLaunch,
-    fingerprints: LaunchFingerprints,
+    request: SingleSubmission,
+    fingerprints: SubmissionFingerprints,
 }
 
 impl<'a> Template<'a> {
-    fn new(body: &'a str, launch: &SingleLaunch) -> Option<Self> {
+    fn new(body: &'a str, request: &SingleSubmission) -> Option<Self> {
         let values: BTreeMap<&str, &RawValue> = serde_json::from_str(body).ok()?;
         let varies = |name: &str| name == "id" || VARYING.contains(&name);
         let values = values.into_iter().map(|(name, value)| (name, value.get()));
@@ -68,12 +72,12 @@ impl<'a> Template<'a> {
         Some(Self {
             fields,
             rest: &body[end..],
-            launch: launch.clone(),
-            fingerprints: LaunchFingerprints::new(body, &names)?,
+            request: request.clone(),
+            fingerprints: SubmissionFingerprints::new(body, &names)?,
         })
     }
 
-    fn launch(&self, body: &str) -> Option<SingleLaunch> {
+    fn submit(&self, body: &str) -> Option<SingleSubmission> {
         let (mut values, mut rest) = ([("", ""); VARYING.len() + 1], body);
         for (value, (name, before)) in values.iter_mut().zip(&self.fields) {
             rest = rest.strip_prefix(before)?;
@@ -88,8 +92,8 @@ impl<'a> Template<'a> {
         }
         let value_of = |name: &str| values.iter().find(|it| it.0 == name).map(|it| it.1);
         let id = text(value_of("id")?).filter(|id| rest == self.rest && fermata_ids::is_id(id))?;
-        let mut launch = self.launch.clone();
-        let (stored, attributes) = launch.job.parts_mut();
+        let mut request = self.request.clone();
+        let (stored, attributes) = request.job.parts_mut();
         let mut replaced = 1;
         for attribute in attributes {
             match attribute {
@@ -106,8 +110,8 @@ impl<'a> Template<'a> {
         stored.request_hash = Some(self.fingerprints.with(value_of)?);
         // An empty cost has no attribute.
         let is_valid =
-            replaced == self.fields.len() && launch.job.submission().check_attributes().is_ok();
-        is_valid.then_some(launch)
+            replaced == self.fields.len() && request.job.submission().check_attributes().is_ok();
+        is_valid.then_some(request)
     }
 }
 

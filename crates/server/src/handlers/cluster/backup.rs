@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_replica::ReplicaError;
 use fermata_replica::backup::{Backup, BackupError};
 use futures_util::stream::try_unfold;
@@ -48,7 +48,7 @@ pub(crate) async fn get(
             _ => ApiError::no_leader(&error.to_string()),
         })?;
     // A new node may have learned only while catching up that the cluster requires keys.
-    if principal.key.is_none() && app.replica.read(Pool::requires_keys) {
+    if principal.key.is_none() && app.replica.read(ClusterState::requires_keys) {
         return Err(ApiError::missing_key());
     }
     let (index, bytes) = (backup.header().last.index, backup.header().file_bytes());

@@ -11,7 +11,7 @@ use fermata_api::cluster::{
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, MemberChange};
 use fermata_replica::{
     self as replica, Member, MemberStatus, MembershipError, NodeId, Status, WarningKind,
@@ -202,7 +202,7 @@ impl AppState {
         response.problems = self.replica.problems().into_iter().map(problem).collect();
         response.invariant_violations = violations::summary(status.node);
         response.leader_changes = self.replica.read(leader_changes);
-        if self.replica.read(Pool::requires_keys) {
+        if self.replica.read(ClusterState::requires_keys) {
             let nodes = self.replica.nodes_with_optional_auth().await;
             response.security_warnings = nodes
                 .into_iter()
@@ -213,8 +213,8 @@ impl AppState {
     }
 }
 
-fn leader_changes(pool: &Pool) -> Vec<LeaderChange> {
-    let changes = pool.leader_changes().map(|(term, stored)| {
+fn leader_changes(state: &ClusterState) -> Vec<LeaderChange> {
+    let changes = state.leader_changes().map(|(term, stored)| {
         let mut change = LeaderChange::new(time(stored.at), term, stored.leader);
         (change.requeued, change.refunded) = (stored.requeued, stored.refunded);
         change

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::cluster::{self, FormatView, UpgradeRequest, Warning, WarningCode};
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_replica::{FormatBlocker, NodeId};
 use http::StatusCode;
@@ -68,7 +68,7 @@ pub(crate) async fn hold_warnings(app: &AppState) -> Vec<Warning> {
 
 fn format_response(app: &AppState, blockers: &[(NodeId, FormatBlocker)]) -> Response {
     let mut view = FormatView::default();
-    view.format = app.replica.read(Pool::format);
+    view.format = app.replica.read(ClusterState::format);
     view.format_max = app.replica.format_max();
     for &(node, why) in blockers {
         let mut blocker = cluster::FormatBlocker::default();

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::events::Category;
 use fermata_api::query::{CallQuery, PageQuery};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::outcome::Refusal;
 use http::{HeaderMap, StatusCode};
@@ -71,9 +71,9 @@ pub(crate) async fn list(
     visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Response {
-    let categories = |pool: &Pool, after: &str, most| {
-        let (names, all) = (visibility.categories(pool), pool.categories(after));
-        let categories = select(names, after, all, |id| pool.category(id)).take(most);
+    let categories = |state: &ClusterState, after: &str, most| {
+        let (names, all) = (visibility.categories(state), state.categories(after));
+        let categories = select(names, after, all, |id| state.category(id)).take(most);
         categories.map(|stored| to_api::category(&stored)).collect()
     };
     let page = app.page(&query, categories, |category| {
@@ -87,11 +87,11 @@ fn category_response(
     visibility: &Visibility,
     id: &str,
 ) -> Result<Response, ApiError> {
-    let category = app.replica.read(|pool| {
+    let category = app.replica.read(|state| {
         let is_visible = visibility
-            .categories(pool)
+            .categories(state)
             .is_none_or(|ids| ids.contains(id));
-        let stored = pool.category(id).filter(|_| is_visible)?;
+        let stored = state.category(id).filter(|_| is_visible)?;
         Some(to_api::category(&stored))
     });
     let Some(category) = category else {

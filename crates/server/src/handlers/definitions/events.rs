@@ -1,4 +1,4 @@
-//! `/v1/events`: the definitions from which jobs are launched, with their limits.
+//! `/v1/events`: the definitions from which jobs are submitted, with their limits.
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -7,7 +7,7 @@ use fermata_api::decode::parse;
 use fermata_api::events::{EventDefinition, EventQuery, EventsQuery};
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, PageQuery};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, Event};
 use fermata_pool::outcome::Refusal;
 use fermata_pool::query::Stored;
@@ -56,12 +56,15 @@ pub(crate) async fn put(
     if let Some(action) = &event.on_start {
         app.options.start_action_hosts.check(&action.url)?;
     }
-    let of_backlog = app.replica.read(|pool| backlog_keeps_targets(pool, &event));
+    let of_backlog = app
+        .replica
+        .read(|state| backlog_keeps_targets(state, &event));
     let edited = loop {
         let (mut event, mut if_revision) = (event.clone(), expected.revision);
         if keeps_enabled {
-            let stored = |pool: &Pool| {
-                pool.event(&id)
+            let stored = |state: &ClusterState| {
+                state
+                    .event(&id)
                     .map(|it| (it.definition.enabled, it.revision))
             };
             let (enabled, revision) = app.replica.read(stored).unwrap_or((true, 0));
@@ -90,9 +93,9 @@ struct Switch {
 }
 
 fn warnings_of(app: &AppState, id: &str) -> Vec<String> {
-    app.replica.read(|pool| {
-        let stored = pool.event(id);
-        stored.map_or_else(Vec::new, |it| warnings(pool, it.definition))
+    app.replica.read(|state| {
+        let stored = state.event(id);
+        stored.map_or_else(Vec::new, |it| warnings(state, it.definition))
     })
 }
 
@@ -105,7 +108,7 @@ fn named_quotas(event: &EventDefinition) -> Vec<(String, String)> {
     own.into_iter().chain(of_nodes).collect()
 }
 
-/// The pool reports only the name of an unknown quota, so this adds its field.
+/// The state machine reports only the name of an unknown quota, so this adds its field.
 fn locate_unknown_quota(
     app: &AppState,
     quotas: Vec<(String, String)>,
@@ -117,7 +120,7 @@ fn locate_unknown_quota(
     let mut quotas = quotas.into_iter();
     match app
         .replica
-        .read(|pool| quotas.find(|(_, name)| pool.quota(name).is_none()))
+        .read(|state| quotas.find(|(_, name)| state.quota(name).is_none()))
     {
         Some((field, name)) => app
             .unknown_quota(&name, &Visibility::ALL)
@@ -147,9 +150,9 @@ pub(crate) async fn results(
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    let results = app.replica.read(|pool| {
-        let is_known = pool.event(&id).is_some() && visibility.sees_event(pool, &id);
-        is_known.then(|| event_status::results(pool, &id, &visibility))
+    let results = app.replica.read(|state| {
+        let is_known = state.event(&id).is_some() && visibility.sees_event(state, &id);
+        is_known.then(|| event_status::results(state, &id, &visibility))
     });
     Ok(json(StatusCode::OK, &results.ok_or_else(|| missing(&id))?))
 }
@@ -189,11 +192,11 @@ pub(crate) async fn list(
 ) -> Response {
     let status_at = (query.status == Some(true)).then(|| app.replica.now());
     let has_condition = query.condition == Some(true);
-    let events = |pool: &Pool, after: &str, most| {
-        let names = principal.visibility().events(pool);
-        select(names, after, pool.events(after), |id| pool.event(id))
+    let events = |state: &ClusterState, after: &str, most| {
+        let names = principal.visibility().events(state);
+        select(names, after, state.events(after), |id| state.event(id))
             .take(most)
-            .map(|stored| view(pool, &stored, &principal, status_at))
+            .map(|stored| view(state, &stored, &principal, status_at))
             .collect()
     };
     let query = PageQuery {
@@ -218,10 +221,11 @@ fn read(
     query: EventQuery,
 ) -> Result<EventDefinition, ApiError> {
     let status_at = (query.status == Some(true)).then(|| app.replica.now());
-    let event = app.replica.read(|pool| {
-        pool.event(id)
-            .filter(|_| principal.visibility().sees_event(pool, id))
-            .map(|stored| view(pool, &stored, principal, status_at))
+    let event = app.replica.read(|state| {
+        state
+            .event(id)
+            .filter(|_| principal.visibility().sees_event(state, id))
+            .map(|stored| view(state, &stored, principal, status_at))
     });
     let mut event = event.ok_or_else(|| missing(id))?;
     triggers::add_next_runs(&app.replica, &mut event);
@@ -234,24 +238,24 @@ fn read(
 /// Takes the read lock for each event, so that a long page does not hold up the log.
 fn add_condition(app: &AppState, principal: &Principal, event: &mut EventDefinition) {
     let (visibility, at) = (principal.visibility(), app.replica.now());
-    event.condition = app.replica.read(|pool| {
-        let stored = pool.event(event.id.as_ref()?)?.definition;
-        Some(event_condition::condition(pool, stored, &visibility, at))
+    event.condition = app.replica.read(|state| {
+        let stored = state.event(event.id.as_ref()?)?.definition;
+        Some(event_condition::condition(state, stored, &visibility, at))
     });
 }
 
 /// The status is added only on request, because it is no part of the definition.
 fn view(
-    pool: &Pool,
+    state: &ClusterState,
     stored: &Stored<'_, Event>,
     principal: &Principal,
     status_at: Option<Instant>,
 ) -> EventDefinition {
-    let mut event = principal.redact(to_api::event(pool, stored));
-    principal.visibility().redact_event(pool, &mut event);
+    let mut event = principal.redact(to_api::event(state, stored));
+    principal.visibility().redact_event(state, &mut event);
     if let Some(at) = status_at {
         let id = &stored.definition.id;
-        event_status::add_status(pool, id, &principal.visibility(), at, &mut event);
+        event_status::add_status(state, id, &principal.visibility(), at, &mut event);
     }
     event
 }

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::query::CallQuery;
 use fermata_api::settings::{MemoryBudget, MemoryView};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use http::StatusCode;
 
@@ -38,7 +38,7 @@ pub(crate) async fn put(
 }
 
 fn memory_response(app: &AppState) -> Response {
-    let usage = app.replica.read(Pool::memory);
+    let usage = app.replica.read(ClusterState::memory);
     let mut view = MemoryView::default();
     view.budget_bytes = usage.budget_bytes;
     view.used_bytes = usage.used_bytes;

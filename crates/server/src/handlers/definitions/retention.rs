@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::query::CallQuery;
 use fermata_api::settings::Retention;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use http::StatusCode;
 
@@ -19,7 +19,7 @@ pub(crate) async fn get(
     State(app): State<AppState>,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    let seconds = app.replica.read(Pool::failed_retention_s);
+    let seconds = app.replica.read(ClusterState::failed_retention_s);
     Ok(json(StatusCode::OK, &Retention::new(seconds.unwrap_or(0))))
 }
 

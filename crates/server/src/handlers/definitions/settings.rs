@@ -45,6 +45,6 @@ pub(crate) async fn get(
 fn settings_response(app: &AppState) -> Response {
     let settings = app
         .replica
-        .read(|pool| to_api::settings(&pool.stored_settings()));
+        .read(|state| to_api::settings(&state.stored_settings()));
     with_etag(&settings, settings.revision)
 }

@@ -13,11 +13,11 @@ use fermata_api::jobs::{
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Claim, Command, Executor};
+use fermata_pool::command::{Command, Executor, Term};
 use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobView;
-use fermata_pool::{Pool, job};
+use fermata_pool::{ClusterState, job};
 use fermata_replica::Leadership;
 use tokio::time::timeout_at;
 
@@ -94,8 +94,8 @@ pub(crate) async fn heartbeat(
 pub(in crate::handlers) struct Heartbeat {
     job: Box<str>,
     attempt: Option<u32>,
-    /// A server's job has no lease of its own; the worker's polls keep it alive.
-    runs_on_server: bool,
+    /// A worker's job has no lease of its own; the polls keep it alive.
+    runs_on_worker: bool,
 }
 
 impl Runner<'_> {
@@ -140,7 +140,7 @@ impl Runner<'_> {
         let answer = self
             .app
             .replica
-            .read(|pool| pool.job(&job).as_ref().map(attempt_status));
+            .read(|state| state.job(&job).as_ref().map(attempt_status));
         Ok(Step::Done(Reply::Attempt(
             answer.ok_or_else(|| unknown_job(&job))?,
         )))
@@ -180,7 +180,7 @@ impl Runner<'_> {
         let report = reports::report(body.cost, body.throttled);
         if !report.is_empty() {
             report.check().map_err(invalid)?;
-            let checked = app.replica.read(|pool| pool.check_report(&job, &report));
+            let checked = app.replica.read(|state| state.check_report(&job, &report));
             checked.map_err(invalid)?;
         }
         let command = Command::Completed {
@@ -231,16 +231,16 @@ impl Runner<'_> {
             .authorize_attempt(self.principal, &mut self.confirmation, &job, attempt)
             .await?;
         // An unknown job may just mean that this node is a deposed leader, which the renewal detects.
-        let executor = |pool: &Pool| Some(pool.job(&job)?.terms.executor);
+        let executor = |state: &ClusterState| Some(state.job(&job)?.spec.executor);
         let executor = self.app.replica.read(executor);
         if executor == Some(Executor::Cluster) {
             return Err(self.rejection(Refusal::run_has_no_executor()).into());
         }
-        let runs_on_server = executor == Some(Executor::Server);
+        let runs_on_worker = executor == Some(Executor::Worker);
         Ok(Step::Renew(Heartbeat {
             job,
             attempt,
-            runs_on_server,
+            runs_on_worker,
         }))
     }
 
@@ -248,14 +248,14 @@ impl Runner<'_> {
         &self,
         heartbeat: &Heartbeat,
     ) -> Result<Step, ApiError> {
-        self.app.replica.read(|pool| {
-            let view = pool.job(&heartbeat.job);
+        self.app.replica.read(|state| {
+            let view = state.job(&heartbeat.job);
             let view = view.ok_or_else(|| unknown_job(&heartbeat.job))?;
             let answer = attempt_status(&view);
             match heartbeat_rejection(&view.job.id, answer, heartbeat.attempt) {
                 None => Ok(Step::Done(Reply::Attempt(answer))),
                 Some(mut problem) => {
-                    let job = to_api::job(pool, &view, Detail::Full(&self.visibility));
+                    let job = to_api::job(state, &view, Detail::Full(&self.visibility));
                     problem.job = Some(Box::new(job));
                     Err(problem.into())
                 }
@@ -313,15 +313,15 @@ impl AppState {
         deadline: Deadline,
         heartbeats: &[Heartbeat],
     ) -> Vec<Result<(), ApiError>> {
-        let of_callers = heartbeats.iter().filter(|it| !it.runs_on_server);
+        let of_callers = heartbeats.iter().filter(|it| !it.runs_on_worker);
         let jobs = Vec::from_iter(of_callers.map(|it| &*it.job));
         let mut heard = match timeout_at(deadline.at, self.replica.callers_heard(&jobs)).await {
             Ok(Ok(heard)) => heard.into_iter(),
             Ok(Err(error)) => return vec![Err(error.into()); heartbeats.len()],
             Err(_) => return vec![Err(ApiError::quorum_timeout()); heartbeats.len()],
         };
-        let result = |it: &Heartbeat| match (!it.runs_on_server).then(|| heard.next()).flatten() {
-            // The job's state reports these, as for a server's job.
+        let result = |it: &Heartbeat| match (!it.runs_on_worker).then(|| heard.next()).flatten() {
+            // The job's state reports these, as for a worker's job.
             None | Some(Ok(()) | Err(Refusal::Final | Refusal::UnknownJob)) => Ok(()),
             Some(Err(refusal)) => Err(rejections::refusal(refusal).into()),
         };
@@ -331,17 +331,17 @@ impl AppState {
     /// Returns `None` if the confirmation can be proposed in this term.
     pub(crate) fn not_ready(
         &self,
-        pool: &Pool,
-        claim: Claim,
+        state: &ClusterState,
+        term: Term,
         job: &str,
         attempt: u32,
     ) -> Option<NotReady> {
-        let Some(view) = pool.job(job) else {
+        let Some(view) = state.job(job) else {
             return Some(NotReady::NotStarted(Refusal::UnknownJob));
         };
         match view.job.attempt.cmp(&attempt) {
             Ordering::Less => Some(NotReady::NotStarted(Refusal::StaleAttempt)),
-            Ordering::Equal if self.start_actions.is_pending(claim, &view) => {
+            Ordering::Equal if self.start_actions.is_pending(term, &view) => {
                 Some(NotReady::Pending)
             }
             Ordering::Equal | Ordering::Greater => None,
@@ -350,11 +350,11 @@ impl AppState {
 
     /// Like [`Self::not_ready`] in the current term. A proposal fails by itself if this node does not lead.
     fn awaits(&self, job: &str, attempt: u32) -> Option<NotReady> {
-        let Leadership::Leader { claim } = *self.replica.leadership().borrow() else {
+        let Leadership::Leader { term } = *self.replica.leadership().borrow() else {
             return None;
         };
         self.replica
-            .read(|pool| self.not_ready(pool, claim, job, attempt))
+            .read(|state| self.not_ready(state, term, job, attempt))
     }
 
     async fn wait_for_start_action(
@@ -401,9 +401,9 @@ fn attempt_status(view: &JobView<'_>) -> AttemptAnswer {
     AttemptAnswer {
         state: to_api::state(&job.state),
         attempt: job.attempt,
-        lease_s: match view.terms.executor {
+        lease_s: match view.spec.executor {
             Executor::Caller => job.lease.as_deref().map(|lease| lease.lease_s.into()),
-            Executor::Server | Executor::Cluster => None,
+            Executor::Worker | Executor::Cluster => None,
         },
         cancel: match &job.state {
             job::State::Delayed { .. } | job::State::Queued => false,

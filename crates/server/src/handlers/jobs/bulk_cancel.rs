@@ -1,6 +1,6 @@
 //! `POST /v1/cancel`: cancels matching jobs, one bounded step per request.
 //!
-//! Steps go from the newest job to the oldest, so jobs launched meanwhile are left alone and the
+//! Steps go from the newest job to the oldest, so jobs submitted meanwhile are left alone and the
 //! cancellation always ends. A job that starts between selection and commit is still cancelled.
 
 use axum::Extension;
@@ -11,7 +11,7 @@ use fermata_api::incidents::{CancelProgress, CancelRequest};
 use fermata_api::jobs::{JobSearch, JobState};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::job::{self, JobNumber};
 use fermata_pool::outcome::Outcome;
@@ -38,17 +38,17 @@ pub(crate) async fn step(
     // A step that finds nothing commits nothing, so a deposed leader would not notice.
     app.confirm(deadline).await?;
     let mut progress = CancelProgress::default();
-    let commands: Vec<Command> = app.replica.read(|pool| {
+    let commands: Vec<Command> = app.replica.read(|state| {
         // By a later step, a spared job may have ended.
         if before.is_none() {
-            check_exceptions(pool, &body)?;
+            check_exceptions(state, &body)?;
         }
         let spared = Vec::from_iter(
             body.except
                 .iter()
-                .filter_map(|id| Some(pool.job(id)?.number)),
+                .filter_map(|id| Some(state.job(id)?.number)),
         );
-        let page = pool.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
+        let page = state.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
         progress.before = page.next.map(|number| number.0);
         let jobs = page
             .jobs
@@ -79,19 +79,19 @@ pub(crate) async fn step(
 }
 
 /// A mistaken ID would cancel the job that it was meant to spare.
-fn check_exceptions(pool: &Pool, body: &CancelRequest) -> Result<(), ProblemDetails> {
+fn check_exceptions(state: &ClusterState, body: &CancelRequest) -> Result<(), ProblemDetails> {
     let differs = |wanted: &Option<String>, own| wanted.is_some() && wanted.as_deref() != own;
     for (at, id) in body.except.iter().enumerate() {
-        let (code, fault) = match pool.job(id) {
+        let (code, fault) = match state.job(id) {
             None => (ErrorCode::UnknownJob, "not found"),
             Some(view) if matches!(view.job.state, job::State::Ended(_)) => {
                 (ErrorCode::InvalidRequest, "has ended")
             }
             Some(view)
-                if differs(&body.event, view.terms.event.as_deref())
+                if differs(&body.event, view.spec.event.as_deref())
                     || differs(
                         &body.tenant,
-                        pool.launch_options(view.number).tenant.as_deref(),
+                        state.job_options(view.number).tenant.as_deref(),
                     ) =>
             {
                 (ErrorCode::InvalidRequest, "has another event or tenant")

@@ -12,7 +12,7 @@ use fermata_api::failures::{
 use fermata_api::jobs::{JobResult, JobSearch};
 use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, Executor};
 use fermata_pool::job::{self, JobNumber};
 use fermata_pool::query::{JobError, JobSelector, JobView};
@@ -56,11 +56,11 @@ pub(crate) async fn list(
     let filter = open_failures(search, visibility.owner().map(|owner| &**owner))?;
     let (mut groups, mut before) = (BTreeMap::new(), None);
     for _ in 0..PAGES_MAX {
-        before = app.replica.read(|pool| {
-            let page = pool.select_jobs_before(&filter, before, JOBS_MAX, JOBS_MAX);
+        before = app.replica.read(|state| {
+            let page = state.select_jobs_before(&filter, before, JOBS_MAX, JOBS_MAX);
             page.jobs
                 .iter()
-                .for_each(|view| count(pool, view, &mut groups));
+                .for_each(|view| count(state, view, &mut groups));
             page.next
         });
         if before.is_none() {
@@ -84,7 +84,7 @@ pub(crate) async fn list(
     Ok(json(StatusCode::OK, &failures))
 }
 
-fn count(pool: &Pool, view: &JobView<'_>, groups: &mut BTreeMap<u32, FailureGroup>) {
+fn count(state: &ClusterState, view: &JobView<'_>, groups: &mut BTreeMap<u32, FailureGroup>) {
     let (Some(error), job::State::Ended(end)) = (JobError::of(view.job), &view.job.state) else {
         return;
     };
@@ -94,8 +94,8 @@ fn count(pool: &Pool, view: &JobView<'_>, groups: &mut BTreeMap<u32, FailureGrou
         (group.example, group.first_at) = (view.job.id.to_string(), at);
     }
     group.jobs += 1;
-    group.permits += u64::from(view.terms.executor == Executor::Caller);
-    group.script_steps += u64::from(steps::is_step_of_ended_script(pool, view));
+    group.permits += u64::from(view.spec.executor == Executor::Caller);
+    group.script_steps += u64::from(steps::is_step_of_ended_script(state, view));
     (group.first_at, group.last_at) = (group.first_at.min(at), group.last_at.max(at));
 }
 
@@ -116,8 +116,8 @@ pub(crate) async fn dismiss(
     // A step that finds nothing commits nothing, so a deposed leader would not notice.
     app.confirm(deadline).await?;
     let mut progress = DismissProgress::default();
-    let commands = app.replica.read(|pool| {
-        let page = pool.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
+    let commands = app.replica.read(|state| {
+        let page = state.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
         progress.before = page.next.map(|number| number.0);
         Vec::from_iter(page.jobs.iter().map(|view| Command::Dismiss(view.number)))
     });

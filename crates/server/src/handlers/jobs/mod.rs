@@ -1,6 +1,6 @@
-//! Jobs, from launch to rerun.
+//! Jobs, from submission to rerun.
 //!
-//! `launch` creates jobs, and `attempts` confirms, renews, completes and cancels one. `read`, `why`
+//! `submit` creates jobs, and `attempts` confirms, renews, completes and cancels one. `read`, `why`
 //! and `watch` report on jobs. `bulk_cancel`, `rerun` and `failures` act on many, in the bounded
 //! steps of `bulk`.
 
@@ -8,10 +8,10 @@ pub(crate) mod attempts;
 pub(super) mod bulk;
 pub(crate) mod bulk_cancel;
 pub(crate) mod failures;
-pub(crate) mod launch;
 mod params;
 pub(crate) mod promote;
 pub(crate) mod read;
 pub(crate) mod rerun;
+pub(crate) mod submit;
 pub(crate) mod watch;
 pub(crate) mod why;

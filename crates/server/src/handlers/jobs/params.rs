@@ -1,4 +1,4 @@
-//! Limits the size of a job's parameters, in a launch or in an event's defaults.
+//! Limits the size of a job's parameters, in a submission or in an event's defaults.
 
 use fermata_api::bounds::PARAMS_BYTES_MAX;
 use fermata_api::params::Params;
@@ -10,13 +10,13 @@ use crate::convert::rejections;
 use crate::state::AppState;
 
 impl AppState {
-    /// Rejects params that no setting allows, naming the limit in force. The pool checks the rest.
+    /// Rejects params that no setting allows, naming the limit in force. The state machine checks the rest.
     pub(crate) fn check_params(&self, params: Option<&Params>) -> Result<(), ProblemDetails> {
         let bytes = params.map_or(0, |it| it.as_json().len());
         if bytes <= PARAMS_BYTES_MAX {
             return Ok(());
         }
-        let limit = self.replica.read(|pool| pool.settings().params_bytes_max);
+        let limit = self.replica.read(|state| state.settings().params_bytes_max);
         let fault = InvalidField::new(
             "params",
             format!("{bytes} bytes"),

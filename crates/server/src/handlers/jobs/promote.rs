@@ -29,7 +29,7 @@ pub(crate) async fn promote(
     let (visibility, priority) = (&principal.visibility(), options.priority.map(Priority::get));
     app.authorize_cancel(&principal, &mut Confirmation::new(deadline), &job)
         .await?;
-    // The pool checks this too, but cannot make it a denial as for a launch.
+    // The state machine checks this too, but cannot make it a denial as for a submission.
     if let Some(key) = principal.restricted_key()
         && let Some((given, most)) = priority.zip(principal.restrictions().priority_max)
         && given > most

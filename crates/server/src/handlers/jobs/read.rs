@@ -27,13 +27,13 @@ pub(crate) async fn get(
     Id(id): Id,
     Query(JobQuery { .. }): Query<JobQuery>,
 ) -> Result<Response, ApiError> {
-    let job = app.replica.read(|pool| {
-        let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it))?;
-        let mut job = to_api::job(pool, &view, Detail::Full(&visibility));
+    let job = app.replica.read(|state| {
+        let view = state.job(&id).filter(|it| visibility.sees_job(state, it))?;
+        let mut job = to_api::job(state, &view, Detail::Full(&visibility));
         job.deduplicated = *job.id != *id;
         if !job.steps.is_empty() {
             steps::explain_waits(
-                pool,
+                state,
                 &mut job,
                 &visibility,
                 app.replica.now(),
@@ -67,13 +67,13 @@ pub(crate) async fn list(
         }
         filter.owner = Some(Box::from(&**own));
     }
-    let page = app.replica.read(|pool| {
-        let page = pool.select_jobs(&filter, after, items_max, ROWS_MAX);
+    let page = app.replica.read(|state| {
+        let page = state.select_jobs(&filter, after, items_max, ROWS_MAX);
         Page {
             items: page
                 .jobs
                 .iter()
-                .map(|view| to_api::job(pool, view, Detail::Brief))
+                .map(|view| to_api::job(state, view, Detail::Brief))
                 .collect(),
             after: page.next.map(|JobNumber(number)| number.to_string()),
         }

@@ -12,7 +12,7 @@ use fermata_api::jobs::{JobResult, JobSearch};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::workflows;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::InvalidField;
@@ -22,7 +22,7 @@ use fermata_pool::rerun::BulkKind;
 use http::StatusCode;
 
 use super::bulk::{self, JOBS_MAX, ROWS_MAX};
-use super::launch::hidden::hidden_refusal;
+use super::submit::hidden::hidden_refusal;
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::steps;
 use crate::convert::submission::NewJob;
@@ -36,17 +36,17 @@ use crate::protocol::response::{ApiError, json};
 use crate::state::{AppState, unexpected};
 use crate::warnings::superseded::of_rerun;
 
-/// A step ends once its launches have this many bytes of parameters.
+/// A step ends once its submissions have this many bytes of parameters.
 const PARAMS_BYTES_MAX: usize = 2 << 20;
 
-fn rerun(pool: &Pool, view: &JobView<'_>) -> Result<NewJob, Refusal> {
+fn rerun(state: &ClusterState, view: &JobView<'_>) -> Result<NewJob, Refusal> {
     // Its rerun would follow the newer job, and could deploy an old version.
-    if find_attribute!(pool.job_attributes(view.number), ReplacedBy).is_some() {
+    if find_attribute!(state.job_attributes(view.number), ReplacedBy).is_some() {
         let allowed = "a job that no later submission replaced";
         let fault = InvalidField::new("retry_of", "a replaced job", allowed);
         return Err(Refusal::Invalid(fault));
     }
-    NewJob::rerun(pool, view.number, &job_id::choose(None, None, 0))
+    NewJob::rerun(state, view.number, &job_id::choose(None, None, 0))
 }
 
 fn rerun_is_gone(id: &str) -> ProblemDetails {
@@ -68,18 +68,18 @@ pub(crate) async fn one(
     let confirmation = &mut runner.confirmation;
     confirmation.wait(&app).await?;
     app.authorize_cancel(&principal, confirmation, &id).await?;
-    let (earlier, job, warning) = app.replica.read(|pool| {
-        let view = pool.job(&id).filter(|it| visibility.sees_job(pool, it));
+    let (earlier, job, warning) = app.replica.read(|state| {
+        let view = state.job(&id).filter(|it| visibility.sees_job(state, it));
         let view = view.ok_or_else(|| unknown_job(&id))?;
-        let view = steps::job_to_rerun(pool, &view);
-        let earlier = find_attribute!(pool.job_attributes(view.number), RetriedAs);
+        let view = steps::job_to_rerun(state, &view);
+        let earlier = find_attribute!(state.job_attributes(view.number), RetriedAs);
         let retained = |link| {
-            let id = pool.linked_id(link);
-            let is_retained = pool.job(id).is_some_and(|it| it.number == link.number);
+            let id = state.linked_id(link);
+            let is_retained = state.job(id).is_some_and(|it| it.number == link.number);
             is_retained.then(|| id.to_owned())
         };
-        let warning = of_rerun(pool, view.number);
-        Ok::<_, ProblemDetails>((earlier.map(retained), rerun(pool, &view), warning))
+        let warning = of_rerun(state, view.number);
+        Ok::<_, ProblemDetails>((earlier.map(retained), rerun(state, &view), warning))
     })?;
     // A repeat succeeds even if the event or the key's room has changed since.
     if let Some(earlier) = earlier {
@@ -92,7 +92,7 @@ pub(crate) async fn one(
         orphan @ Refusal::UnknownParent { .. } => steps::rerun_refusal(orphan),
         other => app.rejection(other, visibility),
     };
-    let job = runner.authorize_launch(job.map_err(explain)?).await?;
+    let job = runner.authorize_request(job.map_err(explain)?).await?;
     let command = job.into_command(runner.owner.as_slice());
     let outcome = match app.propose_with(deadline, command, explain).await? {
         Outcome::Job(outcome) => outcome,
@@ -103,7 +103,7 @@ pub(crate) async fn one(
     if outcome.repeated {
         return Ok(json(StatusCode::OK, &job));
     }
-    Ok(json(StatusCode::CREATED, &app.launched(job, visibility)?))
+    Ok(json(StatusCode::CREATED, &app.submitted(job, visibility)?))
 }
 
 pub(crate) async fn step(
@@ -125,10 +125,10 @@ pub(crate) async fn step(
     app.confirm(deadline).await?;
     let (mut progress, reruns) = app
         .replica
-        .read(|pool| plan(pool, &principal, &filter, &body));
+        .read(|state| plan(state, &principal, &filter, &body));
     let has_timeout = app
         .replica
-        .read(|pool| Vec::from_iter(reruns.iter().map(|(_, job)| job.has_queue_timeout(pool))));
+        .read(|state| Vec::from_iter(reruns.iter().map(|(_, job)| job.has_queue_timeout(state))));
     if body.dry_run {
         progress.retried = reruns.len() as u64;
         progress.may_time_out = has_timeout.into_iter().map(u64::from).sum();
@@ -148,7 +148,7 @@ pub(crate) async fn step(
     for ((original, outcome), has_timeout) in originals.into_iter().zip(outcomes).zip(has_timeout) {
         match outcome {
             Outcome::Job(job) if job.repeated => progress.already_retried += 1,
-            Outcome::Job(job) => match job.standing {
+            Outcome::Job(job) => match job.status {
                 JobStatus::Aborted { reason } => {
                     count_refusal(
                         &mut progress,
@@ -181,15 +181,15 @@ fn filter(body: &RetryRequest) -> Result<JobSelector, ProblemDetails> {
     bulk::filter(&JobSearch::from(body))
 }
 
-/// Counts the jobs of a step that need no launch, and returns the others with their reruns.
+/// Counts the jobs of a step that need no submission, and returns the others with their reruns.
 fn plan(
-    pool: &Pool,
+    state: &ClusterState,
     principal: &Principal,
     filter: &JobSelector,
     body: &RetryRequest,
 ) -> (RetryProgress, Vec<(String, NewJob)>) {
-    let through = body.through.unwrap_or(pool.last_job_number().0);
-    let page = pool.select_jobs(filter, body.after.map(JobNumber), JOBS_MAX, ROWS_MAX);
+    let through = body.through.unwrap_or(state.last_job_number().0);
+    let page = state.select_jobs(filter, body.after.map(JobNumber), JOBS_MAX, ROWS_MAX);
     let mut progress = RetryProgress::default();
     progress.through = through;
     progress.after = page.next.map(|it| it.0).filter(|next| *next < through);
@@ -199,16 +199,16 @@ fn plan(
             progress.after = Some(view.number.0 - 1);
             break;
         }
-        let view = &steps::job_to_rerun(pool, view);
+        let view = &steps::job_to_rerun(state, view);
         // A run and its failed steps count as one job.
-        if pool.workflow_run(view.number).is_some() && !runs.insert(view.number) {
+        if state.workflow_run(view.number).is_some() && !runs.insert(view.number) {
             continue;
         }
-        let attributes = pool.job_attributes(view.number);
+        let attributes = state.job_attributes(view.number);
         let has_run_again = find_attribute!(attributes, RetryOf).is_some() && view.job.attempt > 0;
         if find_attribute!(attributes, RetriedAs).is_some() {
             progress.already_retried += 1;
-        } else if let Some(newer) = pool.superseded_by(view.number) {
+        } else if let Some(newer) = state.superseded_by(view.number) {
             progress.not_retryable += 1;
             progress.superseded += 1;
             let detail = format!("job \"{newer}\" replaced its dedup key later");
@@ -223,12 +223,12 @@ fn plan(
         } else {
             params_bytes += view.params.map_or(0, <[u8]>::len);
             let original = String::from(&*view.job.id);
-            match rerun(pool, view).and_then(|job| restricted(pool, principal, job)) {
+            match rerun(state, view).and_then(|job| restricted(state, principal, job)) {
                 Ok(job) => reruns.push((original, job)),
                 Err(refusal) => {
                     let is_script = steps::runner(view) == Some(workflows::Runner::Caller);
                     progress.script_workflows += u64::from(is_script);
-                    progress.script_steps += u64::from(steps::is_step_of_ended_script(pool, view));
+                    progress.script_steps += u64::from(steps::is_step_of_ended_script(state, view));
                     count_refusal(&mut progress, original, refusal, steps::rerun_refusal);
                 }
             }
@@ -237,18 +237,26 @@ fn plan(
     (progress, reruns)
 }
 
-/// Treats a rerun as a launch by the sender's key, so that a preview counts what the key may not do.
-fn restricted(pool: &Pool, principal: &Principal, mut job: NewJob) -> Result<NewJob, Refusal> {
+/// Treats a rerun as a submission by the sender's key, so that a preview counts what the key may not do.
+fn restricted(
+    state: &ClusterState,
+    principal: &Principal,
+    mut job: NewJob,
+) -> Result<NewJob, Refusal> {
     let Some(key) = principal.restricted_key() else {
         return Ok(job);
     };
-    pool.restrict_launches(key, &mut [job.parts_mut()]);
-    if let Some(refusal) =
-        hidden_refusal(pool, &principal.visibility(), &job.launch, &HashSet::new())
-    {
+    state.restrict_requests(key, &mut [job.parts_mut()]);
+    if let Some(refusal) = hidden_refusal(
+        state,
+        &principal.visibility(),
+        &job.request,
+        &HashSet::new(),
+    ) {
         return Err(refusal);
     }
-    pool.authorize_submissions(key, &[(0, job.submission())])
+    state
+        .authorize_submissions(key, &[(0, job.submission())])
         .map_err(|(_, fault)| Refusal::Invalid(fault))?;
     Ok(job)
 }

@@ -16,7 +16,7 @@ use fermata_api::jobs::AbortReason;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::watches::{REQUEST_IDS_MAX, WatchRequest, WatchResponse};
-use fermata_pool::command::Claim;
+use fermata_pool::command::Term;
 use fermata_pool::id::ID_BYTES_MAX;
 use fermata_pool::limits::InvalidField;
 use fermata_replica::Leadership;
@@ -51,7 +51,7 @@ pub(crate) async fn watch(
     if deadline.is_given {
         until = until.min(deadline.at);
     }
-    let Leadership::Leader { claim } = *app.replica.leadership().borrow() else {
+    let Leadership::Leader { term } = *app.replica.leadership().borrow() else {
         return Err(ApiError::no_leader("this node is not the leader"));
     };
     // A deposed leader would not know a new job, or would report an attempt that is over.
@@ -59,14 +59,14 @@ pub(crate) async fn watch(
         Box::pin(app.confirm(deadline)).await?;
     }
     let watches = &app.notifications.watches;
-    let Some(turn) = watches.begin(principal.key.as_deref(), id, claim, request)? else {
+    let Some(turn) = watches.begin(principal.key.as_deref(), id, term, request)? else {
         let mut body = WatchResponse::default();
         body.expired = true;
         return Ok(json(StatusCode::OK, &body));
     };
     let deferred = Deferred::new(async move {
         let visibility = principal.visibility();
-        let waited = wait(&app, &turn, claim, &visibility, &slot, until).await;
+        let waited = wait(&app, &turn, term, &visibility, &slot, until).await;
         let mut response = match app.check_revocation(&principal).and(waited) {
             Ok(mut body) => {
                 add_retry_delays(&app, &visibility, &mut body);
@@ -110,7 +110,7 @@ fn check_size(request: &WatchRequest) -> Result<(), ProblemDetails> {
     Ok(())
 }
 
-/// A repeated launch gets its error without a delay (S40), so a waiter can learn it only here.
+/// A repeated submission gets its error without a delay (S40), so a waiter can learn it only here.
 fn add_retry_delays(app: &AppState, visibility: &Visibility, body: &mut WatchResponse) {
     let summaries = body.jobs.iter().map(|job| (&job.id, job.reason));
     let full = body.full_jobs.iter().map(|job| (&job.id, job.reason));
@@ -118,13 +118,13 @@ fn add_retry_delays(app: &AppState, visibility: &Visibility, body: &mut WatchRes
         if reason.and_then(AbortReason::refuses_launch).is_none() {
             continue;
         }
-        let delay_ms = app.replica.read(|pool| {
-            if rejections::deadlock(&pool.job(id)?).is_some() {
+        let delay_ms = app.replica.read(|state| {
+            if rejections::deadlock(&state.job(id)?).is_some() {
                 return None;
             }
-            let at = pool.stamp().at;
-            let admits = pool.admits_at(id, at, &app.calendar());
-            let admits = admits.filter(|_| visibility.sees_job_id(pool, id))?;
+            let at = state.stamp().at;
+            let admits = state.admits_at(id, at, &app.calendar());
+            let admits = admits.filter(|_| visibility.sees_job_id(state, id))?;
             Some(millis_until(admits, at))
         });
         let delay = delay_ms.map(|ms| (id.clone(), ms));
@@ -139,7 +139,7 @@ fn add_retry_delays(app: &AppState, visibility: &Visibility, body: &mut WatchRes
 async fn wait(
     app: &AppState,
     turn: &Turn,
-    claim: Claim,
+    term: Term,
     visibility: &Visibility,
     slot: &RequestSlot,
     mut until: Instant,
@@ -153,7 +153,7 @@ async fn wait(
         if app.is_detached() || leadership.has_changed().is_err() {
             return Err(ApiError::no_leader("this node is shutting down"));
         }
-        if *leadership.borrow_and_update() != (Leadership::Leader { claim }) {
+        if *leadership.borrow_and_update() != (Leadership::Leader { term }) {
             return Err(ApiError::no_leader(
                 "leadership was lost during the long poll",
             ));

@@ -19,13 +19,13 @@ pub(crate) async fn get(
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
-    let view = app.replica.read(|pool| {
-        let job = pool.job(&id).filter(|it| visibility.sees_job(pool, it))?;
+    let view = app.replica.read(|state| {
+        let job = state.job(&id).filter(|it| visibility.sees_job(state, it))?;
         let calendar = app.calendar();
-        let found = pool.why(&id, at, &calendar)?;
-        let mut view = why::of_job(pool, &job, &found, at, &calendar);
-        view.step = steps::step_to_explain(pool, &job, &visibility);
-        Some(visibility.redact_why(pool, view))
+        let found = state.why(&id, at, &calendar)?;
+        let mut view = why::of_job(state, &job, &found, at, &calendar);
+        view.step = steps::step_to_explain(state, &job, &visibility);
+        Some(visibility.redact_why(state, view))
     });
     let view = view.ok_or_else(|| unknown_job(&id))?;
     Ok(json(StatusCode::OK, &view))

@@ -1,7 +1,7 @@
 //! Finds the scope that the path and tenant of a request name.
 
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::{QuotaWindow, ScopeId, check_key};
 use fermata_pool::limits::{InvalidField, Limit, LimitKind};
 use fermata_pool::named_quota::pool_of;
@@ -29,18 +29,20 @@ pub(super) fn resolve(
     let id = match (tenant, ScopeId::parse(name)) {
         (Some(tenant), scope) => whole_tenant(app, name, scope, tenant)?,
         _ if fermata_ids::prefix(name).is_some() => name.to_owned(),
-        _ => return app.replica.read(|pool| of_name(pool, name, intent, at)),
+        _ => return app.replica.read(|state| of_name(state, name, intent, at)),
     };
-    if intent == Intent::Resume && app.replica.read(|pool| pool.pause(&id, at).is_some()) {
+    if intent == Intent::Resume && app.replica.read(|state| state.pause(&id, at).is_some()) {
         return Ok(id);
     }
     if let Some(ScopeId::Event(event)) = ScopeId::parse(&id)
-        && app.replica.read(|pool| pool.event(event).is_none())
+        && app.replica.read(|state| state.event(event).is_none())
     {
         return Err(not_found(format!("event \"{event}\" not found")));
     }
     if let Some(window) = QuotaWindow::parse(&id)
-        && app.replica.read(|pool| pool.quota(&window.quota).is_none())
+        && app
+            .replica
+            .read(|state| state.quota(&window.quota).is_none())
     {
         return Err(app.unknown_quota(&window.quota, &Visibility::ALL));
     }
@@ -54,7 +56,8 @@ fn whole_tenant(
     tenant: &str,
 ) -> Result<String, ProblemDetails> {
     check_key("tenant", tenant).map_err(invalid)?;
-    let is_only_event = |pool: &Pool| pool.quota(name).is_none() && pool.event(name).is_some();
+    let is_only_event =
+        |state: &ClusterState| state.quota(name).is_none() && state.event(name).is_some();
     match scope {
         Some(ScopeId::Capacity(quota)) => Ok(QuotaWindow::whole_tenant(quota, tenant)),
         _ if fermata_ids::prefix(name).is_none() && !app.replica.read(is_only_event) => {
@@ -68,7 +71,12 @@ fn whole_tenant(
     }
 }
 
-fn of_name(pool: &Pool, name: &str, intent: Intent, at: Instant) -> Result<String, ProblemDetails> {
+fn of_name(
+    state: &ClusterState,
+    name: &str,
+    intent: Intent,
+    at: Instant,
+) -> Result<String, ProblemDetails> {
     let scopes = [
         ScopeId::Capacity(name),
         ScopeId::Event(name),
@@ -77,15 +85,15 @@ fn of_name(pool: &Pool, name: &str, intent: Intent, at: Instant) -> Result<Strin
     let mut ids = Vec::new();
     if intent == Intent::Resume {
         ids.extend(scopes.map(ScopeId::name));
-        ids.retain(|id| pool.pause(id, at).is_some());
+        ids.retain(|id| state.pause(id, at).is_some());
     }
     if ids.is_empty() {
-        let existing = scopes.into_iter().filter(|it| exists(pool, *it, at));
+        let existing = scopes.into_iter().filter(|it| exists(state, *it, at));
         ids.extend(existing.map(ScopeId::name));
-        if pool.quota(name).is_some() {
+        if state.quota(name).is_some() {
             // A quota comes first, as for other commands, unless that would leave its namesake running.
             let own = pool_of(name);
-            let is_outside = pool.event(name).is_some() && !holds::uses(pool, name, &own);
+            let is_outside = state.event(name).is_some() && !holds::uses(state, name, &own);
             ids.retain(|id| *id == own || is_outside && *id == ScopeId::Event(name).name());
         }
     }
@@ -102,21 +110,21 @@ fn of_name(pool: &Pool, name: &str, intent: Intent, at: Instant) -> Result<Strin
     }
 }
 
-pub(super) fn exists(pool: &Pool, scope: ScopeId<'_>, at: Instant) -> bool {
+pub(super) fn exists(state: &ClusterState, scope: ScopeId<'_>, at: Instant) -> bool {
     let names_key = |limit: &Limit| match (&limit.kind, scope) {
         (LimitKind::Job(job), ScopeId::Capacity(key)) => job.cap_key.as_deref() == Some(key),
         (LimitKind::Rate(rate), ScopeId::Rate(key)) => *rate.key == *key,
         _ => false,
     };
     match scope {
-        ScopeId::Event(event) => pool.event(event).is_some(),
-        ScopeId::Capacity(name) if pool.quota(name).is_some() => true,
+        ScopeId::Event(event) => state.event(event).is_some(),
+        ScopeId::Capacity(name) if state.quota(name).is_some() => true,
         _ => {
             let id = scope.name();
-            let of_events = pool.events("").flat_map(|it| &it.definition.limits);
-            let of_categories = pool.categories("").flat_map(|it| &it.definition.limits);
-            pool.scope_view(&id, at).is_some()
-                || !holds::own(pool, &id, at).is_empty()
+            let of_events = state.events("").flat_map(|it| &it.definition.limits);
+            let of_categories = state.categories("").flat_map(|it| &it.definition.limits);
+            state.scope_view(&id, at).is_some()
+                || !holds::own(state, &id, at).is_empty()
                 || of_events.chain(of_categories).any(names_key)
         }
     }

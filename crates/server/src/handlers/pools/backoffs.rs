@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::quotas::{BackoffRequest, BackoffView};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::InvalidField;
@@ -72,11 +72,11 @@ pub(in crate::handlers) async fn back_off(
     let command = Command::BackOff { scope, for_s }.with(Vec::from_iter(sender));
     app.propose_by(actor, deadline, command).await?;
     let at = app.replica.now();
-    let view = app.replica.read(|pool| {
+    let view = app.replica.read(|state| {
         // It may have been cleared since.
-        let until = pool.backoff_until(&id, at).unwrap_or(at);
-        let view = pools::backoff(pool, &id, until, at);
-        principal.visibility().redact_backoff(pool, view)
+        let until = state.backoff_until(&id, at).unwrap_or(at);
+        let view = pools::backoff(state, &id, until, at);
+        principal.visibility().redact_backoff(state, view)
     });
     Ok(json(StatusCode::OK, &view))
 }
@@ -106,12 +106,12 @@ pub(crate) async fn list(
     Query(query): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
-    let backoffs = |pool: &Pool, after: &str, most| {
-        let view = |id: &str| Some(pools::backoff(pool, id, pool.backoff_until(id, at)?, at));
-        let all = pool.backoffs(after, at).filter_map(|(id, _)| view(id));
-        select(visibility.scopes(pool), after, all, view)
+    let backoffs = |state: &ClusterState, after: &str, most| {
+        let view = |id: &str| Some(pools::backoff(state, id, state.backoff_until(id, at)?, at));
+        let all = state.backoffs(after, at).filter_map(|(id, _)| view(id));
+        select(visibility.scopes(state), after, all, view)
             .take(most)
-            .map(|view| visibility.redact_backoff(pool, view))
+            .map(|view| visibility.redact_backoff(state, view))
             .collect()
     };
     let page = app.page(&query, backoffs, |view: &BackoffView| view.id.clone());

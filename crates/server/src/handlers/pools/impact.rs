@@ -4,7 +4,7 @@
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::incidents::{ImpactQuery, ImpactView};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::{ScopeId, is_bucket_name};
 use fermata_pool::named_quota::{QuotaRate, pool_of};
 use fermata_pool::query::PoolView;
@@ -48,7 +48,7 @@ pub(crate) async fn get(
         impact.suggestion = nearest.best.map(|(_, name)| name);
     }
     let at = replica.now();
-    impact.warnings = replica.read(|pool| warnings(pool, &id, &impact, &proposed, at));
+    impact.warnings = replica.read(|state| warnings(state, &id, &impact, &proposed, at));
     let is_override = [proposed.amount, proposed.count, proposed.window_s] != [None; 3];
     if is_override {
         let missed = missed_steps(replica, &id).await;
@@ -61,17 +61,17 @@ fn current_use(replica: &Replica, id: &str) -> ImpactView {
     let at = replica.now();
     let mut impact = ImpactView::default();
     impact.running = Some(0);
-    replica.read(|pool| {
-        if let Some(view) = pool.scope_view(id, at) {
+    replica.read(|state| {
+        if let Some(view) = state.scope_view(id, at) {
             impact.jobs = jobs(&view.pool);
             impact.running = Some(view.pool.running.into());
-            impact.used = pool.window_usage(id, at).as_ref().map(pools::used);
+            impact.used = state.window_usage(id, at).as_ref().map(pools::used);
             impact.in_use = is_in_use(&view.pool);
             impact.has_rate = view.pool.rate.is_some() || view.pool.window.is_some();
         }
-        add_quota(pool, id, at, &mut impact);
-        if let Some(event) = ScopeId::parse(id).and_then(|scope| pool.event(scope.event()?)) {
-            let own = pool.scopes_of_event(event.definition).into_iter().next();
+        add_quota(state, id, at, &mut impact);
+        if let Some(event) = ScopeId::parse(id).and_then(|scope| state.event(scope.event()?)) {
+            let own = state.scopes_of_event(event.definition).into_iter().next();
             impact.suggestion = own.map(|(name, _)| name).filter(|name| name != id);
         }
     });
@@ -79,20 +79,20 @@ fn current_use(replica: &Replica, id: &str) -> ImpactView {
 }
 
 /// A quota uses its pool and windows even while they are idle.
-fn add_quota(pool: &Pool, id: &str, at: Instant, impact: &mut ImpactView) {
+fn add_quota(state: &ClusterState, id: &str, at: Instant, impact: &mut ImpactView) {
     let WindowLabel {
         quota,
         unit,
         tenant,
         ..
-    } = WindowLabel::of(pool, id);
-    let Some(quota) = quota.and_then(|name| pool.quota(&name)) else {
+    } = WindowLabel::of(state, id);
+    let Some(quota) = quota.and_then(|name| state.quota(&name)) else {
         return;
     };
     let (quota, tenant) = (quota.definition, tenant.as_deref());
     (impact.quota, impact.unit) = (Some(quota.name.to_string()), unit);
-    impact.rate = pool.quota_rate_of(id).map(QuotaRate::name);
-    let Some(usage) = pool.quota_usage(&quota.name, tenant, at) else {
+    impact.rate = state.quota_rate_of(id).map(QuotaRate::name);
+    let Some(usage) = state.quota_usage(&quota.name, tenant, at) else {
         return;
     };
     let has_rate = usage.rates.iter().any(|rate| rate.window == id);
@@ -138,13 +138,13 @@ async fn bucket_jobs(replica: &Replica, id: &str) -> u64 {
 async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut Nearest<'_>) {
     let mut after = Box::<str>::default();
     while !(impact.has_rate && impact.more_events) {
-        let events: Vec<_> = replica.read(|pool| {
-            let events = pool.events(&after).take(NAMES_PER_STEP);
+        let events: Vec<_> = replica.read(|state| {
+            let events = state.events(&after).take(NAMES_PER_STEP);
             events
                 .map(|it| {
                     (
                         it.definition.id.clone(),
-                        pool.scopes_of_event(it.definition),
+                        state.scopes_of_event(it.definition),
                     )
                 })
                 .collect()
@@ -167,8 +167,8 @@ async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut
                     impact.more_events = true;
                 }
             }
-            if let Some((pool, _)) = scopes.first() {
-                nearest.consider(&event, pool);
+            if let Some((state, _)) = scopes.first() {
+                nearest.consider(&event, state);
             }
             after = event;
         }
@@ -176,17 +176,17 @@ async fn search_events(replica: &Replica, impact: &mut ImpactView, nearest: &mut
     }
 }
 
-/// Considers quotas, and the keys that launches brought with them.
+/// Considers quotas, and the keys that submissions brought with them.
 async fn search_keys(replica: &Replica, nearest: &mut Nearest<'_>) {
     let at = replica.now();
     for prefix in [fermata_ids::CAPACITY, fermata_ids::RATE] {
         let mut after = prefix.to_owned();
         for _ in 0..STEPS_MAX {
-            let names: Vec<_> = replica.read(|pool| {
-                let views = pool.scope_views(&after, at).take(NAMES_PER_STEP);
+            let names: Vec<_> = replica.read(|state| {
+                let views = state.scope_views(&after, at).take(NAMES_PER_STEP);
                 let views = views.take_while(|it| it.pool.name.starts_with(prefix));
                 let is_used =
-                    |it: &PoolView<'_>| is_in_use(it) || pool.quota_of_pool(it.name).is_some();
+                    |it: &PoolView<'_>| is_in_use(it) || state.quota_of_pool(it.name).is_some();
                 views
                     .map(|it| (it.pool.name.to_owned(), is_used(&it.pool)))
                     .collect()

@@ -10,7 +10,7 @@ use fermata_api::flow::{PoolSort, PoolsQuery};
 use fermata_api::pools;
 use fermata_api::query::{Page, PageQuery};
 use fermata_ids::{CAPACITY, EVENT, JOB, NODE};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::ScopeId;
 use fermata_pool::time::Instant;
 use http::StatusCode;
@@ -43,14 +43,16 @@ pub(crate) async fn get(
     let ids = match sort {
         PoolSort::Status => by_status(&app, &visibility, &query, at).await?,
         _ => {
-            let ids = |pool: &Pool, after: &str, most| by_id(pool, &visibility, after, most, at);
+            let ids = |state: &ClusterState, after: &str, most| {
+                by_id(state, &visibility, after, most, at)
+            };
             app.page(&query, ids, String::clone)
         }
     };
     let mut items = Vec::new();
     for step in ids.items.chunks(POOLS_PER_STEP) {
-        app.replica.read(|pool| {
-            let view = |id: &String| named_pool(pool, id, &visibility, at, &app.calendar());
+        app.replica.read(|state| {
+            let view = |id: &String| named_pool(state, id, &visibility, at, &app.calendar());
             items.extend(step.iter().filter_map(view));
         });
         yield_now().await;
@@ -60,33 +62,33 @@ pub(crate) async fn get(
 }
 
 fn by_id(
-    pool: &Pool,
+    state: &ClusterState,
     visibility: &Visibility,
     after: &str,
     most: usize,
     at: Instant,
 ) -> Vec<String> {
-    let live = pool.pools(after, at).map(|view| view.name).take(most);
-    let failed = pool.pools_with_recent_failures(after, at).take(most);
+    let live = state.pools(after, at).map(|view| view.name).take(most);
+    let failed = state.pools_with_recent_failures(after, at).take(most);
     let all = BTreeSet::from_iter(live.chain(failed.map(|(id, _)| id)));
     let all = all.into_iter().map(str::to_owned);
-    let named = |id: &str| exists(pool, id, at).then(|| id.to_owned());
-    let ids = select(visibility.scopes(pool), after, all, named);
+    let named = |id: &str| exists(state, id, at).then(|| id.to_owned());
+    let ids = select(visibility.scopes(state), after, all, named);
     ids.take(most).collect()
 }
 
-fn exists(pool: &Pool, id: &str, at: Instant) -> bool {
-    pool.pool(id, at).is_some() || pool.recent_failures(id, at) > 0
+fn exists(state: &ClusterState, id: &str, at: Instant) -> bool {
+    state.pool(id, at).is_some() || state.recent_failures(id, at) > 0
 }
 
-fn sort_key(pool: &Pool, id: String, at: Instant) -> SortKey {
+fn sort_key(state: &ClusterState, id: String, at: Instant) -> SortKey {
     if matches!(ScopeId::parse(&id), Some(ScopeId::Job(_))) {
         return (UNRANKED, Reverse(0), id);
     }
-    let (status, _, condition) = status::status(pool, &id, None, &Visibility::ALL, at);
+    let (status, _, condition) = status::status(state, &id, None, &Visibility::ALL, at);
     // A spent budget has the same `status` as a rate that is merely full.
     let is_critical = condition.is_some_and(|it| it.severity == Severity::Critical);
-    let waiting = pool.pool(&id, at).map_or(0, |view| view.waiting);
+    let waiting = state.pool(&id, at).map_or(0, |view| view.waiting);
     (
         status.map_or(UNRANKED, |it| 2 * it as u64 + u64::from(!is_critical)),
         Reverse(waiting),
@@ -95,10 +97,18 @@ fn sort_key(pool: &Pool, id: String, at: Instant) -> SortKey {
 }
 
 /// Up to `most` pools of one kind after a cursor, by id.
-fn of_kind(pool: &Pool, prefix: &str, after: &str, most: usize, at: Instant) -> Vec<String> {
-    let live = pool.scope_views(after, at).map(|view| view.pool.name);
+fn of_kind(
+    state: &ClusterState,
+    prefix: &str,
+    after: &str,
+    most: usize,
+    at: Instant,
+) -> Vec<String> {
+    let live = state.scope_views(after, at).map(|view| view.pool.name);
     let live = live.take_while(|id| id.starts_with(prefix)).take(most);
-    let failed = pool.pools_with_recent_failures(after, at).map(|(id, _)| id);
+    let failed = state
+        .pools_with_recent_failures(after, at)
+        .map(|(id, _)| id);
     let failed = failed.take_while(|id| id.starts_with(prefix)).take(most);
     let ids = BTreeSet::from_iter(live.chain(failed)).into_iter();
     ids.take(most).map(str::to_owned).collect()
@@ -116,8 +126,8 @@ async fn by_status(
         cursor.map(|Numbered(severity, Numbered(waiting, id))| (severity, Reverse(waiting), id));
     let most = items_max(query.limit) + 1;
     let mut first = BTreeSet::<SortKey>::new();
-    let mut consider = |pool: &Pool, ids: Vec<String>| {
-        for sort_key in ids.into_iter().map(|id| sort_key(pool, id, at)) {
+    let mut consider = |state: &ClusterState, ids: Vec<String>| {
+        for sort_key in ids.into_iter().map(|id| sort_key(state, id, at)) {
             if cursor.as_ref().is_none_or(|cursor| sort_key > *cursor) {
                 first.insert(sort_key);
             }
@@ -126,19 +136,19 @@ async fn by_status(
             }
         }
     };
-    if let Some(ids) = app.replica.read(|pool| visibility.scopes(pool)) {
-        app.replica.read(|pool| {
-            let ids = ids.into_iter().filter(|id| exists(pool, id, at));
-            consider(pool, ids.collect());
+    if let Some(ids) = app.replica.read(|state| visibility.scopes(state)) {
+        app.replica.read(|state| {
+            let ids = ids.into_iter().filter(|id| exists(state, id, at));
+            consider(state, ids.collect());
         });
     } else {
         for prefix in [CAPACITY, EVENT, NODE] {
             let mut after = prefix.to_owned();
             for _ in 0..STEPS_MAX {
-                let last = app.replica.read(|pool| {
-                    let ids = of_kind(pool, prefix, &after, POOLS_PER_STEP, at);
+                let last = app.replica.read(|state| {
+                    let ids = of_kind(state, prefix, &after, POOLS_PER_STEP, at);
                     let last = ids.get(POOLS_PER_STEP - 1).cloned();
-                    consider(pool, ids);
+                    consider(state, ids);
                     last
                 });
                 let Some(last) = last else { break };
@@ -149,7 +159,7 @@ async fn by_status(
         let unranked = cursor.as_ref().filter(|(rank, ..)| *rank == UNRANKED);
         let after = unranked.map_or(JOB, |(_, _, id)| id.as_str());
         app.replica
-            .read(|pool| consider(pool, of_kind(pool, JOB, after, most, at)));
+            .read(|state| consider(state, of_kind(state, JOB, after, most, at)));
     }
     let has_more = first.len() == most && first.pop_last().is_some();
     let last = first.last().filter(|_| has_more);

@@ -6,7 +6,7 @@ use axum::response::Response;
 use fermata_api::pools::{Override, OverrideChange, OverrideView};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use http::StatusCode;
 
@@ -36,7 +36,7 @@ pub(crate) async fn put(
         ..body
     };
     let command = from_api::put_override(body, scope)?;
-    let describe = |pool: &Pool| pools::describe_overrides(pool, &change.id);
+    let describe = |state: &ClusterState| pools::describe_overrides(state, &change.id);
     let before = app.replica.read(describe);
     app.propose_by(actor, deadline, command).await?;
     let after = app.replica.read(describe);
@@ -54,11 +54,11 @@ pub(crate) async fn get(
     Scope(id): Scope,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    let view = app.replica.read(|pool| {
-        let stored = pool
+    let view = app.replica.read(|state| {
+        let stored = state
             .override_of(&id)
-            .filter(|_| visibility.sees_scope(pool, &id))?;
-        Some(pools::named_override(pool, &id, stored))
+            .filter(|_| visibility.sees_scope(state, &id))?;
+        Some(pools::named_override(state, &id, stored))
     });
     let view = view.ok_or_else(|| {
         let detail = format!("override \"{id}\" not found");
@@ -84,10 +84,10 @@ pub(crate) async fn list(
     visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Response {
-    let overrides = |pool: &Pool, after: &str, most| {
-        let view = |id: &str| Some(pools::named_override(pool, id, pool.override_of(id)?));
-        let all = pool.overrides(after).filter_map(|(id, _)| view(id));
-        select(visibility.scopes(pool), after, all, view)
+    let overrides = |state: &ClusterState, after: &str, most| {
+        let view = |id: &str| Some(pools::named_override(state, id, state.override_of(id)?));
+        let all = state.overrides(after).filter_map(|(id, _)| view(id));
+        select(visibility.scopes(state), after, all, view)
             .take(most)
             .collect()
     };

@@ -21,9 +21,9 @@ pub(crate) async fn get(
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
-    let view = app.replica.read(|pool| {
-        let view = pools::named_pool(pool, &id, &visibility, at, &app.calendar());
-        view.filter(|_| visibility.sees_scope(pool, &id))
+    let view = app.replica.read(|state| {
+        let view = pools::named_pool(state, &id, &visibility, at, &app.calendar());
+        view.filter(|_| visibility.sees_scope(state, &id))
     });
     let view = view.ok_or_else(|| unknown_pool(&app, &visibility, &id))?;
     Ok(json(StatusCode::OK, &view))
@@ -35,7 +35,9 @@ pub(super) fn unknown_pool(app: &AppState, visibility: &Visibility, id: &str) ->
         let window = routes::path(routes::WINDOW, id);
         format!("\"{id}\" is a rate bucket, not a pool; use GET {window}")
     } else if let Some(ScopeId::Event(event)) = scope
-        && app.replica.read(|pool| visibility.sees_event(pool, event))
+        && app
+            .replica
+            .read(|state| visibility.sees_event(state, event))
         && let Some(used) = pool_of_event(app, event).filter(|used| used != id)
     {
         format!("pool \"{id}\" not found; event \"{event}\" uses pool \"{used}\"")
@@ -46,8 +48,8 @@ pub(super) fn unknown_pool(app: &AppState, visibility: &Visibility, id: &str) ->
 }
 
 fn pool_of_event(app: &AppState, event: &str) -> Option<String> {
-    app.replica.read(|pool| {
-        let scopes = pool.scopes_of_event(pool.event(event)?.definition);
+    app.replica.read(|state| {
+        let scopes = state.scopes_of_event(state.event(event)?.definition);
         scopes.into_iter().next().map(|(name, _)| name)
     })
 }

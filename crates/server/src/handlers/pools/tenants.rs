@@ -7,7 +7,7 @@ use fermata_api::problem::ProblemDetails;
 use fermata_api::query::{Page, PageQuery};
 use fermata_api::quotas::TenantView;
 use fermata_pool::limits::InvalidField;
-use fermata_pool::{Pool, query};
+use fermata_pool::{ClusterState, query};
 use http::StatusCode;
 
 use super::read::unknown_pool;
@@ -26,9 +26,9 @@ pub(crate) async fn list(
     Query(query): Query<TenantsQuery>,
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
-    let is_known = |pool: &Pool| {
-        let exists = pool.pool(&id, at).is_some() || pool.recent_failures(&id, at) > 0;
-        exists && visibility.sees_scope(pool, &id)
+    let is_known = |state: &ClusterState| {
+        let exists = state.pool(&id, at).is_some() || state.recent_failures(&id, at) > 0;
+        exists && visibility.sees_scope(state, &id)
     };
     if !app.replica.read(is_known) {
         return Err(unknown_pool(&app, &visibility, &id).into());
@@ -42,18 +42,18 @@ pub(crate) async fn list(
         return Err(invalid(InvalidField::new("sort", "assigned", allowed)).into());
     }
     if sort == TenantSort::Backlog {
-        let page = app.page_by_backlog(&query, &id, &visibility, |pool, view| {
-            Some(visibility.redact_tenant(pool, pools::tenant(pool, &id, view)))
+        let page = app.page_by_backlog(&query, &id, &visibility, |state, view| {
+            Some(visibility.redact_tenant(state, pools::tenant(state, &id, view)))
         })?;
         return Ok(json(StatusCode::OK, &page));
     }
-    let tenants = |pool: &Pool, after: &str, most| {
-        let tenants = pool.tenants(&id, after);
+    let tenants = |state: &ClusterState, after: &str, most| {
+        let tenants = state.tenants(&id, after);
         let tenants = tenants
             .filter(|it| visibility.sees_tenant(it.tenant))
             .take(most);
         tenants
-            .map(|view| visibility.redact_tenant(pool, pools::tenant(pool, &id, &view)))
+            .map(|view| visibility.redact_tenant(state, pools::tenant(state, &id, &view)))
             .collect()
     };
     let page = app.page(&query, tenants, |view: &TenantView| view.tenant.clone());
@@ -75,15 +75,18 @@ impl AppState {
         query: &PageQuery,
         id: &str,
         visibility: &Visibility,
-        convert: impl Fn(&Pool, &query::TenantView<'_>) -> Option<T>,
+        convert: impl Fn(&ClusterState, &query::TenantView<'_>) -> Option<T>,
     ) -> Result<Page<T>, ProblemDetails> {
         let cursor: Option<Numbered<String>> = pagination::after(query.after.as_deref())?;
         let cursor = cursor.as_ref().map(|it| (it.0, it.1.as_str()));
-        let tenants = |pool: &Pool, _: &str, most: usize| -> Vec<(String, T)> {
-            let tenants = pool.tenants_by_backlog(id, cursor);
+        let tenants = |state: &ClusterState, _: &str, most: usize| -> Vec<(String, T)> {
+            let tenants = state.tenants_by_backlog(id, cursor);
             let tenants = tenants.filter(|it| visibility.sees_tenant(it.tenant));
             let tenants = tenants.filter_map(|it| {
-                Some((format!("{}/{}", it.waiting, it.tenant), convert(pool, &it)?))
+                Some((
+                    format!("{}/{}", it.waiting, it.tenant),
+                    convert(state, &it)?,
+                ))
             });
             tenants.take(most).collect()
         };

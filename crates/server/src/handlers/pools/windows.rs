@@ -36,19 +36,19 @@ pub(crate) async fn list(
     let (at, most) = (app.replica.now(), items_max(query.limit));
     let (mut items, mut cursor) = (Vec::new(), Some(query.after.clone().unwrap_or_default()));
     while let Some(after) = cursor {
-        cursor = app.replica.read(|pool| {
+        cursor = app.replica.read(|state| {
             let named = |id: &str| Some(Cow::Owned(id.to_owned()));
             let ids = select(
-                visibility.scopes(pool),
+                visibility.scopes(state),
                 &after,
-                pool.window_ids(&after),
+                state.window_ids(&after),
                 named,
             );
             let mut last = None;
             for id in ids.take(IDS_PER_STEP) {
-                let view = pool.window_with_id(&id, at);
+                let view = state.window_with_id(&id, at);
                 items.extend(
-                    view.map(|view| pools::window(pool, &view, &visibility, at, &app.calendar())),
+                    view.map(|view| pools::window(state, &view, &visibility, at, &app.calendar())),
                 );
                 if items.len() > most {
                     return None;
@@ -70,11 +70,17 @@ pub(crate) async fn get(
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
-    let view = app.replica.read(|pool| {
-        let view = pool
+    let view = app.replica.read(|state| {
+        let view = state
             .window(&id, at)
-            .filter(|_| visibility.sees_scope(pool, &id))?;
-        Some(pools::window(pool, &view, &visibility, at, &app.calendar()))
+            .filter(|_| visibility.sees_scope(state, &id))?;
+        Some(pools::window(
+            state,
+            &view,
+            &visibility,
+            at,
+            &app.calendar(),
+        ))
     });
     let view = view.ok_or_else(|| {
         let detail = format!("window \"{id}\" not found; the next job start opens one");
@@ -94,7 +100,7 @@ pub(crate) async fn reset(
     app.confirm(deadline).await?;
     let quota = app
         .replica
-        .read(|pool| Some(pool.quota_of_pool(&scope)?.name.clone()));
+        .read(|state| Some(state.quota_of_pool(&scope)?.name.clone()));
     // The pool of a quota stands for all its rates, but budgets are reset only by name.
     let command = match quota {
         Some(quota) => {

@@ -48,11 +48,11 @@ pub(crate) async fn clear(
     let (tenant, at) = (query.tenant.as_deref(), app.replica.now());
     let mut scopes = BTreeSet::from([scope_of(&name, tenant)?]);
     app.confirm(deadline).await?;
-    let backed_off = app.replica.read(|pool| {
-        let rates = pool.quota_usage(&name, tenant, at)?.rates;
+    let backed_off = app.replica.read(|state| {
+        let rates = state.quota_usage(&name, tenant, at)?.rates;
         let windows = rates.into_iter().map(|rate| rate.window);
         Some(Vec::from_iter(
-            windows.filter(|id| pool.backoff_until(id, at).is_some()),
+            windows.filter(|id| state.backoff_until(id, at).is_some()),
         ))
     });
     let Some(windows) = backed_off else {

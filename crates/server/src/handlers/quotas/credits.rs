@@ -7,7 +7,7 @@ use fermata_api::credits::{ClearCreditsRequest, CreditRequest};
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::ledger::QuotaCredit;
 use http::{HeaderMap, StatusCode};
@@ -36,14 +36,14 @@ pub(crate) async fn grant(
     let key = extract::idempotency_key(&headers)?.map(|key| app.canonical_key(key.to_owned(), 1));
     request.id = key.map(|key| job_id::choose(None, Some(&key), 0).into());
     app.replica
-        .read(|pool| scope_to_owner(pool, &principal, &mut request));
+        .read(|state| scope_to_owner(state, &principal, &mut request));
     commit(&app, actor, deadline, request).await
 }
 
 /// Gives each owner its own IDs, so that one's credit is not taken for a repeat of another's. An ID
 /// from before format 6 has no owner, and matches for all of them.
-fn scope_to_owner(pool: &Pool, principal: &Principal, request: &mut QuotaCredit) {
-    if pool.repeats_credit(request).is_none() {
+fn scope_to_owner(state: &ClusterState, principal: &Principal, request: &mut QuotaCredit) {
+    if state.repeats_credit(request).is_none() {
         let owner = principal.key.as_ref().map_or("", |key| &key.owner);
         let scoped = |id: Box<str>| job_id::choose(None, Some(&format!("{id}\n{owner}")), 0).into();
         request.id = request.id.take().map(scoped);
@@ -70,7 +70,7 @@ async fn commit(
 ) -> Result<Response, ApiError> {
     let repeated = app
         .replica
-        .read(|pool| pool.repeats_credit(&request).is_some());
+        .read(|state| state.repeats_credit(&request).is_some());
     let command = Command::CreditQuota(Box::new(request.clone()));
     let committed = app.propose_by(actor, deadline, command).await;
     committed.map_err(|mut error| {
@@ -84,9 +84,9 @@ async fn commit(
         error
     })?;
     let at = app.replica.now();
-    let mut view = app.replica.read(|pool| credits::view(pool, &request, at));
+    let mut view = app.replica.read(|state| credits::view(state, &request, at));
     if !request.clears {
-        view.warnings = app.replica.read(|pool| of_credit(pool, &request, at));
+        view.warnings = app.replica.read(|state| of_credit(state, &request, at));
     }
 
     view.repeated = repeated;

@@ -9,7 +9,7 @@ use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::CallQuery;
 use fermata_api::warnings::EditWarning;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::declaration::{Declaration, Ownership};
 
@@ -106,7 +106,11 @@ impl Edit {
         self.record(&declared).await?;
         let mut quota = read(&self.app, &self.principal.visibility(), &self.name)?;
         let stored = Settings::of(quota.clone().with_lifted_in_plans());
-        let can_declare = self.app.replica.read(Pool::features).records_declarations();
+        let can_declare = self
+            .app
+            .replica
+            .read(ClusterState::features)
+            .records_declarations();
         let until = if can_declare {
             ""
         } else {
@@ -127,11 +131,11 @@ impl Edit {
     /// Edits the quota if the declaration asks for that, and returns the warnings about the edit.
     async fn store(&self, declared: &Settings) -> Result<Vec<EditWarning>, ApiError> {
         let name = &*self.name;
-        let (stored, record) = self.app.replica.read(|pool| {
-            let stored = pool
+        let (stored, record) = self.app.replica.read(|state| {
+            let stored = state
                 .quota(name)
                 .map(|it| (named_quotas::definition(it.definition), it.revision));
-            (stored, pool.declarations(name))
+            (stored, state.declarations(name))
         });
         let exists = stored.is_some();
         let (old, revision) = stored.unwrap_or_default();
@@ -173,9 +177,9 @@ impl Edit {
                 .collect(),
             ownership: self.ownership,
         };
-        let is_new = |pool: &Pool| {
-            let record = pool.declarations(&self.name);
-            pool.features().records_declarations() && record.clone().with(&declaration) != record
+        let is_new = |state: &ClusterState| {
+            let record = state.declarations(&self.name);
+            state.features().records_declarations() && record.clone().with(&declaration) != record
         };
         if self.app.replica.read(is_new) {
             let command = Command::Declare(Box::new(declaration));

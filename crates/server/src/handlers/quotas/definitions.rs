@@ -7,7 +7,7 @@ use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ErrorCode;
 use fermata_api::query::{CallQuery, Page, PageQuery};
 use fermata_api::warnings::{EditWarning, QuotaCheck, QuotaCheckResult};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::format::DECLARED_LIMITS;
 use fermata_pool::named_quota;
@@ -62,7 +62,7 @@ pub(super) fn put_command(
     let (at, edits) = (app.replica.now(), std::slice::from_ref(&quota));
     let mut warnings = app
         .replica
-        .read(|pool| warnings(pool, &quota, edits, &NewLimits::new(), at));
+        .read(|state| warnings(state, &quota, edits, &NewLimits::new(), at));
     warnings.extend(copied);
     Ok((
         Command::put_quota(quota, if_revision, calendars, Vec::new()),
@@ -110,13 +110,13 @@ pub(crate) async fn check(
     app.confirm(deadline).await?;
     if edits.len() == 1 {
         app.replica
-            .read(|pool| pool.check_quota(&quota))
+            .read(|state| state.check_quota(&quota))
             .map_err(refusal)?;
     }
     let (mut result, at) = (QuotaCheckResult::default(), app.replica.now());
     result.warnings = app
         .replica
-        .read(|pool| warnings(pool, &quota, &edits, &moved, at));
+        .read(|state| warnings(state, &quota, &edits, &moved, at));
     result.warnings.extend(copied);
     Ok(json(StatusCode::OK, &result))
 }
@@ -147,7 +147,7 @@ pub(crate) async fn delete(
     let deleted = app.edit(actor, deadline, expected, command).await;
     deleted.map_err(|mut error| {
         if error.problem.code == ErrorCode::InUse
-            && let Some(users) = app.replica.read(|pool| describe_users(pool, &name))
+            && let Some(users) = app.replica.read(|state| describe_users(state, &name))
         {
             error.problem.detail = format!("quota \"{name}\" is still in use by {users}");
         } else if error.problem.code == ErrorCode::UnknownPool {
@@ -164,10 +164,13 @@ pub(crate) async fn list(
     Query(query): Query<PageQuery>,
 ) -> Result<Response, ApiError> {
     let at = app.replica.now();
-    let names = |pool: &Pool, after: &str, most| {
-        let quotas = select(visibility.quotas(pool), after, pool.quotas(after), |name| {
-            pool.quota(name)
-        });
+    let names = |state: &ClusterState, after: &str, most| {
+        let quotas = select(
+            visibility.quotas(state),
+            after,
+            state.quotas(after),
+            |name| state.quota(name),
+        );
         quotas
             .take(most)
             .map(|it| it.definition.name.to_string())
@@ -181,13 +184,11 @@ pub(crate) async fn list(
         mut items,
     ) = (app.page(&query, names, String::clone), Vec::new());
     for step in names.chunks(QUOTAS_PER_STEP) {
-        app.replica.read(|pool| {
-            let quotas = step.iter().filter_map(|name| pool.quota(name));
-            items.extend(
-                quotas.map(|stored| {
-                    named_quotas::view(pool, &stored, &visibility, at, &app.calendar())
-                }),
-            );
+        app.replica.read(|state| {
+            let quotas = step.iter().filter_map(|name| state.quota(name));
+            items.extend(quotas.map(|stored| {
+                named_quotas::view(state, &stored, &visibility, at, &app.calendar())
+            }));
         });
         yield_now().await;
     }
@@ -196,12 +197,12 @@ pub(crate) async fn list(
 
 pub(super) fn read(app: &AppState, visibility: &Visibility, name: &str) -> Result<Quota, ApiError> {
     let at = app.replica.now();
-    let quota = app.replica.read(|pool| {
-        let stored = pool
+    let quota = app.replica.read(|state| {
+        let stored = state
             .quota(name)
-            .filter(|_| visibility.sees_quota(pool, name))?;
+            .filter(|_| visibility.sees_quota(state, name))?;
         Some(named_quotas::view(
-            pool,
+            state,
             &stored,
             visibility,
             at,
@@ -212,8 +213,8 @@ pub(super) fn read(app: &AppState, visibility: &Visibility, name: &str) -> Resul
 }
 
 /// Returns `None` if the users have gone since the deletion was refused.
-fn describe_users(pool: &Pool, name: &str) -> Option<String> {
-    let users = pool.quota_users(name);
+fn describe_users(state: &ClusterState, name: &str) -> Option<String> {
+    let users = state.quota_users(name);
     let named = users.events.iter().take(EVENTS_NAMED_MAX);
     let mut parts: Vec<String> = named.map(|event| format!("event \"{event}\"")).collect();
     let others = (users.events.len() - parts.len()) as u64;

@@ -15,7 +15,7 @@ impl AppState {
     ) -> Result<(), ProblemDetails> {
         if !self
             .replica
-            .read(|pool| pool.quota(quota).is_some() && visibility.sees_quota(pool, quota))
+            .read(|state| state.quota(quota).is_some() && visibility.sees_quota(state, quota))
         {
             return Err(self.unknown_quota(quota, visibility));
         }

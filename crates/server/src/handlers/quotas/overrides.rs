@@ -7,7 +7,7 @@ use fermata_api::query::CallQuery;
 use fermata_api::quota_controls::{
     ClearLimitsRequest, ClearQuery, QuotaOverrideRequest, QuotaOverrides, QuotaResetRequest,
 };
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::id::check_key;
 use http::StatusCode;
@@ -79,13 +79,13 @@ async fn change_overrides(
     let at = app.replica.now();
     view.warnings = app
         .replica
-        .read(|pool| of_budgets(pool, name, tenant.as_deref(), at));
+        .read(|state| of_budgets(state, name, tenant.as_deref(), at));
     view.warnings
         .extend(replaced::of_quota(&before.items, &view.items));
     let overridden = tenant.as_deref().filter(|_| !view.items.is_empty());
     view.warnings.extend(
         app.replica
-            .read(|pool| unknown_tenant(pool, name, overridden)),
+            .read(|state| unknown_tenant(state, name, overridden)),
     );
     Ok(json(StatusCode::OK, &view))
 }
@@ -107,11 +107,11 @@ pub(crate) async fn clear(
         actor: actor.clone(),
         command: Box::new(Command::DeleteOverride { scope: id.into() }),
     };
-    let commands = read_quota(&app, &name, |pool| {
-        pool.quota(&name)?;
-        let ids = pool.quota_overrides(&name).map(|(id, _)| id);
+    let commands = read_quota(&app, &name, |state| {
+        state.quota(&name)?;
+        let ids = state.quota_overrides(&name).map(|(id, _)| id);
         Some(
-            ids.filter(|id| WindowLabel::of(pool, id).tenant == query.tenant)
+            ids.filter(|id| WindowLabel::of(state, id).tenant == query.tenant)
                 .map(deletion)
                 .collect(),
         )
@@ -135,10 +135,10 @@ pub(crate) async fn reset(
     app.confirm(deadline).await?;
     let (is_dry_run, at) = (body.dry_run, app.replica.now());
     let request = quota_controls::stored_reset(&name, body)?;
-    let (mut view, may_start) = read_quota(&app, &name, |pool| {
+    let (mut view, may_start) = read_quota(&app, &name, |state| {
         Some((
-            quota_controls::reset_view(pool, &request, at)?,
-            pool.dry_run_reset(&request, at, &app.calendar()),
+            quota_controls::reset_view(state, &request, at)?,
+            state.dry_run_reset(&request, at, &app.calendar()),
         ))
     })?;
     view.may_start = may_start.map_err(refusal)?;
@@ -157,7 +157,7 @@ fn overrides(app: &AppState, name: &str) -> Result<QuotaOverrides, ApiError> {
 fn read_quota<T>(
     app: &AppState,
     name: &str,
-    read: impl FnOnce(&Pool) -> Option<T>,
+    read: impl FnOnce(&ClusterState) -> Option<T>,
 ) -> Result<T, ApiError> {
     app.replica
         .read(read)

@@ -39,7 +39,7 @@ pub(crate) async fn assign(
         app.confirm(deadline).await?;
         let day = app
             .replica
-            .read(|pool| pool.billing_day(&name, &(*tenant).into()));
+            .read(|state| state.billing_day(&name, &(*tenant).into()));
         body.starts_on = body.starts_on.or(day);
         body.replace = body.starts_on.is_some();
     } else if !body.no_plan && body.plan.is_empty() && body.starts_on.is_none() {
@@ -70,23 +70,23 @@ pub(crate) async fn unassign(
 
 fn tenant_with_warnings(app: &AppState, name: &str, tenant: &str) -> Result<Response, ApiError> {
     let at = app.replica.now();
-    let usage = app.replica.read(|pool| {
-        let mut usage = named_quotas::tenant(pool, name, tenant, &Visibility::ALL, at)?;
-        let limits = limits(pool, name, Some(tenant), &Visibility::ALL, at).into_iter();
+    let usage = app.replica.read(|state| {
+        let mut usage = named_quotas::tenant(state, name, tenant, &Visibility::ALL, at)?;
+        let limits = limits(state, name, Some(tenant), &Visibility::ALL, at).into_iter();
         let own = limits.filter(|limit| limit.quota == name && limit.tenant.is_some());
         usage.overrides = own.filter_map(|limit| limit.r#override).collect();
-        usage.warnings = of_budgets(pool, name, Some(tenant), at);
+        usage.warnings = of_budgets(state, name, Some(tenant), at);
         usage.warnings.extend(
             usage
                 .rates
                 .iter()
-                .filter_map(|rate| rate_overridden(pool, &rate.window)),
+                .filter_map(|rate| rate_overridden(state, &rate.window)),
         );
-        let quota = pool.quota(name)?.definition;
-        let moved = NewLimits::from([(tenant.into(), pool.tenant_limits(quota, tenant))]);
+        let quota = state.quota(name)?.definition;
+        let moved = NewLimits::from([(tenant.into(), state.tenant_limits(quota, tenant))]);
         usage
             .warnings
-            .extend(oversized_jobs(&pool.oversized_for(quota, &moved)));
+            .extend(oversized_jobs(&state.oversized_for(quota, &moved)));
         Some(usage)
     });
     Ok(json(

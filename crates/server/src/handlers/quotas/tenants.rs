@@ -9,7 +9,7 @@ use fermata_api::flow::{TenantSort, TenantsQuery};
 use fermata_api::named_quotas::TenantUsage;
 use fermata_api::query::{CallQuery, Page, PageQuery};
 use fermata_api::usage::SpendingQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::named_quota::pool_of;
 use http::StatusCode;
 use tokio::time::sleep;
@@ -39,23 +39,23 @@ pub(crate) async fn get(
     app.require_visible(&name, Some(&tenant), &visibility)?;
     let (at, mut query) = (app.replica.now(), SpendingQuery::default());
     query.tenant = Some(tenant.to_string());
-    let view = app.replica.read(|pool| {
-        let mut view = named_quotas::tenant(pool, &name, &tenant, &visibility, at)?;
+    let view = app.replica.read(|state| {
+        let mut view = named_quotas::tenant(state, &name, &tenant, &visibility, at)?;
         let plan_in = |quota: &str| {
             Some((
-                pool.tenant_plan(quota, &tenant)?.to_owned(),
+                state.tenant_plan(quota, &tenant)?.to_owned(),
                 quota.to_owned(),
             ))
         };
-        (view.plan, view.plan_quota) = pool
+        (view.plan, view.plan_quota) = state
             .quota_lineage(&name)
             .find_map(|it| plan_in(&it.name))
             .unzip();
         view.quota = Some(name.to_string());
         (_, _, view.condition) =
-            status::status(pool, &pool_of(&name), Some(&tenant), &visibility, at);
-        view.limits = limits(pool, &name, Some(&tenant), &visibility, at);
-        view.spending = spending(&app, pool, &name, &query, &visibility, at).ok();
+            status::status(state, &pool_of(&name), Some(&tenant), &visibility, at);
+        view.limits = limits(state, &name, Some(&tenant), &visibility, at);
+        view.spending = spending(&app, state, &name, &query, &visibility, at).ok();
         Some(view)
     });
     let view = view.ok_or_else(|| app.unknown_quota(&name, &visibility))?;
@@ -71,15 +71,16 @@ pub(crate) async fn list(
     app.require_visible(&name, None, &visibility)?;
     let (at, text) = (app.replica.now(), query.search.take());
     let (sort, query) = query.into_parts();
-    let view =
-        |pool: &Pool, tenant: &str| named_quotas::tenant(pool, &name, tenant, &visibility, at);
+    let view = |state: &ClusterState, tenant: &str| {
+        named_quotas::tenant(state, &name, tenant, &visibility, at)
+    };
     let page = match (sort, text) {
         (TenantSort::Backlog | TenantSort::Assigned, Some(_)) => {
             return Err(unsupported_search().into());
         }
         (TenantSort::Backlog, None) => {
-            app.page_by_backlog(&query, &pool_of(&name), &visibility, |pool, it| {
-                view(pool, it.tenant)
+            app.page_by_backlog(&query, &pool_of(&name), &visibility, |state, it| {
+                view(state, it.tenant)
             })?
         }
         (_, Some(text)) => {
@@ -87,21 +88,21 @@ pub(crate) async fn list(
                 search(&app, &name, &text.to_lowercase(), &visibility, &query).await;
             let items = app
                 .replica
-                .read(|pool| items.iter().filter_map(|it| view(pool, it)).collect());
+                .read(|state| items.iter().filter_map(|it| view(state, it)).collect());
             Page { items, after }
         }
         (_, None) => {
-            let tenants = |pool: &Pool, after: &str, most| {
+            let tenants = |state: &ClusterState, after: &str, most| {
                 let names: Box<dyn Iterator<Item = Arc<str>>> = if sort == TenantSort::Assigned {
-                    let assigned = pool.assigned_tenants(&name, after);
+                    let assigned = state.assigned_tenants(&name, after);
                     Box::new(assigned.filter(|it| visibility.sees_tenant(it)))
                 } else {
-                    let all = pool.quota_tenants(&name, after);
+                    let all = state.quota_tenants(&name, after);
                     Box::new(select(visibility.tenants(), after, all, |it| {
                         Some(it.into())
                     }))
                 };
-                names.take(most).filter_map(|it| view(pool, &it)).collect()
+                names.take(most).filter_map(|it| view(state, &it)).collect()
             };
             app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone())
         }
@@ -125,7 +126,7 @@ async fn search(
         // Lazy, because a key with its own list of tenants needs no scan.
         let all = once_with(|| {
             app.replica
-                .read(|pool| pool.known_tenants(quota, &after, NAMES_PER_STEP))
+                .read(|state| state.known_tenants(quota, &after, NAMES_PER_STEP))
         });
         let names = Vec::from_iter(select(visibility.tenants(), &after, all.flatten(), |it| {
             Some(it.into())

@@ -23,7 +23,7 @@ use serde_json::Value;
 use super::quota::QuotaRequest;
 use crate::convert::from_api::invalid;
 use crate::convert::to_api;
-use crate::handlers::jobs::launch::response::Form;
+use crate::handlers::jobs::submit::response::Form;
 use crate::handlers::operation::{Pending, Reply, Runner, Step, Unverified};
 use crate::protocol::response::{ApiError, extended_problem, json};
 use crate::state::AppState;
@@ -255,7 +255,7 @@ impl TakeList {
         let at = app.replica.now();
         let rates = app
             .replica
-            .read(|pool| pool.scarcest_rates(&self.batch, at, &app.calendar()));
+            .read(|state| state.scarcest_rates(&self.batch, at, &app.calendar()));
         let mut lists = RateLists::default();
         lists.unit = vec![None; self.count];
         [lists.limit, lists.remaining, lists.resets_in_ms] =

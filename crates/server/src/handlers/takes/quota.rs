@@ -11,7 +11,7 @@ use fermata_api::jobs::Priority;
 use fermata_api::named_quotas::{QuotaCharge, QuotaTake, TakeQuery};
 use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::id::check_key;
@@ -24,7 +24,7 @@ use http::HeaderMap;
 use super::list::TakeColumns;
 use crate::convert::from_api::invalid;
 use crate::convert::{takes, to_api};
-use crate::handlers::jobs::launch::response::Form;
+use crate::handlers::jobs::submit::response::Form;
 use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step, Unverified};
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
@@ -185,7 +185,7 @@ impl SharedUse {
         if request.is_charge || request.timeout_s > 0 {
             return None;
         }
-        let read = |pool: &Pool| pool.scarcest_rate(request, at, &app.calendar());
+        let read = |state: &ClusterState| state.scarcest_rate(request, at, &app.calendar());
         let rate = self
             .tightest_rate
             .get_or_init(|| app.replica.read(read))
@@ -254,9 +254,9 @@ impl Runner<'_> {
 
     pub(super) fn is_repeat(&self, request: &QuotaUse) -> bool {
         request.id.as_deref().is_some_and(|id| {
-            self.app.replica.read(|pool| {
-                pool.holder_of_id(id).is_some()
-                    || pool.takes_granted(id, self.owner.as_slice()).is_some()
+            self.app.replica.read(|state| {
+                state.holder_of_id(id).is_some()
+                    || state.takes_granted(id, self.owner.as_slice()).is_some()
             })
         })
     }
@@ -270,7 +270,7 @@ impl Runner<'_> {
         let is_ruled_out = !request.is_charge && request.timeout_s == 0 && {
             let now = app.replica.now();
             app.replica
-                .read(|pool| pool.denies_quota_use(request, now, &app.calendar()))
+                .read(|state| state.denies_quota_use(request, now, &app.calendar()))
         };
         let shared = Arc::new(SharedUse {
             request: request.clone(),
@@ -338,17 +338,17 @@ impl Runner<'_> {
         outcome: Outcome,
     ) -> Result<Step, ApiError> {
         Ok(match outcome {
-            Outcome::Job(it) if !it.standing.is_final() && shared.request.timeout_s == 0 => {
+            Outcome::Job(it) if !it.status.is_final() && shared.request.timeout_s == 0 => {
                 // A repeat without a timeout withdraws a waiting take.
                 let job = Box::from(&*it.job);
                 Step::Propose(Command::Cancel { job }, Pending::Withdrawal(shared, it.job))
             }
-            Outcome::Job(it) if !it.standing.is_final() => {
+            Outcome::Job(it) if !it.status.is_final() => {
                 // A repeat may come just before the lease ends.
                 self.app.replica.caller_came(&it.job);
                 Step::Done(Reply::Waiting(it.job))
             }
-            Outcome::Job(it) if matches!(it.standing, JobStatus::Aborted { .. }) => {
+            Outcome::Job(it) if matches!(it.status, JobStatus::Aborted { .. }) => {
                 let problem = self.app.deny_use(&shared.request, &self.visibility);
                 Step::Done(Reply::Denied(shared, Arc::new(problem)))
             }
@@ -360,7 +360,7 @@ impl Runner<'_> {
                 let granted = self
                     .app
                     .replica
-                    .read(|pool| pool.takes_granted(&it.job, self.owner.as_slice()));
+                    .read(|state| state.takes_granted(&it.job, self.owner.as_slice()));
                 Step::Done(Reply::Charged(shared, granted.or(Some(1))))
             }
             _ => Step::Done(Reply::Charged(shared, count)),
@@ -373,7 +373,7 @@ impl Runner<'_> {
         shared: Arc<SharedUse>,
         id: &str,
     ) -> Result<Step, ApiError> {
-        match self.app.replica.read(|pool| pool.standing(id)) {
+        match self.app.replica.read(|state| state.job_status(id)) {
             Some(JobStatus::Complete { .. }) => Ok(Step::Done(Reply::Charged(shared, None))),
             Some(JobStatus::Aborted { .. }) => Ok(self.deny(shared)),
             _ => Err(ApiError::unknown()),

@@ -86,9 +86,9 @@ impl AppState {
     /// A lower bound on the wait until the take succeeds, or `None` if time alone does not help.
     fn wait_ms(&self, take: &Take) -> Option<u64> {
         let now = self.replica.now();
-        self.replica.read(|pool| {
-            let at = now.max(pool.stamp().at);
-            let opens_at = pool.take_opens_at(take, at, &self.calendar())?;
+        self.replica.read(|state| {
+            let at = now.max(state.stamp().at);
+            let opens_at = state.take_opens_at(take, at, &self.calendar())?;
             Some(to_api::millis_until(opens_at, at))
         })
     }
@@ -101,16 +101,16 @@ impl AppState {
     ) -> (Result<TakeView, ProblemDetails>, Option<Rate>) {
         let (id, at) = (bucket_id(take), self.replica.now());
         let calendar = self.calendar();
-        let (remaining, cause, rate) = self.replica.read(|pool| {
-            let rates = [pool.inline_rate(&id, take.rate(), take.cost, at)];
+        let (remaining, cause, rate) = self.replica.read(|state| {
+            let rates = [state.inline_rate(&id, take.rate(), take.cost, at)];
             let denial = result
                 .err()
-                .and_then(|_| pool.denial(&rates, (&id, None), at, &calendar));
-            let cause = denial.map(|reason| reasons::denial(pool, &reason, &Visibility::ALL));
+                .and_then(|_| state.denial(&rates, (&id, None), at, &calendar));
+            let cause = denial.map(|reason| reasons::denial(state, &reason, &Visibility::ALL));
             (
                 rates[0].available(),
                 cause,
-                tightest_of(pool, rates, at, &calendar),
+                tightest_of(state, rates, at, &calendar),
             )
         });
         let Err(wait_ms) = result else {

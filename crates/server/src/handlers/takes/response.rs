@@ -4,7 +4,7 @@ use axum::response::Response;
 use fermata_api::jobs::{AbortReason, Job, JobState};
 use fermata_api::named_quotas::QuotaReceipt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::condition::Measure;
 use fermata_pool::named_quota::{QuotaUse, pool_of};
 use fermata_pool::time::Instant;
@@ -44,9 +44,9 @@ impl AppState {
     /// A lower bound on the wait until the take succeeds, or `None` if time alone does not help.
     fn quota_wait_ms(&self, request: &QuotaUse) -> Option<u64> {
         let now = self.replica.now();
-        self.replica.read(|pool| {
-            let at = now.max(pool.stamp().at);
-            let opens_at = pool.quota_use_opens_at(request, at, &self.calendar())?;
+        self.replica.read(|state| {
+            let at = now.max(state.stamp().at);
+            let opens_at = state.quota_use_opens_at(request, at, &self.calendar())?;
             Some(to_api::millis_until(opens_at, at))
         })
     }
@@ -57,9 +57,9 @@ impl AppState {
         granted: Option<u32>,
     ) -> Response {
         let at = self.replica.now();
-        let (receipt, rate) = self.replica.read(|pool| {
-            let rate = self.tightest_rate_of_use(pool, request, at);
-            (receipt(pool, request, granted, at), rate)
+        let (receipt, rate) = self.replica.read(|state| {
+            let rate = self.tightest_rate_of_use(state, request, at);
+            (receipt(state, request, granted, at), rate)
         });
         with_rate(rate, json(StatusCode::OK, &receipt))
     }
@@ -71,27 +71,28 @@ impl AppState {
     ) -> QuotaReceipt {
         let at = self.replica.now();
         self.replica
-            .read(|pool| receipt(pool, request, granted, at))
+            .read(|state| receipt(state, request, granted, at))
     }
 
     pub(in crate::handlers) fn cost_warnings(&self, request: &QuotaUse) -> Vec<String> {
         if !request.is_charge {
             return Vec::new();
         }
-        self.replica.read(|pool| of_charge(pool, request))
+        self.replica.read(|state| of_charge(state, request))
     }
 
     /// A take with a timeout is denied at once only if it cannot queue. With a `queue` of 0, the
     /// blocked gate is the cause (S80).
     pub(super) fn deny_wait(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
         let name = pool_of(&request.quota);
-        let cause = self.replica.read(|pool| {
-            pool.quota_of_pool(&name)?;
-            let has_queue = pool
-                .limits(&request.quota, None, pool.stamp().at)
+        let cause = self.replica.read(|state| {
+            state.quota_of_pool(&name)?;
+            let has_queue = state
+                .limits(&request.quota, None, state.stamp().at)
                 .iter()
                 .all(|limit| limit.measure != Measure::Queue || limit.usage.limit > 0);
-            has_queue.then(|| full_queue::cause(pool, &name, request.tenant.as_deref(), visibility))
+            has_queue
+                .then(|| full_queue::cause(state, &name, request.tenant.as_deref(), visibility))
         });
         let Some(cause) = cause else {
             return self.deny_use(request, visibility);
@@ -103,20 +104,20 @@ impl AppState {
 
     pub(super) fn deny_use(&self, request: &QuotaUse, visibility: &Visibility) -> ProblemDetails {
         let (name, at) = (pool_of(&request.quota), self.replica.now());
-        let cause = self.replica.read(|pool| {
-            let needs = pool.quota_use_rates(request, at);
+        let cause = self.replica.read(|state| {
+            let needs = state.quota_use_rates(request, at);
             let overridden = || {
-                let mut lineage = pool.quota_lineage(&request.quota);
-                lineage.find_map(|quota| pools::explain_overrides(pool, &pool_of(&quota.name)))
+                let mut lineage = state.quota_lineage(&request.quota);
+                lineage.find_map(|quota| pools::explain_overrides(state, &pool_of(&quota.name)))
             };
-            let denial = pool.denial(
+            let denial = state.denial(
                 &needs,
                 (&name, request.tenant.as_deref()),
                 at,
                 &self.calendar(),
             );
             denial
-                .map(|reason| reasons::denial(pool, &reason, visibility))
+                .map(|reason| reasons::denial(state, &reason, visibility))
                 .or_else(overridden)
         });
         let mut cause = cause.unwrap_or_else(|| {
@@ -125,7 +126,8 @@ impl AppState {
                 request.quota
             )
         });
-        let usage = |pool: &Pool| Some(pool.quota_usage(&request.quota, None, at)?.queued);
+        let usage =
+            |state: &ClusterState| Some(state.quota_usage(&request.quota, None, at)?.queued);
         if request.timeout_s == 0 && self.replica.read(usage) > Some(0) {
             cause.push_str(
                 ". Other work is waiting and goes first; set timeout_s to wait in the queue",
@@ -146,24 +148,34 @@ impl AppState {
         response: Response,
     ) -> Response {
         let at = self.replica.now();
-        let rate = |pool: &Pool| self.tightest_rate_of_use(pool, request, at);
+        let rate = |state: &ClusterState| self.tightest_rate_of_use(state, request, at);
         with_rate(self.replica.read(rate), response)
     }
 
-    fn tightest_rate_of_use(&self, pool: &Pool, request: &QuotaUse, at: Instant) -> Option<Rate> {
-        let needs = pool.quota_use_rates(request, at);
-        rate_headers::tightest_of(pool, needs, at, &self.calendar())
+    fn tightest_rate_of_use(
+        &self,
+        state: &ClusterState,
+        request: &QuotaUse,
+        at: Instant,
+    ) -> Option<Rate> {
+        let needs = state.quota_use_rates(request, at);
+        rate_headers::tightest_of(state, needs, at, &self.calendar())
     }
 }
 
-fn receipt(pool: &Pool, request: &QuotaUse, granted: Option<u32>, at: Instant) -> QuotaReceipt {
+fn receipt(
+    state: &ClusterState,
+    request: &QuotaUse,
+    granted: Option<u32>,
+    at: Instant,
+) -> QuotaReceipt {
     let mut receipt = QuotaReceipt::default();
     receipt.quota = request.quota.to_string();
     // The quota may have been deleted since, but the take has succeeded.
-    receipt.usage = named_quotas::usage(pool, &request.quota, at).unwrap_or_default();
+    receipt.usage = named_quotas::usage(state, &request.quota, at).unwrap_or_default();
     receipt.granted = granted;
     if request.is_charge {
-        receipt.warnings = of_charge(pool, request);
+        receipt.warnings = of_charge(state, request);
     }
     receipt
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use fermata_api::usage::Month;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::ledger::FormerCalendar;
 use fermata_pool::time::{Instant, SECOND_US};
 use fermata_replica::Replica;
@@ -25,12 +25,12 @@ pub(super) struct BillingMonths<'a> {
 }
 
 impl<'a> BillingMonths<'a> {
-    pub(super) fn of(replica: &'a Replica, pool: &Pool, quota: &'a str) -> Self {
-        let former = pool.former_calendars(quota, None).to_vec();
+    pub(super) fn of(replica: &'a Replica, state: &ClusterState, quota: &'a str) -> Self {
+        let former = state.former_calendars(quota, None).to_vec();
         // A deleted quota keeps its last calendar.
-        let last = former.last().filter(|_| pool.quota(quota).is_none());
+        let last = former.last().filter(|_| state.quota(quota).is_none());
         let last = last.and_then(|it| it.time_zone.as_deref().zip(it.starts_on));
-        let current = pool.governing_calendar(quota).or(last);
+        let current = state.governing_calendar(quota).or(last);
         Self {
             replica,
             quota,
@@ -76,12 +76,12 @@ impl<'a> BillingMonths<'a> {
     /// The month of a tenant that has or had its own billing day.
     pub(super) fn of_tenant(
         &self,
-        pool: &Pool,
+        state: &ClusterState,
         tenant: &Arc<str>,
         month: Month,
     ) -> Option<Range<Instant>> {
-        let former = pool.former_calendars(self.quota, Some(tenant));
-        let day = pool.billing_day(self.quota, tenant);
+        let former = state.former_calendars(self.quota, Some(tenant));
+        let day = state.billing_day(self.quota, tenant);
         if day.is_none() && former.is_empty() {
             return None;
         }

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::usage::{Month, UsageFormat, UsageQuery};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::ScopeId;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::Period;
@@ -46,7 +46,7 @@ pub(crate) async fn get(
     let quota = ScopeId::parse(&id).and_then(ScopeId::capacity_key);
     let months = quota.map(|it| {
         app.replica
-            .read(|pool| BillingMonths::of(&app.replica, pool, it))
+            .read(|state| BillingMonths::of(&app.replica, state, it))
     });
     let mut options = options(&app, &query, months.as_ref());
     if let Some(month) = query.month {
@@ -59,20 +59,20 @@ pub(crate) async fn get(
             })?;
         options.month_starts.extend([range.start, range.end]);
     }
-    let (scan, quota, rates) = app.replica.read(|pool| {
-        if !visibility.sees_scope(pool, &id) {
+    let (scan, quota, rates) = app.replica.read(|state| {
+        if !visibility.sees_scope(state, &id) {
             return Err(not_found(&id, None));
         }
         let is_listed: TenantFilter<'_> = &|tenant| visibility.sees_tenant(tenant);
         let tenants = query.by.map(|_| is_listed);
-        let scan = pool.begin_usage(&id, (range.clone(), resolution), tenants, &options, now);
+        let scan = state.begin_usage(&id, (range.clone(), resolution), tenants, &options, now);
         if scan.is_none() {
-            check_exists(pool, &id, now)?;
+            check_exists(state, &id, now)?;
         }
-        let quota = pool.quota_of_pool(&id).map(|it| it.name.to_string());
+        let quota = state.quota_of_pool(&id).map(|it| it.name.to_string());
         let rates = quota
             .as_deref()
-            .map(|name| own_rates(&limits(pool, name, None, &visibility, now), name));
+            .map(|name| own_rates(&limits(state, name, None, &visibility, now), name));
         Ok((scan, quota, rates))
     })?;
     let history = match scan {
@@ -129,34 +129,34 @@ async fn read_tenants(
     visibility: &Visibility,
     month: Option<((&BillingMonths<'_>, Month), &Range<Instant>)>,
 ) -> query::UsageHistory {
-    let step = |pool: &Pool, scan: &mut UsageScan| {
-        pool.continue_usage(
+    let step = |state: &ClusterState, scan: &mut UsageScan| {
+        state.continue_usage(
             scan,
             &|tenant| visibility.sees_tenant(tenant),
             &mut |tenant| {
                 let ((months, month), of_quota) = month?;
                 months
-                    .of_tenant(pool, tenant, month)
+                    .of_tenant(state, tenant, month)
                     .filter(|own| own != of_quota)
             },
         )
     };
-    while app.replica.read(|pool| step(pool, &mut scan)) {
+    while app.replica.read(|state| step(state, &mut scan)) {
         sleep(STEP_PAUSE).await;
     }
     scan.rank();
     let now = app.replica.now();
-    app.replica.read(|pool| pool.finish_usage(scan, now))
+    app.replica.read(|state| state.finish_usage(scan, now))
 }
 
 /// A pool without a history is reported as empty if it exists, or is that of an idle event.
-fn check_exists(pool: &Pool, id: &str, now: Instant) -> Result<(), ProblemDetails> {
-    let event = ScopeId::parse(id).and_then(|scope| pool.event(scope.event()?));
-    let own = event.and_then(|it| pool.scopes_of_event(it.definition).into_iter().next());
+fn check_exists(state: &ClusterState, id: &str, now: Instant) -> Result<(), ProblemDetails> {
+    let event = ScopeId::parse(id).and_then(|scope| state.event(scope.event()?));
+    let own = event.and_then(|it| state.scopes_of_event(it.definition).into_iter().next());
     let used = own.map(|(name, _)| name);
     let exists = used.as_deref() == Some(id)
-        || pool.pool(id, now).is_some()
-        || pool.window_usage(id, now).is_some();
+        || state.pool(id, now).is_some()
+        || state.window_usage(id, now).is_some();
     if exists {
         Ok(())
     } else {

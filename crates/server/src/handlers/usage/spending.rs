@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::usage::{Month, Spending, SpendingQuery, UsageFormat, UsageQuery};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::id::check_key;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::time::Instant;
@@ -35,7 +35,7 @@ pub(crate) async fn get(
     let now = app.replica.now();
     let view = app
         .replica
-        .read(|pool| spending(&app, pool, &name, &query, &visibility, now))?;
+        .read(|state| spending(&app, state, &name, &query, &visibility, now))?;
     Ok(match query.format {
         Some(UsageFormat::Csv) => csv(view.to_csv()),
         _ => json(StatusCode::OK, &view),
@@ -44,7 +44,7 @@ pub(crate) async fn get(
 
 pub(in crate::handlers) fn spending(
     app: &AppState,
-    pool: &Pool,
+    state: &ClusterState,
     quota: &str,
     query: &SpendingQuery,
     visibility: &Visibility,
@@ -54,13 +54,13 @@ pub(in crate::handlers) fn spending(
     (times.since, times.until, times.month) = (query.since, query.until, query.month);
     let (mut range, _) = usage::range(&times, now)?;
     let (months, tenant) = (
-        BillingMonths::of(&app.replica, pool, quota),
+        BillingMonths::of(&app.replica, state, quota),
         query.tenant.as_deref().map(Arc::from),
     );
     let range_of = |month| {
         let own = tenant
             .as_ref()
-            .and_then(|tenant| months.of_tenant(pool, tenant, month));
+            .and_then(|tenant| months.of_tenant(state, tenant, month));
         own.or_else(|| months.range(month))
     };
     // A billing day or a time zone can put the present in the month before or after that of UTC.
@@ -85,10 +85,10 @@ pub(in crate::handlers) fn spending(
     } else {
         months.starts(utc)
     };
-    let mut found = pool.spending((quota, tenant.as_ref()), &range, &month_starts, now);
+    let mut found = state.spending((quota, tenant.as_ref()), &range, &month_starts, now);
     found
         .quotas
-        .retain(|name, _| visibility.sees_quota(pool, name));
+        .retain(|name, _| visibility.sees_quota(state, name));
     let mut view = usage::spending(&found);
     (view.quota, view.tenant, view.month) = (quota.to_owned(), query.tenant.clone(), month);
     view.time_zone = months.time_zone.as_deref().map(String::from);

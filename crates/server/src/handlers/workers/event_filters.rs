@@ -1,11 +1,11 @@
-//! Decides which event filter a `PUT` of a server leaves (S184, S205).
+//! Decides which event filter a `PUT` of a worker leaves (S184, S205).
 
 use std::collections::BTreeSet;
 
 use fermata_api::problem::ProblemDetails;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::server::EventFilters;
+use fermata_pool::worker::EventFilters;
 
 use crate::convert::from_api;
 
@@ -15,17 +15,17 @@ pub(super) struct FilterEdit {
     pub(super) is_admin: bool,
     /// A worker sends it at its start. Without API keys, that worker is an admin too.
     pub(super) is_registration: bool,
-    /// It names a revision, so its sender has read the server first.
+    /// It names a revision, so its sender has read the worker first.
     pub(super) is_conditional: bool,
 }
 
 impl FilterEdit {
     pub(super) fn into_attribute(
         self,
-        pool: &Pool,
+        state: &ClusterState,
         id: &str,
     ) -> Result<Option<Attribute>, ProblemDetails> {
-        let stored = pool.server_events(id);
+        let stored = state.worker_events(id);
         // Sending back what was read, as with another `max_jobs`, must not make the worker's list an admin's.
         let is_echo = |given: &Vec<String>| {
             let stored = BTreeSet::from_iter(stored.iter().map(|it| &**it));
@@ -36,11 +36,11 @@ impl FilterEdit {
         };
         let given = self.given.as_ref().filter(|given| !is_echo(given));
         let given = given.map(|given| event_names(given)).transpose()?;
-        let known = pool.server_event_filters(id).cloned();
+        let known = state.worker_event_filters(id).cloned();
         if known.is_none() && given.is_none() && !self.is_registration {
             return Ok((!stored.is_empty()).then(|| Attribute::Events(stored.to_vec())));
         }
-        let mut filters = known.unwrap_or_else(|| self.guess_author(pool, id));
+        let mut filters = known.unwrap_or_else(|| self.guess_author(state, id));
         match given {
             Some(given) if self.is_admin && !self.is_registration => filters.admin = given,
             Some(given) => filters.worker = given,
@@ -55,12 +55,12 @@ impl FilterEdit {
 
     /// A filter from format 6 has no author. It counts as an admin's wherever that format kept it
     /// against this sender.
-    fn guess_author(&self, pool: &Pool, id: &str) -> EventFilters {
-        let stored = pool.server_events(id).to_vec();
+    fn guess_author(&self, state: &ClusterState, id: &str) -> EventFilters {
+        let stored = state.worker_events(id).to_vec();
         let is_admins = match &self.given {
             Some(_) if self.is_admin => !self.is_registration,
-            Some(_) => pool.admin_groups(id).is_some(),
-            None => !pool.is_self_registered(id),
+            Some(_) => state.admin_groups(id).is_some(),
+            None => !state.is_self_registered(id),
         };
         let (admin, worker) = if is_admins {
             (stored, Vec::new())

@@ -21,16 +21,16 @@ use super::canonical_json;
 
 const PERMIT_BYTES_TYPICAL: usize = 320;
 
-/// Fingerprints a launch that has already been parsed. The id is excluded, since only requests with
+/// Fingerprints a submission that has already been parsed. The id is excluded, since only requests with
 /// the same id are compared.
-pub(crate) fn of_launch(json: &str) -> u64 {
+pub(crate) fn of_submission(json: &str) -> u64 {
     let mut text = String::new();
     write_request(json, &["id"], &mut text);
     first_bytes(&text)
 }
 
-/// Fingerprints launches that differ only in some fields, without reading their other fields again.
-pub(crate) struct LaunchFingerprints {
+/// Fingerprints submissions that differ only in some fields, without reading their other fields again.
+pub(crate) struct SubmissionFingerprints {
     /// Each varying field, with the canonical text before its value.
     fields: Vec<(String, String)>,
     rest: String,
@@ -38,7 +38,7 @@ pub(crate) struct LaunchFingerprints {
     only: u64,
 }
 
-impl LaunchFingerprints {
+impl SubmissionFingerprints {
     /// The varying fields must not be null, nor the priority.
     pub(crate) fn new(json: &str, varying: &[&str]) -> Option<Self> {
         let (mut fields, mut rest) = (Vec::new(), String::new());
@@ -54,7 +54,7 @@ impl LaunchFingerprints {
         Some(Self { fields, rest, only })
     }
 
-    /// Equals [`of_launch`] for the launch with these values, which are JSON.
+    /// Equals [`of_launch`] for the submission with these values, which are JSON.
     pub(crate) fn with<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<u64> {
         if self.fields.is_empty() {
             return Some(self.only);
@@ -166,7 +166,7 @@ mod tests {
             ),
         ];
         for (one, other) in same {
-            assert_eq!(of_launch(one), of_launch(other), "{one} {other}");
+            assert_eq!(of_submission(one), of_submission(other), "{one} {other}");
         }
         let different = [
             (r#"{"event": "e"}"#, r#"{"event": "f"}"#),
@@ -191,14 +191,14 @@ mod tests {
             ),
         ];
         for (one, other) in different {
-            assert_ne!(of_launch(one), of_launch(other), "{one} {other}");
+            assert_ne!(of_submission(one), of_submission(other), "{one} {other}");
         }
     }
 
     #[test]
     fn fingerprints_are_frozen() {
-        let launch = r#"{"params": {"a": 1}, "id": "a", "event": "e"}"#;
-        assert_eq!(of_launch(launch), 0x33dc_b123_ade3_eb8f);
+        let request = r#"{"params": {"a": 1}, "id": "a", "event": "e"}"#;
+        assert_eq!(of_submission(request), 0x33dc_b123_ade3_eb8f);
         let batch = [r#"{"id": "a"}"#, "{}"];
         assert_eq!(of_batch(batch.into_iter()), 0x6a10_cbd9_6787_455b);
         assert_eq!(of_item(r#"{"event": "e"}"#, 255), 0xfd36_036c_f0a8_4e76);
@@ -210,7 +210,7 @@ mod tests {
         let (one, two) = (batch(&["{}"]), batch(&["{}", "{}"]));
         assert_ne!(one, two);
         assert_ne!(of_item("{}", one), of_item("{}", two));
-        assert_ne!(of_item("{}", one), of_launch("{}"));
+        assert_ne!(of_item("{}", one), of_submission("{}"));
         assert_eq!(of_item("{}", one), of_item("{ }", batch(&[" {} "])));
         let named = batch(&[r#"{"id": "a"}"#, "{}"]);
         assert_ne!(of_item("{}", two), of_item("{}", named));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fermata_api::auth::{AuthStatus, Denial, Secret};
 use fermata_api::headers::CSRF;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, BOOTSTRAP};
 use fermata_replica::Leadership;
 use http::HeaderMap;
@@ -50,7 +50,7 @@ pub(super) async fn authenticate(
         }
         None if status == AuthStatus::Optional => {
             let mut principal = Principal::ANONYMOUS;
-            principal.is_guest = app.replica.read(Pool::requires_keys);
+            principal.is_guest = app.replica.read(ClusterState::requires_keys);
             Ok(Some(principal))
         }
         principal => Ok(principal),
@@ -77,7 +77,7 @@ pub(super) async fn by_secret(
         return Ok(Principal::bootstrap());
     }
     let found = match Secret::is_well_formed(secret) {
-        true => find(app, headers, |pool| pool.key_with_hash(&hash).cloned()).await?,
+        true => find(app, headers, |state| state.key_with_hash(&hash).cloned()).await?,
         false => None,
     };
     valid(app, found)
@@ -141,8 +141,8 @@ async fn by_id(
             .is_some_and(is_proven)
             .then_some(principal));
     }
-    let lookup = |pool: &Pool| {
-        Some(&pool.key(id)?.key)
+    let lookup = |state: &ClusterState| {
+        Some(&state.key(id)?.key)
             .filter(|key| is_proven(key))
             .cloned()
     };
@@ -153,13 +153,13 @@ async fn by_id(
 async fn find(
     app: &AppState,
     headers: &HeaderMap,
-    lookup: impl Fn(&Pool) -> Option<Arc<ApiKey>>,
+    lookup: impl Fn(&ClusterState) -> Option<Arc<ApiKey>>,
 ) -> Result<Option<Principal>, ApiError> {
-    let lookup = |pool: &Pool| {
-        let key = lookup(pool)?;
+    let lookup = |state: &ClusterState| {
+        let key = lookup(state)?;
         Some(Principal {
-            restrictions: pool.restrictions(&key).cloned(),
-            reads_bound: pool.reads_bound(&key),
+            restrictions: state.restrictions(&key).cloned(),
+            reads_bound: state.reads_bound(&key),
             ..Principal::of(key)
         })
     };

@@ -6,7 +6,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use fermata_api::auth::Denial;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -41,7 +41,7 @@ pub(crate) async fn logout(State(app): State<AppState>, parts: Parts) -> Respons
 async fn end_session(app: &AppState, mut parts: Parts) -> Result<Response, ApiError> {
     if app.options.auth.is_none()
         && Token::read(app, &parts.headers).is_some()
-        && app.replica.read(Pool::requires_keys)
+        && app.replica.read(ClusterState::requires_keys)
     {
         let detail = "this node has no bootstrap key, so it cannot end sessions; use another node";
         return Err(ApiError::denied(Denial::Forbidden, detail));

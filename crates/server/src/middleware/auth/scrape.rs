@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::Response;
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use http::request::Parts;
 use tokio::time::timeout;
 
@@ -29,8 +29,8 @@ pub(crate) async fn metrics(
     unread.count(None, true, response).await
 }
 
-fn has_own_readers(pool: &Pool) -> bool {
-    let mut restrictions = pool.keys("").filter_map(|it| pool.restrictions(&it.key));
+fn has_own_readers(state: &ClusterState) -> bool {
+    let mut restrictions = state.keys("").filter_map(|it| state.restrictions(&it.key));
     restrictions.any(|it| it.reads_own)
 }
 

@@ -69,7 +69,7 @@ pub(crate) async fn login(
     // A session is identified by its expiry. Jitter keeps two logins at the same cluster time
     // apart.
     let jitter_us = i64::from(rand::random::<u16>());
-    let generation = app.replica.read(|pool| pool.session_generation(&key.id));
+    let generation = app.replica.read(|state| state.session_generation(&key.id));
     let session = Session::new(now.plus_s(duration_s).plus_us(-jitter_us), generation);
     principal.session = Some(session);
     let key_s = key.expires_at.map(|at| at.since_us(now) / 1_000_000);
@@ -150,7 +150,7 @@ fn respond(app: &AppState, principal: Option<&Principal>) -> Response {
             view.key = Some(key.id.to_string());
             view.events = keys::names(&key.events);
             view.capacity_keys = keys::names(&key.capacity_keys);
-            view.server = key.server.as_deref().map(str::to_owned);
+            view.server = key.worker.as_deref().map(str::to_owned);
             view.owner = Some(key.owner.to_string());
             keys::show_restrictions!(view, principal.restrictions(), principal.reads_bound);
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use fermata_api::auth::AuthStatus;
 use fermata_api::{headers, routes};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_replica::ForwardError;
 use http::header::CONTENT_TYPE;
@@ -44,7 +44,7 @@ pub(crate) async fn maintain(app: AppState) {
             // A failure is retried in the next round.
             let _ = timeout(SYNC_TIMEOUT, record_requirement(&app)).await;
             let is_due = !app.keys_synced_within(app.key_staleness_max() / SYNCS_PER_LIMIT);
-            if is_due && app.replica.read(|pool| pool.keys("").next().is_some()) {
+            if is_due && app.replica.read(|state| state.keys("").next().is_some()) {
                 let _ = sync(&app, Instant::now() + SYNC_TIMEOUT).await;
             }
             sleep(RECHECK_INTERVAL).await;
@@ -57,7 +57,7 @@ pub(crate) async fn maintain(app: AppState) {
 async fn report_optional_auth(app: &AppState) {
     let mut since: Option<Instant> = None;
     while app.auth_status() == AuthStatus::Optional {
-        if !app.replica.read(Pool::requires_keys) {
+        if !app.replica.read(ClusterState::requires_keys) {
             since = None;
         } else if since.is_none() {
             since = Some(Instant::now());
@@ -106,7 +106,7 @@ async fn catch_up(app: &AppState) -> Option<()> {
 /// Records in the replicated state that this node requires keys.
 async fn record_requirement(app: &AppState) {
     let mode = app.options.auth.as_ref().map(|auth| auth.mode);
-    if mode != Some(AuthMode::Required) || app.replica.read(Pool::requires_keys) {
+    if mode != Some(AuthMode::Required) || app.replica.read(ClusterState::requires_keys) {
         return;
     }
     let actor = Actor::node(app.replica.status().node);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use fermata_api::batch::JobSummary;
 use fermata_api::jobs::{Job, Wait};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::{Applied, JobStatus, Move};
 use fermata_pool::time::Instant;
@@ -29,7 +29,7 @@ pub(super) struct Entry {
 
 /// A job that was unfinished at its last check.
 struct Tracked {
-    /// Differs from the watched id if that launch was deduplicated into this job (S101).
+    /// Differs from the watched id if that submission was deduplicated into this job (S101).
     id: Arc<str>,
     /// Distinguishes the job from a later one with the same id, which may be another owner's.
     number: JobNumber,
@@ -43,7 +43,7 @@ struct Tracked {
 
 /// The state as one sender sees it.
 pub(super) struct Reader<'a> {
-    pub(super) pool: &'a Pool,
+    pub(super) state: &'a ClusterState,
     pub(super) visibility: &'a Visibility,
     /// A log index that `pool` has applied.
     pub(super) index: u64,
@@ -81,7 +81,7 @@ impl Entry {
             && tracked.end.is_none()
             && tracked.checked_at.is_some_and(|at| at < applied.index)
         {
-            match &moved.standing {
+            match &moved.status {
                 JobStatus::Delayed | JobStatus::Queued => {}
                 JobStatus::Starting { attempt, .. } | JobStatus::Active { attempt, .. } => {
                     tracked.attempt = *attempt;
@@ -91,7 +91,7 @@ impl Entry {
                 }
             }
         }
-        to_api::standing(&moved.standing).has_come(self.wait)
+        to_api::job_status(&moved.status).has_come(self.wait)
     }
 
     pub(super) fn miss_moves(&mut self) {
@@ -102,29 +102,29 @@ impl Entry {
 
     /// Returns `None` if the job must be watched further.
     pub(super) fn check(&mut self, id: &str, reader: &Reader<'_>) -> Option<Report> {
-        let pool = reader.pool;
+        let state = reader.state;
         let view = match &self.tracked {
-            None => pool.job(id),
-            Some(tracked) => match pool.job(&tracked.id) {
+            None => state.job(id),
+            Some(tracked) => match state.job(&tracked.id) {
                 Some(view) if view.number == tracked.number => Some(view),
                 _ => return tracked.report_removed(),
             },
         };
-        let Some(view) = view.filter(|it| reader.visibility.sees_job(pool, it)) else {
+        let Some(view) = view.filter(|it| reader.visibility.sees_job(state, it)) else {
             return Some(Report::Unknown);
         };
         if to_api::state(&view.job.state).has_come(self.wait) {
             let detail = Detail::Full(reader.visibility);
             return Some(match reader.wants_full_jobs {
-                true => Report::Full(Box::new(to_api::job(pool, &view, detail))),
-                false => Report::Summary(Box::new(summary::job(pool, &view))),
+                true => Report::Full(Box::new(to_api::job(state, &view, detail))),
+                false => Report::Summary(Box::new(summary::job(state, &view))),
             });
         }
         self.tracked = Some(Tracked {
             id: Arc::clone(&view.job.id),
             number: view.number,
             attempt: view.job.attempt,
-            is_leased_take: view.job.lease.is_some() && pool.is_take(&view),
+            is_leased_take: view.job.lease.is_some() && state.is_take(&view),
             checked_at: Some(reader.index),
             end: None,
         });

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use fermata_api::watches::{IDLE_MS_MAX, WatchRequest};
 use fermata_pool::access::ApiKey;
-use fermata_pool::command::Claim;
+use fermata_pool::command::Term;
 use fermata_pool::outcome::Applied;
 use fermata_replica::{Leadership, Replica};
 use tokio::sync::Notify;
@@ -82,7 +82,7 @@ impl Watches {
         &self,
         key: Option<&ApiKey>,
         id: Box<str>,
-        claim: Claim,
+        term: Term,
         request: WatchRequest,
     ) -> Result<Option<Turn>, ApiError> {
         let reserve = |weight| {
@@ -91,14 +91,14 @@ impl Watches {
         };
         let name = Name::new((key.map(|it| it.hash), id));
         let table = &mut *self.lock();
-        if table.watches.get(&name).is_some_and(|it| it.claim != claim) {
+        if table.watches.get(&name).is_some_and(|it| it.term != term) {
             table.remove(&name);
         }
         let watch = match table.watches.entry(Arc::clone(&name)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(_) if !request.new => return Ok(None),
             Entry::Vacant(free) => {
-                free.insert(Watch::new(Arc::clone(&name), claim, reserve(WATCH_WEIGHT)?))
+                free.insert(Watch::new(Arc::clone(&name), term, reserve(WATCH_WEIGHT)?))
             }
         };
         table.last_turn += 1;
@@ -150,7 +150,7 @@ impl Watches {
 
     fn sweep(&self, leadership: &Leadership, now: Instant) {
         let is_over = |watch: &&Watch| {
-            *leadership != Leadership::Leader { claim: watch.claim }
+            *leadership != Leadership::Leader { term: watch.term }
                 || now >= watch.used_at + Duration::from_millis(IDLE_MS_MAX)
         };
         let mut table = self.lock();
@@ -198,9 +198,9 @@ impl Turn {
         watch.used_at = Instant::now();
         if watch.has_pending() {
             let applied = replica.applied();
-            replica.read(|pool| {
+            replica.read(|state| {
                 let reader = Reader {
-                    pool,
+                    state,
                     visibility,
                     index: *applied.borrow(),
                     wants_full_jobs: self.wants_full_jobs,

@@ -2,18 +2,18 @@
 
 use fermata_api::jobs::JobState;
 use fermata_api::watches::WatchResponse;
-use fermata_pool::Pool;
-use fermata_pool::command::{Command, Entry, Launch, Settings};
+use fermata_pool::ClusterState;
+use fermata_pool::command::{Command, Entry, JobRequest, Settings};
 use fermata_pool::time::Stamp;
 use serde_json::{Value, json};
 
 use super::*;
 
-const CLAIM: Claim = Claim(1);
+const CLAIM: Term = Term(1);
 
 /// A state machine whose status changes the test can deliver or withhold.
 struct Leader {
-    pool: Pool,
+    state: ClusterState,
     index: u64,
     watches: Watches,
 }
@@ -26,7 +26,7 @@ impl Leader {
             budget: Budget::new(budget),
         };
         let mut leader = Self {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             index: 0,
             watches,
         };
@@ -37,27 +37,27 @@ impl Leader {
             }),
             if_revision: None,
         };
-        leader.apply(vec![Command::Takeover, settings, launch("j")]);
+        leader.apply(vec![Command::Takeover, settings, submit("j")]);
         leader
     }
 
     fn apply(&mut self, commands: Vec<Command>) -> Applied {
         self.index += 1;
         let entry = Entry {
-            claim: CLAIM,
-            stamp: Stamp::utc(self.pool.stamp().at.plus_s(1)),
+            term: CLAIM,
+            stamp: Stamp::utc(self.state.stamp().at.plus_s(1)),
             commands,
         };
-        self.pool.apply(self.index, &entry)
+        self.state.apply(self.index, &entry)
     }
 
-    /// Cancels `j`, has it removed, and launches another job with its id.
+    /// Cancels `j`, has it removed, and submits another job with its id.
     fn replace_job(&mut self) -> Applied {
         let applied = self.apply(vec![cancel("j")]);
-        self.apply(vec![launch("k"), cancel("k")]);
+        self.apply(vec![submit("k"), cancel("k")]);
         self.apply(Vec::new());
-        assert!(self.pool.job("j").is_none());
-        self.apply(vec![launch("j")]);
+        assert!(self.state.job("j").is_none());
+        self.apply(vec![submit("j")]);
         applied
     }
 
@@ -69,7 +69,7 @@ impl Leader {
     fn send(&self, request: Value) -> WatchResponse {
         let turn = self.begin(request).ok().flatten().unwrap();
         let reader = Reader {
-            pool: &self.pool,
+            state: &self.state,
             visibility: &Visibility::ALL,
             index: self.index,
             wants_full_jobs: false,
@@ -87,11 +87,11 @@ impl Leader {
     }
 }
 
-fn launch(id: &str) -> Command {
-    Command::Launch(Box::new(Launch {
+fn submit(id: &str) -> Command {
+    Command::Submit(Box::new(JobRequest {
         id: id.into(),
         delay_s: Some(3_600),
-        ..Launch::default()
+        ..JobRequest::default()
     }))
 }
 
@@ -125,7 +125,7 @@ fn late_move_of_an_earlier_job_with_the_id_reports_nothing() {
 #[test]
 fn missed_moves_are_made_up_for_from_the_state() {
     let mut leader = Leader::new(100);
-    leader.apply(vec![launch("ended"), launch("waiting")]);
+    leader.apply(vec![submit("ended"), submit("waiting")]);
     leader.send(json!({"new": true, "end": ["j", "ended", "waiting"]}));
     leader.replace_job();
     leader.watches.wake_all();
@@ -143,11 +143,11 @@ fn missed_moves_are_made_up_for_from_the_state() {
 
 #[test]
 fn idle_watches_and_those_of_an_ended_term_are_dropped() {
-    let (leader, leading) = (Leader::new(100), Leadership::Leader { claim: CLAIM });
+    let (leader, leading) = (Leader::new(100), Leadership::Leader { term: CLAIM });
     let idle = Duration::from_millis(IDLE_MS_MAX);
     for (leadership, after) in [
         (leading.clone(), idle),
-        (Leadership::Leader { claim: Claim(2) }, Duration::ZERO),
+        (Leadership::Leader { term: Term(2) }, Duration::ZERO),
         (Leadership::Unknown, Duration::ZERO),
     ] {
         leader.send(json!({"new": true, "end": ["j"]}));

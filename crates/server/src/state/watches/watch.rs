@@ -7,7 +7,7 @@ use std::time::Duration;
 use fermata_api::jobs::Wait;
 use fermata_api::watches::{JOBS_MAX, REPORTS_MAX, WatchRequest, WatchResponse};
 use fermata_pool::access::KeyHash;
-use fermata_pool::command::Claim;
+use fermata_pool::command::Term;
 use fermata_pool::outcome::{Applied, Move};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ pub(super) type Watchers = HashMap<Arc<str>, HashSet<(Name, Arc<str>)>>;
 
 pub(super) struct Watch {
     pub(super) name: Name,
-    pub(super) claim: Claim,
+    pub(super) term: Term,
     /// The request that gets the reports.
     pub(super) turn: u64,
     pub(super) used_at: Instant,
@@ -56,10 +56,10 @@ pub(crate) struct Reports {
 }
 
 impl Watch {
-    pub(super) fn new(name: Name, claim: Claim, share: Share) -> Self {
+    pub(super) fn new(name: Name, term: Term, share: Share) -> Self {
         Self {
             name,
-            claim,
+            term,
             turn: 0,
             used_at: Instant::now(),
             notify: Arc::default(),

@@ -7,10 +7,10 @@ use super::seconds;
 
 /// Reports the first `series_max` events by id that have ever succeeded.
 pub(super) fn collect(replica: &Replica, series_max: usize, scrape: &Scrape) {
-    let series = replica.read(|pool| {
-        let successes = pool.events("").filter_map(|stored| {
+    let series = replica.read(|state| {
+        let successes = state.events("").filter_map(|stored| {
             let id = &stored.definition.id;
-            let success = pool.event_results(id)?.last_success.as_ref()?;
+            let success = state.event_results(id)?.last_success.as_ref()?;
             Some((id.to_string(), seconds(success.ended_at.us())))
         });
         Vec::from_iter(successes.take(series_max))

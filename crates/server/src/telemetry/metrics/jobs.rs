@@ -1,6 +1,6 @@
 //! Cluster-wide metrics of jobs and workers, read from the replicated state.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::memory::MemoryUsage;
 use fermata_pool::outcome::Reason;
 use fermata_pool::query::Stats;
@@ -11,7 +11,7 @@ use super::seconds;
 use crate::convert::pools::refunds;
 
 pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
-    let (counts, oldest) = replica.read(|pool| (pool.job_counts(), pool.oldest_queued_at()));
+    let (counts, oldest) = replica.read(|state| (state.job_counts(), state.oldest_queued_at()));
     let counts = [
         ("delayed", counts.delayed as f64),
         ("queued", counts.queued as f64),
@@ -38,7 +38,7 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
         workers,
     );
     let now = replica.now();
-    let backoffs = replica.read(|pool| pool.backoffs("", now).count());
+    let backoffs = replica.read(|state| state.backoffs("", now).count());
     scrape.gauge(
         "backoffs",
         "Pools and rate buckets that are backing off.",
@@ -47,17 +47,17 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
     scrape.gauge(
         "recent_failures",
         "Jobs and permits that failed in the last 24 hours and were neither rerun nor dismissed.",
-        replica.read(|pool| pool.recent_failures_total(now)) as f64,
+        replica.read(|state| state.recent_failures_total(now)) as f64,
     );
-    totals(&replica.read(|pool| pool.stats().clone()), scrape);
+    totals(&replica.read(|state| state.stats().clone()), scrape);
     scrape.counters(
         "starts_refunded_total",
         "Unconfirmed starts that were returned to a window, by cause.",
         "cause",
-        replica.read(|pool| Vec::from_iter(refunds(pool))),
+        replica.read(|state| Vec::from_iter(refunds(state))),
     );
-    memory(replica.read(Pool::memory), scrape);
-    let tenants = replica.read(Pool::largest_tenant_memory);
+    memory(replica.read(ClusterState::memory), scrape);
+    let tenants = replica.read(ClusterState::largest_tenant_memory);
     scrape.gauge(
         "tenant_memory_ratio",
         "Share of its tenant memory that the fullest quota uses. At 1, it rejects new tenants.",
@@ -67,10 +67,10 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
     );
 }
 
-fn count_workers(pool: &Pool) -> [(&'static str, f64); 4] {
+fn count_workers(state: &ClusterState) -> [(&'static str, f64); 4] {
     let [mut online, mut draining, mut disabled, mut offline] = [0.0; 4];
-    for server in pool.servers("") {
-        match (server.online, server.draining, server.definition.enabled) {
+    for worker in state.workers("") {
+        match (worker.online, worker.draining, worker.definition.enabled) {
             (true, true, _) => draining += 1.0,
             (_, _, false) => disabled += 1.0,
             (true, false, true) => online += 1.0,
@@ -87,7 +87,7 @@ fn count_workers(pool: &Pool) -> [(&'static str, f64); 4] {
 
 /// These counters restart when an operator resets the statistics.
 fn totals(stats: &Stats, scrape: &Scrape) {
-    scrape.counter("jobs_launched_total", "Jobs launched.", stats.launched);
+    scrape.counter("jobs_launched_total", "Jobs submitted.", stats.submitted);
     scrape.counter("attempts_started_total", "Attempts started.", stats.started);
     scrape.counter(
         "attempts_confirmed_total",
@@ -97,7 +97,7 @@ fn totals(stats: &Stats, scrape: &Scrape) {
     scrape.counter(
         "attempts_requeued_total",
         "Attempts requeued.",
-        stats.put_back,
+        stats.requeued,
     );
     scrape.counter(
         "jobs_queued_by_rate_total",

@@ -1,6 +1,6 @@
 //! Metrics that describe this node: HTTP load, Raft, disk and certificates.
 
-use fermata_pool::{Pool, violations};
+use fermata_pool::{ClusterState, violations};
 use fermata_replica::store::{DiskMonitor, DiskUsage};
 use fermata_replica::{Health, NodeId, ProblemKind, Replica, Role, Status};
 use fermata_tls::Identity;
@@ -42,7 +42,7 @@ pub(super) fn collect(app: &AppState, health: Health, scrape: &Scrape) {
         "Size of the whole state in the newest snapshot.",
         snapshot,
     );
-    let elections = app.replica.read(Pool::takeovers);
+    let elections = app.replica.read(ClusterState::takeovers);
     scrape.counter(
         "raft_leader_changes_total",
         "Elections won by any node. Every node reports the same count.",

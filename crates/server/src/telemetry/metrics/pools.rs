@@ -2,7 +2,7 @@
 
 use std::iter::once;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::time::Instant;
 use fermata_replica::Replica;
 
@@ -22,7 +22,7 @@ struct Usage {
 }
 
 impl Usage {
-    fn read(state: &Pool, name: &str, now: Instant) -> Self {
+    fn read(state: &ClusterState, name: &str, now: Instant) -> Self {
         let (pool, window) = (state.pool(name, now), state.window_usage(name, now));
         let (pool, window) = (pool.as_ref(), window.as_ref());
         Self {

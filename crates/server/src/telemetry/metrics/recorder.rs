@@ -44,18 +44,15 @@ async fn starts(app: &AppState, mut entries: AppliedEntries) {
 }
 
 fn record_waits(app: &AppState, applied: &Applied) {
-    let starts = applied
-        .moves
-        .iter()
-        .filter_map(|moved| match moved.standing {
-            JobStatus::Starting { attempt, .. } => Some((&*moved.job, attempt)),
-            _ => None,
-        });
+    let starts = applied.moves.iter().filter_map(|moved| match moved.status {
+        JobStatus::Starting { attempt, .. } => Some((&*moved.job, attempt)),
+        _ => None,
+    });
     let mut starts = starts.peekable();
     while starts.peek().is_some() {
-        app.replica.read(|pool| {
+        app.replica.read(|state| {
             for (job, attempt) in starts.by_ref().take(JOBS_PER_READ_MAX) {
-                if let Some(wait_us) = pool.queue_wait_us(job, attempt) {
+                if let Some(wait_us) = state.queue_wait_us(job, attempt) {
                     app.metrics.job_wait.observe(seconds(wait_us));
                 }
             }

@@ -1,13 +1,13 @@
 //! Cluster-wide metrics of schedules. They name no event, so they are not opt-in.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_replica::Replica;
 
 use super::scrape::Scrape;
 use super::seconds;
 
 pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
-    let totals = replica.read(Pool::scheduled_runs);
+    let totals = replica.read(ClusterState::scheduled_runs);
     let runs = totals.counts;
     scrape.counters(
         "scheduled_runs_total",
@@ -25,7 +25,7 @@ pub(super) fn collect(replica: &Replica, scrape: &Scrape) {
         "When a due time was last recorded as missed, skipped or rejected, in Unix time; 0 if none was.",
         seconds(totals.not_run_at.map_or(0, |at| at.us())),
     );
-    let oldest = replica.read(Pool::oldest_waiting_run);
+    let oldest = replica.read(ClusterState::oldest_waiting_run);
     scrape.gauge(
         "scheduled_job_overdue_seconds",
         "The longest time since the due time of a scheduled job that has not started yet.",

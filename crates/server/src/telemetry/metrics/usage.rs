@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::series::Totals;
 use fermata_pool::time::Instant;
 use fermata_replica::Replica;
@@ -14,11 +14,11 @@ use super::seconds;
 /// otherwise vanish between jobs.
 pub(super) fn collect(replica: &Replica, live: &[&str], pools_max: usize, scrape: &Scrape) {
     let now = replica.now();
-    let (totals, budgets, failures) = replica.read(|pool| {
-        let budgets = Vec::from_iter(live.iter().flat_map(|id| budgets(pool, id, now)));
-        let failures = pool.pools_with_recent_failures("", now).take(pools_max);
+    let (totals, budgets, failures) = replica.read(|state| {
+        let budgets = Vec::from_iter(live.iter().flat_map(|id| budgets(state, id, now)));
+        let failures = state.pools_with_recent_failures("", now).take(pools_max);
         let failures = Vec::from_iter(failures.map(|(id, count)| (id.to_owned(), count as f64)));
-        (totals(pool, live, pools_max), budgets, failures)
+        (totals(state, live, pools_max), budgets, failures)
     });
     let counters = |name, help, value: fn(&Totals) -> u64| {
         let series = totals.iter().map(|(id, it)| ([id.as_str()], value(it)));
@@ -49,24 +49,24 @@ pub(super) fn collect(replica: &Replica, live: &[&str], pools_max: usize, scrape
     );
 }
 
-fn totals(pool: &Pool, live: &[&str], pools_max: usize) -> Vec<(String, Totals)> {
+fn totals(state: &ClusterState, live: &[&str], pools_max: usize) -> Vec<(String, Totals)> {
     let known: BTreeSet<&str> = live.iter().copied().collect();
-    let idle = pool.recorded_scopes().filter(|id| !known.contains(id));
+    let idle = state.recorded_scopes().filter(|id| !known.contains(id));
     let ids = live.iter().copied().chain(idle);
-    let totals = ids.filter_map(|id| Some((id.to_owned(), pool.usage_totals(id)?.clone())));
+    let totals = ids.filter_map(|id| Some((id.to_owned(), state.usage_totals(id)?.clone())));
     totals.take(pools_max).collect()
 }
 
 /// The calendar rates of a pool's quota that run out early.
-fn budgets(pool: &Pool, id: &str, now: Instant) -> Vec<([String; 3], f64)> {
-    let Some(quota) = pool.quota_of_pool(id) else {
+fn budgets(state: &ClusterState, id: &str, now: Instant) -> Vec<([String; 3], f64)> {
+    let Some(quota) = state.quota_of_pool(id) else {
         return Vec::new();
     };
-    let usage = pool.quota_usage(&quota.name, None, now).into_iter();
+    let usage = state.quota_usage(&quota.name, None, now).into_iter();
     let rates = quota.rates.iter().zip(usage.flat_map(|it| it.rates));
     let budgets = rates.filter_map(|(rate, usage)| {
         let labels = [id, &*rate.unit, rate.period()?.1.word()].map(str::to_owned);
-        let at = pool.runs_out_at(&quota.name, &usage, now)?;
+        let at = state.runs_out_at(&quota.name, &usage, now)?;
         Some((labels, seconds(at.since_us(now))))
     });
     budgets.collect()

@@ -68,12 +68,12 @@ async fn populated() -> Node {
 }
 
 fn requests(sender: &str) -> Vec<Value> {
-    let launch = |mut body: Value| {
+    let submit = |mut body: Value| {
         (body["executor"], body["confirm"]) = (json!("caller"), json!(true));
         body
     };
     let [own, flow, step] = ["own", "flow", "step"].map(|id| format!("{sender}-{id}"));
-    let job = |id: &str, event: &str| item("jobs", launch(json!({"id": id, "event": event})));
+    let job = |id: &str, event: &str| item("jobs", submit(json!({"id": id, "event": event})));
     let to_own = |action: &str, body| item(&format!("jobs/{own}/{action}"), body);
     let (done, rate) = (
         json!({"attempt": 1, "code": 0}),
@@ -104,9 +104,9 @@ fn requests(sender: &str) -> Vec<Value> {
         item("rates/r/take", rate.clone()),
         item("rates/s/take", rate),
         item("rates/r/take", Value::Null),
-        keyed_item("jobs", "launch", launch(json!({"event": "mine"}))),
-        keyed_item("jobs", "launch", launch(json!({"event": "mine"}))),
-        keyed_item("jobs", "launch", launch(json!({"event": "flow"}))),
+        keyed_item("jobs", "launch", submit(json!({"event": "mine"}))),
+        keyed_item("jobs", "launch", submit(json!({"event": "mine"}))),
+        keyed_item("jobs", "launch", submit(json!({"event": "flow"}))),
         item("jobs", json!({"limits": [{"type": "job", "amount": -1}]})),
         item(
             "jobs",
@@ -116,7 +116,7 @@ fn requests(sender: &str) -> Vec<Value> {
         job(&format!("{own}-absent"), "absent"),
         job("foreign", "mine"),
         job(&flow, "flow"),
-        item("jobs", launch(child)),
+        item("jobs", submit(child)),
         job(&own, "mine"),
         to_own("heartbeat", Value::Null),
         to_own("heartbeat", json!({"attempt": 2})),

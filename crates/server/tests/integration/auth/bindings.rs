@@ -1,4 +1,4 @@
-//! What a bound submitter key may launch (S58).
+//! What a bound submitter key may submit (S58).
 
 use super::*;
 
@@ -24,21 +24,21 @@ async fn with_events() -> Node {
     node
 }
 
-/// Sends a launch alone and in a batch, dry and for real. `denied` is the field at fault, if any.
-pub(super) async fn check(node: &Node, key: &str, mut launch: Value, denied: Option<&str>) {
-    if launch.get("targets").is_none() {
-        launch["executor"] = json!("caller");
+/// Sends a submission alone and in a batch, dry and for real. `denied` is the field at fault, if any.
+pub(super) async fn check(node: &Node, key: &str, mut job_request: Value, denied: Option<&str>) {
+    if job_request.get("targets").is_none() {
+        job_request["executor"] = json!("caller");
     }
     for request in ["POST /v1/jobs?dry_run=true", "POST /v1/jobs"] {
         for (body, prefix) in [
-            (launch.clone(), ""),
-            (json!({"jobs": [launch]}), "jobs[0]."),
+            (job_request.clone(), ""),
+            (json!({"jobs": [job_request]}), "jobs[0]."),
         ] {
             let response = node.send_as(key, request, body).await;
             match denied {
-                None => assert!(response.status < 300, "{launch}: {response:?}"),
+                None => assert!(response.status < 300, "{job_request}: {response:?}"),
                 Some(field) => {
-                    assert_eq!(response.status, 403, "{launch}: {response:?}");
+                    assert_eq!(response.status, 403, "{job_request}: {response:?}");
                     assert_eq!(response.json()["field"], format!("{prefix}{field}"));
                 }
             }
@@ -63,7 +63,7 @@ async fn an_event_binding_covers_ad_hoc_jobs_workflows_and_ids() {
     )
     .await;
     let from = |job: &str, node: &str| json!({"job": job, "node": node});
-    for (launch, denied) in [
+    for (request, denied) in [
         (json!({"event": "a"}), None),
         (json!({"event": "b"}), Some("event")),
         (
@@ -94,7 +94,7 @@ async fn an_event_binding_covers_ad_hoc_jobs_workflows_and_ids() {
             Some("workflow.job"),
         ),
     ] {
-        check(&node, &key, launch, denied).await;
+        check(&node, &key, request, denied).await;
     }
     let batch = json!({"jobs": [{"id": "new", "event": "flow"}, {"workflow": from("new", "b")}]});
     assert_eq!(
@@ -112,7 +112,7 @@ async fn a_capacity_binding_covers_every_key_that_limits_name() {
     let key = node.create_key("k", body).await;
     let mut disabled = cap("ours");
     disabled["enabled"] = json!(false);
-    for (launch, denied) in [
+    for (request, denied) in [
         (json!({"limits": [cap("ours")]}), None),
         (json!({"limits": [rate("ours")]}), None),
         (json!({"event": "a"}), None),
@@ -135,6 +135,6 @@ async fn a_capacity_binding_covers_every_key_that_limits_name() {
             Some("event"),
         ),
     ] {
-        check(&node, &key, launch, denied).await;
+        check(&node, &key, request, denied).await;
     }
 }

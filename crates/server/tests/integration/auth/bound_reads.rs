@@ -68,8 +68,9 @@ async fn key_with_an_event_and_a_quota_submits_the_events_of_both() {
     let bindings = json!({"role": "submitter", "capacity_keys": ["crm"], "events": ["chat"]});
     let key = node.create_key("shop", bindings).await;
     for (event, status) in [("chat", 201), ("sync", 201), ("payroll", 404)] {
-        let launch = json!({"event": event, "executor": "caller"});
-        node.expect(status, &key, "POST /v1/jobs", launch).await;
+        let job_request = json!({"event": event, "executor": "caller"});
+        node.expect(status, &key, "POST /v1/jobs", job_request)
+            .await;
     }
     let events = node.expect(200, &key, "GET /v1/events", json!({})).await;
     let ids = events["items"]

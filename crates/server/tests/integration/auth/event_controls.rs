@@ -43,8 +43,8 @@ async fn own_reader_sees_its_pauses_without_authors_and_no_results() {
         node.expect(200, ROOT, &format!("PUT /v1/events/{event}"), json!({}))
             .await;
     }
-    let launch = json!({"id": "secret", "event": "mine", "executor": "caller", "confirm": true});
-    node.expect(201, ROOT, "POST /v1/jobs", launch).await;
+    let request = json!({"id": "secret", "event": "mine", "executor": "caller", "confirm": true});
+    node.expect(201, ROOT, "POST /v1/jobs", request).await;
     let failure = json!({"attempt": 1, "code": 1, "description": "no password"});
     node.expect(200, ROOT, "POST /v1/jobs/secret/completed", failure)
         .await;
@@ -87,8 +87,9 @@ async fn own_reader_sees_its_pauses_without_authors_and_no_results() {
 async fn worker_key_keeps_the_filter_of_an_admin() {
     let node = secured().await;
     let worker = node.create_key("w", json!({"role": "worker"})).await;
-    let server = json!({"groups": ["main"], "events": ["stock"]});
-    node.expect(200, ROOT, "PUT /v1/servers/s1", server).await;
+    let worker_id = json!({"groups": ["main"], "events": ["stock"]});
+    node.expect(200, ROOT, "PUT /v1/servers/s1", worker_id)
+        .await;
     for (body, events) in [
         (json!({}), "stock"),
         (json!({"events": ["mail"]}), "(none)"),
@@ -113,8 +114,8 @@ async fn isolated_worker_dedicates_only_its_teams_events() {
     }
     let isolated = json!({"role": "worker", "read": "own", "owner": "team"});
     let worker = node.create_key("w", isolated).await;
-    let server = json!({"events": ["ours", "theirs", "later"]});
-    node.expect(200, &worker, "PUT /v1/servers/s1", server)
+    let worker_id = json!({"events": ["ours", "theirs", "later"]});
+    node.expect(200, &worker, "PUT /v1/servers/s1", worker_id)
         .await;
     let poll = json!({"incarnation": 1, "wait_ms": 0});
     node.expect(200, &worker, "POST /v1/servers/s1/poll", poll)

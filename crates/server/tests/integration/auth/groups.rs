@@ -1,4 +1,4 @@
-//! Which groups a worker key may give its server (S108).
+//! Which groups a worker key may give its worker (S108).
 
 use super::*;
 
@@ -7,9 +7,9 @@ async fn worker(node: &Node, id: &str, mut body: Value) -> String {
     node.create_key(id, body).await
 }
 
-/// Stores a server, and returns its groups or the field at fault.
-async fn define(node: &Node, status: u16, key: &str, server: &str, groups: &[&str]) -> Value {
-    let request = format!("PUT /v1/servers/{server}");
+/// Stores a worker, and returns its groups or the field at fault.
+async fn define(node: &Node, status: u16, key: &str, worker: &str, groups: &[&str]) -> Value {
+    let request = format!("PUT /v1/servers/{worker}");
     let response = node
         .expect(status, key, &request, json!({"groups": groups}))
         .await;
@@ -17,7 +17,7 @@ async fn define(node: &Node, status: u16, key: &str, server: &str, groups: &[&st
 }
 
 #[tokio::test]
-async fn a_group_cannot_name_another_server() {
+async fn a_group_cannot_name_another_worker() {
     let node = secured().await;
     let a1 = worker(&node, "a1", json!({"server": "a1"})).await;
     let unbound = worker(&node, "unbound", json!({})).await;
@@ -27,7 +27,7 @@ async fn a_group_cannot_name_another_server() {
         assert_eq!(define(&node, 403, &a1, "a1", &[taken]).await, "groups");
     }
 
-    // The groups come first, and the servers later.
+    // The groups come first, and the workers later.
     define(&node, 200, &a1, "a1", &["c1", "c2", "gpu", "main"]).await;
     define(&node, 200, ROOT, "approved", &["c2"]).await;
     worker(&node, "c1", json!({"server": "c1"})).await;
@@ -35,8 +35,8 @@ async fn a_group_cannot_name_another_server() {
     assert_eq!(define(&node, 403, &unbound, "main", &[]).await, "id");
     define(&node, 200, &unbound, "gpu", &["gpu"]).await;
     assert_eq!(define(&node, 403, &unbound, "gpu", &[]).await, "id");
-    for (server, groups) in [("a1", json!(["gpu", "main"])), ("approved", json!(["c2"]))] {
-        let request = format!("GET /v1/servers/{server}");
+    for (worker_id, groups) in [("a1", json!(["gpu", "main"])), ("approved", json!(["c2"]))] {
+        let request = format!("GET /v1/servers/{worker_id}");
         assert_eq!(
             node.expect(200, ROOT, &request, json!({})).await["groups"],
             groups
@@ -104,7 +104,7 @@ async fn a_worker_reaches_only_the_groups_that_its_key_lists() {
     node.expect(403, &a, "POST /v1/servers/b1/poll", poll.clone())
         .await;
 
-    // A key that is bound to the server must first leave the other groups.
+    // A key that is bound to the worker must first leave the other groups.
     let bound = worker(&node, "bound", json!({"server": "b1", "groups": ["a"]})).await;
     node.expect(403, &bound, "POST /v1/servers/b1/poll", poll.clone())
         .await;
@@ -116,8 +116,8 @@ async fn a_worker_reaches_only_the_groups_that_its_key_lists() {
 #[tokio::test]
 async fn a_restricted_worker_does_not_serve_under_another_owners_target() {
     let node = secured().await;
-    let poll = async |status: u16, key: &str, server: &str| {
-        let request = format!("POST /v1/servers/{server}/poll");
+    let poll = async |status: u16, key: &str, worker_id: &str| {
+        let request = format!("POST /v1/servers/{worker_id}/poll");
         node.expect(
             status,
             key,
@@ -127,9 +127,9 @@ async fn a_restricted_worker_does_not_serve_under_another_owners_target() {
         .await;
     };
     let search = worker(&node, "search", json!({"groups": ["search"]})).await;
-    for server in ["early", "early-group"] {
-        define(&node, 200, &search, server, &["search"]).await;
-        poll(200, &search, server).await;
+    for worker_id in ["early", "early-group"] {
+        define(&node, 200, &search, worker_id, &["search"]).await;
+        poll(200, &search, worker_id).await;
     }
     let targets = ["payroll", "early", "search", "bound", "free", "approved"];
     node.create_key("payroll", json!({"role": "submitter", "targets": targets}))
@@ -139,8 +139,8 @@ async fn a_restricted_worker_does_not_serve_under_another_owners_target() {
         define(&node, 403, &search, "payroll", &["search"]).await,
         "id"
     );
-    for server in ["early", "early-group"] {
-        poll(403, &search, server).await;
+    for worker_id in ["early", "early-group"] {
+        poll(403, &search, worker_id).await;
     }
 
     let own = json!({"role": "submitter", "owner": "search", "targets": ["own"]});
@@ -155,31 +155,32 @@ async fn a_restricted_worker_does_not_serve_under_another_owners_target() {
     define(&node, 200, ROOT, "approved", &["search"]).await;
     node.expect(204, ROOT, "DELETE /v1/keys/payroll-worker", json!({}))
         .await;
-    for (key, server) in [
+    for (key, worker_id) in [
         (&search, "own"),
         (&search, "search"),
         (&search, "approved"),
         (&search, "early-group"),
         (&bound, "bound"),
     ] {
-        define(&node, 200, key, server, &["search"]).await;
-        poll(200, key, server).await;
+        define(&node, 200, key, worker_id, &["search"]).await;
+        poll(200, key, worker_id).await;
     }
     define(&node, 200, &free, "free", &[]).await;
     poll(200, &free, "free").await;
 }
 
 #[tokio::test]
-async fn an_open_poll_gets_no_job_once_another_owner_lists_its_server() {
+async fn an_open_poll_gets_no_job_once_another_owner_lists_its_worker() {
     let node = secured().await;
     let search = worker(&node, "search", json!({"groups": ["search"]})).await;
     define(&node, 200, &search, "payroll", &["search"]).await;
     let poll = json!({"incarnation": 1, "wait_ms": 30_000});
     let poll = node.expect(403, &search, "POST /v1/servers/payroll/poll", poll);
-    let launch = async {
+    let request = async {
         until("the poll", || async {
-            let is_online =
-                |pool: &fermata_pool::Pool| pool.server("payroll").is_some_and(|it| it.online);
+            let is_online = |state: &fermata_pool::ClusterState| {
+                state.worker("payroll").is_some_and(|it| it.online)
+            };
             node.replica.read(is_online).then_some(())
         })
         .await;
@@ -187,6 +188,6 @@ async fn an_open_poll_gets_no_job_once_another_owner_lists_its_server() {
         let key = node.create_key("payroll", key).await;
         node.expect(201, &key, "POST /v1/jobs", json!({})).await;
     };
-    let (problem, ()) = tokio::join!(poll, launch);
+    let (problem, ()) = tokio::join!(poll, request);
     assert_eq!(problem["field"], "id");
 }

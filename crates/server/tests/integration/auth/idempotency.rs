@@ -13,7 +13,7 @@ async fn post(node: &Node, key: &str, path: &str, name: &str, body: &Value) -> R
     node.json(Method::POST, path, &headers, body.clone()).await
 }
 
-async fn launch(node: &Node, key: &str, name: &str) -> (u16, Value) {
+async fn submit(node: &Node, key: &str, name: &str) -> (u16, Value) {
     let response = post(node, key, "/v1/jobs", name, &json!({"executor": "caller"})).await;
     (response.status, response.json()["id"].clone())
 }
@@ -24,7 +24,7 @@ async fn submitter(node: &Node, id: &str, owner: &str) -> String {
 }
 
 #[tokio::test]
-async fn two_owners_use_the_same_key_for_launches_batches_and_takes() {
+async fn two_owners_use_the_same_key_for_submissions_batches_and_takes() {
     let node = secured().await;
     let (a, b) = (
         submitter(&node, "a", "a").await,
@@ -32,13 +32,13 @@ async fn two_owners_use_the_same_key_for_launches_batches_and_takes() {
     );
     let rotated = submitter(&node, "b2", "b").await;
     let (of_a, of_b) = (
-        launch(&node, &a, "order-1001").await,
-        launch(&node, &b, "order-1001").await,
+        submit(&node, &a, "order-1001").await,
+        submit(&node, &b, "order-1001").await,
     );
     assert_eq!((of_a.0, of_b.0), (201, 201));
     assert_ne!(of_a.1, of_b.1);
-    assert_eq!(launch(&node, &a, "order-1001").await.1, of_a.1);
-    assert_eq!(launch(&node, &rotated, "\"order-1001\"").await.1, of_b.1);
+    assert_eq!(submit(&node, &a, "order-1001").await.1, of_a.1);
+    assert_eq!(submit(&node, &rotated, "\"order-1001\"").await.1, of_b.1);
     let changed = post(&node, &b, "/v1/jobs", "order-1001", &json!({})).await;
     assert_eq!(changed.outcome().1, "id_conflict");
 
@@ -54,7 +54,7 @@ async fn two_owners_use_the_same_key_for_launches_batches_and_takes() {
         .await;
         assert_eq!(batch.status, 200, "{}", batch.json());
     }
-    assert_eq!(node.replica.read(|pool| pool.stats().launched), 6);
+    assert_eq!(node.replica.read(|state| state.stats().submitted), 6);
 
     let quota = json!({"rates": [{"count": 100, "per_seconds": 3_600, "style": "sliding"}]});
     node.expect(200, ROOT, "PUT /v1/quotas/q", quota).await;
@@ -74,10 +74,10 @@ async fn two_owners_use_the_same_key_for_launches_batches_and_takes() {
 async fn retry_takes_effect_once_across_a_first_key() {
     let node = Node::configured(1, Start::Bootstrap, options(AuthMode::Optional)).await;
     let key = submitter(&node, "a", "a").await;
-    let anonymous = launch(&node, "", "one").await;
+    let anonymous = submit(&node, "", "one").await;
     assert_eq!(anonymous.0, 201);
-    assert_eq!(launch(&node, &key, "one").await.1, anonymous.1);
-    assert_eq!(node.replica.read(|pool| pool.stats().launched), 1);
+    assert_eq!(submit(&node, &key, "one").await.1, anonymous.1);
+    assert_eq!(node.replica.read(|state| state.stats().submitted), 1);
 }
 
 #[tokio::test]
@@ -96,9 +96,9 @@ async fn credit_ids_belong_to_their_owner_unless_they_predate_format_6() {
         assert_eq!(response.status, 200, "{}", response.json());
         response.json()["repeated"] == true
     };
-    let old = node.replica.read(|pool| QuotaCredit {
+    let old = node.replica.read(|state| QuotaCredit {
         quota: "q".into(),
-        rates: pool.quota("q").unwrap().definition.rates.clone(),
+        rates: state.quota("q").unwrap().definition.rates.clone(),
         // What the key "order 7" gave before owners had their own IDs.
         id: Some("key-0fc89f8ae19394b48debd6353bb9ad33".into()),
         ..QuotaCredit::default()

@@ -20,8 +20,8 @@ async fn isolated_worker_gets_no_job_of_another_owner_without_a_target() {
             json!({"id": "earlier", "event": "e"}),
         )
         .await;
-        let server = json!({"groups": ["team"], "events": filter, "max_jobs": 10});
-        node.expect(200, &worker, "PUT /v1/servers/s1", server)
+        let worker_id = json!({"groups": ["team"], "events": filter, "max_jobs": 10});
+        node.expect(200, &worker, "PUT /v1/servers/s1", worker_id)
             .await;
         let poll = json!({"incarnation": 1, "wait_ms": 0});
         node.expect(200, &worker, "POST /v1/servers/s1/poll", poll.clone())
@@ -35,16 +35,16 @@ async fn isolated_worker_gets_no_job_of_another_owner_without_a_target() {
             let job = json!({"id": id, "event": "e", "targets": targets});
             node.expect(201, key, "POST /v1/jobs", job).await;
         }
-        let server_of = async |id: &str| {
+        let worker_of = async |id: &str| {
             node.expect(200, ROOT, &format!("GET /v1/jobs/{id}"), json!({}))
                 .await["server"]
                 .clone()
         };
         for id in ["own", "by-group", "by-id"] {
-            assert_eq!(server_of(id).await, "s1", "{id}");
+            assert_eq!(worker_of(id).await, "s1", "{id}");
         }
         assert_eq!(
-            [server_of("earlier").await, server_of("other").await],
+            [worker_of("earlier").await, worker_of("other").await],
             [Value::Null, Value::Null]
         );
         let why = node
@@ -58,7 +58,7 @@ async fn isolated_worker_gets_no_job_of_another_owner_without_a_target() {
         node.expect(200, &ordinary, "POST /v1/servers/s1/poll", poll)
             .await;
         assert_eq!(
-            [server_of("earlier").await, server_of("other").await],
+            [worker_of("earlier").await, worker_of("other").await],
             ["s1", "s1"]
         );
     }

@@ -167,12 +167,15 @@ async fn write_that_races_a_revocation_succeeds_or_gets_401() {
     for id in ["a", "b", "c", "d"] {
         let key = node.create_key(id, json!({"role": "submitter"})).await;
         let revoke = format!("DELETE /v1/keys/{id}");
-        let (_, launch, batch) = tokio::join!(
+        let (_, request, batch) = tokio::join!(
             node.send_as(ROOT, &revoke, json!({})),
             node.send_as(&key, "POST /v1/jobs", json!({"delay_s": 999})),
             node.send_as(&key, "POST /v1/batch", json!({"requests": [item]})),
         );
-        assert!(launch.status == 201 || launch.status == 401, "{launch:?}");
+        assert!(
+            request.status == 201 || request.status == 401,
+            "{request:?}"
+        );
         let is_granted = batch.json()["responses"][0]["status"] == 200;
         assert!(is_granted || batch.status == 401, "{batch:?}");
     }

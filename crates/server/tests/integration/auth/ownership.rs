@@ -1,4 +1,4 @@
-//! Who may act for a job or a server (S59).
+//! Who may act for a job or a worker (S59).
 
 use super::*;
 
@@ -47,7 +47,7 @@ async fn a_permit_belongs_to_its_owner_across_a_rotation() {
 }
 
 #[tokio::test]
-async fn a_server_in_use_belongs_to_its_owner_across_a_rotation() {
+async fn a_worker_in_use_belongs_to_its_owner_across_a_rotation() {
     const POLL: &str = "POST /v1/servers/s/poll";
     let poll = |incarnation: u64| json!({"incarnation": incarnation, "wait_ms": 0});
     let node = secured().await;
@@ -89,7 +89,7 @@ async fn a_server_in_use_belongs_to_its_owner_across_a_rotation() {
 }
 
 #[tokio::test]
-async fn a_worker_cannot_enable_a_disabled_server() {
+async fn a_disabled_worker_cannot_enable_itself() {
     let node = secured().await;
     let key = node
         .create_key("w", json!({"role": "worker", "server": "s"}))
@@ -105,7 +105,7 @@ async fn a_worker_cannot_enable_a_disabled_server() {
 }
 
 #[tokio::test]
-async fn a_job_launched_without_a_key_belongs_to_the_keys_that_cover_it() {
+async fn a_job_submitted_without_a_key_belongs_to_the_keys_that_cover_it() {
     let node = Node::configured(1, Start::Bootstrap, options(AuthMode::Optional)).await;
     let bound = node
         .create_key(

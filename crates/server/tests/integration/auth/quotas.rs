@@ -1,4 +1,4 @@
-//! Rights to takes, backoffs and launch options (S58, S71, S73, S79, S86).
+//! Rights to takes, backoffs and job options (S58, S71, S73, S79, S86).
 
 use super::*;
 
@@ -28,7 +28,7 @@ async fn takes_and_backoffs_need_the_limits_right_and_a_binding() {
 }
 
 #[tokio::test]
-async fn of_the_launch_options_only_inherit_rates_needs_a_right() {
+async fn of_the_submission_options_only_inherit_rates_needs_a_right() {
     let node = secured().await;
     let plain = node.create_key("p", json!({"role": "submitter"})).await;
     let trusted = node

@@ -47,8 +47,8 @@ async fn a_submitter_reruns_its_owners_jobs_in_bulk_within_its_restrictions() {
     let a = node.create_key("a", json!({"role": "submitter"})).await;
     let b = node.create_key("b", json!({"role": "submitter"})).await;
     for (key, id, priority) in [(&b, "b1", 0), (&a, "a1", 0), (&a, "a2", 5), (&a, "a3", 0)] {
-        let launch = json!({"id": id, "event": "e", "priority": priority});
-        node.expect(201, key, "POST /v1/jobs", launch).await;
+        let request = json!({"id": id, "event": "e", "priority": priority});
+        node.expect(201, key, "POST /v1/jobs", request).await;
         node.expect(200, key, &format!("POST /v1/jobs/{id}/cancel"), json!({}))
             .await;
     }

@@ -3,7 +3,7 @@
 use super::bindings::{cap, check, rate};
 use super::*;
 
-const LAUNCH: &str = "POST /v1/jobs";
+const SUBMIT: &str = "POST /v1/jobs";
 
 fn queued() -> Value {
     json!([{"type": "job", "amount": 99}, {"type": "queue", "amount": 99}])
@@ -19,7 +19,7 @@ async fn submitter(node: &Node, id: &str, mut body: Value) -> String {
     node.create_key(id, body).await
 }
 
-/// Starts a worker's server in one group, and returns the ids of the jobs that it is offered.
+/// Starts a worker in one group, and returns the ids of the jobs that it is offered.
 async fn offered(node: &Node, group: &str) -> Vec<String> {
     put(
         node,
@@ -116,7 +116,7 @@ async fn own_limits_cannot_leave_an_overridden_pool() {
     let bindings = json!({"read": "all", "limits": true, "capacity_keys": ["ours", "spare"], "events": ["flow"]});
     let bound = submitter(&node, "bound", bindings).await;
     let unbound = submitter(&node, "unbound", json!({"limits": true})).await;
-    node.expect(201, &bound, LAUNCH, json!({"id": "w", "event": "flow"}))
+    node.expect(201, &bound, SUBMIT, json!({"id": "w", "event": "flow"}))
         .await;
     let own = json!([{"type": "job", "amount": 50}]);
     let leaves = json!({"event": "e", "limits": own});
@@ -125,8 +125,8 @@ async fn own_limits_cannot_leave_an_overridden_pool() {
     let drops = json!({"event": "e", "inherit_rates": false});
     check(&node, &bound, leaves.clone(), Some("limits")).await;
     check(&node, &bound, step, Some("limits")).await;
-    for (key, launch) in [(&bound, &moves), (&bound, &drops), (&unbound, &leaves)] {
-        check(&node, key, launch.clone(), None).await;
+    for (key, request) in [(&bound, &moves), (&bound, &drops), (&unbound, &leaves)] {
+        check(&node, key, request.clone(), None).await;
     }
     put(&node, "overrides/rate:shared", json!({"count": 0})).await;
     check(&node, &bound, drops, Some("inherit_rates")).await;
@@ -136,14 +136,14 @@ async fn own_limits_cannot_leave_an_overridden_pool() {
     node.expect(
         429,
         &bound,
-        LAUNCH,
+        SUBMIT,
         json!({"event": "e", "executor": "caller", "limits": [cap("ours")]}),
     )
     .await;
 }
 
 #[tokio::test]
-async fn launch_escapes_no_pause_or_override_above_its_pool() {
+async fn submission_escapes_no_pause_or_override_above_its_pool() {
     let node = secured().await;
     let (child, max) = (json!({"parents": ["org"]}), json!({"amount": 0}));
     for (path, body) in [
@@ -165,7 +165,7 @@ async fn launch_escapes_no_pause_or_override_above_its_pool() {
     let keyed = json!({"event": "e", "limits": [cap("other")]});
     let drops = json!({"event": "e", "inherit_rates": false});
     let bare = json!({"event": "bare", "quota": "spare"});
-    for (path, key, launch, field) in [
+    for (path, key, request, field) in [
         ("pauses/cap:ours", &free, into("spare"), Some("limits")),
         ("pauses/cap:ours", &free, keyed, Some("limits")),
         ("pauses/cap:org", &free, into("spare"), Some("limits")),
@@ -183,7 +183,7 @@ async fn launch_escapes_no_pause_or_override_above_its_pool() {
         ("pauses/event:bare", &plain, bare, None),
     ] {
         let dry_run = async |status| {
-            node.expect(status, key, "POST /v1/jobs?dry_run=true", launch.clone())
+            node.expect(status, key, "POST /v1/jobs?dry_run=true", request.clone())
                 .await
         };
         dry_run(200).await;
@@ -198,7 +198,7 @@ async fn launch_escapes_no_pause_or_override_above_its_pool() {
         )
         .await;
         let response = node
-            .expect(field.map_or(201, |_| 403), key, LAUNCH, launch.clone())
+            .expect(field.map_or(201, |_| 403), key, SUBMIT, request.clone())
             .await;
         assert_eq!(response["field"], json!(field), "{path}");
         node.send_as(ROOT, &format!("DELETE /v1/{path}"), json!({}))
@@ -214,16 +214,16 @@ async fn replacing_a_waiting_job_needs_no_room_under_unfinished_max() {
     let replace = |key: &str| json!({"event": "e", "dedup_key": key, "replace": true});
     let dry_run = "POST /v1/jobs?dry_run=true";
     for (status, request, dedup_key) in [
-        (201, LAUNCH, "a"),
+        (201, SUBMIT, "a"),
         (200, dry_run, "a"),
-        (201, LAUNCH, "a"),
+        (201, SUBMIT, "a"),
         (429, dry_run, "b"),
-        (429, LAUNCH, "b"),
+        (429, SUBMIT, "b"),
     ] {
         node.expect(status, &key, request, replace(dedup_key)).await;
     }
     let batch = json!({"jobs": [replace("a"), replace("a"), replace("b")]});
-    for request in [dry_run, LAUNCH] {
+    for request in [dry_run, SUBMIT] {
         let response = node.expect(200, &key, request, batch.clone()).await;
         let refused =
             [0, 1, 2].map(|item| response["results"][item].to_string().contains("queue_full"));
@@ -249,13 +249,13 @@ async fn workflow_steps_inherit_targets() {
         json!({"type": "workflow", "nodes": nodes, "targets": ["a"]}),
     )
     .await;
-    node.expect(201, ROOT, LAUNCH, json!({"id": "w", "event": "flow"}))
+    node.expect(201, ROOT, SUBMIT, json!({"id": "w", "event": "flow"}))
         .await;
     for step in ["anywhere", "bare", "on-b"] {
         node.expect(
             201,
             ROOT,
-            LAUNCH,
+            SUBMIT,
             json!({"id": step, "workflow": {"job": "w", "node": step}}),
         )
         .await;
@@ -293,7 +293,7 @@ async fn jobs_run_only_on_the_keys_targets() {
     )
     .await;
     let permits = submitter(&node, "permits", json!({"targets": []})).await;
-    for (key, launch, field) in [
+    for (key, request, field) in [
         (
             &key,
             json!({"event": "any", "targets": ["a", "b"]}),
@@ -302,19 +302,19 @@ async fn jobs_run_only_on_the_keys_targets() {
         (&key, json!({"event": "on-b", "targets": []}), "targets"),
         (&permits, json!({"event": "any", "targets": []}), "executor"),
     ] {
-        check(&node, key, launch, Some(field)).await;
+        check(&node, key, request, Some(field)).await;
     }
     let problem = node
-        .expect(403, &key, LAUNCH, json!({"event": "on-b"}))
+        .expect(403, &key, SUBMIT, json!({"event": "on-b"}))
         .await;
     let detail = problem["detail"].as_str().unwrap();
     assert!(detail.contains("the event's target \"b\""), "{detail}");
     check(&node, &permits, json!({}), None).await;
-    node.expect(201, &key, LAUNCH, json!({"id": "any", "event": "any"}))
+    node.expect(201, &key, SUBMIT, json!({"id": "any", "event": "any"}))
         .await;
     let jobs = json!([{"id": "both", "event": "both"}, {"id": "chosen", "event": "any", "targets": ["a"]},
         {"id": "w", "event": "flow"}, {"id": "step", "workflow": {"job": "w", "node": "n"}}]);
-    node.expect(200, &key, LAUNCH, json!({"jobs": jobs})).await;
+    node.expect(200, &key, SUBMIT, json!({"jobs": jobs})).await;
     assert!(offered(&node, "b").await.is_empty());
     assert_eq!(offered(&node, "a").await, ["any", "both", "chosen", "step"]);
 }
@@ -340,7 +340,7 @@ async fn tenants_and_priorities_are_checked_or_filled_in() {
         .expect(
             201,
             &key,
-            LAUNCH,
+            SUBMIT,
             json!({"event": "urgent", "executor": "caller"}),
         )
         .await;
@@ -381,8 +381,8 @@ async fn unfinished_max_counts_all_jobs_of_the_owner() {
     let sibling = submitter(&node, "sibling", json!({"owner": "k"})).await;
     let other = submitter(&node, "other", json!({"unfinished_max": 2})).await;
     let delayed = |id: &str| json!({"id": id, "delay_s": 3_600});
-    node.expect(201, &sibling, LAUNCH, delayed("1")).await;
-    for request in ["POST /v1/jobs?dry_run=true", LAUNCH] {
+    node.expect(201, &sibling, SUBMIT, delayed("1")).await;
+    for request in ["POST /v1/jobs?dry_run=true", SUBMIT] {
         let batch = json!({"jobs": [delayed("2"), delayed("3"), delayed("2")]});
         let batch = node.expect(200, &key, request, batch).await;
         let codes = [0, 1, 2].map(|at| batch["results"][at]["problem"]["code"].as_str());
@@ -390,7 +390,7 @@ async fn unfinished_max_counts_all_jobs_of_the_owner() {
     }
     for (request, body) in [
         ("POST /v1/jobs?dry_run=true", delayed("3")),
-        (LAUNCH, delayed("3")),
+        (SUBMIT, delayed("3")),
         ("POST /v1/quotas/spent/take?timeout_s=60", json!({})),
     ] {
         let problem = node.expect(429, &key, request, body).await;
@@ -410,10 +410,10 @@ async fn unfinished_max_counts_all_jobs_of_the_owner() {
         json!({}),
     )
     .await;
-    node.expect(201, &other, LAUNCH, delayed("others")).await;
+    node.expect(201, &other, SUBMIT, delayed("others")).await;
     node.expect(200, &key, "POST /v1/jobs/1/cancel", json!({}))
         .await;
-    node.expect(201, &key, LAUNCH, delayed("3")).await;
+    node.expect(201, &key, SUBMIT, delayed("3")).await;
 }
 
 #[tokio::test]
@@ -441,8 +441,8 @@ async fn backoffs_are_shortened_and_name_their_key() {
         .await;
     let throttled = json!({"retry_after_s": 86_400});
     for (key, id) in [(&short, "caller"), (&never, "never")] {
-        let launch = json!({"id": id, "executor": "caller", "confirm": true, "limits": [cap(id)]});
-        node.expect(201, key, LAUNCH, launch).await;
+        let request = json!({"id": id, "executor": "caller", "confirm": true, "limits": [cap(id)]});
+        node.expect(201, key, SUBMIT, request).await;
         let report = json!({"attempt": 1, "code": 1, "throttled": throttled});
         node.expect(200, key, &format!("POST /v1/jobs/{id}/completed"), report)
             .await;
@@ -453,7 +453,7 @@ async fn backoffs_are_shortened_and_name_their_key() {
     node.expect(200, &worker, poll, json!({"incarnation": 1, "wait_ms": 0}))
         .await;
     for (key, id) in [(&*short, "launcher"), (ROOT, "worker")] {
-        node.expect(201, key, LAUNCH, json!({"id": id, "limits": [cap(id)]}))
+        node.expect(201, key, SUBMIT, json!({"id": id, "limits": [cap(id)]}))
             .await;
         let started = json!([{"job": id, "attempt": 1}]);
         let completed = json!([{"job": id, "attempt": 1, "code": 1, "throttled": throttled}]);

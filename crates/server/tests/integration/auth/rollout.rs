@@ -1,6 +1,6 @@
 //! Clusters whose nodes have different settings.
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use http::Method;
 
 use super::*;
@@ -39,7 +39,7 @@ async fn a_node_without_the_bootstrap_key_requires_keys_in_either_role() {
             .await;
         let node = &nodes[forgetful];
         until("the requirement", || async {
-            node.replica.read(Pool::requires_keys).then_some(())
+            node.replica.read(ClusterState::requires_keys).then_some(())
         })
         .await;
         for read in ["GET /v1/stats", "GET /v1/stats?consistency=stale"] {

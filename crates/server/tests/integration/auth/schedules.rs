@@ -7,7 +7,7 @@ use crate::schedules::{daily, pass_next_run};
 async fn fire(node: &Node) -> String {
     pass_next_run(node, 0).await;
     let running = async || {
-        let job = |pool: &fermata_pool::Pool| Some(pool.schedule_state("stock")?.job?.1);
+        let job = |state: &fermata_pool::ClusterState| Some(state.schedule_state("stock")?.job?.1);
         node.replica.read(job)?;
         let page = node
             .expect(200, ROOT, "GET /v1/jobs?state=queued", json!({}))

@@ -31,11 +31,13 @@ async fn run_is_refused_unless_its_key_may_submit_every_step() {
     let bound = node.create_key("bound", bound).await;
     let elsewhere = json!({"role": "submitter", "targets": ["asia"]});
     let elsewhere = node.create_key("elsewhere", elsewhere).await;
-    let launch = json!({"event": "nightly"});
+    let request = json!({"event": "nightly"});
     // The second step's event is missing at first, and could be created during the run.
     for _ in 0..2 {
         for (key, field) in [(&bound, "nodes[1].event"), (&elsewhere, "nodes[0].targets")] {
-            let problem = node.expect(403, key, "POST /v1/jobs", launch.clone()).await;
+            let problem = node
+                .expect(403, key, "POST /v1/jobs", request.clone())
+                .await;
             assert_eq!(problem["field"], field);
         }
         node.expect(200, ROOT, "PUT /v1/events/report", json!({}))
@@ -70,7 +72,8 @@ async fn steps_keep_the_narrowed_targets_and_priority_through_a_rerun() {
         json!([step["owner"], step["priority"]]),
         json!(["sales", 2])
     );
-    let targets =
-        |pool: &fermata_pool::Pool| Some(pool.job(step["id"].as_str()?)?.terms.targets.clone());
+    let targets = |state: &fermata_pool::ClusterState| {
+        Some(state.job(step["id"].as_str()?)?.spec.targets.clone())
+    };
     assert_eq!(node.replica.read(targets), Some(vec!["eu".into()]));
 }

@@ -12,7 +12,7 @@ async fn back_off(node: &Node, id: &str, for_s: u64) -> Response {
 async fn a_backoff_only_extends_until_it_is_cleared() {
     let node = node().await;
     let job = |mode| json!({"limits": [rate("k", 100, mode)]});
-    ok(launch(&node, "a", job("wait")).await);
+    ok(submit(&node, "a", job("wait")).await);
     let hold = ok(node.put("/v1/overrides/rate:k", json!({"count": 50})).await);
     let until = ok(back_off(&node, "rate:k", 600).await)["until"].take();
     let shorter = ok(back_off(&node, "rate:k", 1).await);
@@ -20,7 +20,7 @@ async fn a_backoff_only_extends_until_it_is_cleared() {
     assert!(shorter["remaining_ms"].as_u64() > Some(500_000));
     assert_eq!(get(&node, "windows/rate:k").await["backoff_until"], until);
 
-    let skipped = launch(&node, "b", job("skip")).await;
+    let skipped = submit(&node, "b", job("skip")).await;
     assert_says(&skipped.json(), "rate:k is backing off until");
     assert!(skipped.json()["retry_after_ms"].as_u64() > Some(500_000));
     assert!(
@@ -29,7 +29,7 @@ async fn a_backoff_only_extends_until_it_is_cleared() {
             .expect("a header")
             .contains(";r=0;")
     );
-    assert_eq!(ok(launch(&node, "c", job("wait")).await)["state"], "queued");
+    assert_eq!(ok(submit(&node, "c", job("wait")).await)["state"], "queued");
     assert_eq!(
         get(&node, "jobs/c/why").await["gates"][1]["backoff_until"],
         until
@@ -49,9 +49,9 @@ async fn a_pool_without_a_rate_backs_off() {
     let node = node().await;
     let until = ok(back_off(&node, "cap:p", 600).await)["until"].take();
     let pool = json!({"type": "job", "cap_key": "p"});
-    let skipped = launch(&node, "a", json!({"limits": [pool]})).await;
+    let skipped = submit(&node, "a", json!({"limits": [pool]})).await;
     assert_says(&skipped.json(), "cap:p is backing off until");
-    ok(launch(
+    ok(submit(
         &node,
         "b",
         json!({"limits": [pool, {"type": "queue", "amount": 5}]}),

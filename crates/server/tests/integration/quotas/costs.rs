@@ -1,4 +1,4 @@
-//! Costs on launches (S62, S64).
+//! Costs on submissions (S62, S64).
 
 use super::*;
 
@@ -9,14 +9,14 @@ fn costing(cost: u64, mode: &str) -> Value {
 #[tokio::test]
 async fn a_start_takes_its_cost() {
     let node = node().await;
-    let first = launch(&node, "a", costing(60, "skip")).await;
+    let first = submit(&node, "a", costing(60, "skip")).await;
     let header = first.header("ratelimit").expect("a header");
     assert!(header.starts_with("\"rate:k\";r=40;"), "{header}");
     assert_eq!(ok(first)["cost"], json!({"rate:k": 60}));
     assert_eq!(get(&node, "windows/rate:k").await["count"], 60);
     assert_eq!(get(&node, "jobs").await["items"][0]["cost"]["rate:k"], 60);
 
-    let second = launch(&node, "b", costing(41, "skip")).await;
+    let second = submit(&node, "b", costing(41, "skip")).await;
     assert_eq!(second.outcome(), (429, "rate_limited".to_owned()));
     assert_says(
         &second.json(),
@@ -24,8 +24,8 @@ async fn a_start_takes_its_cost() {
     );
     assert!(second.json()["retry_after_ms"].as_u64() > Some(3_000_000));
 
-    assert_eq!(launch(&node, "a", costing(60, "skip")).await.status, 201);
-    let changed = launch(&node, "a", costing(1, "skip")).await;
+    assert_eq!(submit(&node, "a", costing(60, "skip")).await.status, 201);
+    let changed = submit(&node, "a", costing(1, "skip")).await;
     assert_eq!(changed.json()["code"], "id_conflict");
 }
 
@@ -39,7 +39,7 @@ async fn why_shows_the_cost_and_the_reservation() {
         ("small", 1, "queued"),
     ] {
         assert_eq!(
-            ok(launch(&node, id, costing(cost, "wait")).await)["state"],
+            ok(submit(&node, id, costing(cost, "wait")).await)["state"],
             state
         );
     }
@@ -55,7 +55,7 @@ async fn why_shows_the_cost_and_the_reservation() {
         (None, &json!("big")),
         "{small}"
     );
-    let skipped = launch(&node, "c", costing(2, "skip")).await;
+    let skipped = submit(&node, "c", costing(2, "skip")).await;
     assert_says(&skipped.json(), "rate:k is reserved for job");
 }
 
@@ -88,7 +88,7 @@ async fn batches_dry_runs_and_long_polls_keep_the_fields() {
 #[tokio::test]
 async fn a_plain_job_has_no_new_fields() {
     let node = node().await;
-    let job = ok(launch(&node, "j", json!({"limits": [rate("k", 1, "wait")]})).await);
+    let job = ok(submit(&node, "j", json!({"limits": [rate("k", 1, "wait")]})).await);
     let views = json!([job, get(&node, "pools").await, get(&node, "windows").await]).to_string();
     for field in ["cost", "tenant", "inherit_rates", "throttles", "backoff"] {
         assert!(!views.contains(field), "{views}");
@@ -96,7 +96,7 @@ async fn a_plain_job_has_no_new_fields() {
 }
 
 #[tokio::test]
-async fn invalid_options_launch_nothing() {
+async fn invalid_options_submit_nothing() {
     let node = node().await;
     let many: serde_json::Map<_, _> = (0..17).map(|n| (format!("rate:{n}"), json!(1))).collect();
     for (field, value, path) in [
@@ -113,7 +113,7 @@ async fn invalid_options_launch_nothing() {
         ("inherit_rates", json!("no"), "inherit_rates"),
     ] {
         let body = json!({"limits": [rate("k", 100, "wait")], field: value});
-        let problem = launch(&node, "j", body).await.json();
+        let problem = submit(&node, "j", body).await.json();
         assert_eq!(problem["code"], "invalid_request", "{value}: {problem}");
         let named = problem["field"].as_str().expect("a field");
         assert!(named.starts_with(path), "{value}: {problem}");

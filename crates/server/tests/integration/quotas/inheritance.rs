@@ -1,4 +1,4 @@
-//! `inherit_rates` on launches and events (S73).
+//! `inherit_rates` on submissions and events (S73).
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn rate_keys(job: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn a_launch_or_an_event_drops_the_rates_below_it() {
+async fn a_submission_or_an_event_drops_the_rates_below_it() {
     let node = node().await;
     ok(node
         .put(
@@ -24,12 +24,12 @@ async fn a_launch_or_an_event_drops_the_rates_below_it() {
     assert_eq!(stored["inherit_rates"], false);
     assert_eq!(get(&node, "events").await["items"][0], stored);
     assert_eq!(
-        rate_keys(&ok(launch(&node, "a", json!({"event": "e"})).await)),
+        rate_keys(&ok(submit(&node, "a", json!({"event": "e"})).await)),
         ["e"]
     );
 
     let own = json!({"event": "e", "limits": [rate("j", 9, "wait")], "inherit_rates": false});
-    let job = ok(launch(&node, "b", own).await);
+    let job = ok(submit(&node, "b", own).await);
     assert_eq!(
         (rate_keys(&job), &job["inherit_rates"]),
         (vec!["j"], &json!(false))
@@ -49,7 +49,7 @@ async fn a_launch_or_an_event_drops_the_rates_below_it() {
         "changed: inherit_rates"
     );
     assert_eq!(
-        rate_keys(&ok(launch(&node, "c", json!({"event": "e"})).await)),
+        rate_keys(&ok(submit(&node, "c", json!({"event": "e"})).await)),
         ["e", "c"]
     );
 }

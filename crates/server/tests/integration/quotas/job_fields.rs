@@ -34,8 +34,8 @@ async fn check_all_responses(node: &Node, key: &str) {
     let (running, waiting) = (format!("jobs/{key}-running"), format!("jobs/{key}-waiting"));
     let attempt = |number: u32| json!({"attempt": number});
 
-    let launched = post("jobs", request("running", "skip"), 201).await;
-    assert_job(&launched, "starting", key);
+    let submitted = post("jobs", request("running", "skip"), 201).await;
+    assert_job(&submitted, "starting", key);
     post(&format!("{running}/started"), attempt(1), 200).await;
     assert_job(&get(node, &running).await, "active", key);
     let page = get(node, "jobs?state=active").await;

@@ -14,10 +14,10 @@ async fn every_view_shows_the_full_count() {
     let job = json!({"limits": [pool], "cost": {"cap:p": COST}});
     let dry = ok(node.post("/v1/jobs?dry_run=true", job.clone()).await);
     assert_eq!(dry["gates"][1]["max"], MAX);
-    let started = launch(&node, "a", job.clone()).await;
+    let started = submit(&node, "a", job.clone()).await;
     let policy = format!("\"cap:p\";q={MAX};w=3600");
     assert_eq!(started.header("ratelimit-policy"), Some(&*policy));
-    let skipped = launch(&node, "b", job).await.json();
+    let skipped = submit(&node, "b", job).await.json();
     assert_says(
         &skipped["job"]["meta"],
         &format!("cap:p allows {MAX} starts per 3600 s"),
@@ -38,7 +38,7 @@ async fn every_view_shows_the_full_count() {
 #[tokio::test]
 async fn overrides_are_shown_and_applied_as_they_were_put() {
     let node = node().await;
-    ok(launch(&node, "j", json!({"limits": [rate("k", 5, "wait")]})).await);
+    ok(submit(&node, "j", json!({"limits": [rate("k", 5, "wait")]})).await);
     for count in [MAX, 100_001, 0] {
         let body = json!({"count": count, "window_s": 600, "note": "new contract",
                           "expires_at": "2100-01-01T00:00:00.000Z"});
@@ -57,5 +57,5 @@ async fn overrides_are_shown_and_applied_as_they_were_put() {
         );
     }
     let beyond = json!({"limits": [rate("k", MAX + 1, "wait")]});
-    assert_invalid(&launch(&node, "beyond", beyond).await, "limits[0].count");
+    assert_invalid(&submit(&node, "beyond", beyond).await, "limits[0].count");
 }

@@ -57,8 +57,8 @@ fn assert_says(value: &Value, text: &str) {
     assert!(value.to_string().contains(text), "{text} is not in {value}");
 }
 
-/// Launches a job that its caller executes.
-async fn launch(node: &Node, id: &str, mut body: Value) -> Response {
+/// Submits a job that its caller executes.
+async fn submit(node: &Node, id: &str, mut body: Value) -> Response {
     (body["id"], body["executor"]) = (json!(id), json!("caller"));
     node.post("/v1/jobs", body).await
 }

@@ -8,7 +8,7 @@ async fn define(node: &Node, name: &str, quota: Value) {
 
 async fn permit(node: &Node, id: &str, quota: &str, lender: Option<&str>) -> Response {
     let body = json!({"quota": quota, "borrows": lender, "confirm": true, "lease_s": 3600});
-    launch(node, id, body).await
+    submit(node, id, body).await
 }
 
 async fn active(node: &Node) -> Vec<String> {
@@ -65,7 +65,7 @@ async fn related_permit_inherits_the_tenant_and_is_explained_without_borrowers()
         define(&node, name, json!({"parents": parents})).await;
     }
     let outer = json!({"quota": "chat", "tenant": "acme", "confirm": true, "lease_s": 3600});
-    ok(launch(&node, "outer", outer).await);
+    ok(submit(&node, "outer", outer).await);
     for (quota, tenant) in [("embed", json!("acme")), ("db", Value::Null)] {
         assert_eq!(
             ok(permit(&node, quota, quota, Some("outer")).await)["tenant"],
@@ -108,7 +108,7 @@ async fn almost_deadlocked(b_max: u64) -> Node {
 }
 
 #[tokio::test]
-async fn deadlock_refuses_the_launch_and_its_repeat() {
+async fn deadlock_refuses_the_submission_and_its_repeat() {
     let node = almost_deadlocked(1).await;
     for _ in 0..2 {
         assert_deadlock(&permit(&node, "a-in-b", "a", Some("b")).await, "a");

@@ -9,7 +9,7 @@ fn job() -> Value {
 #[tokio::test]
 async fn a_completion_settles_once() {
     let node = node().await;
-    ok(launch(&node, "j", job()).await);
+    ok(submit(&node, "j", job()).await);
     activate(&node, "j", 1).await;
     let ended = ok(complete(&node, "j", 1, json!({"cost": {"rate:k": 10}})).await);
     assert_says(&ended["meta"], "settled rate:k: charged 60, used 10");
@@ -20,7 +20,7 @@ async fn a_completion_settles_once() {
 #[tokio::test]
 async fn an_invalid_report_changes_nothing() {
     let node = node().await;
-    ok(launch(&node, "j", job()).await);
+    ok(submit(&node, "j", job()).await);
     activate(&node, "j", 1).await;
     for (body, path) in [
         (json!({"cost": {"rate:k": -1}}), "cost.rate:k"),
@@ -64,7 +64,7 @@ async fn any_retry_after_is_rounded_up_and_clamped() {
     ];
     for (number, (given, seconds)) in cases.into_iter().enumerate() {
         let id = format!("j{number}");
-        ok(launch(&node, &id, json!({"limits": [rate(&id, 9, "wait")]})).await);
+        ok(submit(&node, &id, json!({"limits": [rate(&id, 9, "wait")]})).await);
         activate(&node, &id, 1).await;
         let report = json!({"throttled": {"retry_after_s": given}});
         let job = ok(complete(&node, &id, 1, report).await);
@@ -75,7 +75,7 @@ async fn any_retry_after_is_rounded_up_and_clamped() {
 #[tokio::test]
 async fn a_throttled_caller_waits_and_starts_again() {
     let node = node().await;
-    ok(launch(&node, "j", job()).await);
+    ok(submit(&node, "j", job()).await);
     activate(&node, "j", 1).await;
     let report = json!({"throttled": {"retry_after_s": 600}, "cost": {"rate:k": 0}});
     let queued = ok(complete(&node, "j", 1, report.clone()).await);

@@ -39,7 +39,7 @@ async fn a_take_does_not_delay_a_job() {
     let node = node().await;
     ok(node.post(TAKE, taking(5)).await);
     let job = json!({"limits": [rate("k", 10, "wait")], "cost": {"rate:k": 10}});
-    assert_eq!(ok(launch(&node, "j", job).await)["state"], "queued");
+    assert_eq!(ok(submit(&node, "j", job).await)["state"], "queued");
     let denied = node.post(TAKE, taking(1)).await;
     assert_says(&denied.json(), "in use by waiting jobs");
     assert!(denied.header("retry-after").is_some());

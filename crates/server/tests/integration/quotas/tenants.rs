@@ -15,7 +15,7 @@ async fn rate_limited_tenant_does_not_block_others() {
         ("b2", "b", "queued"),
     ] {
         let limits = json!([pool, {"type": "queue", "amount": 10}, rate(tenant, 1, "wait")]);
-        let job = ok(launch(&node, id, json!({"tenant": tenant, "limits": limits})).await);
+        let job = ok(submit(&node, id, json!({"tenant": tenant, "limits": limits})).await);
         assert_eq!(
             (&job["tenant"], &job["state"]),
             (&json!(tenant), &json!(state)),

@@ -14,7 +14,7 @@ mod workflows;
 
 use std::collections::BTreeSet;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Entry;
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::Applied;
@@ -29,14 +29,14 @@ use self::workflows::Workflows;
 use crate::disk::Contents;
 use crate::variants::Variants;
 
-/// The entries between two runs of [`Pool::check_invariants`], which visits the whole state.
+/// The entries between two runs of [`ClusterState::check_invariants`], which visits the whole state.
 const CHECK_ENTRIES: u64 = 20;
 /// The entries between two restores.
 const RESTORE_ENTRIES: u64 = 100;
 
 #[derive(Debug)]
 pub(crate) struct Replay {
-    pool: Pool,
+    state: ClusterState,
     next_index: u64,
     variants: Variants,
     situations: Situations,
@@ -50,7 +50,7 @@ pub(crate) struct Replay {
 impl Replay {
     pub(super) fn new(needs_every_command: bool) -> Replay {
         Replay {
-            pool: Pool::new(),
+            state: ClusterState::new(),
             next_index: 0,
             variants: Variants::default(),
             situations: Situations::default(),
@@ -62,8 +62,8 @@ impl Replay {
     }
 
     /// The newest state that any node has reported.
-    pub(crate) fn pool(&self) -> &Pool {
-        &self.pool
+    pub(crate) fn pool(&self) -> &ClusterState {
+        &self.state
     }
 
     /// Describes what the run has not exercised yet.
@@ -74,8 +74,8 @@ impl Replay {
 
     /// The violations at the end of a run.
     pub(super) fn check(&self) -> impl Iterator<Item = String> {
-        let violations = self.missing().chain(self.schedules.check(&self.pool));
-        violations.chain(Workflows::check(&self.pool))
+        let violations = self.missing().chain(self.schedules.check(&self.state));
+        violations.chain(Workflows::check(&self.state))
     }
 
     pub(crate) fn summary(&self) -> String {
@@ -101,7 +101,7 @@ impl Replay {
             }
         }
         self.next_index = index + 1;
-        if self.pool.digest() != digest {
+        if self.state.digest() != digest {
             violations.push(format!("entry {index}: the replay has another digest"));
         }
         violations
@@ -113,27 +113,27 @@ impl Replay {
             return Ok(());
         };
         let entry = decode_entry(proposal.bytes()).map_err(|error| error.to_string())?;
-        let time_changes = self.pool.time_changes();
-        let step = Step::apply(&mut self.pool, index, &entry);
-        if self.pool.time_changes() != time_changes {
+        let time_changes = self.state.time_changes();
+        let step = Step::apply(&mut self.state, index, &entry);
+        if self.state.time_changes() != time_changes {
             self.time_changes.insert(index);
         }
         self.add_commands(&entry, &step.applied);
-        self.situations.add(&step, &self.pool);
-        self.schedules.add(&step, &self.pool);
-        self.workflows.add(&step, &self.pool)?;
-        slots::check(&step, &self.pool)?;
-        events::check(&step, &self.pool)?;
+        self.situations.add(&step, &self.state);
+        self.schedules.add(&step, &self.state);
+        self.workflows.add(&step, &self.state)?;
+        slots::check(&step, &self.state)?;
+        events::check(&step, &self.state)?;
         spending::check(&step)?;
         if index.is_multiple_of(CHECK_ENTRIES) {
-            for number in 0..=self.pool.last_job_number().0 {
-                let attributes = self.pool.job_attributes(JobNumber(number));
+            for number in 0..=self.state.last_job_number().0 {
+                let attributes = self.state.job_attributes(JobNumber(number));
                 self.variants.add_stored(attributes);
             }
-            self.pool.check_invariants()?;
+            self.state.check_invariants()?;
         }
         if index.is_multiple_of(RESTORE_ENTRIES) {
-            self.pool = restored(&mut self.pool)?;
+            self.state = restored(&mut self.state)?;
         }
         Ok(())
     }
@@ -145,10 +145,10 @@ impl Replay {
     }
 }
 
-fn restored(pool: &mut Pool) -> Result<Pool, String> {
-    pool.begin_walk().map_err(|error| error.to_string())?;
+fn restored(state: &mut ClusterState) -> Result<ClusterState, String> {
+    state.begin_walk().map_err(|error| error.to_string())?;
     let (mut restore, mut result) = (Restore::default(), Ok(()));
-    while pool.walk(usize::MAX, &mut |row| {
+    while state.walk(usize::MAX, &mut |row| {
         if result.is_ok() {
             result = restore.push(row.clone());
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, Entry};
 use fermata_pool::named_quota::QuotaReset;
@@ -54,24 +54,24 @@ pub(super) struct Step {
 }
 
 impl Step {
-    pub(super) fn apply(pool: &mut Pool, index: u64, entry: &Entry) -> Step {
-        let at = entry.stamp.at.max(pool.stamp().at);
-        let before = read(pool, at);
+    pub(super) fn apply(state: &mut ClusterState, index: u64, entry: &Entry) -> Step {
+        let at = entry.stamp.at.max(state.stamp().at);
+        let before = read(state, at);
         let ends_override = QUOTAS.iter().any(|quota| {
-            let ids = pool.quota_overrides(quota).map(|(id, _)| id);
+            let ids = state.quota_overrides(quota).map(|(id, _)| id);
             let overrides =
-                ids.flat_map(|id| [pool.override_of_max(id), pool.override_of_rate(id)]);
+                ids.flat_map(|id| [state.override_of_max(id), state.override_of_rate(id)]);
             overrides
                 .flatten()
                 .any(|it| it.expires_at.is_some_and(|expiry| expiry <= at))
         });
-        let applied = pool.apply(index, entry);
+        let applied = state.apply(index, entry);
         let accepted = results(entry, &applied).filter(|(_, is_accepted)| *is_accepted);
         Step {
             commands: accepted.flat_map(|(it, _)| equivalents(it)).collect(),
-            starts: starts(pool, &applied),
+            starts: starts(state, &applied),
             before,
-            after: read(pool, applied.at),
+            after: read(state, applied.at),
             applied,
             ends_override,
         }
@@ -136,7 +136,7 @@ fn may_change_limits(command: &Command) -> bool {
     !matches!(
         command,
         Command::Takeover
-            | Command::Launch(_)
+            | Command::Submit(_)
             | Command::Started { .. }
             | Command::Completed { .. }
             | Command::Cancel { .. }
@@ -148,25 +148,25 @@ fn may_change_limits(command: &Command) -> bool {
     )
 }
 
-fn read(pool: &Pool, at: Instant) -> BTreeMap<Scope, Reading> {
+fn read(state: &ClusterState, at: Instant) -> BTreeMap<Scope, Reading> {
     let tenants = || TENANTS.map(Some).into_iter().chain([None]);
     let scopes = QUOTAS.map(|quota| tenants().map(move |tenant| (quota, tenant)));
     let scopes = scopes.into_iter().flatten();
     scopes
-        .filter_map(|scope| Some((scope, read_scope(pool, scope, at)?)))
+        .filter_map(|scope| Some((scope, read_scope(state, scope, at)?)))
         .collect()
 }
 
-fn read_scope(pool: &Pool, (name, tenant): Scope, at: Instant) -> Option<Reading> {
-    let quota = pool.quota(name)?.definition;
-    let usage = pool.quota_usage(name, tenant, at)?;
+fn read_scope(state: &ClusterState, (name, tenant): Scope, at: Instant) -> Option<Reading> {
+    let quota = state.quota(name)?.definition;
+    let usage = state.quota_usage(name, tenant, at)?;
     let (max, rates) = match tenant {
         Some(tenant) => {
-            let limits = pool.tenant_limits(quota, tenant);
+            let limits = state.tenant_limits(quota, tenant);
             (limits.max, &limits.rates)
         }
         None => {
-            let max = pool.pool(&pool_of(name), at)?.amount;
+            let max = state.pool(&pool_of(name), at)?.amount;
             (max.map(u64::from), &quota.rates)
         }
     };
@@ -180,10 +180,10 @@ fn read_scope(pool: &Pool, (name, tenant): Scope, at: Instant) -> Option<Reading
     })
 }
 
-fn starts(pool: &Pool, applied: &Applied) -> Vec<Start> {
+fn starts(state: &ClusterState, applied: &Applied) -> Vec<Start> {
     let starts = applied.moves.iter().filter_map(|moved| {
         let (quota, tenant, is_take) = family::parse_id(&moved.job)?;
-        let has_started = match moved.standing {
+        let has_started = match moved.status {
             JobStatus::Starting { .. } => true,
             JobStatus::Complete { .. } => is_take,
             _ => false,
@@ -193,12 +193,12 @@ fn starts(pool: &Pool, applied: &Applied) -> Vec<Start> {
             quota,
             tenant,
             is_take,
-            lender: lender_of(pool, &moved.job),
+            lender: lender_of(state, &moved.job),
         })
     });
     starts.collect()
 }
 
-pub(super) fn lender_of(pool: &Pool, job: &str) -> Option<Arc<str>> {
-    find_attribute!(pool.job_attributes(pool.job(job)?.number), Borrows).cloned()
+pub(super) fn lender_of(state: &ClusterState, job: &str) -> Option<Arc<str>> {
+    find_attribute!(state.job_attributes(state.job(job)?.number), Borrows).cloned()
 }

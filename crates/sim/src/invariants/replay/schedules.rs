@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fermata_audit::schedules::{ScheduleHistory, ScheduledJob};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::Command;
 use fermata_pool::outcome::JobStatus;
@@ -28,12 +28,12 @@ pub(super) struct Schedules {
 }
 
 impl Schedules {
-    pub(super) fn add(&mut self, step: &Step, pool: &Pool) {
+    pub(super) fn add(&mut self, step: &Step, cluster_state: &ClusterState) {
         self.set_back_us += self.last.since_us(step.applied.at).max(0);
         self.last = step.applied.at;
         let at_us = self.last.us() + self.set_back_us;
         for id in MINUTELY.into_iter().chain([RAPID]) {
-            if let Some(state) = pool.schedule_state(id) {
+            if let Some(state) = cluster_state.schedule_state(id) {
                 let new = || (state.watermark, ScheduleHistory::default());
                 let (_, history) = self.events.entry(id.into()).or_insert_with(new);
                 history.not_run =
@@ -49,14 +49,14 @@ impl Schedules {
             }
         }
         for moved in &step.applied.moves {
-            let Some(view) = pool.job(&moved.job) else {
+            let Some(view) = cluster_state.job(&moved.job) else {
                 continue;
             };
-            let attributes = pool.job_attributes(view.number);
-            let is_confirmed = matches!(moved.standing, JobStatus::Active { .. });
+            let attributes = cluster_state.job_attributes(view.number);
+            let is_confirmed = matches!(moved.status, JobStatus::Active { .. });
             self.notifications +=
                 u64::from(is_confirmed && attributes.contains(&Attribute::Notification));
-            let history = (view.terms.event.as_ref()).and_then(|event| self.events.get_mut(event));
+            let history = (view.spec.event.as_ref()).and_then(|event| self.events.get_mut(event));
             let (Some((_, history)), Some(due)) =
                 (history, find_attribute!(attributes, ScheduledAt))
             else {
@@ -71,20 +71,22 @@ impl Schedules {
                 });
             }
             let job = history.jobs.iter_mut().find(|job| *job.id == *moved.job);
-            if let Some(job) = job.filter(|_| moved.standing.is_final()) {
+            if let Some(job) = job.filter(|_| moved.status.is_final()) {
                 job.ended_us = Some(at_us);
-                self.failures += u64::from(moved.standing != JobStatus::Complete { code: 0 });
+                self.failures += u64::from(moved.status != JobStatus::Complete { code: 0 });
             }
         }
     }
 
     /// Returns the violations at the end of a run.
-    pub(super) fn check(&self, pool: &Pool) -> Vec<String> {
+    pub(super) fn check(&self, cluster_state: &ClusterState) -> Vec<String> {
         let (mut violations, mut cases) = (Vec::new(), self.failures);
         for (event, (since, history)) in &self.events {
             let mut history = history.clone();
             if **event != *RAPID {
-                let watermark = pool.schedule_state(event).map_or(*since, |it| it.watermark);
+                let watermark = cluster_state
+                    .schedule_state(event)
+                    .map_or(*since, |it| it.watermark);
                 let until_us = watermark.us().max(self.last.us() - FIRING_DELAY_US_MAX);
                 let minutes = since.us() / MINUTE_US + 1..=until_us / MINUTE_US;
                 history.due_us = minutes.map(|minute| minute * MINUTE_US).collect();
@@ -92,7 +94,9 @@ impl Schedules {
             cases += history.not_run;
             violations.extend(history.check().iter().map(|it| format!("{event}: {it}")));
         }
-        let collected = pool.notification_state(ALERT).map_or(0, |state| state.last);
+        let collected = cluster_state
+            .notification_state(ALERT)
+            .map_or(0, |state| state.last);
         if collected != cases {
             violations.push(format!(
                 "{ALERT} has collected {collected} of {cases} cases"

@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::outcome::{JobStatus, Reason};
 
 use super::readings::{Start, Step, lender_of};
 use crate::commands::family::{self, PARENT, TENANTS};
 use crate::commands::{events, lanes};
 
-type Test = fn(&Step, &Pool) -> bool;
+type Test = fn(&Step, &ClusterState) -> bool;
 
 /// Each situation's name, and whether an entry has it.
 const SITUATIONS: [(&str, Test); 12] = [
@@ -35,22 +35,22 @@ const SITUATIONS: [(&str, Test); 12] = [
     ("outlived-lender", |step, pool| {
         let mut moves = step.applied.moves.iter();
         moves.any(|moved| {
-            matches!(moved.standing, JobStatus::Complete { .. })
+            matches!(moved.status, JobStatus::Complete { .. })
                 && lender_of(pool, &moved.job)
-                    .and_then(|lender| pool.standing(&lender))
+                    .and_then(|lender| pool.job_status(&lender))
                     .is_some_and(|lender| lender.is_final())
         })
     }),
     ("deadlock", |step, pool| {
         let reason = Reason::ConcurrencyLimited;
         step.applied.moves.iter().any(|moved| {
-            moved.standing == JobStatus::Aborted { reason } && lender_of(pool, &moved.job).is_some()
+            moved.status == JobStatus::Aborted { reason } && lender_of(pool, &moved.job).is_some()
         })
     }),
     ("take-abandoned", |step, _| {
         let reason = Reason::LeaseExpired;
         step.applied.moves.iter().any(|moved| {
-            moved.standing == JobStatus::Aborted { reason }
+            moved.status == JobStatus::Aborted { reason }
                 && family::parse_id(&moved.job).is_some_and(|(.., is_take)| is_take)
         })
     }),
@@ -69,14 +69,13 @@ const SITUATIONS: [(&str, Test); 12] = [
         let mut moves = step.applied.moves.iter();
         pool.pause(events::PAUSED, step.applied.at).is_some()
             && moves
-                .any(|moved| moved.job.starts_with("events") && moved.standing == JobStatus::Queued)
+                .any(|moved| moved.job.starts_with("events") && moved.status == JobStatus::Queued)
     }),
     ("passed-stuck-lanes", |step, pool| {
         let mut moves = step.applied.moves.iter();
-        let is_queued = |job: &&str| pool.standing(job) == Some(JobStatus::Queued);
+        let is_queued = |job: &&str| pool.job_status(job) == Some(JobStatus::Queued);
         moves.any(|moved| {
-            lanes::is_passer(pool, &moved.job)
-                && matches!(moved.standing, JobStatus::Starting { .. })
+            lanes::is_passer(pool, &moved.job) && matches!(moved.status, JobStatus::Starting { .. })
         }) && lanes::STUCK.iter().all(is_queued)
     }),
 ];
@@ -90,8 +89,8 @@ fn lender_quota(start: &Start) -> Option<&'static str> {
 pub(super) struct Situations(BTreeMap<&'static str, u64>);
 
 impl Situations {
-    pub(super) fn add(&mut self, step: &Step, pool: &Pool) {
-        for (name, _) in SITUATIONS.iter().filter(|(_, test)| test(step, pool)) {
+    pub(super) fn add(&mut self, step: &Step, state: &ClusterState) {
+        for (name, _) in SITUATIONS.iter().filter(|(_, test)| test(step, state)) {
             *self.0.entry(name).or_default() += 1;
         }
     }

@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 use std::iter::successors;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::named_quota::pool_of;
 
 use super::readings::{Scope, Step, lender_of};
 use crate::commands::family::{self, QUOTAS};
 
-pub(super) fn check(step: &Step, pool: &Pool) -> Result<(), String> {
+pub(super) fn check(step: &Step, state: &ClusterState) -> Result<(), String> {
     for (scope, before, after) in step.scopes() {
         // The limit below relies on the state's own count.
-        let (slots, innermost) = (after.slots, innermost_permits(pool, scope));
+        let (slots, innermost) = (after.slots, innermost_permits(state, scope));
         if slots < innermost {
             return Err(format!(
                 "{scope:?} counts {slots} slots for {innermost} permits that cannot share one"
@@ -36,14 +36,14 @@ pub(super) fn check(step: &Step, pool: &Pool) -> Result<(), String> {
             return Err(format!("{scope:?} uses {slots} slots of {max}"));
         }
     }
-    check_override(step, pool)
+    check_override(step, state)
 }
 
 /// Counts the running permits that enclose no other. Each needs a slot to itself.
-fn innermost_permits(pool: &Pool, (name, tenant): Scope) -> u64 {
+fn innermost_permits(state: &ClusterState, (name, tenant): Scope) -> u64 {
     let mut permits = BTreeSet::new();
     for quota in QUOTAS.iter().filter(|it| family::is_under(it, name)) {
-        for view in pool.running_jobs(&pool_of(quota)) {
+        for view in state.running_jobs(&pool_of(quota)) {
             let id = &view.job.id;
             let own = family::parse_id(id).and_then(|(_, tenant, _)| tenant);
             if (tenant.is_none() || tenant == own) && !id.ends_with(family::UNCHECKED_BORROWER) {
@@ -52,7 +52,7 @@ fn innermost_permits(pool: &Pool, (name, tenant): Scope) -> u64 {
         }
     }
     for permit in permits.clone() {
-        for enclosing in successors(lender_of(pool, &permit), |it| lender_of(pool, it)) {
+        for enclosing in successors(lender_of(state, &permit), |it| lender_of(state, it)) {
             permits.remove(&enclosing);
         }
     }
@@ -60,14 +60,14 @@ fn innermost_permits(pool: &Pool, (name, tenant): Scope) -> u64 {
 }
 
 /// Setting or clearing the override of `max` takes effect at once, and that of a rate leaves it alone.
-fn check_override(step: &Step, pool: &Pool) -> Result<(), String> {
+fn check_override(step: &Step, state: &ClusterState) -> Result<(), String> {
     for command in step.commands.iter().filter(|_| step.limit_changes() == 1) {
         let (name, new_max) = match command {
             Command::OverrideQuota(request) => {
                 (&request.quota, request.max.map(|max| Some(max.into())))
             }
             Command::ClearQuotaOverride(request) => {
-                let defined = pool.quota(&request.quota).and_then(|it| it.definition.max);
+                let defined = state.quota(&request.quota).and_then(|it| it.definition.max);
                 (&request.quota, request.max.then_some(defined))
             }
             _ => continue,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::find_attribute;
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::JobStatus;
@@ -20,13 +20,13 @@ pub(super) struct Workflows {
 }
 
 impl Workflows {
-    pub(super) fn add(&mut self, step: &Step, pool: &Pool) -> Result<(), String> {
+    pub(super) fn add(&mut self, step: &Step, state: &ClusterState) -> Result<(), String> {
         for moved in &step.applied.moves {
-            let Some(number) = pool.job(&moved.job).map(|view| view.number) else {
+            let Some(number) = state.job(&moved.job).map(|view| view.number) else {
                 continue;
             };
-            let has_succeeded = moved.standing == JobStatus::Complete { code: 0 };
-            if let Some(id) = pool.step_id(number) {
+            let has_succeeded = moved.status == JobStatus::Complete { code: 0 };
+            if let Some(id) = state.step_id(number) {
                 let done = self.succeeded.entry(id.run).or_default();
                 let is_in_order = AFTER[id.position()].iter().all(|node| done.contains(node));
                 let first = *self.jobs.entry((id.run, id.node)).or_insert(number);
@@ -34,11 +34,11 @@ impl Workflows {
                     return Err(format!("the step {} runs twice or too early", moved.job));
                 }
                 done.extend(has_succeeded.then_some(id.node));
-            } else if pool.workflow_run(number).is_some() {
-                let original = find_attribute!(pool.job_attributes(number), RetryOf);
+            } else if state.workflow_run(number).is_some() {
+                let original = find_attribute!(state.job_attributes(number), RetryOf);
                 let inherited = original.and_then(|link| self.succeeded.get(&link.number).cloned());
                 let done = (self.succeeded.entry(number)).or_insert(inherited.unwrap_or_default());
-                if moved.standing.is_final() && has_succeeded != (done.len() == AFTER.len()) {
+                if moved.status.is_final() && has_succeeded != (done.len() == AFTER.len()) {
                     return Err(format!(
                         "the result of {} differs from its steps'",
                         moved.job
@@ -51,8 +51,8 @@ impl Workflows {
     }
 
     /// The violation at the end of a run, when a leader has had time to submit every step.
-    pub(super) fn check(pool: &Pool) -> Option<String> {
-        let step = pool.due_steps().next()?;
+    pub(super) fn check(state: &ClusterState) -> Option<String> {
+        let step = state.due_steps().next()?;
         Some(format!("no leader submitted {step:?}"))
     }
 

@@ -11,7 +11,7 @@ pub(crate) use timeline::{Head, QuotaState, Timeline};
 use crate::protocol::{Request, Response};
 use crate::users::User;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::limits::{Limit, Style};
 use fermata_pool::named_quota::{QuotaUse, pool_of};
 use fermata_pool::quota::Cost;
@@ -108,7 +108,7 @@ async fn compete(user: User, plan: &Plan, tenant: &'static Tenant, client: u32) 
     }
 }
 
-/// A waiting take, or a confirmed launch, which no takeover refunds (S87).
+/// A waiting take, or a confirmed submission, which no takeover refunds (S87).
 fn request(plan: &Plan, tenant: &Tenant, id: &str, amount: u64) -> Command {
     let window = UNIT.into();
     let costs = vec![Cost { window, amount }];
@@ -124,15 +124,15 @@ fn request(plan: &Plan, tenant: &Tenant, id: &str, amount: u64) -> Command {
         };
         return Command::UseQuota(Box::new(take));
     }
-    let launch = Launch {
+    let request = JobRequest {
         id: id.into(),
         limits: vec![Limit::quota(plan.name)],
         executor: Some(Executor::Caller),
         lease_s: Some(PATIENCE_S),
         priority: Some(tenant.priority),
-        ..Launch::default()
+        ..JobRequest::default()
     };
-    Command::Launch(Box::new(launch)).with(vec![
+    Command::Submit(Box::new(request)).with(vec![
         Attribute::Costs(costs),
         Attribute::Tenant(tenant.name.into()),
         Attribute::Confirm,

@@ -22,12 +22,12 @@ pub(crate) struct Plan {
     pub(crate) tenants: &'static [Tenant],
 }
 
-/// All requests of a tenant have one kind and priority, so it has one queue in launch order.
+/// All requests of a tenant have one kind and priority, so it has one queue in submission order.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Tenant {
     pub(crate) name: &'static str,
     pub(crate) priority: i8,
-    /// Whether it launches jobs rather than takes.
+    /// Whether it submits jobs rather than takes.
     pub(crate) needs_slot: bool,
     pub(super) costs: RangeInclusive<u64>,
     /// Each client has one request at a time.

@@ -3,7 +3,7 @@
 //! A node may apply several entries at once, so some states are missing. Every recorded one is exact.
 
 use super::plan::{Plan, Tenant};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::job::State;
 use fermata_pool::limits::Style;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,14 +83,14 @@ impl Timeline {
     }
 
     /// Records the state after an entry that no node had applied before.
-    pub(crate) fn record(&mut self, index: u64, pool: &Pool) -> Option<()> {
-        let at = pool.stamp().at;
-        let revision = pool.quota(self.plan.name)?.revision;
-        let usage = pool.quota_usage(self.plan.name, None, at)?;
+    pub(crate) fn record(&mut self, index: u64, state: &ClusterState) -> Option<()> {
+        let at = state.stamp().at;
+        let revision = state.quota(self.plan.name)?.revision;
+        let usage = state.quota_usage(self.plan.name, None, at)?;
         let rate = usage.rates.first()?;
         let (mut queued, mut running) = (BTreeMap::new(), BTreeSet::new());
         self.requests.retain(|id, request| {
-            let Some(view) = pool.job(id) else {
+            let Some(view) = state.job(id) else {
                 return true;
             };
             let (tenant, cost) = (request.tenant, request.cost);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fermata_audit::quota::{Span, named};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, Launch};
+use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
@@ -31,23 +31,23 @@ pub(super) async fn hold_permits(user: User, quota: &str, name: &str, tenant: &s
     for number in (1..).take_while(|_: &u32| !user.faults_have_ended()) {
         let id = format!("{quota}-{name}-{number}");
         let record = draw(&mut random, Some(tenant), 2);
-        let launch = Launch {
+        let request = JobRequest {
             id: id.as_str().into(),
             limits: vec![Limit::quota(quota)],
             executor: Some(Executor::Caller),
             lease_s: Some(LEASE_S),
             priority: Some(record.priority),
-            ..Launch::default()
+            ..JobRequest::default()
         };
-        let command = Command::Launch(Box::new(launch)).with(vec![
+        let command = Command::Submit(Box::new(request)).with(vec![
             Attribute::Costs(costs_of(&record)),
             Attribute::Tenant(tenant.into()),
             Attribute::Confirm,
             Attribute::QueueTimeout(QUEUE_TIMEOUT_S),
         ]);
-        let standing = acquire(&user, quota, &id, record, &command).await;
+        let status = acquire(&user, quota, &id, record, &command).await;
         sleep(Duration::from_millis(random.random_range(100..500))).await;
-        if let Some(JobStatus::Active { attempt, .. }) = standing {
+        if let Some(JobStatus::Active { attempt, .. }) = status {
             if random.random_bool(REPEAT_SHARE) {
                 user.commit(command).await;
             }
@@ -86,8 +86,8 @@ pub(super) async fn take(user: User, quota: &str, name: &str, tenant: Option<&st
         };
         let command = Command::UseQuota(Box::new(take));
         let sent_us = user.observer.committed_us();
-        let standing = acquire(&user, quota, &id, record, &command).await;
-        if matches!(standing, Some(JobStatus::Complete { .. })) {
+        let status = acquire(&user, quota, &id, record, &command).await;
+        if matches!(status, Some(JobStatus::Complete { .. })) {
             if random.random_bool(REPEAT_SHARE) {
                 user.commit(command.clone()).await;
             }
@@ -134,19 +134,19 @@ async fn acquire(
     command: &Command,
 ) -> Option<JobStatus> {
     let earliest_us = user.observer.committed_us();
-    let mut standing = match user.commit(command.clone()).await {
-        Response::Done(Outcome::Job(outcome)) => Some(outcome.standing),
+    let mut status = match user.commit(command.clone()).await {
+        Response::Done(Outcome::Job(outcome)) => Some(outcome.status),
         Response::Refused(Refusal::RateLimited) => None,
         other => {
             user.observer.violate(format!("{id} returned {other:?}"));
             return None;
         }
     };
-    while standing == Some(JobStatus::Queued) {
+    while status == Some(JobStatus::Queued) {
         record.has_waited = true;
         sleep(POLL_INTERVAL).await;
         match user.send(Request::Show(id.to_owned())).await {
-            Response::Job(Some(info)) => standing = Some(info.standing),
+            Response::Job(Some(info)) => status = Some(info.status),
             Response::Job(None) => {
                 user.observer
                     .violate(format!("{id} was lost while it waited"));
@@ -155,7 +155,7 @@ async fn acquire(
             _ => {}
         }
     }
-    match standing {
+    match status {
         Some(JobStatus::Starting { .. }) => {
             user.observer
                 .violate(format!("{id} started without being confirmed"));
@@ -170,5 +170,5 @@ async fn acquire(
         user.observer
             .named_quota(name, |it| it.requests.insert(id.to_owned(), record.clone()));
     }
-    standing
+    status
 }

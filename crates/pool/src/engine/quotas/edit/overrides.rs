@@ -30,15 +30,15 @@ impl RateEdit<'_> {
 impl QuotaEditor<'_> {
     /// Where the override of a pool's own rate goes when a quota gives the pool its first rates.
     pub(super) fn move_of_pool_override(&self, new: &Quota) -> Option<OverrideMove> {
-        let pool = pool_of(&new.name);
-        let window = self.windows.named_window(&pool, self.now());
+        let state = pool_of(&new.name);
+        let window = self.windows.named_window(&state, self.now());
         let own_s = window.map(|(_, meter)| meter.settings.window_s);
         let closest = new.rates.iter().min_by_key(|rate| {
             let window_s = rate.settings().window_s;
             let differs = (*rate.unit != *UNIT_DEFAULT, Some(window_s) != own_s);
             (differs, window_s, rate.bucket_id(&new.name, None))
         })?;
-        Some((pool, Some(new.window_id(closest, None))))
+        Some((state, Some(new.window_id(closest, None))))
     }
 
     /// The windows must be detached. No head is woken, because the edit makes them all due.

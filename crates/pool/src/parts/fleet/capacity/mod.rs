@@ -1,10 +1,10 @@
-//! Indexes servers with free capacity by target (S18).
+//! Indexes workers with free capacity by target (S18).
 //!
-//! A target is a server id, a group name, or the empty string for any server. A server with an event
-//! filter has only the names that `event_target` makes of those. An isolated server has its owner's wildcard
+//! A target is a worker id, a group name, or the empty string for any worker. A worker with an event
+//! filter has only the names that `event_target` makes of those. An isolated worker has its owner's wildcard
 //! in place of the empty string. Within a target,
-//! servers are sorted by size class (log₂ of free capacity), job count and id. An integer [`Label`]
-//! replaces the id to make comparisons cheap. The least loaded server for a weight is either the
+//! workers are sorted by size class (log₂ of free capacity), job count and id. An integer [`Label`]
+//! replaces the id to make comparisons cheap. The least loaded worker for a weight is either the
 //! first of a higher class or the first that fits in the weight's own class.
 
 pub(super) mod selection;
@@ -12,16 +12,16 @@ pub(super) mod selection;
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
-use crate::model::job::ServerNumber;
-use crate::model::server::{
-    ANY_SERVER, Server, event_target, is_event_target, job_targets, owner_target,
+use crate::model::job::WorkerNumber;
+use crate::model::worker::{
+    ANY_WORKER, Worker, event_target, is_event_target, job_targets, owner_target,
 };
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound::{Excluded, Unbounded};
 
-/// An integer that sorts like the server's id.
+/// An integer that sorts like the worker's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Label(u64);
 
@@ -29,52 +29,52 @@ struct Label(u64);
 const LABEL_FIRST: u64 = 1 << 63;
 
 /// The gap before a new first or last label. It leaves space for insertions, and still fits the
-/// maximum number of servers on either side.
+/// maximum number of workers on either side.
 const LABEL_STEP: u64 = 1 << 44;
 
-/// A server's sort key: size class, job count, label.
+/// A worker's sort key: size class, job count, label.
 type LoadKey = (u32, u32, Label);
 
 #[derive(Debug, Default)]
 pub(crate) struct CapacityIndex {
-    numbers: SortedMap<Arc<str>, (ServerNumber, Label)>,
-    labels: SortedMap<Label, ServerNumber>,
-    /// Group membership of all servers, including full ones.
-    in_group: SortedSet<(Box<str>, ServerNumber)>,
+    numbers: SortedMap<Arc<str>, (WorkerNumber, Label)>,
+    labels: SortedMap<Label, WorkerNumber>,
+    /// Group membership of all workers, including full ones.
+    in_group: SortedSet<(Box<str>, WorkerNumber)>,
     names: SpecialNames,
-    /// The indexed values of each server with free capacity.
-    indexed: SortedMap<ServerNumber, IndexedServer>,
-    /// Servers with free capacity, by group and under [`ANY_SERVER`].
+    /// The indexed values of each worker with free capacity.
+    indexed: SortedMap<WorkerNumber, IndexedWorker>,
+    /// Workers with free capacity, by group and under [`ANY_WORKER`].
     groups: SortedMap<Arc<str>, Group>,
-    /// The weight that a head has set aside on a server (S94).
-    reserved: SortedMap<ServerNumber, u32>,
+    /// The weight that a head has set aside on a worker (S94).
+    reserved: SortedMap<WorkerNumber, u32>,
 }
 
-/// The names of the servers that do not take every job that their ID and groups match.
+/// The names of the workers that do not take every job that their ID and groups match.
 #[derive(Debug, Default)]
 struct SpecialNames {
-    /// The names of each server that has an event filter. They count as its groups.
-    filtered: SortedMap<ServerNumber, Vec<Box<str>>>,
-    /// The wildcard of each isolated server, which counts as a group too.
-    wildcards: SortedMap<ServerNumber, Box<str>>,
+    /// The names of each worker that has an event filter. They count as its groups.
+    filtered: SortedMap<WorkerNumber, Vec<Box<str>>>,
+    /// The wildcard of each isolated worker, which counts as a group too.
+    wildcards: SortedMap<WorkerNumber, Box<str>>,
 }
 
 impl SpecialNames {
-    fn wildcard(&self, number: ServerNumber) -> &str {
+    fn wildcard(&self, number: WorkerNumber) -> &str {
         let own = (!self.wildcards.is_empty()).then(|| self.wildcards.get(&number));
-        own.flatten().map_or(ANY_SERVER, |it| it)
+        own.flatten().map_or(ANY_WORKER, |it| it)
     }
 
-    /// The groups in which a server is listed while it has room.
+    /// The groups in which a worker is listed while it has room.
     fn groups<'a>(
         &'a self,
-        number: ServerNumber,
-        server: &'a Server,
+        number: WorkerNumber,
+        worker: &'a Worker,
     ) -> impl Iterator<Item = &'a str> {
         let names = (!self.filtered.is_empty()).then(|| self.filtered.get(&number));
         let (any, groups) = match names.flatten() {
             Some(names) => (None, names),
-            None => (Some(self.wildcard(number)), &server.definition.groups),
+            None => (Some(self.wildcard(number)), &worker.definition.groups),
         };
         any.into_iter().chain(groups.iter().map(|name| &**name))
     }
@@ -83,14 +83,14 @@ impl SpecialNames {
 #[derive(Debug, Default)]
 struct Group {
     by_load: SortedSet<LoadKey>,
-    /// Free capacity by server.
+    /// Free capacity by worker.
     by_id: SortedMap<Label, u32>,
-    /// The same servers, for selection by rank in `random`.
+    /// The same workers, for selection by rank in `random`.
     ranked: Ranked,
 }
 
 #[derive(Debug)]
-struct IndexedServer {
+struct IndexedWorker {
     label: Label,
     class: u32,
     jobs: u32,
@@ -99,36 +99,36 @@ struct IndexedServer {
 }
 
 impl CapacityIndex {
-    pub(crate) fn number(&self, id: &str) -> Option<ServerNumber> {
+    pub(crate) fn number(&self, id: &str) -> Option<WorkerNumber> {
         self.numbers.get(id).map(|(number, _)| *number)
     }
 
-    /// Servers with a greater id, in id order.
-    pub(crate) fn after(&self, id: &str) -> impl Iterator<Item = ServerNumber> {
+    /// Workers with a greater id, in id order.
+    pub(crate) fn after(&self, id: &str) -> impl Iterator<Item = WorkerNumber> {
         let after = (Excluded(id), Unbounded);
         self.numbers
             .range::<str, _>(after)
             .map(|(_, (number, _))| *number)
     }
 
-    /// Replaces a server's group memberships and its event filter.
+    /// Replaces a worker's group memberships and its event filter.
     pub(crate) fn define(
         &mut self,
-        number: ServerNumber,
+        number: WorkerNumber,
         old_groups: &[Box<str>],
-        server: &Server,
+        worker: &Worker,
         events: &[Box<str>],
     ) {
         self.undefine(number, old_groups);
         let wildcard = self.names.wildcard(number);
         let names_of = |event| {
-            server
+            worker
                 .target_names()
-                .map(|name| if name == ANY_SERVER { wildcard } else { name })
+                .map(|name| if name == ANY_WORKER { wildcard } else { name })
                 .map(move |name| event_target(event, name))
         };
         let names = Vec::from_iter(events.iter().flat_map(|event| names_of(event)));
-        let groups = server.definition.groups.iter().chain(&names);
+        let groups = worker.definition.groups.iter().chain(&names);
         self.in_group
             .extend(groups.map(|group| (group.clone(), number)));
         if !names.is_empty() {
@@ -136,8 +136,8 @@ impl CapacityIndex {
         }
     }
 
-    /// Sets or removes the owner of an isolated server. The caller must then define and reindex it.
-    pub(super) fn isolate(&mut self, number: ServerNumber, owner: Option<&str>) {
+    /// Sets or removes the owner of an isolated worker. The caller must then define and reindex it.
+    pub(super) fn isolate(&mut self, number: WorkerNumber, owner: Option<&str>) {
         if let Some(old) = self.names.wildcards.remove(&number) {
             self.in_group.remove(&(old, number));
         }
@@ -147,76 +147,76 @@ impl CapacityIndex {
         }
     }
 
-    pub(crate) fn undefine(&mut self, number: ServerNumber, groups: &[Box<str>]) {
+    pub(crate) fn undefine(&mut self, number: WorkerNumber, groups: &[Box<str>]) {
         let names = self.names.filtered.remove(&number).unwrap_or_default();
         for group in groups.iter().chain(&names) {
             self.in_group.remove(&(group.clone(), number));
         }
     }
 
-    fn is_filtered(&self, number: ServerNumber) -> bool {
+    fn is_filtered(&self, number: WorkerNumber) -> bool {
         !self.names.filtered.is_empty() && self.names.filtered.get(&number).is_some()
     }
 
-    /// The targets that match a server.
+    /// The targets that match a worker.
     pub(super) fn target_names<'a>(
         &'a self,
-        number: ServerNumber,
-        server: &'a Server,
+        number: WorkerNumber,
+        worker: &'a Worker,
     ) -> impl Iterator<Item = &'a str> {
-        let id = (!self.is_filtered(number)).then_some(&*server.definition.id);
-        self.names.groups(number, server).chain(id)
+        let id = (!self.is_filtered(number)).then_some(&*worker.definition.id);
+        self.names.groups(number, worker).chain(id)
     }
 
     /// All members of a group, whatever their filters.
-    pub(super) fn members(&self, group: &str) -> impl Iterator<Item = ServerNumber> + use<'_> {
-        let at = |number| (Box::from(group), ServerNumber(number));
+    pub(super) fn members(&self, group: &str) -> impl Iterator<Item = WorkerNumber> + use<'_> {
+        let at = |number| (Box::from(group), WorkerNumber(number));
         let members = self.in_group.range(at(0)..=at(u32::MAX));
         members.map(|(_, number)| *number)
     }
 
-    /// All servers that match the targets, including full ones.
+    /// All workers that match the targets, including full ones.
     pub(super) fn targeted<'a>(
         &'a self,
         targets: &'a [Box<str>],
-    ) -> impl Iterator<Item = ServerNumber> + 'a {
+    ) -> impl Iterator<Item = WorkerNumber> + 'a {
         job_targets(targets).flat_map(move |target| {
-            let every = (target == ANY_SERVER).then(|| self.numbers.values());
+            let every = (target == ANY_WORKER).then(|| self.numbers.values());
             let every = every.into_iter().flatten().map(|(number, _)| *number);
-            let every = every.filter(|number| self.names.wildcard(*number) == ANY_SERVER);
+            let every = every.filter(|number| self.names.wildcard(*number) == ANY_WORKER);
             let named = self.number(target).into_iter().chain(self.members(target));
             let matches = move |number: &_| !self.is_filtered(*number) || is_event_target(target);
             every.chain(named).filter(matches)
         })
     }
 
-    /// A server's free capacity, less any reservation.
-    pub(crate) fn room(&self, number: ServerNumber, server: &Server) -> u32 {
+    /// A worker's free capacity, less any reservation.
+    pub(crate) fn room(&self, number: WorkerNumber, worker: &Worker) -> u32 {
         let reserved = (!self.reserved.is_empty()).then(|| self.reserved.get(&number));
-        server
+        worker
             .room()
             .saturating_sub(reserved.flatten().copied().unwrap_or(0))
     }
 
-    /// Sets or ends the reservation of a server, which may be gone.
+    /// Sets or ends the reservation of a worker, which may be gone.
     pub(crate) fn reserve(
         &mut self,
-        number: ServerNumber,
+        number: WorkerNumber,
         weight: Option<u32>,
-        server: Option<&Server>,
+        worker: Option<&Worker>,
     ) {
         match weight {
             Some(weight) => self.reserved.insert(number, weight),
             None => self.reserved.remove(&number),
         };
-        if let Some(server) = server {
-            self.reindex(&server.definition.id, number, Some(server));
+        if let Some(worker) = worker {
+            self.reindex(&worker.definition.id, number, Some(worker));
         }
     }
 
-    /// Reindexes a server, or removes it if `server` is `None`.
-    pub(crate) fn reindex(&mut self, id: &str, number: ServerNumber, server: Option<&Server>) {
-        if server.is_some_and(|server| self.move_within_groups(number, server)) {
+    /// Reindexes a worker, or removes it if `server` is `None`.
+    pub(crate) fn reindex(&mut self, id: &str, number: WorkerNumber, worker: Option<&Worker>) {
+        if worker.is_some_and(|worker| self.move_within_groups(number, worker)) {
             return;
         }
         if let Some(old) = self.indexed.remove(&number) {
@@ -224,7 +224,7 @@ impl CapacityIndex {
                 self.leave(name, &old);
             }
         }
-        let Some(server) = server else {
+        let Some(worker) = worker else {
             if let Some((_, label)) = self.numbers.remove(id) {
                 self.labels.remove(&label);
             }
@@ -234,16 +234,16 @@ impl CapacityIndex {
             Some((_, label)) => *label,
             None => self.assign_label(id, number),
         };
-        let room = self.room(number, server);
+        let room = self.room(number, worker);
         if room == 0 {
             return;
         }
-        let groups = self.names.groups(number, server);
+        let groups = self.names.groups(number, worker);
         let groups = Vec::from_iter(groups.map(|name| self.group_name(name)));
-        let indexed = IndexedServer {
+        let indexed = IndexedWorker {
             label,
             class: room.ilog2(),
-            jobs: server.jobs,
+            jobs: worker.jobs,
             room,
             groups,
         };
@@ -251,7 +251,7 @@ impl CapacityIndex {
         self.indexed.insert(number, indexed);
     }
 
-    fn assign_label(&mut self, id: &str, number: ServerNumber) -> Label {
+    fn assign_label(&mut self, id: &str, number: WorkerNumber) -> Label {
         let label = match self.free_label(id) {
             Some(label) => label,
             None => {
@@ -266,7 +266,7 @@ impl CapacityIndex {
 
     /// An unused label between those of the neighbouring ids.
     fn free_label(&self, id: &str) -> Option<Label> {
-        let label = |(_, (_, label)): (&Arc<str>, &(ServerNumber, Label))| label.0;
+        let label = |(_, (_, label)): (&Arc<str>, &(WorkerNumber, Label))| label.0;
         let until = (Unbounded, Excluded(id));
         let before = self.numbers.range::<str, _>(until).next_back().map(label);
         let from = (Excluded(id), Unbounded);
@@ -300,7 +300,7 @@ impl CapacityIndex {
         self.numbers = numbers;
     }
 
-    fn enter(&mut self, indexed: &IndexedServer) {
+    fn enter(&mut self, indexed: &IndexedWorker) {
         for name in &indexed.groups {
             let group = self.groups.entry(Arc::clone(name)).or_default();
             group
@@ -311,15 +311,15 @@ impl CapacityIndex {
         }
     }
 
-    /// Fast path for a server whose load changed but whose groups did not. Returns whether it
+    /// Fast path for a worker whose load changed but whose groups did not. Returns whether it
     /// applied.
-    fn move_within_groups(&mut self, number: ServerNumber, server: &Server) -> bool {
-        let room = self.room(number, server);
+    fn move_within_groups(&mut self, number: WorkerNumber, worker: &Worker) -> bool {
+        let room = self.room(number, worker);
         let Some(indexed) = self.indexed.get_mut(&number).filter(|_| room > 0) else {
             return false;
         };
         let same = indexed.groups.iter().map(|name| &**name);
-        if !same.eq(self.names.groups(number, server)) {
+        if !same.eq(self.names.groups(number, worker)) {
             return false;
         }
         let class = room.ilog2();
@@ -330,14 +330,14 @@ impl CapacityIndex {
             group
                 .by_load
                 .remove(&(indexed.class, indexed.jobs, indexed.label));
-            group.by_load.insert((class, server.jobs, indexed.label));
+            group.by_load.insert((class, worker.jobs, indexed.label));
             if indexed.room != room
                 && let Some(known) = group.by_id.get_mut(&indexed.label)
             {
                 *known = room;
             }
         }
-        (indexed.class, indexed.jobs, indexed.room) = (class, server.jobs, room);
+        (indexed.class, indexed.jobs, indexed.room) = (class, worker.jobs, room);
         true
     }
 
@@ -347,8 +347,8 @@ impl CapacityIndex {
             .map_or_else(|| Arc::from(name), |(it, _)| Arc::clone(it))
     }
 
-    fn leave(&mut self, name: &Arc<str>, old: &IndexedServer) {
-        // A server may list a group twice.
+    fn leave(&mut self, name: &Arc<str>, old: &IndexedWorker) {
+        // A worker may list a group twice.
         let Some(group) = self.groups.get_mut(name) else {
             return;
         };
@@ -369,17 +369,17 @@ mod tests {
     #[test]
     fn relabelling_preserves_id_order() {
         let mut fleet = CapacityIndex::default();
-        let mut server = Server {
+        let mut worker = Worker {
             online: true,
-            ..Server::default()
+            ..Worker::default()
         };
-        server.definition.enabled = true;
-        server.definition.groups = Vec::from(["g".into()]);
+        worker.definition.enabled = true;
+        worker.definition.groups = Vec::from(["g".into()]);
         // Each id sorts between the previous one and "b", which halves the gap.
         let ids = (0..300).map(|step| format!("a{step:04}"));
         for (number, id) in ["b".into()].into_iter().chain(ids).enumerate() {
-            let number = ServerNumber(u32::try_from(number).unwrap_or(u32::MAX));
-            fleet.reindex(&id, number, Some(&server));
+            let number = WorkerNumber(u32::try_from(number).unwrap_or(u32::MAX));
+            fleet.reindex(&id, number, Some(&worker));
             let labels: Vec<Label> = fleet.numbers.values().map(|(_, label)| *label).collect();
             assert!(labels.is_sorted_by(|one, two| one < two), "after {id}");
         }

@@ -1,21 +1,21 @@
-//! Selects a server for a job (S18, S76).
+//! Selects a worker for a job (S18, S76).
 //!
-//! Some cases need a linear scan. Servers that are too full are skipped one by one within the
+//! Some cases need a linear scan. Workers that are too full are skipped one by one within the
 //! weight's own class, and by `round_robin` and `prefer_*` for weights above 1. `random` enumerates
-//! the eligible servers for weights above 1 or multiple targets.
+//! the eligible workers for weights above 1 or multiple targets.
 
-use super::{CapacityIndex, Group, IndexedServer, Label};
+use super::{CapacityIndex, Group, IndexedWorker, Label};
 use crate::collections::ranked::Ranked;
 use crate::model::definitions::Algo;
-use crate::model::job::ServerNumber;
-use crate::model::server::ANY_SERVER;
+use crate::model::job::WorkerNumber;
+use crate::model::worker::ANY_WORKER;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound::{Excluded, Unbounded};
 
-/// A job's server requirements.
+/// A job's worker requirements.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) targets: &'a [Box<str>],
@@ -28,11 +28,11 @@ pub(crate) struct Request<'a> {
 }
 
 impl CapacityIndex {
-    /// Resolves targets to the groups and servers that have free capacity.
+    /// Resolves targets to the groups and workers that have free capacity.
     fn named<'a>(&'a self, targets: &'a [Box<str>]) -> impl Iterator<Item = Target<'a>> {
         let every = targets
             .is_empty()
-            .then(|| self.groups.get(ANY_SERVER))
+            .then(|| self.groups.get(ANY_WORKER))
             .flatten();
         let groups = targets.iter().filter_map(|name| self.groups.get(&**name));
         let single = targets
@@ -47,17 +47,17 @@ impl CapacityIndex {
             .chain(single.map(Target::Single))
     }
 
-    /// Picks a server with enough capacity (S18).
-    pub(crate) fn pick(&self, request: &Request<'_>) -> Option<ServerNumber> {
+    /// Picks a worker with enough capacity (S18).
+    pub(crate) fn pick(&self, request: &Request<'_>) -> Option<WorkerNumber> {
         self.pick_except(request, &[])
     }
 
-    /// Picks as if the `excluded` servers were full. The ids must be distinct.
+    /// Picks as if the `excluded` workers were full. The ids must be distinct.
     pub(crate) fn pick_except(
         &self,
         request: &Request<'_>,
         excluded: &[Arc<str>],
-    ) -> Option<ServerNumber> {
+    ) -> Option<WorkerNumber> {
         let excluded = excluded.iter().filter_map(|id| self.numbers.get(&**id));
         let mut excluded: Vec<Label> = excluded.map(|(_, label)| *label).collect();
         excluded.sort_unstable();
@@ -96,11 +96,11 @@ impl CapacityIndex {
         self.labels.get(&label).copied()
     }
 
-    /// The eligible servers, if they are exactly the available servers of one group.
+    /// The eligible workers, if they are exactly the available workers of one group.
     fn all_eligible(&self, request: &Request<'_>) -> Option<&Ranked> {
         let name = match request.targets {
-            [] => ANY_SERVER,
-            // A group name may also be a server id.
+            [] => ANY_WORKER,
+            // A group name may also be a worker id.
             [name] if self.number(name).is_none() => name,
             _ => return None,
         };
@@ -108,7 +108,7 @@ impl CapacityIndex {
         group.map(|group| &group.ranked)
     }
 
-    /// The label of the first server after an id.
+    /// The label of the first worker after an id.
     fn label_after(&self, id: &str) -> Option<Label> {
         let after = (Excluded(id), Unbounded);
         let next = self.numbers.range::<str, _>(after).next();
@@ -116,7 +116,7 @@ impl CapacityIndex {
     }
 }
 
-/// The server at `seed`, modulo their number, among those not in the sorted `excluded`.
+/// The worker at `seed`, modulo their number, among those not in the sorted `excluded`.
 fn nth_except(all: &Ranked, seed: u64, excluded: &[Label]) -> Option<Label> {
     let present = excluded
         .iter()
@@ -130,7 +130,7 @@ fn nth_except(all: &Ranked, seed: u64, excluded: &[Label]) -> Option<Label> {
     all.nth(chosen).map(Label)
 }
 
-/// What makes a targeted server eligible.
+/// What makes a targeted worker eligible.
 #[derive(Clone, Copy)]
 struct Need<'a> {
     weight: u32,
@@ -145,16 +145,16 @@ impl Need<'_> {
 
 enum Target<'a> {
     Group(&'a Group),
-    Single(&'a IndexedServer),
+    Single(&'a IndexedWorker),
 }
 
 impl<'a> Target<'a> {
-    /// The eligible server with the fewest jobs. The lowest id wins a tie.
+    /// The eligible worker with the fewest jobs. The lowest id wins a tie.
     fn least_loaded(&self, need: Need<'_>) -> Option<(u32, Label)> {
         let group = match self {
-            Target::Single(server) => {
-                let fits = need.is_met_by(server.label, server.room);
-                return fits.then_some((server.jobs, server.label));
+            Target::Single(worker) => {
+                let fits = need.is_met_by(worker.label, worker.room);
+                return fits.then_some((worker.jobs, worker.label));
             }
             Target::Group(group) => group,
         };
@@ -162,7 +162,7 @@ impl<'a> Target<'a> {
         let mut best: Option<(u32, Label)> = None;
         let mut next = own;
         if !need.weight.is_power_of_two() {
-            // Some servers in the weight's own size class may be too full.
+            // Some workers in the weight's own size class may be too full.
             let fits = |label| {
                 group
                     .by_id
@@ -190,7 +190,7 @@ impl<'a> Target<'a> {
         best
     }
 
-    /// The first eligible server at or after `from`.
+    /// The first eligible worker at or after `from`.
     fn first_from(&self, from: Option<Label>, need: Need<'_>) -> Option<Label> {
         self.eligible_from(from, need).next()
     }
@@ -207,11 +207,11 @@ impl<'a> Target<'a> {
         let from = from.unwrap_or(Label(0));
         let (group, single) = match self {
             Target::Group(group) => (Some(*group), None),
-            Target::Single(server) => (None, Some(*server)),
+            Target::Single(worker) => (None, Some(*worker)),
         };
         let single = single
-            .filter(|server| need.is_met_by(server.label, server.room) && server.label >= from)
-            .map(|server| server.label);
+            .filter(|worker| need.is_met_by(worker.label, worker.room) && worker.label >= from)
+            .map(|worker| worker.label);
         let members = group.map(|group| group.by_id.range(from..));
         let members = members.into_iter().flatten();
         let members = members

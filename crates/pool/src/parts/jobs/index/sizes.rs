@@ -22,7 +22,7 @@ type SharedRows = [Option<(SharedRow, u64)>; 2];
 pub(crate) struct Footprint {
     pub(crate) own_bytes: u64,
     pub(crate) shared: SharedRows,
-    /// Its lane, and what the lanes of its spec share, until it has finished. They count from the launch,
+    /// Its lane, and what the lanes of its spec share, until it has finished. They count from the submission,
     /// because a job that comes to wait later cannot be rejected then.
     pub(crate) lane: SharedRows,
     /// Set once it has finished.

@@ -1,4 +1,4 @@
-//! Unfinished jobs by state, deadline, server and tenant.
+//! Unfinished jobs by state, deadline, worker and tenant.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -7,7 +7,7 @@ use core::ops::Bound;
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
-use crate::model::job::{Job, JobNumber, ScopeNumber, ServerNumber, State};
+use crate::model::job::{Job, JobNumber, ScopeNumber, State, WorkerNumber};
 use crate::model::time::Instant;
 
 /// What a job's deadline is for. Its state decides which one it has.
@@ -26,7 +26,7 @@ pub(crate) enum Timer {
 pub(crate) struct IndexedState {
     deadline: Option<(Timer, Instant)>,
     delayed_in: Option<ScopeNumber>,
-    running_in: Option<(ScopeNumber, Option<ServerNumber>)>,
+    running_in: Option<(ScopeNumber, Option<WorkerNumber>)>,
     is_leased: bool,
 }
 
@@ -42,7 +42,7 @@ impl IndexedState {
             delayed_in: job
                 .pool
                 .filter(|_| matches!(job.state, State::Delayed { .. })),
-            running_in: job.pool.zip(job.current().map(|attempt| attempt.server)),
+            running_in: job.pool.zip(job.current().map(|attempt| attempt.worker)),
             is_leased: job.lease.is_some(),
         }
     }
@@ -59,7 +59,7 @@ pub(crate) struct StateIndex {
     delayed: SortedMap<ScopeNumber, u64>,
     running: SortedMap<ScopeNumber, Ranked>,
     running_total: u64,
-    on_servers: SortedSet<(ServerNumber, JobNumber)>,
+    on_workers: SortedSet<(WorkerNumber, JobNumber)>,
     tenant_slots: SortedMap<(ScopeNumber, Arc<str>), u64>,
     leased: SortedSet<JobNumber>,
     /// The sum of `tenant_slots` for each pool.
@@ -93,7 +93,7 @@ impl StateIndex {
         self.running_total
     }
 
-    /// The running jobs of a pool, borrowers included, in launch order.
+    /// The running jobs of a pool, borrowers included, in submission order.
     pub(crate) fn running_in(&self, pool: ScopeNumber) -> impl Iterator<Item = JobNumber> {
         self.running
             .get(&pool)
@@ -106,10 +106,10 @@ impl StateIndex {
         self.running.get(&pool)?.last().map(JobNumber)
     }
 
-    /// The running jobs of a server, in launch order.
-    pub(crate) fn on_server(&self, server: ServerNumber) -> impl Iterator<Item = JobNumber> {
-        let all = (server, JobNumber(0))..=(server, JobNumber(u64::MAX));
-        self.on_servers.range(all).map(|(_, job)| *job)
+    /// The running jobs of a worker, in submission order.
+    pub(crate) fn on_worker(&self, worker: WorkerNumber) -> impl Iterator<Item = JobNumber> {
+        let all = (worker, JobNumber(0))..=(worker, JobNumber(u64::MAX));
+        self.on_workers.range(all).map(|(_, job)| *job)
     }
 
     /// The number of a pool's slots that a tenant uses.
@@ -134,7 +134,7 @@ impl StateIndex {
         (*of == pool).then(|| Arc::clone(next))
     }
 
-    /// The jobs with a caller's lease, in launch order.
+    /// The jobs with a caller's lease, in submission order.
     pub(crate) fn leased(&self) -> impl Iterator<Item = JobNumber> {
         self.leased.iter().copied()
     }
@@ -167,24 +167,24 @@ impl StateIndex {
             self.leased.remove(&job);
         }
         match (before.running_in, after.running_in) {
-            (None, Some((pool, server))) => {
+            (None, Some((pool, worker))) => {
                 self.running_total += 1;
                 self.running.entry(pool).or_default().insert(job.0);
-                self.on_servers.extend(server.map(|server| (server, job)));
+                self.on_workers.extend(worker.map(|worker| (worker, job)));
                 if let Some(tenant) = tenant {
                     *self.slots_of_tenants.entry(pool).or_default() += 1;
                     *self.tenant_slots.entry((pool, tenant)).or_default() += 1;
                 }
             }
-            (Some((pool, server)), None) => {
+            (Some((pool, worker)), None) => {
                 if let Some(jobs) = self.running.get_mut(&pool).required() {
                     self.running_total -= u64::from(jobs.remove(job.0));
                     if jobs.is_empty() {
                         self.running.remove(&pool);
                     }
                 }
-                if let Some(server) = server {
-                    self.on_servers.remove(&(server, job));
+                if let Some(worker) = worker {
+                    self.on_workers.remove(&(worker, job));
                 }
                 if let Some(tenant) = tenant {
                     decrement(&mut self.slots_of_tenants, &pool);
@@ -209,7 +209,7 @@ impl StateIndex {
             && self.running_total == other.running_total
             && self.deadlines == other.deadlines
             && self.delayed == other.delayed
-            && self.on_servers == other.on_servers
+            && self.on_workers == other.on_workers
             && self.tenant_slots == other.tenant_slots
             && self.slots_of_tenants == other.slots_of_tenants
             && self.leased == other.leased

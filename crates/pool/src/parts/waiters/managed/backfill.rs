@@ -19,7 +19,7 @@ use crate::parts::waiters::managed::keeping::is_long;
 use crate::parts::waiters::managed::spare::Size;
 
 impl<'a> WaitersView<'a> {
-    /// The first-ranked hold of an earlier head that the job does not pass. A held server gate needs
+    /// The first-ranked hold of an earlier head that the job does not pass. A held worker gate needs
     /// no check, since it has no capacity for this job either.
     pub(crate) fn blocking_hold(
         self,
@@ -40,7 +40,7 @@ impl<'a> WaitersView<'a> {
             // A job that goes to the front of its queue ends the holds of that queue's head.
             let is_displaced = holder.job.queue == job.queue
                 && (job.order < holder.job.order || self.is_passed_over(holder.job.order));
-            let blocks = gate != Gate::Server
+            let blocks = gate != Gate::Worker
                 && !is_displaced
                 && !(holder.yields_at(gate) && self.gates.is_nested_work(job))
                 && holder.rank < *rank.get_or_insert_with(|| self.rank_of(job))

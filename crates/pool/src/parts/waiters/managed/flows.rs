@@ -9,7 +9,7 @@
 //! 2. It and all further ones move there, where they are ordered by age.
 //! 3. In a flow with many lanes they *follow* the position from then on, and `lines` moves them in one step.
 //!
-//! A head whose event, buckets or servers are closed neither gives way nor sets the position, so work that cannot
+//! A head whose event, buckets or workers are closed neither gives way nor sets the position, so work that cannot
 //! start affects no other rank. A head that is older than the last start keeps its rank, or the tenant's other
 //! lanes could starve it.
 
@@ -224,7 +224,7 @@ impl<'a> WaitersView<'a> {
                 && gates
                     .check_buckets(&job.interned, options, self.now())
                     .is_ok()
-                && (job.interned.spec.executor != Executor::Server || self.has_server(job))
+                && (job.interned.spec.executor != Executor::Worker || self.has_worker(job))
                 && !gates.is_passed_over(&self.current(job)))
     }
 
@@ -301,18 +301,18 @@ impl<'a> WaitersView<'a> {
         (!is_successor).then(|| managed.lines.rank(younger.rank).position())
     }
 
-    /// The last position among the older heads of its tenant, if a head that lacks a server ranks before that.
+    /// The last position among the older heads of its tenant, if a head that lacks a worker ranks before that.
     /// It would otherwise hold up earlier jobs, and not only later ones (S170).
     pub(super) fn position_of_older_lanes(self, head: &ManagedHead) -> Option<Tagged> {
         let (job, lines) = (&head.job, &self.waiters.managed.lines);
         if !self.gates.features().orders_holds()
-            || self.workers_of(job).is_none()
-            || self.has_server(job)
+            || self.worker_gate_of(job).is_none()
+            || self.has_worker(job)
         {
             return None;
         }
         let older = || self.siblings(job, job.age.number());
-        let positions = older().filter(|it| self.workers_of(&it.job).is_some());
+        let positions = older().filter(|it| self.worker_gate_of(&it.job).is_some());
         let positions = positions.map(|it| lines.rank(it.rank).position());
         // The flow's last turn stands for the heads that are not examined.
         let flow = older()

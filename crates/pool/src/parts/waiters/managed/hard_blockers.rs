@@ -1,8 +1,8 @@
 //! Keeps a head that cannot start anyway from holding what other work could use (S194).
 //!
 //! Most holds obstruct nobody: a full pool or an empty window is closed for every job. The others are a kept
-//! gate, a reserved server, and a rate that has units left but too few for its holder. A head with such a hold
-//! waits for a *hard blocker* instead, as soon as it has one: a pause, an absent server, or a limit of its own.
+//! gate, a reserved worker, and a rate that has units left but too few for its holder. A head with such a hold
+//! waits for a *hard blocker* instead, as soon as it has one: a pause, an absent worker, or a limit of its own.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,7 +25,7 @@ use crate::parts::waiters::{Scheduler, WaitersView};
 pub(super) struct Holding<'a> {
     pub(super) job: &'a Applicant,
     pub(super) awaited: Gate,
-    /// A reserved server counts as kept.
+    /// A reserved worker counts as kept.
     pub(super) kept: Vec<Stage>,
 }
 
@@ -38,9 +38,9 @@ impl Stage {
 }
 
 impl WaitersView<'_> {
-    /// Whether the job needs a server, and no available one could run it.
-    pub(in crate::parts::waiters) fn lacks_usable_server(self, job: &Applicant) -> bool {
-        job.interned.spec.executor == Executor::Server && !self.gates.fleet.could_run(&job.interned)
+    /// Whether the job needs a worker, and no available one could run it.
+    pub(in crate::parts::waiters) fn lacks_usable_worker(self, job: &Applicant) -> bool {
+        job.interned.spec.executor == Executor::Worker && !self.gates.fleet.could_run(&job.interned)
     }
 
     fn holding_of(self, head: &ManagedHead) -> Holding<'_> {
@@ -49,7 +49,7 @@ impl WaitersView<'_> {
         Holding {
             job: &head.job,
             awaited: head.status.gate(),
-            kept: kept.chain(reserved.map(|_| Stage::Server)).collect(),
+            kept: kept.chain(reserved.map(|_| Stage::Worker)).collect(),
         }
     }
 
@@ -63,7 +63,7 @@ impl WaitersView<'_> {
                 }
             }
             // Under the exception of xyOps, it holds up the other lanes of its pool.
-            Gate::Server => self.workers_of(job).map(|_| Stage::PoolRate),
+            Gate::Worker => self.worker_gate_of(job).map(|_| Stage::PoolRate),
             _ => None,
         }
     }
@@ -72,10 +72,10 @@ impl WaitersView<'_> {
     pub(super) fn hard_blocker(self, holding: &Holding<'_>) -> Option<Gate> {
         let (gates, job, awaited) = (self.gates, holding.job, holding.awaited);
         let own = self.obstructed_stage(job, awaited);
-        let own = own.filter(|_| awaited == Gate::Server || !gates.is_stopped(job, awaited));
+        let own = own.filter(|_| awaited == Gate::Worker || !gates.is_stopped(job, awaited));
         let last_stage = holding.kept.iter().copied().chain(own).max()?;
-        if (awaited != Gate::Server || !holding.kept.is_empty()) && self.lacks_usable_server(job) {
-            return Some(Gate::Server);
+        if (awaited != Gate::Worker || !holding.kept.is_empty()) && self.lacks_usable_worker(job) {
+            return Some(Gate::Worker);
         }
         // These holds concern only its own tenant, and a backoff must not visit every tenant.
         if last_stage == Stage::TenantRate {
@@ -141,9 +141,9 @@ impl WaitersView<'_> {
         self.hard_blocker(&self.holding_of(head))
     }
 
-    /// Whether time alone does not tell when this gate opens, or the job has no server.
+    /// Whether time alone does not tell when this gate opens, or the job has no worker.
     pub(super) fn is_outage(self, job: &Applicant, blocker: Gate) -> bool {
-        blocker == Gate::Server || self.gates.is_stopped(job, blocker)
+        blocker == Gate::Worker || self.gates.is_stopped(job, blocker)
     }
 }
 
@@ -201,12 +201,12 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Rechecks the holders that no available server could run any more.
-    pub(in crate::parts::waiters) fn recheck_server_watchers(&mut self) {
+    /// Rechecks the holders that no available worker could run any more.
+    pub(in crate::parts::waiters) fn recheck_worker_watchers(&mut self) {
         let managed = &self.waiters.managed;
-        let stranded = managed.watchers.by_servers.values().filter(|jobs| {
+        let stranded = managed.watchers.by_workers.values().filter(|jobs| {
             let first = jobs.first().and_then(|job| managed.get(*job));
-            first.is_some_and(|head| self.view().lacks_usable_server(&head.job))
+            first.is_some_and(|head| self.view().lacks_usable_worker(&head.job))
         });
         let stranded = Vec::from_iter(stranded.flat_map(SortedSet::iter).copied());
         self.waiters.managed.to_recheck.extend(stranded);
@@ -219,7 +219,7 @@ impl Scheduler<'_> {
 pub(super) struct Watchers {
     by_pool: SortedSet<(ScopeNumber, JobNumber)>,
     by_key: SortedMap<Arc<str>, KeyWatchers>,
-    by_servers: SortedMap<Resource, SortedSet<JobNumber>>,
+    by_workers: SortedMap<Resource, SortedSet<JobNumber>>,
 }
 
 /// By their own count, with the units that they need, or 0 if only a stop of the key concerns them.
@@ -231,9 +231,9 @@ impl Watchers {
         let Some(last_stage) = head.last_stage else {
             return;
         };
-        if job.interned.spec.executor == Executor::Server {
-            let servers = Resource::Servers(Arc::clone(&head.targets), job.interned.rules.weight);
-            toggle_in(&mut self.by_servers, &servers, number, is_added);
+        if job.interned.spec.executor == Executor::Worker {
+            let workers = Resource::Workers(Arc::clone(&head.targets), job.interned.rules.weight);
+            toggle_in(&mut self.by_workers, &workers, number, is_added);
         }
         if last_stage == Stage::TenantRate {
             return;

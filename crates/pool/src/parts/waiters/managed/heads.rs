@@ -38,7 +38,7 @@ impl Scheduler<'_> {
         let mut turns = old.map(|queue| queue.turns.clone()).unwrap_or_default();
         turns.retain(|(priority, _)| self.waiters.has_priority(key, *priority));
         if key.owner.is_lane() {
-            // A job launched after the lane's last turn ranks by its own age, not by that earlier turn.
+            // A job submitted after the lane's last turn ranks by its own age, not by that earlier turn.
             turns.retain(|(at, turn)| {
                 *at != priority_of(first)
                     || self.jobs.age_of(self.jobs.job_at(first)).number() <= turn.after
@@ -110,7 +110,7 @@ impl Scheduler<'_> {
             // This head may be older than the one that holds up its tenant's lanes, and now rank after it.
             let workers = needs
                 .iter()
-                .find(|(it, _)| matches!(it, Resource::Workers(..)));
+                .find(|(it, _)| matches!(it, Resource::WorkerGate(..)));
             let managed = &mut self.waiters.managed;
             let holder = workers.and_then(|(it, _)| managed.holder(it));
             managed.to_recheck.extend(holder.map(|it| it.job));
@@ -127,7 +127,7 @@ impl Scheduler<'_> {
             next_fit: None,
         };
         self.waiters.managed.insert(head, needs, position);
-        reservation.inspect(|it| self.index_reservation(rank, it.server));
+        reservation.inspect(|it| self.index_reservation(rank, it.worker));
         self.watch_holder(queue.head);
     }
 
@@ -172,15 +172,15 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Indexes a head again, because another resource is behind its server gate now. It loses no progress
+    /// Indexes a head again, because another resource is behind its worker gate now. It loses no progress
     /// toward its start, since its tenant's other lanes could otherwise starve it by coming and going.
-    pub(in crate::parts::waiters) fn reindex_server_need(&mut self, key: &QueueKey) {
+    pub(in crate::parts::waiters) fn reindex_worker_need(&mut self, key: &QueueKey) {
         let Some(queue) = self.waiters.tables.queues.get(key).cloned().required() else {
             return;
         };
-        if queue.gate == Gate::Server {
+        if queue.gate == Gate::Worker {
             // Another head may hold the new resource.
-            self.clear_gate(queue.head, Gate::Server);
+            self.clear_gate(queue.head, Gate::Worker);
             return self.reindex_as_due(key);
         }
         self.waiters.managed.remove(queue.head);

@@ -45,11 +45,11 @@ impl Scheduler<'_> {
             return self.set_status(job, status, Vec::new());
         };
         self.take_over_hold(awaited);
-        let mut needs_server =
-            gate == Gate::Server && self.view().reserves_while_waiting(applicant);
+        let mut needs_worker =
+            gate == Gate::Worker && self.view().reserves_while_waiting(applicant);
         let mut kept = Vec::new();
         for resource in to_keep {
-            if !resource.is_servers() {
+            if !resource.is_workers() {
                 self.take_over_hold(&resource);
             }
             match &resource {
@@ -59,7 +59,7 @@ impl Scheduler<'_> {
                     Gate::Rate(self.windows.ensure_scope(name, self.header)),
                     resource,
                 )),
-                Resource::Servers(..) | Resource::Workers(..) => needs_server = true,
+                Resource::Workers(..) | Resource::WorkerGate(..) => needs_worker = true,
                 Resource::TenantSlots(pool, _) => {
                     kept.push((applicant.tenant_slot_gate(*pool), resource));
                 }
@@ -72,8 +72,8 @@ impl Scheduler<'_> {
             self.change_head_gates(job, |stored| stored.kept = gates);
         }
         self.set_status(job, status, kept);
-        if needs_server {
-            self.reserve_server(applicant, rank);
+        if needs_worker {
+            self.reserve_worker(applicant, rank);
         }
         self.watch_holder(job);
     }
@@ -86,11 +86,11 @@ impl Scheduler<'_> {
             let view = self.view();
             let kept = view.resources_to_keep(job, rank, awaited);
             let blocker = self.header.features().orders_holds().then(|| {
-                let reserves = awaited == Gate::Server
+                let reserves = awaited == Gate::Worker
                     && view.reserves_while_waiting(job)
-                    && view.server_to_reserve(job, rank).is_some();
+                    && view.worker_to_reserve(job, rank).is_some();
                 let stages = kept.iter().map(|resource| view.stage_of(job, resource));
-                let kept = stages.chain(reserves.then_some(Stage::Server)).collect();
+                let kept = stages.chain(reserves.then_some(Stage::Worker)).collect();
                 view.hard_blocker(&Holding { job, awaited, kept })
             });
             awaited = match blocker.flatten() {
@@ -110,8 +110,8 @@ impl Scheduler<'_> {
 
     /// The closed rate that opens last, if the first blocked gate is a rate (S91).
     fn gate_to_await(&mut self, job: &Applicant, first: Gate) -> Gate {
-        if self.view().has_no_usable_server(job) {
-            return Gate::Server;
+        if self.view().has_no_usable_worker(job) {
+            return Gate::Worker;
         }
         if !matches!(first, Gate::Rate(_)) || !self.header.features().schedules_fairly() {
             return first;
@@ -155,20 +155,20 @@ impl Scheduler<'_> {
         Some(Gate::Rate(self.windows.ensure_scope(&window, self.header)))
     }
 
-    fn reserve_server(&mut self, job: &Applicant, rank: Rank) {
-        let Some((server, chosen)) = self.view().server_to_reserve(job, rank) else {
+    fn reserve_worker(&mut self, job: &Applicant, rank: Rank) {
+        let Some((worker, chosen)) = self.view().worker_to_reserve(job, rank) else {
             return;
         };
         let reservation = Reservation {
-            server,
+            worker,
             used: chosen.used,
             max_jobs: chosen.definition.max_jobs,
         };
-        if let Some(later) = self.waiters.managed.reserver(server) {
+        if let Some(later) = self.waiters.managed.reserver(worker) {
             self.make_due(later.job);
         }
         self.change_head_gates(rank.job, |it| it.reservation = Some(reservation));
-        self.index_reservation(rank, server);
+        self.index_reservation(rank, worker);
     }
 
     fn set_status(&mut self, job: JobNumber, status: Status, kept: Vec<(Gate, Resource)>) {
@@ -198,7 +198,7 @@ impl Scheduler<'_> {
     /// Ends a head's reservation, and removes the gates that it keeps from its row.
     pub(super) fn drop_kept_rows(&mut self, job: JobNumber) {
         if self.waiters.keeps_gates(job) {
-            self.release_server(job);
+            self.release_worker(job);
             self.change_head_gates(job, |stored| stored.kept.clear());
         }
     }
@@ -242,8 +242,8 @@ impl Scheduler<'_> {
                 }
                 self.make_due(job);
             } else if self.view().must_release(head) {
-                // Otherwise a closed rate would end each reservation before the server has drained.
-                if gate == Gate::Server && self.view().must_reserve_again(head) {
+                // Otherwise a closed rate would end each reservation before the worker has drained.
+                if gate == Gate::Worker && self.view().must_reserve_again(head) {
                     self.clear_gate(job, gate);
                 }
                 self.make_due(job);
@@ -287,14 +287,14 @@ impl WaitersView<'_> {
                 self.gates.is_open_for(&head.job, scope, self.now())
                     && !self.is_behind_other_count(head, scope)
             }
-            // Heads that await an offer are woken one at a time, by `server_offers`.
-            Status::Holds(Gate::Server, _) => !head.awaits_offer() && self.has_server(&head.job),
+            // Heads that await an offer are woken one at a time, by `worker_offers`.
+            Status::Holds(Gate::Worker, _) => !head.awaits_offer() && self.has_worker(&head.job),
             Status::Holds(Gate::Due, _) | Status::Due | Status::Aside(_) => false,
         }
     }
 
     /// Whether a holder must let go although its gate is still closed: it keeps other gates idle
-    /// during a backoff, its tenant is at a limit, it must pick a server again, or it would hold up earlier jobs
+    /// during a backoff, its tenant is at a limit, it must pick a worker again, or it would hold up earlier jobs
     /// (S84, S93, S94, S170).
     fn must_release(self, head: &ManagedHead) -> bool {
         let Status::Holds(gate, _) = head.status else {
@@ -305,7 +305,7 @@ impl WaitersView<'_> {
             || self.is_at_own_limit(head)
             || !self.gates.features().orders_holds() && self.is_stopped_below(&head.job, gate)
             || self.must_reserve_again(head)
-            || gate == Gate::Server && self.position_of_older_lanes(head).is_some()
+            || gate == Gate::Worker && self.position_of_older_lanes(head).is_some()
     }
 
     /// Whether a job waits for an ancestor's rate while a nearer quota is paused.
@@ -342,8 +342,8 @@ impl WaitersView<'_> {
         let stops_nobody = head.obstructs_nobody() && !self.waiters.keeps_gates(job.number());
         let would_return_at_once = || {
             let orders_holds = self.gates.features().orders_holds();
-            gate == Gate::Server
-                && (self.has_no_usable_server(job) || orders_holds && self.lacks_usable_server(job))
+            gate == Gate::Worker
+                && (self.has_no_usable_worker(job) || orders_holds && self.lacks_usable_worker(job))
         };
         if awaits_own_gate || stops_nobody || would_return_at_once() {
             return false;

@@ -7,19 +7,19 @@ use core::ops::Range;
 
 use crate::collections::merge::merge;
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::job::{JobNumber, ScopeNumber, ServerNumber};
+use crate::model::job::{JobNumber, ScopeNumber, WorkerNumber};
 use crate::model::queue::{Place, Rank, Tagged};
 use crate::model::queue_order::Age;
 use crate::model::resource::Resource;
 use crate::model::scope::Gate;
-use crate::model::server::{Server, job_targets};
 use crate::model::time::Instant;
+use crate::model::worker::{Worker, job_targets};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::hard_blockers::Watchers;
 use crate::parts::waiters::managed::keeping::Stage;
 use crate::parts::waiters::managed::lines::Lines;
-use crate::parts::waiters::managed::server_offers::ServerOffers;
 use crate::parts::waiters::managed::spare::{Hold, Size, Spare};
+use crate::parts::waiters::managed::worker_offers::WorkerOffers;
 
 /// What a managed head is doing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,9 +93,9 @@ impl ManagedHead {
         matches!(self.status.gate(), Gate::Rate(_))
     }
 
-    /// Whether it waits for any free place on a server, which `server_offers` hands out.
+    /// Whether it waits for any free place on a worker, which `worker_offers` hands out.
     pub(crate) fn awaits_offer(&self) -> bool {
-        self.status.gate() == Gate::Server
+        self.status.gate() == Gate::Worker
             && self.job.queue.owner.is_lane()
             && self.job.interned.rules.weight == 1
     }
@@ -148,12 +148,12 @@ pub(crate) struct ManagedHeads {
     obstructing: SortedSet<LaneHeadKey>,
     /// A key has one for each count class.
     rate_holders: SortedSet<(ScopeNumber, JobNumber)>,
-    pub(in crate::parts::waiters) offers: ServerOffers,
-    /// The other holders of the server gate: by target, then weight.
-    server_holders: SortedMap<Box<str>, SortedSet<(u32, JobNumber)>>,
+    pub(in crate::parts::waiters) offers: WorkerOffers,
+    /// The other holders of the worker gate: by target, then weight.
+    worker_holders: SortedMap<Box<str>, SortedSet<(u32, JobNumber)>>,
     aside: SortedSet<(ScopeNumber, JobNumber)>,
-    reservers: SortedMap<ServerNumber, Rank>,
-    reservations: SortedSet<(Rank, ServerNumber)>,
+    reservers: SortedMap<WorkerNumber, Rank>,
+    reservations: SortedSet<(Rank, WorkerNumber)>,
     next_fits: SortedSet<(Instant, JobNumber)>,
     pub(super) watchers: Watchers,
     pub(in crate::parts::waiters) lines: Lines,
@@ -162,25 +162,25 @@ pub(crate) struct ManagedHeads {
     pub(in crate::parts::waiters) contended: Contended,
 }
 
-/// The rates and server gate that woke their holder during the current entry. A start that uses one
+/// The rates and worker gate that woke their holder during the current entry. A start that uses one
 /// of them also moves the tenant's other queues that need it to the back of the round-robin order
 /// (S70).
 #[derive(Debug, Default)]
 pub(crate) struct Contended {
     rates: SortedSet<Resource>,
-    servers: bool,
+    workers: bool,
 }
 
 impl Contended {
     pub(crate) fn insert(&mut self, resource: Resource) {
-        self.servers |= resource.is_servers();
+        self.workers |= resource.is_workers();
         if matches!(resource, Resource::Bucket(..) | Resource::Window(_)) {
             self.rates.insert(resource.without_count_class());
         }
     }
 
     pub(crate) fn contains(&self, resource: &Resource) -> bool {
-        self.rates.contains(resource) || (self.servers && resource.is_servers())
+        self.rates.contains(resource) || (self.workers && resource.is_workers())
     }
 }
 
@@ -301,7 +301,7 @@ impl ManagedHeads {
                 self.rate_holders.insert((scope, holder.job));
             }
         }
-        self.index_server_holder(head, true);
+        self.index_worker_holder(head, true);
     }
 
     fn leave(&mut self, head: &ManagedHead) {
@@ -320,7 +320,7 @@ impl ManagedHeads {
                 self.rate_holders.remove(&(scope, head.rank.job));
             }
         }
-        self.index_server_holder(head, false);
+        self.index_worker_holder(head, false);
         self.watchers.update(head, false);
     }
 
@@ -331,8 +331,8 @@ impl ManagedHeads {
         }
     }
 
-    fn index_server_holder(&mut self, head: &ManagedHead, waits: bool) {
-        if head.status.gate() != Gate::Server {
+    fn index_worker_holder(&mut self, head: &ManagedHead, waits: bool) {
+        if head.status.gate() != Gate::Worker {
             return;
         }
         let holder = (head.job.interned.rules.weight, head.rank.job);
@@ -342,15 +342,15 @@ impl ManagedHeads {
                     .update(target, &head.job.flow(), head.rank, waits);
                 continue;
             }
-            let holders = self.server_holders.entry(target.into()).or_default();
+            let holders = self.worker_holders.entry(target.into()).or_default();
             holders.toggle(holder, waits);
             if holders.is_empty() {
-                self.server_holders.remove(target);
+                self.worker_holders.remove(target);
             }
         }
     }
 
-    /// Call this when a holder reserves a server.
+    /// Call this when a holder reserves a worker.
     pub(super) fn mark_obstructing(&mut self, job: JobNumber) {
         let key = self.get(job).and_then(ManagedHead::lane_key);
         self.obstructing.extend(key);
@@ -412,20 +412,20 @@ impl ManagedHeads {
         }
     }
 
-    /// The head that has reserved a server (S94).
-    pub(crate) fn reserver(&self, server: ServerNumber) -> Option<Rank> {
-        (!self.reservers.is_empty()).then(|| self.reservers.get(&server).copied())?
+    /// The head that has reserved a worker (S94).
+    pub(crate) fn reserver(&self, worker: WorkerNumber) -> Option<Rank> {
+        (!self.reservers.is_empty()).then(|| self.reservers.get(&worker).copied())?
     }
 
-    pub(super) fn set_reserver(&mut self, server: ServerNumber, head: Option<Rank>) {
-        if let Some(before) = self.reservers.remove(&server) {
-            self.reservations.remove(&(before, server));
+    pub(super) fn set_reserver(&mut self, worker: WorkerNumber, head: Option<Rank>) {
+        if let Some(before) = self.reservers.remove(&worker) {
+            self.reservations.remove(&(before, worker));
         }
-        self.reservers.extend(head.map(|head| (server, head)));
-        self.reservations.extend(head.map(|head| (head, server)));
+        self.reservers.extend(head.map(|head| (worker, head)));
+        self.reservations.extend(head.map(|head| (head, worker)));
     }
 
-    pub(crate) fn reservations(&self) -> impl DoubleEndedIterator<Item = (Rank, ServerNumber)> {
+    pub(crate) fn reservations(&self) -> impl DoubleEndedIterator<Item = (Rank, WorkerNumber)> {
         self.reservations.iter().copied()
     }
 
@@ -473,24 +473,24 @@ impl ManagedHeads {
         jobs_at(&self.rate_holders, scope).chain(jobs_at(&self.aside, scope))
     }
 
-    /// Schedules a recheck of the holders that fit on a server, or could reserve it (S94).
-    pub(crate) fn offer_server<'a, Names: Iterator<Item = &'a str>>(
+    /// Schedules a recheck of the holders that fit on a worker, or could reserve it (S94).
+    pub(crate) fn offer_worker<'a, Names: Iterator<Item = &'a str>>(
         &mut self,
-        server: &Server,
+        worker: &Worker,
         names: impl Fn() -> Names,
         may_reserve: bool,
     ) {
         self.offers.offer(names());
-        if self.server_holders.is_empty() {
+        if self.worker_holders.is_empty() {
             return;
         }
-        let max_jobs = server.definition.max_jobs.filter(|_| may_reserve);
+        let max_jobs = worker.definition.max_jobs.filter(|_| may_reserve);
         for target in names() {
             let fits = ..=(
-                server.room().max(max_jobs.unwrap_or(0)),
+                worker.room().max(max_jobs.unwrap_or(0)),
                 JobNumber(u64::MAX),
             );
-            if let Some(holders) = self.server_holders.get(target) {
+            if let Some(holders) = self.worker_holders.get(target) {
                 self.to_recheck
                     .extend(holders.range(fits).map(|(_, job)| *job));
             }

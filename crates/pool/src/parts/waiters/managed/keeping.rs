@@ -1,7 +1,7 @@
 //! Chooses the gates that a blocked head keeps, so that it does not starve between them (S93, S193).
 //!
 //! A head acquires its gates in the order of `Stage`, and keeps only those before the one that it waits for.
-//! The limits of its own tenant and keys come first, and long rates precede slots and servers. Nothing that
+//! The limits of its own tenant and keys come first, and long rates precede slots and workers. Nothing that
 //! other work could use is therefore idle while a head waits for a month's budget.
 
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use crate::parts::gates::Applicant;
 use crate::parts::waiters::WaitersView;
 use crate::parts::waiters::managed::index::yields_to_nested_work;
 
-/// The longest window for which a head may leave a slot or a server idle. Part of the format.
+/// The longest window for which a head may leave a slot or a worker idle. Part of the format.
 const SHORT_WINDOW_S_MAX: u32 = 60;
 
 /// The position of a gate in the order of acquisition.
@@ -27,7 +27,7 @@ pub(crate) enum Stage {
     ShortKey,
     /// The rate of a `job` limit, or a long shared rate of a quota.
     PoolRate,
-    Server,
+    Worker,
     Event,
     /// All heads acquire the slots of several quotas in the same order.
     Slot(ScopeNumber),
@@ -72,7 +72,7 @@ impl WaitersView<'_> {
                 }
             }
             Resource::TenantSlots(..) => Stage::TenantSlot,
-            Resource::Servers(..) | Resource::Workers(..) => Stage::Server,
+            Resource::Workers(..) | Resource::WorkerGate(..) => Stage::Worker,
             Resource::Slots(pool) | Resource::Takes(pool) => Stage::Slot(*pool),
             // Nobody holds or awaits the last two.
             Resource::Event(_) | Resource::Flow(_) | Resource::NestedWork => Stage::Event,
@@ -91,11 +91,11 @@ impl WaitersView<'_> {
             return Vec::new();
         };
         let has_stages = self.gates.features().orders_holds();
-        // A reservation is made again after each change of its server, which clears that gate.
+        // A reservation is made again after each change of its worker, which clears that gate.
         let is_blocked_again = cleared.contains(&awaited_id)
-            && (cleared.last() != Some(&awaited_id) || has_stages && gate == Gate::Server);
+            && (cleared.last() != Some(&awaited_id) || has_stages && gate == Gate::Worker);
         let is_stopped = self.gates.is_stopped(job, gate)
-            || has_stages && gate == Gate::Server && self.lacks_usable_server(job);
+            || has_stages && gate == Gate::Worker && self.lacks_usable_worker(job);
         let may_keep_any = (is_blocked_again || has_stages) && !is_stopped;
         let Some(awaited) = self.resource_at(job, gate).filter(|_| may_keep_any) else {
             return Vec::new();
@@ -114,7 +114,7 @@ impl WaitersView<'_> {
         let is_free = |resource: &Resource| {
             let managed = &self.waiters.managed;
             let holder = managed.holder(resource).and_then(|it| managed.get(it.job));
-            resource.is_servers()
+            resource.is_workers()
                 || holder.is_none_or(|holder| {
                     let would_yield = self.gates.is_nested_work(&holder.job)
                         && yields_to_nested_work(job, resource, (gate, &awaited));
@@ -132,15 +132,15 @@ impl WaitersView<'_> {
     }
 }
 
-/// Formats 3 to 6 acquire gates in the order server, slots, rates.
+/// Formats 3 to 6 acquire gates in the order worker, slots, rates.
 fn precedes_before_format_7(job: &Applicant, kept: &GateId, awaited: Gate) -> bool {
-    // A tenant with a `max` of 0 is paused, and its head would keep the server idle for good.
+    // A tenant with a `max` of 0 is paused, and its head would keep the worker idle for good.
     let awaits_own_slot = job.tenant_max_at(awaited) > Some(0) || awaited == Gate::Event;
     match (awaited.slots_of(job.pool), kept) {
-        (None, GateId::Server) if awaits_own_slot => true,
+        (None, GateId::Worker) if awaits_own_slot => true,
         (None, _) => matches!(awaited, Gate::Rate(_)),
         (Some(pool), GateId::Slot) => job.pool < pool,
         (Some(pool), GateId::ParentSlot(kept)) => *kept < pool,
-        (Some(_), _) => matches!(kept, GateId::Server | GateId::Event),
+        (Some(_), _) => matches!(kept, GateId::Worker | GateId::Event),
     }
 }

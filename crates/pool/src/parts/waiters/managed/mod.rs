@@ -1,7 +1,7 @@
 //! The scheduler for managed heads, which have a *rank* and hold what they wait for (S64).
 //!
 //! Ranks compare by *place*, then by virtual finish time, then by job number. A place is the head's
-//! sort key or, once its queue has had a round-robin *turn*, the position behind all jobs launched so
+//! sort key or, once its queue has had a round-robin *turn*, the position behind all jobs submitted so
 //! far. Within a quota, places are adjusted to follow the finish times. A plain head goes before a
 //! managed one if its sort key is below that rank's `order_bound`.
 //!
@@ -26,7 +26,7 @@
 //!
 //! Tags, passing and keeping began with format 3 (`schedules_fairly`). Before it, a hold stops every later job.
 //!
-//! A tenant has a head in each of its lanes. `flows` keeps them in launch order, and within one tenant's share.
+//! A tenant has a head in each of its lanes. `flows` keeps them in submission order, and within one tenant's share.
 //!
 //! `heads` stores the heads, `replacement` replaces one, `index` finds them, `lines` skips those that are held back, and `dormant`
 //! keeps most of a large backlog out of the index during an edit.
@@ -45,9 +45,9 @@ pub(super) mod oversized;
 mod replacement;
 mod reservations;
 mod resources;
-mod server_offers;
 mod shares;
 mod sharing;
 pub(super) mod spare;
 mod spare_cache;
 mod turns;
+mod worker_offers;

@@ -70,7 +70,7 @@ impl WaitersView<'_> {
     /// The order of the head that a job may not overtake (S17, S170).
     pub(crate) fn first_ahead(self, job: &Applicant) -> Option<u64> {
         self.first_in_own_queue(job)
-            .or_else(|| self.first_lacking_server(job))
+            .or_else(|| self.first_lacking_worker(job))
     }
 
     /// Jobs with their own pools share a queue only to take turns, so they may overtake.

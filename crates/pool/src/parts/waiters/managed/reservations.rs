@@ -1,61 +1,61 @@
-//! Sets a server's capacity aside for a head (S94).
+//! Sets a worker's capacity aside for a head (S94).
 //!
-//! The server index counts a reservation as load, so later jobs need no check of their own. A
-//! reservation ends whenever its server changes. Earlier heads then get the first offer, and the
+//! The worker index counts a reservation as load, so later jobs need no check of their own. A
+//! reservation ends whenever its worker changes. Earlier heads then get the first offer, and the
 //! head reserves again if it still has to wait.
 
-use crate::model::job::{JobNumber, ServerNumber};
+use crate::model::job::{JobNumber, WorkerNumber};
 use crate::model::queue::{HeadGates, Rank, Reservation};
 use crate::model::scope::Gate;
-use crate::model::server::Server;
+use crate::model::worker::Worker;
 use crate::parts::fleet::SCANNED_MAX;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::index::ManagedHead;
 use crate::parts::waiters::{Scheduler, WaitersView};
 
 impl<'a> WaitersView<'a> {
-    /// Whether the job reserves a server while it waits for one, since lighter jobs could otherwise
+    /// Whether the job reserves a worker while it waits for one, since lighter jobs could otherwise
     /// take each unit that comes free.
     pub(super) fn reserves_while_waiting(self, job: &Applicant) -> bool {
         job.interned.rules.weight > 1 && self.gates.header.features().schedules_fairly()
     }
 
-    pub(super) fn server_to_reserve(
+    pub(super) fn worker_to_reserve(
         self,
         job: &Applicant,
         rank: Rank,
-    ) -> Option<(ServerNumber, &'a Server)> {
+    ) -> Option<(WorkerNumber, &'a Worker)> {
         let targeted = self.gates.fleet.targeted_by(&job.interned);
-        let servers = targeted.take(SCANNED_MAX).filter_map(|number| {
-            let server = self.gates.fleet.get(number)?;
+        let workers = targeted.take(SCANNED_MAX).filter_map(|number| {
+            let worker = self.gates.fleet.get(number)?;
             let reserver = self.waiters.managed.reserver(number);
-            let is_large = server.definition.max_jobs >= Some(job.interned.rules.weight);
+            let is_large = worker.definition.max_jobs >= Some(job.interned.rules.weight);
             let is_free = reserver.is_none_or(|other| other > rank);
-            (server.is_available() && is_large && is_free).then_some((number, server))
+            (worker.is_available() && is_large && is_free).then_some((number, worker))
         });
-        servers.min_by_key(|(_, it)| (core::cmp::Reverse(it.room()), &it.definition.id))
+        workers.min_by_key(|(_, it)| (core::cmp::Reverse(it.room()), &it.definition.id))
     }
 
-    /// Whether the head's reserved server has changed, or it lacks one and can have one now.
+    /// Whether the head's reserved worker has changed, or it lacks one and can have one now.
     pub(super) fn must_reserve_again(self, head: &ManagedHead) -> bool {
         let job = &head.job;
         match self.waiters.reservation_of(head.rank.job) {
-            Some(reserved) => !self.gates.fleet.get(reserved.server).is_some_and(|server| {
-                let load = (server.used, server.definition.max_jobs);
+            Some(reserved) => !self.gates.fleet.get(reserved.worker).is_some_and(|worker| {
+                let load = (worker.used, worker.definition.max_jobs);
                 load == (reserved.used, reserved.max_jobs)
-                    && server.is_available()
-                    && self.gates.fleet.is_targeted(reserved.server, &job.interned)
+                    && worker.is_available()
+                    && self.gates.fleet.is_targeted(reserved.worker, &job.interned)
             }),
             None => {
-                head.status.gate() == Gate::Server
+                head.status.gate() == Gate::Worker
                     && self.reserves_while_waiting(job)
-                    && self.server_to_reserve(job, head.rank).is_some()
+                    && self.worker_to_reserve(job, head.rank).is_some()
             }
         }
     }
 
-    /// A server with room for the job that the job itself or a later head has reserved.
-    pub(crate) fn reserved_server_for(self, job: &Applicant) -> Option<ServerNumber> {
+    /// A worker with room for the job that the job itself or a later head has reserved.
+    pub(crate) fn reserved_worker_for(self, job: &Applicant) -> Option<WorkerNumber> {
         let managed = &self.waiters.managed;
         let mut reservations = managed.reservations().rev().peekable();
         reservations.peek()?;
@@ -66,7 +66,7 @@ impl<'a> WaitersView<'a> {
             && !job.is_requeued
             && !job.is_triggered
             && !job.interned.has_queue(features)
-            && !job.interned.waits_for_server(features);
+            && !job.interned.waits_for_worker(features);
         let yields = |reserver: &Rank| {
             let head = managed.get(reserver.job);
             *reserver >= rank || head.is_some_and(|head| !head.job.is_ranked())
@@ -76,23 +76,23 @@ impl<'a> WaitersView<'a> {
             .take(SCANNED_MAX)
             .filter(|(reserver, _)| yields(reserver));
         later.map(|(_, it)| it).find(|number| {
-            let server = self.gates.fleet.get(*number);
-            server.is_some_and(|server| {
-                server.room() >= job.interned.rules.weight
+            let worker = self.gates.fleet.get(*number);
+            worker.is_some_and(|worker| {
+                worker.room() >= job.interned.rules.weight
                     && self.gates.fleet.is_targeted(*number, &job.interned)
             })
         })
     }
 
-    /// Whether the server gate is open for a job that needs a server.
-    pub(crate) fn has_server(self, job: &Applicant) -> bool {
-        self.gates.fleet.server_for(&job.interned).is_some()
-            || self.reserved_server_for(job).is_some()
+    /// Whether the worker gate is open for a job that needs a worker.
+    pub(crate) fn has_worker(self, job: &Applicant) -> bool {
+        self.gates.fleet.worker_for(&job.interned).is_some()
+            || self.reserved_worker_for(job).is_some()
     }
 }
 
 impl Scheduler<'_> {
-    pub(super) fn index_reservation(&mut self, rank: Rank, number: ServerNumber) {
+    pub(super) fn index_reservation(&mut self, rank: Rank, number: WorkerNumber) {
         let head = self.waiters.managed.get(rank.job);
         let weight = head.map(|head| head.job.interned.rules.weight);
         self.waiters.managed.set_reserver(number, Some(rank));
@@ -100,13 +100,13 @@ impl Scheduler<'_> {
         self.fleet.set_reserved(number, weight);
     }
 
-    pub(super) fn release_server(&mut self, job: JobNumber) {
+    pub(super) fn release_worker(&mut self, job: JobNumber) {
         let stored = self.waiters.reservation_of(job);
-        if let Some(Reservation { server, .. }) = stored {
+        if let Some(Reservation { worker, .. }) = stored {
             self.change_head_gates(job, |it| it.reservation = None);
-            self.waiters.managed.set_reserver(server, None);
-            self.fleet.set_reserved(server, None);
-            self.offer_server(server);
+            self.waiters.managed.set_reserver(worker, None);
+            self.fleet.set_reserved(worker, None);
+            self.offer_worker(worker);
         }
     }
 

@@ -82,16 +82,16 @@ impl WaitersView<'_> {
             Resource::Bucket(name, _) => Some((self.bucket_of(job, Arc::clone(name)), cost(name))),
             _ => None,
         }));
-        needs.extend(self.servers_of(job).map(|it| (it, Size::Nothing)));
+        needs.extend(self.workers_of(job).map(|it| (it, Size::Nothing)));
         needs
     }
 
-    /// The resource behind the job's server gate, if it needs a server.
-    fn servers_of(self, job: &Applicant) -> Option<Resource> {
+    /// The resource behind the job's worker gate, if it needs a worker.
+    fn workers_of(self, job: &Applicant) -> Option<Resource> {
         let targets = || Arc::clone(self.gates.fleet.targets_of(&job.interned));
-        let servers = || Resource::Servers(targets(), job.interned.rules.weight);
-        let needs_server = job.interned.spec.executor == Executor::Server;
-        needs_server.then(|| self.workers_of(job).unwrap_or_else(servers))
+        let workers = || Resource::Workers(targets(), job.interned.rules.weight);
+        let needs_worker = job.interned.spec.executor == Executor::Worker;
+        needs_worker.then(|| self.worker_gate_of(job).unwrap_or_else(workers))
     }
 
     /// The resource behind one of the job's gates.
@@ -107,7 +107,7 @@ impl WaitersView<'_> {
             }
             Gate::Slot => return Some(job.slot_resource(job.pool)),
             Gate::ParentSlot(pool) => return Some(job.slot_resource(pool)),
-            Gate::Server => return self.servers_of(job),
+            Gate::Worker => return self.workers_of(job),
             Gate::Rate(scope) => scope,
         };
         if scope == job.pool && !self.gates.header.features().schedules_fairly() {
@@ -146,7 +146,7 @@ impl WaitersView<'_> {
         let has_lanes = self.gates.header.features().has_lanes();
         match gate {
             Gate::Slot => Some(GateId::Slot),
-            Gate::Server => Some(GateId::Server),
+            Gate::Worker => Some(GateId::Worker),
             Gate::Event => Some(GateId::Event),
             Gate::Rate(scope) => Some(GateId::Rate(self.gates.windows.scope(scope)?.name.clone())),
             Gate::ParentSlot(pool) => Some(GateId::ParentSlot(pool)),
@@ -160,7 +160,7 @@ impl WaitersView<'_> {
     pub(super) fn resource_id(self, job: &Applicant, resource: &Resource) -> Option<GateId> {
         match resource {
             Resource::Slots(pool) => self.gate_id(job.slot_gate(*pool)),
-            Resource::Servers(..) | Resource::Workers(..) => Some(GateId::Server),
+            Resource::Workers(..) | Resource::WorkerGate(..) => Some(GateId::Worker),
             Resource::Window(scope) => self.gate_id(Gate::Rate(*scope)),
             Resource::Bucket(name, _) => Some(GateId::Rate((**name).into())),
             Resource::TenantSlots(pool, _) => self.gate_id(job.tenant_slot_gate(*pool)),

@@ -16,7 +16,7 @@ use core::cmp::Reverse;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::QuotaRate;
 use crate::model::queue::{Rank, Tagged, Turn};
-use crate::model::quota::{Cost, LaunchOptions};
+use crate::model::quota::{Cost, JobOptions};
 use crate::model::rate;
 use crate::model::share::{AccountKey, SHARE_US_MAX};
 use crate::parts::gates::{Applicant, Level};
@@ -90,7 +90,7 @@ impl WaitersView<'_> {
     /// The time that a quota needs to supply the job's costs, or those of `actual` where it has any.
     pub(super) fn share_us(self, job: &Applicant, pool: ScopeNumber, actual: &[Cost]) -> u64 {
         let shares = self.gates.needs_from(job, pool).map(|need| {
-            let cost = LaunchOptions::named_cost(actual, &need.id(), &need.rate.unit);
+            let cost = JobOptions::named_cost(actual, &need.id(), &need.rate.unit);
             // Use the estimate, not the maximum cost that a budget reserves.
             let estimate = || job.cost_of_rate(&need.id(), &need.rate.unit);
             supply_us(need.rate, cost.unwrap_or_else(estimate))

@@ -46,7 +46,7 @@ impl Scheduler<'_> {
         turn
     }
 
-    /// The tenant's other queues that compete for a scarce bucket or server that the start used. They
+    /// The tenant's other queues that compete for a scarce bucket or worker that the start used. They
     /// go to the back too, so that using more pools gains a tenant no more turns (S70).
     fn queues_sharing_turn(&self, started: &Applicant, rank: Rank) -> Option<Vec<QueueKey>> {
         let tenant = started.queue.tenant.as_ref()?;
@@ -56,12 +56,12 @@ impl Scheduler<'_> {
         if contended.is_empty() {
             return None;
         }
-        let server = self.jobs.get(started.number())?.current()?.server;
-        // The same bucket that the start used, or servers that include its server.
+        let worker = self.jobs.get(started.number())?.current()?.worker;
+        // The same bucket that the start used, or workers that include its worker.
         let is_contended = |head: &Applicant, need: &Resource| {
-            contended.iter().any(|used| match (need, used, server) {
-                (Resource::Servers(..), Resource::Servers(..), Some(server)) => {
-                    self.fleet.is_targeted(server, &head.interned)
+            contended.iter().any(|used| match (need, used, worker) {
+                (Resource::Workers(..), Resource::Workers(..), Some(worker)) => {
+                    self.fleet.is_targeted(worker, &head.interned)
                 }
                 _ => need == *used,
             })
@@ -82,7 +82,7 @@ impl Scheduler<'_> {
                     .err()
                     .is_none_or(|it| {
                         let blocking = match it.gate {
-                            Gate::Server => head.interned.shared.last().cloned(),
+                            Gate::Worker => head.interned.shared.last().cloned(),
                             gate => self
                                 .view()
                                 .resource_at(head, gate)

@@ -1,4 +1,4 @@
-//! Groups the queue heads that buckets and servers treat identically (S20).
+//! Groups the queue heads that buckets and workers treat identically (S20).
 //!
 //! `classes` maintains this index and explains the algorithm.
 
@@ -36,7 +36,7 @@ impl ClassKey {
     /// The weight and targets, or `None` if the caller executes the job.
     fn room(&self) -> Option<(u32, &[Box<str>])> {
         let InternedSpec { spec, rules, .. } = &*self.interned;
-        (spec.executor == Executor::Server).then_some((rules.weight, &*spec.targets))
+        (spec.executor == Executor::Worker).then_some((rules.weight, &*spec.targets))
     }
 }
 

@@ -2,9 +2,9 @@
 //!
 //! Shared gates depend only on a job's buckets, their order and counts, whether `skip` applies, its targets
 //! and its weight. Heads that agree on these form a class. If 100,000 heads wait for a bucket and a
-//! scarce server, the scheduler evaluates only the first of each class.
+//! scarce worker, the scheduler evaluates only the first of each class.
 //!
-//! A class keeps its heads by priority and launch order (S19), in segments of consecutive heads that
+//! A class keeps its heads by priority and submission order (S19), in segments of consecutive heads that
 //! wait for the same gate. Segments are stored rows, because the heads' own rows do not record the
 //! gate. At each gate, the first head represents the class (`register_class`). A reset or override
 //! makes all its heads at that gate due in the same entry (`wake_rate_waiters`).
@@ -14,7 +14,7 @@
 //! can break this. The head then waits alone at the same gate until its next evaluation.
 //!
 //! With two or more buckets, a class can have one segment per head, and each moves separately. With
-//! one bucket plus servers there are only two gates, so moves merge segments. Deleting an event
+//! one bucket plus workers there are only two gates, so moves merge segments. Deleting an event
 //! visits each of its heads in a class once.
 
 use alloc::sync::Arc;
@@ -34,7 +34,7 @@ impl Scheduler<'_> {
     fn class_key(&self, job: &Job) -> ClassKey {
         ClassKey {
             interned: self.jobs.interned(job),
-            is_requeued: job.put_back,
+            is_requeued: job.requeued,
             has_own_counts: self.header.features().counts_keys_per_job(),
         }
     }
@@ -174,10 +174,10 @@ impl Scheduler<'_> {
                 }
                 self.refresh_opening(scope);
             }
-            Gate::Server => {
+            Gate::Worker => {
                 let waiter = (interned.rules.weight, order, pool);
                 self.waiters
-                    .server_waiters
+                    .worker_waiters
                     .update(waits, &interned.spec.targets, waiter);
             }
         }

@@ -1,19 +1,19 @@
 //! The scheduler for plain heads, which go by order and hold nothing (S20).
 //!
 //! A plain head waits for the one gate that last blocked it: alone at a gate of its own pool, and in a
-//! *waiter class* at a bucket or server. When a gate may have opened, only its first waiter becomes a
+//! *waiter class* at a bucket or worker. When a gate may have opened, only its first waiter becomes a
 //! candidate, and the next one follows once that has been evaluated.
 //!
-//! Released enum variants call a class a kind (`Waits::InKind`), and a segment a stretch (`Row::Stretch`).
+//! Released enum variants call a class a kind (`Waits::InKind`), and a segment a stretch (`Row::ClassSegment`).
 
 pub(super) mod class_index;
 mod classes;
 mod heads;
 pub(super) mod parking;
 mod segments;
-pub(super) mod server_waiters;
+pub(super) mod worker_waiters;
 
-use crate::model::job::{ScopeNumber, ServerNumber};
+use crate::model::job::{ScopeNumber, WorkerNumber};
 
 /// Why a head became a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +22,6 @@ pub(crate) enum WakeSource {
     Due,
     /// A rate opened.
     Rate(ScopeNumber),
-    /// A server has free capacity.
-    Server(ServerNumber),
+    /// A worker has free capacity.
+    Worker(WorkerNumber),
 }

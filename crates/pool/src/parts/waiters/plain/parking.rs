@@ -10,12 +10,12 @@
 //! that no head is left at the wrong gate.
 //!
 //! Two cases cost more. A reset or override of a bucket visits each head that waits there alone
-//! (S32, S33). A class parked at the server gate is rechecked after each start that leaves its
-//! server too full for the class, for as long as another server fits.
+//! (S32, S33). A class parked at the worker gate is rechecked after each start that leaves its
+//! worker too full for the class, for as long as another worker fits.
 
 use crate::collections::violations::Required;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{ClassNumber, JobNumber, ScopeNumber, ServerNumber};
+use crate::model::job::{ClassNumber, JobNumber, ScopeNumber, WorkerNumber};
 use crate::model::scope::{Gate, Waits};
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::Scheduler;
@@ -40,9 +40,9 @@ struct ParkedClass {
 #[derive(Debug, Default)]
 pub(crate) struct Pass {
     parked: Vec<ParkedClass>,
-    /// Servers whose best candidate may be in a parked class. Format 1 lists only those that found
+    /// Workers whose best candidate may be in a parked class. Format 1 lists only those that found
     /// no other candidate.
-    servers: BTreeSet<ServerNumber>,
+    workers: BTreeSet<WorkerNumber>,
     /// The sort key after that of the last plain head evaluated.
     pub(in crate::parts::waiters) reached: u64,
 }
@@ -51,7 +51,7 @@ pub(crate) struct Pass {
 struct StartEffect {
     exhausted_bucket: bool,
     interned: Arc<InternedSpec>,
-    /// The remaining capacity of the chosen server.
+    /// The remaining capacity of the chosen worker.
     room: u32,
 }
 
@@ -70,7 +70,7 @@ impl Scheduler<'_> {
                 return head.is_some_and(|head| self.view().gate_of(head) == Gate::Due);
             }
             WakeSource::Rate(scope) => self.view().admitted_waiter(scope),
-            WakeSource::Server(number) => self.waiters.server_waiters.best_fit(self.fleet, number),
+            WakeSource::Worker(number) => self.waiters.worker_waiters.best_fit(self.fleet, number),
         };
         first == Some((order, pool))
     }
@@ -80,26 +80,26 @@ impl Scheduler<'_> {
         match source {
             WakeSource::Due => {}
             WakeSource::Rate(scope) => self.refresh_opening(scope),
-            WakeSource::Server(server) => {
-                if self.offer_server_in_pass(server) {
-                    pass.servers.insert(server);
+            WakeSource::Worker(worker) => {
+                if self.offer_worker_in_pass(worker) {
+                    pass.workers.insert(worker);
                 }
             }
         }
     }
 
-    /// Offers a server, and returns whether the pass must remember it.
-    fn offer_server_in_pass(&mut self, server: ServerNumber) -> bool {
-        !self.offer_server(server)
+    /// Offers a worker, and returns whether the pass must remember it.
+    fn offer_worker_in_pass(&mut self, worker: WorkerNumber) -> bool {
+        !self.offer_worker(worker)
             || self
                 .header
                 .features()
-                .reoffers_servers_to_unparked_classes()
+                .reoffers_workers_to_unparked_classes()
     }
 
-    fn offer_servers_again(&mut self, pass: &mut Pass) {
-        pass.servers
-            .retain(|server| self.offer_server_in_pass(*server));
+    fn offer_workers_again(&mut self, pass: &mut Pass) {
+        pass.workers
+            .retain(|worker| self.offer_worker_in_pass(*worker));
     }
 
     /// Moves a lone head to the blocking gate, or parks the head's class.
@@ -165,17 +165,17 @@ impl Scheduler<'_> {
         let Some(change) = self.effect_of(self.jobs.job_at(order)).required() else {
             return;
         };
-        let mut want_servers = false;
+        let mut want_workers = false;
         pass.parked.retain(|parked| {
             let stays = self.is_still_blocked(*parked, &change, budget);
             if !stays {
                 self.unpark(*parked, Some(order));
-                want_servers |= parked.open == Gate::Server;
+                want_workers |= parked.open == Gate::Worker;
             }
             stays
         });
-        if want_servers {
-            self.offer_servers_again(pass);
+        if want_workers {
+            self.offer_workers_again(pass);
         }
     }
 
@@ -192,12 +192,12 @@ impl Scheduler<'_> {
         Some(StartEffect {
             exhausted_bucket: buckets.into_iter().any(|ticket| blocked(ticket.scope)),
             interned: self.jobs.interned(job),
-            room: attempt.server.and_then(room).unwrap_or(u32::MAX),
+            room: attempt.worker.and_then(room).unwrap_or(u32::MAX),
         })
     }
 
     /// Whether a parked class gets the same result after a start. Only an exhausted bucket or a
-    /// server that no longer fits its weight can change it.
+    /// worker that no longer fits its weight can change it.
     fn is_still_blocked(
         &mut self,
         parked: ParkedClass,
@@ -212,7 +212,7 @@ impl Scheduler<'_> {
             return false;
         };
         let interned = Arc::clone(&class.key.interned);
-        let fits = parked.open != Gate::Server || interned.rules.weight <= change.room;
+        let fits = parked.open != Gate::Worker || interned.rules.weight <= change.room;
         let exhausted_own_count = || {
             interned.buckets().any(|(name, rate)| {
                 let own = self.gates().as_own(rate);
@@ -260,7 +260,7 @@ impl Scheduler<'_> {
         for parked in pass.parked.drain(..) {
             self.unpark(parked, Some(before));
         }
-        self.offer_servers_again(pass);
+        self.offer_workers_again(pass);
     }
 
     pub(in crate::parts::waiters) fn end_pass(&mut self, pass: &mut Pass) {

@@ -1,4 +1,4 @@
-//! Queued jobs by the buckets and servers that they need, whichever gate blocks them now.
+//! Queued jobs by the buckets and workers that they need, whichever gate blocks them now.
 //!
 //! Only predictions read this index. It never affects scheduling.
 
@@ -6,7 +6,7 @@ use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::command::Executor;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::ScopeNumber;
-use crate::model::server::job_targets;
+use crate::model::worker::job_targets;
 use alloc::boxed::Box;
 
 /// The number of queued jobs per pool that need one resource.
@@ -59,8 +59,8 @@ impl BucketDemand {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct DemandIndex {
     pub(crate) buckets: SortedMap<Box<str>, BucketDemand>,
-    /// Demand for servers by target, or under `ANY_SERVER` for jobs without targets.
-    pub(crate) servers: SortedMap<Box<str>, PoolCounts>,
+    /// Demand for workers by target, or under `ANY_WORKER` for jobs without targets.
+    pub(crate) workers: SortedMap<Box<str>, PoolCounts>,
 }
 
 impl DemandIndex {
@@ -83,19 +83,19 @@ impl DemandIndex {
                 self.buckets.remove(&*bucket.name);
             }
         }
-        if interned.spec.executor != Executor::Server {
+        if interned.spec.executor != Executor::Worker {
             return;
         }
         for target in job_targets(&interned.spec.targets) {
-            let Some(pools) = self.servers.get_mut(target) else {
+            let Some(pools) = self.workers.get_mut(target) else {
                 let mut pools = PoolCounts::default();
                 pools.update(waits, pool);
-                self.servers.insert(target.into(), pools);
+                self.workers.insert(target.into(), pools);
                 continue;
             };
             pools.update(waits, pool);
             if pools.0.is_empty() {
-                self.servers.remove(target);
+                self.workers.remove(target);
             }
         }
     }

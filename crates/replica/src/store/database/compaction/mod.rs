@@ -85,7 +85,7 @@ impl Compaction {
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot compact the snapshot database; will retry");
-                discard_copy(&database.folder);
+                discard_copy(&database.directory);
                 *self = Compaction::Due(Instant::now() + RETRY_INTERVAL);
                 Ok(database)
             }
@@ -102,12 +102,12 @@ impl Compaction {
                     Compaction::Abandoned => STORED_FACTOR,
                     _ => OVERHEAD_FACTOR_MAX,
                 };
-                if used_bytes(&database.folder)? > live * factor + SLACK_BYTES {
-                    *self = Compaction::begin(&database.folder, live)?;
+                if used_bytes(&database.directory)? > live * factor + SLACK_BYTES {
+                    *self = Compaction::begin(&database.directory, live)?;
                 }
             }
             Compaction::Copying(mut replacement) => {
-                ensure_room(&database.folder, 0)?;
+                ensure_room(&database.directory, 0)?;
                 if !replacement.copy_chunks(database)? {
                     return replacement.finish(database).map(Some);
                 }
@@ -117,12 +117,14 @@ impl Compaction {
         Ok(None)
     }
 
-    fn begin(folder: &Path, live_bytes: u64) -> Result<Compaction, ReplicaError> {
-        if let Err(cause) = probe_exchange(folder)? {
+    fn begin(directory: &Path, live_bytes: u64) -> Result<Compaction, ReplicaError> {
+        if let Err(cause) = probe_exchange(directory)? {
             return Ok(Compaction::after_failed_exchange(cause));
         }
-        ensure_room(folder, live_bytes * STORED_FACTOR)?;
-        Ok(Compaction::Copying(Box::new(Replacement::create(folder)?)))
+        ensure_room(directory, live_bytes * STORED_FACTOR)?;
+        Ok(Compaction::Copying(Box::new(Replacement::create(
+            directory,
+        )?)))
     }
 
     fn after_failed_exchange(error: Errno) -> Compaction {
@@ -150,15 +152,16 @@ pub(super) struct Replacement {
 }
 
 impl Replacement {
-    fn create(folder: &Path) -> Result<Replacement, ReplicaError> {
-        let original = fs::symlink_metadata(folder).map_err(ReplicaError::io("reading", folder))?;
+    fn create(directory: &Path) -> Result<Replacement, ReplicaError> {
+        let original =
+            fs::symlink_metadata(directory).map_err(ReplicaError::io("reading", directory))?;
         if original.is_symlink() {
             // The exchange would move the data to the link's file system.
             let cause = io::Error::other("it is a symbolic link");
-            return Err(ReplicaError::io("replacing", folder)(cause));
+            return Err(ReplicaError::io("replacing", directory)(cause));
         }
-        remove_copy(folder)?;
-        let path = copy_path(folder);
+        remove_copy(directory)?;
+        let path = copy_path(directory);
         fs::create_dir(&path)
             .and_then(|()| fs::set_permissions(&path, original.permissions()))
             .map_err(ReplicaError::io("creating", &path))?;
@@ -216,7 +219,7 @@ impl Replacement {
         }
         if !is_same {
             let cause = io::Error::other("the copy differs from the original");
-            return Err(ReplicaError::io("verifying", &copy.folder)(cause));
+            return Err(ReplicaError::io("verifying", &copy.directory)(cause));
         }
         let path = copy.close()?;
         sync_tree(&path)?;
@@ -233,10 +236,10 @@ impl Database {
 
     /// Returns the directory once no thread writes to it.
     fn close(self) -> Result<PathBuf, ReplicaError> {
-        let folder = self.folder.clone();
+        let directory = self.directory.clone();
         drop(self);
-        await_closed(&folder)?;
-        Ok(folder)
+        await_closed(&directory)?;
+        Ok(directory)
     }
 
     /// Switches to the finished copy. Both are closed meanwhile, since sled finds files by path.
@@ -244,79 +247,85 @@ impl Database {
         let (next, arriving) = (self.next, self.arriving);
         // Closing would hide a failed write, and this database stays if the exchange fails.
         self.sync()?;
-        let folder = self.close()?;
-        match exchange(&folder) {
+        let directory = self.close()?;
+        match exchange(&directory) {
             Ok(()) => tracing::info!("snapshot database compacted"),
             Err(cause) => *compaction = Compaction::after_failed_exchange(cause),
         }
         // The exchange must be durable before the next write is acknowledged.
-        sync_parent(&folder)?;
+        sync_parent(&directory)?;
         // Opening needs some free space, so delete first.
-        discard_copy(&folder);
-        let mut database = Database::open(&folder)?;
+        discard_copy(&directory);
+        let mut database = Database::open(&directory)?;
         database.next = next;
         database.arriving = arriving;
         Ok(database)
     }
 }
 
-fn copy_path(folder: &Path) -> PathBuf {
-    folder.with_extension("partial")
+fn copy_path(directory: &Path) -> PathBuf {
+    directory.with_extension("partial")
 }
 
-fn exchange(folder: &Path) -> Result<(), Errno> {
-    rustix::fs::renameat_with(CWD, copy_path(folder), CWD, folder, RenameFlags::EXCHANGE)
+fn exchange(directory: &Path) -> Result<(), Errno> {
+    rustix::fs::renameat_with(
+        CWD,
+        copy_path(directory),
+        CWD,
+        directory,
+        RenameFlags::EXCHANGE,
+    )
 }
 
 /// Exchanges two empty directories in the copy's place, where a restart deletes any leftovers.
-fn probe_exchange(folder: &Path) -> Result<Result<(), Errno>, ReplicaError> {
-    remove_copy(folder)?;
-    let probe = copy_path(folder).join("probe");
+fn probe_exchange(directory: &Path) -> Result<Result<(), Errno>, ReplicaError> {
+    remove_copy(directory)?;
+    let probe = copy_path(directory).join("probe");
     for path in [&probe, &copy_path(&probe)] {
         fs::create_dir_all(path).map_err(ReplicaError::io("creating", path))?;
     }
     let exchanged = exchange(&probe);
-    remove_copy(folder)?;
+    remove_copy(directory)?;
     Ok(exchanged)
 }
 
 /// Deletes the copy of the database in `folder`, if there is one. A failure only wastes space.
-pub(in crate::store) fn discard_copy(folder: &Path) {
-    if let Err(error) = remove_copy(folder) {
+pub(in crate::store) fn discard_copy(directory: &Path) {
+    if let Err(error) = remove_copy(directory) {
         tracing::warn!(%error, "cannot remove a copy of the snapshot database");
     }
 }
 
-fn remove_copy(folder: &Path) -> Result<(), ReplicaError> {
-    let path = copy_path(folder);
+fn remove_copy(directory: &Path) -> Result<(), ReplicaError> {
+    let path = copy_path(directory);
     if !path.exists() {
         return Ok(());
     }
     await_closed(&path)?;
     // The previous process may have died between the exchange and its sync.
-    sync_parent(folder)?;
+    sync_parent(directory)?;
     fs::remove_dir_all(&path).map_err(ReplicaError::io("removing", &path))
 }
 
-fn sync_parent(folder: &Path) -> Result<(), ReplicaError> {
-    durable::sync(&folder.with_file_name("."))
+fn sync_parent(directory: &Path) -> Result<(), ReplicaError> {
+    durable::sync(&directory.with_file_name("."))
 }
 
-fn used_bytes(folder: &Path) -> Result<u64, ReplicaError> {
-    allocated_bytes(folder).map_err(ReplicaError::io("measuring", folder))
+fn used_bytes(directory: &Path) -> Result<u64, ReplicaError> {
+    allocated_bytes(directory).map_err(ReplicaError::io("measuring", directory))
 }
 
 /// Fails unless `bytes` can be written without using the log's reserve.
-fn ensure_room(folder: &Path, bytes: u64) -> Result<(), ReplicaError> {
-    let found = rustix::fs::statvfs(folder)
-        .map_err(|cause| ReplicaError::io("measuring", folder)(cause.into()))?;
+fn ensure_room(directory: &Path, bytes: u64) -> Result<(), ReplicaError> {
+    let found = rustix::fs::statvfs(directory)
+        .map_err(|cause| ReplicaError::io("measuring", directory)(cause.into()))?;
     let available = found.f_bavail.saturating_mul(found.f_frsize);
     let needed = bytes.saturating_add(LOG_RESERVE_BYTES);
     // A file system that reports no size is not full.
     if found.f_blocks > 0 && available < needed {
         let why = format!("{needed} bytes of free space are needed, but {available} are available");
         let cause = io::Error::new(io::ErrorKind::StorageFull, why);
-        return Err(ReplicaError::io("copying", folder)(cause));
+        return Err(ReplicaError::io("copying", directory)(cause));
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::format::snapshot::{CHUNK_BYTES, Identity, Manifest};
 use crate::format::wire::SnapshotOutline;
 use crate::store::database::FOLDER;
 use crate::store::{Owner, Store, inspection, rebuild};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use std::fs::File;
 use tempfile::TempDir;
 
@@ -21,11 +21,11 @@ fn copy_of(directory: &Path) -> TempDir {
 
 /// The directory as a crash would leave it at each step of a compaction.
 fn crash_states(directory: &Path) -> Vec<(&'static str, TempDir)> {
-    let folder = directory.join(FOLDER);
-    let database = Database::open(&folder).unwrap();
+    let data_dir = directory.join(FOLDER);
+    let database = Database::open(&data_dir).unwrap();
     let mut states = Vec::new();
     let mut crash = |step| states.push((step, copy_of(directory)));
-    let mut replacement = Replacement::create(&folder).unwrap();
+    let mut replacement = Replacement::create(&data_dir).unwrap();
     crash("created");
     while replacement.copy_chunks(&database).unwrap() {
         crash("copying");
@@ -33,10 +33,10 @@ fn crash_states(directory: &Path) -> Vec<(&'static str, TempDir)> {
     replacement.finish(&database).unwrap();
     crash("copied");
     database.close().unwrap();
-    exchange(&folder).unwrap();
+    exchange(&data_dir).unwrap();
     crash("exchanged");
-    fs::write(copy_path(&folder).join("db"), b"torn").unwrap();
-    fs::remove_file(copy_path(&folder).join("conf")).unwrap();
+    fs::write(copy_path(&data_dir).join("db"), b"torn").unwrap();
+    fs::remove_file(copy_path(&data_dir).join("conf")).unwrap();
     crash("deleting");
     states
 }
@@ -56,7 +56,7 @@ async fn released_directories_survive_a_crash_at_each_step() {
         let Identity { cluster, node, .. } = expected.identity;
         let snapshot_digest = |directory: &Path| {
             let store = Store::open(directory, Owner { cluster, node }).unwrap();
-            store.machine.shared().read(Pool::digest)
+            store.machine.shared().read(ClusterState::digest)
         };
         let expected_snapshot = snapshot_digest(directory.path());
 
@@ -106,12 +106,12 @@ fn complete(database: &mut Database, generation: u64) {
 
 /// A database with one snapshot, generation 0, whose copy has just begun.
 fn copying(directory: &Path) -> (Database, Compaction) {
-    let folder = directory.join(FOLDER);
-    let mut database = Database::open(&folder).unwrap();
+    let data_dir = directory.join(FOLDER);
+    let mut database = Database::open(&data_dir).unwrap();
     let generation = database.begin(None, &mut Vec::new()).unwrap();
     write(&mut database, generation, 0, CHUNKS);
     complete(&mut database, generation);
-    let replacement = Replacement::create(&folder).unwrap();
+    let replacement = Replacement::create(&data_dir).unwrap();
     (database, Compaction::Copying(Box::new(replacement)))
 }
 
@@ -177,7 +177,7 @@ fn failed_write_to_the_copy_loses_nothing() {
         database = compaction.step(database, &mut Vec::new()).unwrap();
 
         assert!(matches!(compaction, Compaction::Due(_)));
-        assert!(!copy_path(&database.folder).exists());
+        assert!(!copy_path(&database.directory).exists());
         write(&mut database, 1, 0, CHUNKS);
         assert_holds(&database, 0, CHUNKS);
     }
@@ -188,7 +188,7 @@ fn failed_exchange_keeps_the_original() {
     let directory = TempDir::new().unwrap();
     let (database, compaction) = copying(directory.path());
     drop(compaction);
-    remove_copy(&database.folder).unwrap();
+    remove_copy(&database.directory).unwrap();
     let mut compaction = Compaction::Idle;
     assert_holds(&database.replace(&mut compaction).unwrap(), 0, CHUNKS);
     assert!(matches!(compaction, Compaction::Due(_)));

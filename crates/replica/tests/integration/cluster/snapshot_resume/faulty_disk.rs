@@ -4,7 +4,7 @@ use fermata_replica::ReplicaError;
 use fermata_replica::format::snapshot::{Arriving, Manifest};
 use fermata_replica::format::wire::SnapshotOutline;
 use fermata_replica::state_machine::StateMachine;
-use fermata_replica::store::{Disk, Folder, Generations, LogStore, Owner, Recovery, Store};
+use fermata_replica::store::{Directory, Disk, Generations, LogStore, Owner, Recovery, Store};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
@@ -111,7 +111,7 @@ impl Disk for FaultyDisk {
     type Log = LogStore;
 
     fn cluster(&self) -> Result<Option<u128>, ReplicaError> {
-        Folder(self.directory.clone()).cluster()
+        Directory(self.directory.clone()).cluster()
     }
 
     fn open(self, owner: Owner) -> Result<(LogStore, StateMachine), ReplicaError> {

@@ -3,7 +3,9 @@
 mod faulty_disk;
 mod faulty_transport;
 
-use crate::cluster::harness::{Cluster, DEADLINE, eventually, is_leader, large_launch, propose};
+use crate::cluster::harness::{
+    Cluster, DEADLINE, eventually, is_leader, large_submission, propose,
+};
 use faulty_disk::{FaultyDisk, MemorySnapshots};
 use faulty_transport::{FaultyTransport, Transfer};
 use fermata_replica::{NodeId, ReplicaError, Start};
@@ -25,12 +27,12 @@ async fn start_single_node(transport: &FaultyTransport) -> Cluster {
     cluster
 }
 
-/// Launches large jobs, takes a snapshot and waits for the log to be purged.
+/// Submits large jobs, takes a snapshot and waits for the log to be purged.
 async fn fill_and_compact(cluster: &Cluster, name: &str) {
     let leader = cluster.leader().await;
     let purged = leader.status().purged;
     for number in 0..JOBS {
-        propose(cluster, &large_launch(&format!("{name}{number}"))).await;
+        propose(cluster, &large_submission(&format!("{name}{number}"))).await;
     }
     leader.take_snapshot().await.expect("the snapshot is taken");
     eventually("the log is purged", || leader.status().purged > purged).await;

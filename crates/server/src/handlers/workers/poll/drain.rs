@@ -2,7 +2,7 @@
 
 use fermata_api::servers::AttemptRef;
 use fermata_api::servers::{CODE_INTERRUPTED, CompletedAttempt};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::job_spec::Rules;
@@ -11,40 +11,41 @@ use crate::state::polls::Poll;
 
 /// The commands for whatever the state does not have yet. A worker repeats all of it in each poll.
 pub(super) fn commands(
-    pool: &Pool,
+    state: &ClusterState,
     poll: &Poll,
     requeue: bool,
     mut no_retry: Vec<AttemptRef>,
 ) -> Vec<Command> {
-    let Some(server) = pool.server(&poll.server).filter(|_| poll.draining) else {
+    let Some(worker) = state.worker(&poll.worker).filter(|_| poll.draining) else {
         return Vec::new();
     };
-    let is_supported = pool.features().requeues_after_killed_drain();
-    let asks_requeue = is_supported && requeue && !pool.requeues_if_lost(&poll.server);
-    no_retry.retain(|it| is_supported && pool.may_decline_retry(&poll.server, &it.job, it.attempt));
+    let is_supported = state.features().requeues_after_killed_drain();
+    let asks_requeue = is_supported && requeue && !state.requeues_if_lost(&poll.worker);
+    no_retry
+        .retain(|it| is_supported && state.may_decline_retry(&poll.worker, &it.job, it.attempt));
     // These come first, so that no prefix of the commands requeues a job that has declined.
     let declines = no_retry.into_iter().map(|it| Command::DeclineRetry {
         job: it.job.into(),
         attempt: it.attempt,
         from: poll.holder.clone(),
     });
-    let drain = (asks_requeue || !server.draining).then(|| {
+    let drain = (asks_requeue || !worker.draining).then(|| {
         let attributes = Vec::from_iter(asks_requeue.then_some(Attribute::RequeueIfLost));
-        Command::ServerDraining(poll.holder.clone()).with(attributes)
+        Command::WorkerDraining(poll.holder.clone()).with(attributes)
     });
     declines.chain(drain).collect()
 }
 
 /// Format 7 would requeue an interrupted job whose retry limit is 0, although that says that it must not run
 /// twice (S217). Such an attempt is reported as failed instead.
-pub(super) fn fail_unrepeatable(pool: &Pool, completed: &mut [CompletedAttempt]) {
-    if pool.features().requeues_after_killed_drain() {
+pub(super) fn fail_unrepeatable(state: &ClusterState, completed: &mut [CompletedAttempt]) {
+    if state.features().requeues_after_killed_drain() {
         return;
     }
     for ended in completed.iter_mut().filter(|it| it.requeue) {
-        let retry = pool
+        let retry = state
             .job(&ended.job)
-            .and_then(|job| Rules::of(&job.terms.limits).retry);
+            .and_then(|job| Rules::of(&job.spec.limits).retry);
         if retry.is_some_and(|it| it.amount == 0) {
             ended.requeue = false;
             if ended.code == 0 {

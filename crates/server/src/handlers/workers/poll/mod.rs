@@ -22,7 +22,7 @@
 //! - `holds` dates from when the poll was sent, so a long poll can repeat an offer that another
 //!   poll has delivered since.
 //! - A worker that does not number its polls must have only one in flight.
-//! - Each notification scans all of the server's attempts, up to 100,000, under the replica's lock.
+//! - Each notification scans all of the worker's attempts, up to 100,000, under the replica's lock.
 
 mod drain;
 mod reports;
@@ -38,7 +38,7 @@ use axum::response::{IntoResponse, Response};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::servers::{AttemptRef, CompletedAttempt, PollResponse, WorkerPoll};
-use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Claim, Command};
+use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command, Term};
 use fermata_pool::id::check_id;
 use fermata_replica::Leadership;
 use http::StatusCode;
@@ -62,12 +62,12 @@ pub(crate) async fn poll(
     principal: Principal,
     Extension(deadline): Extension<Deadline>,
     Extension(slot): Extension<Arc<RequestSlot>>,
-    Id(server): Id,
+    Id(worker): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(body): Json<WorkerPoll>,
 ) -> Result<Deferred, ApiError> {
     let mut leadership = app.replica.leadership();
-    let claim = claim(&leadership.borrow_and_update())
+    let term = term(&leadership.borrow_and_update())
         .ok_or_else(|| ApiError::no_leader("this node is not the leader"))?;
     // An unknown job is named in `stop`, so its id must be bounded.
     for (position, held) in body.holds.iter().enumerate() {
@@ -75,9 +75,9 @@ pub(crate) async fn poll(
             .map_err(|error| from_api::invalid(error.under(&format!("holds[{position}]"))))?;
     }
     let ended = body.completed.iter().map(attempt_of).collect();
-    let holder = from_api::holder(&server, body.incarnation);
-    app.claim_server(&principal, deadline, &holder).await?;
-    if let Some(lease) = app.replica.read(|pool| standby::lease(pool, &holder)) {
+    let holder = from_api::holder(&worker, body.incarnation);
+    app.claim_worker(&principal, deadline, &holder).await?;
+    if let Some(lease) = app.replica.read(|state| standby::lease(state, &holder)) {
         return Ok(Deferred::new(standby::respond(
             app,
             lease,
@@ -85,36 +85,36 @@ pub(crate) async fn poll(
         )));
     }
     let poll = Poll {
-        arrival: app.replica.server_came(&holder),
+        arrival: app.replica.worker_came(&holder),
         hold: PollWait::new(body.wait_ms, deadline),
         holder,
         incarnation: body.incarnation,
         number: body.number,
-        claim,
+        term,
         holds: body.holds.into_iter().collect(),
         ended,
         lease: body.lease_ms.map(Duration::from_millis),
         draining: body.draining,
-        server,
+        worker,
     };
     let sender = |attributes: &_| app.reporter_attribute(&principal, attributes);
     let mut completed = body.completed;
     if completed.iter().any(|it| it.requeue) {
         app.replica
-            .read(|pool| drain::fail_unrepeatable(pool, &mut completed));
+            .read(|state| drain::fail_unrepeatable(state, &mut completed));
     }
     let mut reports = Reports::read(&poll, body.started, completed, sender)?;
     reports.drain = app
         .replica
-        .read(|pool| drain::commands(pool, &poll, body.requeue, body.no_retry));
+        .read(|state| drain::commands(state, &poll, body.requeue, body.no_retry));
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);
     if poll.acknowledges_shorter_lease() && app.polls.is_newest(&poll) {
         // On failure, the next poll repeats the acknowledgement.
-        let told = app.replica.server_told(poll.holder.clone(), poll.arrival);
+        let told = app.replica.worker_told(poll.holder.clone(), poll.arrival);
         let told = timeout_at(deadline.at, Box::pin(told)).await;
         if !matches!(told, Ok(Ok(()))) {
-            tracing::debug!(?told, server = poll.server, "cannot shorten the lease");
+            tracing::debug!(?told, server = poll.worker, "cannot shorten the lease");
         }
     }
     // Urgent polls renew the lease now. Idle polls renew it when they respond, by which time a
@@ -128,7 +128,7 @@ pub(crate) async fn poll(
     // A new incarnation is only known after its first poll has been committed.
     if registration.or_else(|| app.register(&poll)) == Some(Registration::First) {
         // End the long polls of the previous incarnation.
-        app.notifications.servers.wake(&poll.server);
+        app.notifications.workers.wake(&poll.worker);
     }
     let deferred = async move {
         let answered = app.finish_poll(&principal, &poll, reported, &slot, &mut leadership);
@@ -143,19 +143,19 @@ impl Renewal {
     fn into_body(self, updates: Updates) -> PollResponse {
         let mut body = PollResponse::default();
         body.lease_ms = millis(self.lease.whole());
-        body.server_timeout_ms = millis(self.lease.server_timeout);
+        body.server_timeout_ms = millis(self.lease.worker_timeout);
         body.started = self.started;
         body.completed = self.completed;
         body.stop = updates.stop;
         body.drain = updates.drain;
-        body.launches = updates.launches;
+        body.launches = updates.submissions;
         body
     }
 }
 
 impl AppState {
     fn register(&self, poll: &Poll) -> Option<Registration> {
-        self.replica.read(|pool| self.polls.register(poll, pool))
+        self.replica.read(|state| self.polls.register(poll, state))
     }
 
     /// Waits for updates and builds the response.
@@ -181,12 +181,12 @@ impl AppState {
             ),
         };
         let updates = self.wait_for_updates(poll, slot, leadership, until).await?;
-        // Another owner's key may have listed the server's id during the wait (S108).
+        // Another owner's key may have listed the worker's id during the wait (S108).
         if let (Some(key), Some(_)) = (&principal.key, &principal.restrictions)
-            && !updates.launches.is_empty()
+            && !updates.submissions.is_empty()
         {
             self.replica
-                .read(|pool| pool.authorize_membership(key, &poll.server))
+                .read(|state| state.authorize_membership(key, &poll.worker))
                 .map_err(|fault| ApiError::forbidden_field(key, fault))?;
         }
         let renewal = match reported {
@@ -202,7 +202,7 @@ impl AppState {
     async fn renew_lease(&self, poll: &Poll) -> Result<Renewal, ApiError> {
         let renewed = self
             .replica
-            .server_heard_at(poll.holder.clone(), poll.arrival);
+            .worker_heard_at(poll.holder.clone(), poll.arrival);
         let lease = timeout(self.replica.timers().request_timeout(), renewed).await;
         let lease = lease.map_err(|_| ApiError::quorum_timeout())??;
         Ok(Renewal::without_reports(lease))
@@ -210,7 +210,7 @@ impl AppState {
 
     /// Ends `active` attempts that are missing.
     async fn end_missing(&self, poll: &Poll) -> Result<(), ApiError> {
-        let unlisted = self.replica.read(|pool| poll.unlisted(pool));
+        let unlisted = self.replica.read(|state| poll.unlisted(state));
         let commands: Vec<Command> = self
             .polls
             .missing(poll, unlisted, Instant::now())
@@ -227,11 +227,12 @@ impl AppState {
         Ok(())
     }
 
-    /// Only a new poll brings a server back online (S55), so its worker must not be kept waiting.
+    /// Only a new poll brings a worker back online (S55), so it must not be kept waiting.
     fn is_offline(&self, poll: &Poll) -> bool {
-        self.replica.read(|pool| {
-            pool.server(&poll.server)
-                .is_some_and(|server| !server.online)
+        self.replica.read(|state| {
+            state
+                .worker(&poll.worker)
+                .is_some_and(|worker| !worker.online)
         })
     }
 
@@ -243,14 +244,14 @@ impl AppState {
         leadership: &mut watch::Receiver<Leadership>,
         until: Instant,
     ) -> Result<Updates, ApiError> {
-        let listener = self.notifications.servers.listen(&poll.server);
+        let listener = self.notifications.workers.listen(&poll.worker);
         let mut closing = self.closing.clone();
         let mut is_held = false;
         loop {
             let notified = listener.next();
             let updates = self
                 .replica
-                .read(|pool| poll.updates(pool, &self.start_actions))?;
+                .read(|state| poll.updates(state, &self.start_actions))?;
             let now = Instant::now();
             let is_new = !updates.is_empty() && self.polls.is_new(poll, &updates, now);
             if is_new || self.is_offline(poll) || now >= until || *closing.borrow() {
@@ -270,7 +271,7 @@ impl AppState {
                 () = sleep_until(retry_at) => {}
                 _ = closing.changed() => {}
                 changed = leadership.changed() => {
-                    if changed.is_err() || claim(&leadership.borrow_and_update()) != Some(poll.claim) {
+                    if changed.is_err() || term(&leadership.borrow_and_update()) != Some(poll.term) {
                         let detail = "leadership was lost during the long poll";
                         return Err(ProblemDetails::new(ErrorCode::NoLeader, detail).into());
                     }
@@ -280,9 +281,9 @@ impl AppState {
     }
 }
 
-fn claim(leadership: &Leadership) -> Option<Claim> {
+fn term(leadership: &Leadership) -> Option<Term> {
     match leadership {
-        Leadership::Leader { claim } => Some(*claim),
+        Leadership::Leader { term } => Some(*term),
         Leadership::Follower { .. } | Leadership::Unknown => None,
     }
 }

@@ -13,7 +13,7 @@ use fermata_pool::command::Command;
 use fermata_pool::id::{check_scope_name, is_unit};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::Report;
-use fermata_replica::ServerLease;
+use fermata_replica::WorkerLease;
 use tokio::time::timeout_at;
 
 use super::attempt_of;
@@ -38,13 +38,13 @@ pub(super) struct Reports {
 
 /// The renewed lease and one result per report, in request order.
 pub(super) struct Renewal {
-    pub(super) lease: ServerLease,
+    pub(super) lease: WorkerLease,
     pub(super) started: Vec<AttemptResult>,
     pub(super) completed: Vec<AttemptResult>,
 }
 
 impl Renewal {
-    pub(super) fn without_reports(lease: ServerLease) -> Self {
+    pub(super) fn without_reports(lease: WorkerLease) -> Self {
         Self {
             lease,
             started: Vec::new(),
@@ -130,8 +130,11 @@ impl AppState {
         if !visibility.is_all() {
             let reported = reports.started.iter().chain(&reports.completed);
             let jobs = reported.map(|(attempt, _)| &attempt.job);
-            self.replica.read(|pool| {
-                hidden.extend(jobs.filter(|id| !visibility.sees_job_id(pool, id)).cloned());
+            self.replica.read(|state| {
+                hidden.extend(
+                    jobs.filter(|id| !visibility.sees_job_id(state, id))
+                        .cloned(),
+                );
             });
         }
         let mut renewal = self.commit_reports(poll, reports).await?;
@@ -146,10 +149,10 @@ impl AppState {
     /// error and stay out of the log.
     async fn commit_reports(&self, poll: &Poll, reports: Reports) -> Result<Renewal, ApiError> {
         // Every offered attempt started in this term or an earlier one.
-        let not_ready: Vec<Option<NotReady>> = self.replica.read(|pool| {
+        let not_ready: Vec<Option<NotReady>> = self.replica.read(|state| {
             let confirmed = reports.started.iter().map(|(attempt, _)| attempt);
             let not_ready = confirmed
-                .map(|AttemptRef { job, attempt }| self.not_ready(pool, poll.claim, job, *attempt));
+                .map(|AttemptRef { job, attempt }| self.not_ready(state, poll.term, job, *attempt));
             not_ready.collect()
         });
         let drain_len = reports.drain.len();
@@ -163,7 +166,7 @@ impl AppState {
         } else {
             ApiError::unknown
         };
-        let reporting = self.replica.server_reported(poll.holder.clone(), commands);
+        let reporting = self.replica.worker_reported(poll.holder.clone(), commands);
         let (lease, outcomes) = timeout_at(poll.hold.deadline.at, reporting)
             .await
             .map_err(|_| late())??;
@@ -176,7 +179,7 @@ impl AppState {
         for outcome in outcomes.by_ref().take(drain_len) {
             // An attempt that declined its retry may have ended meanwhile, which is no error.
             if let Outcome::Refused(
-                refusal @ (Refusal::Superseded | Refusal::UnknownServer { .. }),
+                refusal @ (Refusal::Superseded | Refusal::UnknownWorker { .. }),
             ) = outcome
             {
                 return Err(rejections::refusal(refusal).into());
@@ -204,10 +207,12 @@ impl AppState {
 
     fn result(&self, attempt: AttemptRef, outcome: Outcome) -> Result<AttemptResult, ApiError> {
         let (state, error) = match outcome {
-            Outcome::Job(outcome) => (Some(to_api::standing(&outcome.standing)), None),
+            Outcome::Job(outcome) => (Some(to_api::job_status(&outcome.status)), None),
             Outcome::Refused(refusal) => {
-                let standing = self.replica.read(|pool| pool.standing(&attempt.job));
-                let state = standing.as_ref().map(to_api::standing);
+                let status = self
+                    .replica
+                    .read(|cluster_state| cluster_state.job_status(&attempt.job));
+                let state = status.as_ref().map(to_api::job_status);
                 (state, Some(rejections::code(&refusal)))
             }
             outcome @ (Outcome::Done | Outcome::Stored { .. }) => return Err(unexpected(&outcome)),
@@ -223,7 +228,7 @@ impl AppState {
 
 /// Whether a completion is new, and not that of a job that was told to stop.
 fn is_own_result(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Job(it) if !it.repeated && !matches!(it.standing, JobStatus::Aborted { .. }))
+    matches!(outcome, Outcome::Job(it) if !it.repeated && !matches!(it.status, JobStatus::Aborted { .. }))
 }
 
 /// Reduces a report to what the cluster can store. Rejecting it would make the worker repeat the poll

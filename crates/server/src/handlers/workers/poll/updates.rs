@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, JobOffer, StopOrder, StopReason};
 use fermata_pool::job::State as JobState;
-use fermata_pool::{Pool, time as pool_time};
+use fermata_pool::{ClusterState, time as pool_time};
 
 use crate::convert::to_api;
-use crate::handlers::workers::servers;
+use crate::handlers::workers::definitions;
 use crate::state::polls::{Poll, Updates, attempt_ref};
 use crate::state::start_actions::StartActions;
 
@@ -25,8 +25,12 @@ impl Poll {
     }
 
     /// Returns the `active` attempts that the poll omits, with their confirmation times.
-    pub(super) fn unlisted(&self, pool: &Pool) -> BTreeMap<AttemptRef, Option<pool_time::Instant>> {
-        pool.held_by(&self.server)
+    pub(super) fn unlisted(
+        &self,
+        state: &ClusterState,
+    ) -> BTreeMap<AttemptRef, Option<pool_time::Instant>> {
+        state
+            .held_by(&self.worker)
             .filter_map(|view| match &view.job.state {
                 JobState::Active(attempt) => {
                     let active = attempt_ref(&view.job.id, view.job.attempt);
@@ -41,13 +45,13 @@ impl Poll {
     /// Collects the current instructions for this worker.
     pub(super) fn updates(
         &self,
-        pool: &Pool,
+        state: &ClusterState,
         actions: &StartActions,
     ) -> Result<Updates, ProblemDetails> {
-        let server = pool
-            .server(&self.server)
-            .ok_or_else(|| servers::unknown(&self.server))?;
-        if server.incarnation.as_deref() != Some(&*self.holder.incarnation) {
+        let worker = state
+            .worker(&self.worker)
+            .ok_or_else(|| definitions::unknown(&self.worker))?;
+        if worker.incarnation.as_deref() != Some(&*self.holder.incarnation) {
             let detail = format!(
                 "incarnation {} was superseded by a newer worker",
                 self.incarnation
@@ -56,41 +60,41 @@ impl Poll {
             return Err(problem.with_field("incarnation"));
         }
         Ok(Updates {
-            launches: self.launches(pool, actions),
-            stop: self.stop(pool),
-            drain: server.draining && !self.draining,
+            submissions: self.submissions(state, actions),
+            stop: self.stop(state),
+            drain: worker.draining && !self.draining,
         })
     }
 
-    fn launches(&self, pool: &Pool, actions: &StartActions) -> Vec<JobOffer> {
-        let mut launches = Vec::new();
+    fn submissions(&self, state: &ClusterState, actions: &StartActions) -> Vec<JobOffer> {
+        let mut submissions = Vec::new();
         let mut params_bytes = 0;
-        for view in pool.held_by(&self.server) {
+        for view in state.held_by(&self.worker) {
             let JobState::Starting(attempt) = &view.job.state else {
                 continue;
             };
             let is_held = self
                 .holds
                 .contains(&attempt_ref(&view.job.id, view.job.attempt));
-            if is_held || actions.is_pending(self.claim, &view) {
+            if is_held || actions.is_pending(self.term, &view) {
                 continue;
             }
             params_bytes += view.params.map_or(0, <[u8]>::len);
-            let is_full = launches.len() == OFFERS_MAX
-                || (!launches.is_empty() && params_bytes > OFFERED_PARAMS_BYTES_MAX);
+            let is_full = submissions.len() == OFFERS_MAX
+                || (!submissions.is_empty() && params_bytes > OFFERED_PARAMS_BYTES_MAX);
             if is_full {
                 break;
             }
-            launches.push(to_api::offer(pool, &view, attempt));
+            submissions.push(to_api::offer(state, &view, attempt));
         }
-        launches
+        submissions
     }
 
-    fn stop(&self, pool: &Pool) -> Vec<StopOrder> {
+    fn stop(&self, state: &ClusterState) -> Vec<StopOrder> {
         let held = self.holds.iter().filter(|held| !self.ended.contains(held));
         let mut stop: Vec<StopOrder> = held
             .filter_map(|held| {
-                let reason = self.stop_reason(pool, held)?;
+                let reason = self.stop_reason(state, held)?;
                 Some(StopOrder {
                     job: held.job.clone(),
                     attempt: held.attempt,
@@ -102,11 +106,11 @@ impl Poll {
         stop
     }
 
-    fn stop_reason(&self, pool: &Pool, held: &AttemptRef) -> Option<StopReason> {
-        let Some(view) = pool.job(&held.job) else {
+    fn stop_reason(&self, state: &ClusterState, held: &AttemptRef) -> Option<StopReason> {
+        let Some(view) = state.job(&held.job) else {
             return Some(StopReason::Stale);
         };
-        if view.job.attempt != held.attempt || view.server != Some(&*self.server) {
+        if view.job.attempt != held.attempt || view.worker != Some(&*self.worker) {
             return Some(StopReason::Stale);
         }
         match &view.job.state {

@@ -85,7 +85,7 @@ async fn one_owner_cannot_hold_all_request_slots() {
     }
 }
 
-/// Repeats a launch or take until the tasks are dropped, and counts the rejections.
+/// Repeats a submission or take until the tasks are dropped, and counts the rejections.
 fn flood(
     tasks: &mut JoinSet<()>,
     sender: Sender,
@@ -129,11 +129,11 @@ async fn a_teams_jobs_start_while_another_floods_the_cluster() {
     );
     let poll = |wait_ms: u64| json!({"incarnation": 1, "wait_ms": wait_ms});
     for (team, [_, worker]) in [("a", &a), ("b", &b)] {
-        let (put, server) = (
+        let (put, worker_id) = (
             format!("PUT /v1/servers/{team}1"),
             json!({"groups": [team]}),
         );
-        follower.expect(200, worker, &put, server).await;
+        follower.expect(200, worker, &put, worker_id).await;
         follower
             .expect(
                 200,
@@ -184,15 +184,16 @@ async fn a_teams_jobs_start_while_another_floods_the_cluster() {
     .await;
 
     for (id, node) in [("first", &leader), ("second", &follower)] {
-        let launch = async {
+        let job_request = async {
             // B's worker waits on the leader, beside A's long polls.
             leader.until_long_polls(SLOTS_OF_ONE_OWNER + 1).await;
-            let launch = json!({"id": id, "quota": "shared"});
-            node.try_as(&b[0], "POST /v1/jobs?wait=start", launch).await
+            let job_request = json!({"id": id, "quota": "shared"});
+            node.try_as(&b[0], "POST /v1/jobs?wait=start", job_request)
+                .await
         };
         let polled = node.try_as(&b[1], "POST /v1/servers/b1/poll", poll(20_000));
-        let (launched, polled) = tokio::join!(launch, polled);
-        assert_eq!(launched.status, 201, "{launched:?}");
+        let (submitted, polled) = tokio::join!(job_request, polled);
+        assert_eq!(submitted.status, 201, "{submitted:?}");
         assert_eq!(polled.json()["launches"][0]["job"], id, "{polled:?}");
         for (step, body) in [
             ("started", json!({"attempt": 1})),

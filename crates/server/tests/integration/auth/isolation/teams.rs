@@ -19,7 +19,7 @@ pub(super) fn worker(team: &str) -> String {
     secret(&format!("{team}-worker"))
 }
 
-/// A team's ids of jobs, definitions, servers and keys.
+/// A team's ids of jobs, definitions, workers and keys.
 pub(super) fn names(team: &str) -> Vec<String> {
     let others = [
         "event",
@@ -74,8 +74,8 @@ pub(super) async fn populate(node: &Node) {
         (B, "TEAM-plain-job2", "TEAM-plain"),
         (A, "TEAM-plain-job", "TEAM-plain"),
     ] {
-        let launch = json!({"id": id, "event": event});
-        send(node, team, &submitter(team), "POST /v1/jobs", launch).await;
+        let job_request = json!({"id": id, "event": event});
+        send(node, team, &submitter(team), "POST /v1/jobs", job_request).await;
     }
     let (started, attempt) = (
         "POST /v1/jobs/TEAM-plain-job/started",
@@ -136,29 +136,29 @@ async fn define(node: &Node, team: &str, amount: u32, rates: &Value) {
 
 async fn start_jobs(node: &Node, team: &str) {
     let (submitter, worker) = (&submitter(team), &worker(team));
-    let launch = |id: &str, event: &str| json!({"id": id, "event": event});
+    let submit = |id: &str, event: &str| json!({"id": id, "event": event});
     let attempt = || json!({"attempt": 1});
     let failure = json!({"attempt": 1, "code": 1, "description": "TEAM-output"});
     let permit = json!({
         "id": "TEAM-permit", "event": "TEAM-solo", "executor": "caller", "lease_s": 600,
         "confirm": true,
     });
-    let server = json!({"groups": ["TEAM-group"], "max_jobs": 8});
+    let worker_id = json!({"groups": ["TEAM-group"], "max_jobs": 8});
     let poll = json!({"incarnation": 1, "wait_ms": 0});
     for (key, request, body) in [
-        (worker, "PUT /v1/servers/TEAM-server", server),
+        (worker, "PUT /v1/servers/TEAM-server", worker_id),
         (worker, "POST /v1/servers/TEAM-server/poll", poll),
         (
             submitter,
             "POST /v1/jobs",
-            launch("TEAM-failed", "TEAM-private"),
+            submit("TEAM-failed", "TEAM-private"),
         ),
         (worker, "POST /v1/jobs/TEAM-failed/started", attempt()),
         (worker, "POST /v1/jobs/TEAM-failed/completed", failure),
         (
             submitter,
             "POST /v1/jobs",
-            launch("TEAM-running", "TEAM-event"),
+            submit("TEAM-running", "TEAM-event"),
         ),
         (worker, "POST /v1/jobs/TEAM-running/started", attempt()),
         (submitter, "POST /v1/jobs", permit),

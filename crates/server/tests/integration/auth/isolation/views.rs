@@ -173,29 +173,29 @@ async fn errors_name_nothing_of_another_team() {
 #[tokio::test]
 async fn a_taken_id_is_refused_without_naming_its_owner() {
     let node = populated().await;
-    let (job, server) = (format!("{B}-queued"), format!("{B}-server"));
-    let launch = json!({"id": job, "event": "alpha-private"});
+    let (job, worker_id) = (format!("{B}-queued"), format!("{B}-server"));
+    let request = json!({"id": job, "event": "alpha-private"});
     let problem = node
-        .expect(403, &submitter(A), "POST /v1/jobs", launch)
+        .expect(403, &submitter(A), "POST /v1/jobs", request)
         .await;
     assert!(
         !problem.to_string().replace(&job, "").contains(B),
         "{problem}"
     );
 
-    // Without `read: "own"`, any worker may take a server that is offline and idle.
-    let leave = format!("POST /v1/servers/{server}/leave");
+    // Without `read: "own"`, any worker key may take an ID whose worker is offline and idle.
+    let leave = format!("POST /v1/servers/{worker_id}/leave");
     node.expect(200, &worker(B), &leave, json!({"incarnation": 1}))
         .await;
-    let put = format!("PUT /v1/servers/{server}");
+    let put = format!("PUT /v1/servers/{worker_id}");
     let problem = node
         .expect(403, &worker(A), &put, json!({"revision": 0}))
         .await;
     assert!(
-        !problem.to_string().replace(&server, "").contains(B),
+        !problem.to_string().replace(&worker_id, "").contains(B),
         "{problem}"
     );
-    let poll = format!("POST /v1/servers/{server}/poll");
+    let poll = format!("POST /v1/servers/{worker_id}/poll");
     node.expect(
         404,
         &worker(A),
@@ -222,8 +222,8 @@ async fn a_key_without_events_sees_those_of_its_quota_that_no_other_owner_lists(
         ("common", Value::Null),
         ("alpha-event", json!("event_missing")),
     ] {
-        let launch = json!({"event": event, "delay_s": 600});
-        let response = node.send_as(&key, "POST /v1/jobs", launch).await;
+        let request = json!({"event": event, "delay_s": 600});
+        let response = node.send_as(&key, "POST /v1/jobs", request).await;
         assert_eq!(response.json()["code"], code, "{event}");
     }
 }
@@ -241,8 +241,8 @@ async fn a_key_without_targets_gets_no_events_of_a_team_without_keys() {
         assert!(list(&node, &key, "events", "id").await.is_empty());
         node.expect(404, &key, &format!("GET /v1/events/{event}"), json!({}))
             .await;
-        let launch = json!({"event": event, "executor": "caller"});
-        let response = node.send_as(&key, "POST /v1/jobs", launch).await;
+        let request = json!({"event": event, "executor": "caller"});
+        let response = node.send_as(&key, "POST /v1/jobs", request).await;
         assert_eq!(response.json()["code"], "event_missing", "{id}");
     }
 }
@@ -255,7 +255,7 @@ async fn a_worker_sees_another_owners_job_only_while_it_runs_it() {
         .await;
     node.expect(200, &key, "PUT /v1/servers/w1", json!({}))
         .await;
-    // A worker that restarts before its first poll reads the server's revision.
+    // A worker that restarts before its first poll reads its revision.
     read(&node, &key, "servers/w1").await;
     let poll = async |mut body: Value| {
         (body["incarnation"], body["wait_ms"]) = (json!(1), json!(0));

@@ -198,7 +198,7 @@ impl<'a> Operation<'a> {
     async fn send_own(&self, sender: &Sender) -> Vec<(String, u16)> {
         let mut statuses = Vec::new();
         for id in self.ids(A) {
-            if self.creates_server() && !id.ends_with("server") {
+            if self.creates_worker() && !id.ends_with("server") {
                 continue;
             }
             let status = check(sender, &self.call(&id, "", self.example(&sender.key))).await;
@@ -208,7 +208,7 @@ impl<'a> Operation<'a> {
     }
 
     /// Such a request for a name that does not exist succeeds. `views.rs` sends it with B's.
-    fn creates_server(&self) -> bool {
+    fn creates_worker(&self) -> bool {
         (self.method, self.path) == ("PUT", "/v1/servers/{id}")
     }
 
@@ -216,7 +216,7 @@ impl<'a> Operation<'a> {
     async fn send_others(&self, sender: &Sender, ids: &BTreeSet<&str>) {
         let example = self.example(&sender.key);
         for (position, own) in ids.iter().enumerate() {
-            let of_b = Some(own.replace(A, B)).filter(|it| it != own && !self.creates_server());
+            let of_b = Some(own.replace(A, B)).filter(|it| it != own && !self.creates_worker());
             if let Some(id) = &of_b {
                 check(sender, &self.call(id, "", example.clone())).await;
             }
@@ -290,7 +290,7 @@ async fn check_item(sender: &Sender, path: &str, body: Value) {
 async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
     let (job, quota) = (format!("{B}-running"), format!("{B}-quota"));
     let rate = json!({"type": "rate", "key": format!("{B}-rate"), "count": 1, "per_seconds": 1});
-    for launch in [
+    for request in [
         json!({"workflow": {"job": job, "node": "n"}}),
         json!({"event": format!("{B}-event")}),
         json!({"event": "alpha-solo", "limits": [{"type": "job", "amount": 1, "cap_key": quota}]}),
@@ -298,9 +298,9 @@ async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
         json!({"event": "alpha-event"}),
         json!({"event": "alpha-plain"}),
     ] {
-        check_item(submitter, "jobs", launch.clone()).await;
+        check_item(submitter, "jobs", request.clone()).await;
         for query in ["", "?dry_run=true", "?wait=start&timeout_s=0"] {
-            for body in [launch.clone(), json!({"jobs": [launch]})] {
+            for body in [request.clone(), json!({"jobs": [request]})] {
                 let call = (format!("POST /v1/jobs{query}"), body);
                 assert_ne!(check(submitter, &call).await, 400, "{call:?}");
             }

@@ -131,7 +131,7 @@ async fn a_quota_in_use_is_not_deleted() {
         &ok(node.put("/v1/events/w", workflow.clone()).await),
         &workflow,
     );
-    assert_fields(&ok(launch(&node, "j", json!({"event": "e"})).await), &event);
+    assert_fields(&ok(submit(&node, "j", json!({"event": "e"})).await), &event);
 
     let detail = "quota \"llm\" is still in use by event \"e\", event \"w\", 1 unfinished job";
     assert_fields(

@@ -80,7 +80,7 @@ async fn repeats_are_recognized_while_new_takes_are_denied() {
 async fn a_take_sees_what_an_earlier_item_returns() {
     let node = node_with(llm()).await;
     let permit = json!({"quota": "llm", "confirm": true, "cost": {"tokens": 1000}});
-    ok(launch(&node, "p", permit).await);
+    ok(submit(&node, "p", permit).await);
     let settlement = json!({"attempt": 1, "code": 0, "cost": {"tokens": 100}});
     let items = [
         item(TAKE, tokens(900)),

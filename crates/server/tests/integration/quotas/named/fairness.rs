@@ -17,7 +17,7 @@ fn hourly_tokens(count: u64) -> Value {
     json!({"rates": [{"unit": "tokens", "count": count, "per_seconds": 3600}]})
 }
 
-async fn state_after_launch(node: &Node, tenant: &str, cost: u64) -> Value {
+async fn state_after_submission(node: &Node, tenant: &str, cost: u64) -> Value {
     ok(node.post("/v1/jobs", job(tenant, cost)).await)["state"].take()
 }
 
@@ -28,21 +28,21 @@ async fn exhausted(queue: u64, per_tenant: Value, tenants: &[&str]) -> Node {
     let node = node_with(quota).await;
     ok(node.post("/v1/quotas/llm/charge", tokens(10)).await);
     for tenant in tenants {
-        assert_eq!(state_after_launch(&node, tenant, 1).await, "queued");
+        assert_eq!(state_after_submission(&node, tenant, 1).await, "queued");
     }
     node
 }
 
-/// Asserts that single and batched launches and a waiting take fail with this cause and `field`.
+/// Asserts that single and batched submissions and a waiting take fail with this cause and `field`.
 async fn assert_no_room(node: &Node, tenant: &str, cause: &str, field: Option<&str>) {
-    let launched = node.post("/v1/jobs", job(tenant, 1)).await.json();
+    let submitted = node.post("/v1/jobs", job(tenant, 1)).await.json();
     let batch = json!({"jobs": [job(tenant, 1)]});
     let item = ok(node.post("/v1/jobs", batch).await)["results"][0]["problem"].take();
     let requests = json!({"requests": [{"path": "/v1/jobs", "body": job(tenant, 1)}]});
     let combined = ok(node.post("/v1/batch", requests).await)["responses"][0]["body"].take();
     let taken = node.post(WAITING_TAKE, take(tenant, 1)).await.json();
     let problems = [
-        (launched, ""),
+        (submitted, ""),
         (item, "jobs[0]."),
         (combined, ""),
         (taken, ""),
@@ -73,7 +73,7 @@ async fn a_tenant_queue_limit_leaves_room_for_others() {
     let node = exhausted(3, json!({"queue": 2}), &["a", "a"]).await;
     let own = "tenant \"a\" is at per_tenant.queue 2 of quota \"llm\"";
     assert_no_room(&node, "a", own, Some("tenant")).await;
-    assert_eq!(state_after_launch(&node, "b", 1).await, "queued");
+    assert_eq!(state_after_submission(&node, "b", 1).await, "queued");
     let shared = "tenant \"a\" has 2 of the 3 queued; \
                   lower per_tenant.queue to leave room for other tenants";
     assert_no_room(&node, "c", shared, None).await;
@@ -82,13 +82,13 @@ async fn a_tenant_queue_limit_leaves_room_for_others() {
 #[tokio::test]
 async fn small_jobs_and_takes_pass_a_large_job_that_they_cannot_delay() {
     let node = node_with(hourly_tokens(1_000_000)).await;
-    assert_eq!(state_after_launch(&node, "a", 550_000).await, "active");
+    assert_eq!(state_after_submission(&node, "a", 550_000).await, "active");
     // The priority keeps it ahead of tenants that have been charged less.
     let mut large = job("a", 500_000);
     large["priority"] = json!(1);
-    assert_eq!(ok(launch(&node, "large", large).await)["state"], "queued");
+    assert_eq!(ok(submit(&node, "large", large).await)["state"], "queued");
 
-    assert_eq!(state_after_launch(&node, "b", 10).await, "active");
+    assert_eq!(state_after_submission(&node, "b", 10).await, "active");
     ok(node.post("/v1/quotas/llm/take", take("c", 10)).await);
     assert_eq!(used(&node).await, json!([550_020]));
     assert_eq!(get(&node, "jobs/large").await["state"], "queued");

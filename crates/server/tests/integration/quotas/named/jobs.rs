@@ -13,12 +13,12 @@ async fn a_permit_takes_two_requests_and_settles_by_unit() {
     let node = node_with(llm()).await;
     let mut body = permit();
     body["cost"] = json!({"tokens": 900});
-    let granted = launch(&node, "j", body.clone()).await;
+    let granted = submit(&node, "j", body.clone()).await;
     let policy = "\"quota:llm%2Ftokens%2F3600s\";q=1000;w=3600;qu=\"tokens\"";
     assert_eq!(granted.header("ratelimit-policy"), Some(policy));
     let job = json!({"state": "active", "attempt": 1, "quota": "llm", "pool": "cap:llm", "confirm": true, "limits": []});
     assert_fields(&ok(granted), &job);
-    assert_fields(&ok(launch(&node, "j", body.clone()).await), &job);
+    assert_fields(&ok(submit(&node, "j", body.clone()).await), &job);
     assert_eq!(used(&node).await, json!([1, 900]));
 
     for (field, value) in [
@@ -29,7 +29,7 @@ async fn a_permit_takes_two_requests_and_settles_by_unit() {
         let mut other = body.clone();
         other[field] = value;
         assert_eq!(
-            launch(&node, "j", other).await.json()["code"],
+            submit(&node, "j", other).await.json()["code"],
             "id_conflict"
         );
     }
@@ -40,7 +40,7 @@ async fn a_permit_takes_two_requests_and_settles_by_unit() {
 #[tokio::test]
 async fn a_waiting_permit_is_active_when_its_long_poll_ends() {
     let node = node_with(json!({"max": 1})).await;
-    ok(launch(&node, "a", permit()).await);
+    ok(submit(&node, "a", permit()).await);
     let mut body = permit();
     body["executor"] = json!("caller");
     let release = async {
@@ -56,7 +56,7 @@ async fn a_waiting_permit_is_active_when_its_long_poll_ends() {
 
 /// The holder counts its lease from the repeat, so the leader must too.
 #[tokio::test]
-async fn repeating_a_confirmed_launch_renews_its_lease() {
+async fn repeating_a_confirmed_submission_renews_its_lease() {
     let node = node_with(json!({})).await;
     let job =
         |id| json!({"id": id, "executor": "caller", "quota": "llm", "confirm": true, "lease_s": 3});
@@ -76,7 +76,7 @@ async fn repeating_a_confirmed_launch_renews_its_lease() {
 }
 
 #[tokio::test]
-async fn a_queue_timeout_rejects_the_launch() {
+async fn a_queue_timeout_rejects_the_submission() {
     let node = node_with(json!({"max": 2, "per_tenant": {"max": 1}})).await;
     let job = |tenant, timeout_s| json!({"executor": "caller", "quota": "llm", "tenant": tenant, "queue_timeout_s": timeout_s});
     ok(node.post("/v1/jobs", job("a", 0)).await);
@@ -94,10 +94,10 @@ async fn a_queue_timeout_rejects_the_launch() {
 async fn a_quota_governs_a_job_that_carries_its_own_numbers() {
     let node = node_with(json!({"rates": [{"count": 1, "per_seconds": 3600}]})).await;
     let limit = json!({"type": "job", "cap_key": "llm", "rate": 99, "window": 60});
-    let job = ok(launch(&node, "a", json!({"limits": [limit]})).await);
+    let job = ok(submit(&node, "a", json!({"limits": [limit]})).await);
     assert_eq!(job["quota"], "llm");
     assert_says(&job["meta"], " here, but quota ");
-    let rejected = launch(&node, "b", json!({"limits": [limit]})).await;
+    let rejected = submit(&node, "b", json!({"limits": [limit]})).await;
     assert_says(
         &rejected.json()["detail"],
         "has used its 1 request per 3600 s",
@@ -105,7 +105,7 @@ async fn a_quota_governs_a_job_that_carries_its_own_numbers() {
 }
 
 #[tokio::test]
-async fn an_invalid_launch_names_its_field() {
+async fn an_invalid_submission_names_its_field() {
     let node = node_with(llm()).await;
     for (field, value, path) in [
         ("quota", json!(""), "quota"),

@@ -47,7 +47,7 @@ async fn each_limit_shows_its_own_expiry() {
     let combined = json!({"amount": 0, "count": 2, "note": "pause"});
     assert_eq!(by_id["override"], combined);
 
-    ok(launch(&node, "j", json!({"quota": "llm"})).await);
+    ok(submit(&node, "j", json!({"quota": "llm"})).await);
     let gates = &get(&node, "jobs/j/why").await["gates"];
     assert_eq!(gates[0]["override"], json!({"amount": 0, "note": "pause"}));
     let slow = json!({"count": 2, "expires_at": LATER, "note": "slow"});

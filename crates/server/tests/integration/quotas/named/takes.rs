@@ -123,8 +123,8 @@ async fn a_cancelled_take_is_not_reported_as_rate_limited() {
 async fn a_permit_that_times_out_is_told_when_the_rate_opens() {
     let node = node_with(llm()).await;
     ok(node.post(TAKE, tokens(1000)).await);
-    let launch = json!({"quota": "llm", "executor": "caller", "queue_timeout_s": 1});
-    let problem = node.post("/v1/jobs?wait=start", launch).await.json();
+    let request = json!({"quota": "llm", "executor": "caller", "queue_timeout_s": 1});
+    let problem = node.post("/v1/jobs?wait=start", request).await.json();
     assert_eq!(problem["code"], "rate_limited");
     assert!(problem["retry_after_ms"].as_u64() > Some(0), "{problem}");
 }

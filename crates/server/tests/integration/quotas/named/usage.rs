@@ -18,7 +18,7 @@ fn text(response: &Response) -> String {
 async fn totals_divide_into_points_and_tenants() {
     let node = node_with(llm()).await;
     let job = json!({"quota": "llm", "tenant": "other", "cost": {"tokens": 500}, "confirm": true});
-    ok(launch(&node, "j", job).await);
+    ok(submit(&node, "j", job).await);
     ok(complete(&node, "j", 1, tokens(200)).await);
     for (tenant, count) in [(Some("=1+1"), 300), (None, 7)] {
         charge(&node, tenant, count).await;
@@ -120,7 +120,7 @@ async fn budget_and_counters_reach_the_metrics() {
 
     // The pool of this event is gone when its job has ended, but its counters stay.
     ok(node.put("/v1/events/e", json!({})).await);
-    ok(launch(&node, "j", json!({"event": "e", "confirm": true})).await);
+    ok(submit(&node, "j", json!({"event": "e", "confirm": true})).await);
     let failure = json!({"attempt": 1, "code": 3});
     ok(node.post("/v1/jobs/j/completed", failure).await);
     let metrics = text(&node.get("/metrics").await);

@@ -28,7 +28,7 @@ async fn a_tenant_at_its_max_is_explained() {
         ("a2", "a", "queued"),
         ("b1", "b", "starting"),
     ] {
-        assert_eq!(ok(launch(&node, id, job(tenant)).await)["state"], state);
+        assert_eq!(ok(submit(&node, id, job(tenant)).await)["state"], state);
     }
     let why = get(&node, "jobs/a2/why").await;
     assert_eq!(why["quota"], "llm");
@@ -80,7 +80,7 @@ async fn the_reserve_and_an_oversized_cost_are_explained() {
         &json!({"reserve": 200, "open": false, "oversized": null}),
     );
 
-    ok(launch(&node, "j", job).await);
+    ok(submit(&node, "j", job).await);
     quota["rates"][1]["count"] = json!(450);
     ok(node.put(QUOTA, quota).await);
     assert_eq!(
@@ -112,7 +112,7 @@ async fn rows_and_metrics_have_each_rate_but_no_tenant() {
     ok(node.put(QUOTA, per_tenant()).await);
     let mut body = job("acme");
     body["confirm"] = json!(true);
-    ok(launch(&node, "j", body).await);
+    ok(submit(&node, "j", body).await);
 
     let label = json!({"id": TOKENS, "quota": "llm", "unit": "tokens"});
     assert_fields(&get(&node, &format!("windows/{TOKENS_PATH}")).await, &label);

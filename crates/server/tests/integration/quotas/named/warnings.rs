@@ -167,11 +167,11 @@ async fn misspelt_unit_that_is_accepted_gives_a_warning() {
     let node = family().await;
     for (unit, count) in [("microusd", 0), ("microsud", 1)] {
         let permit = json!({"quota": "big", "executor": "caller", "cost_max": {unit: 5}});
-        let launched = node.post("/v1/jobs", permit).await;
+        let submitted = node.post("/v1/jobs", permit).await;
         let charge = json!({"usage_id": unit, "cost": {unit: 5}});
         let charged = node.post("/v1/quotas/big/charge", charge).await;
-        assert_eq!([launched.status, charged.status], [201, 200]);
-        for body in [launched.json(), charged.json()] {
+        assert_eq!([submitted.status, charged.status], [201, 200]);
+        for body in [submitted.json(), charged.json()] {
             assert_eq!(
                 body["warnings"].to_string().matches(unit).count(),
                 count,

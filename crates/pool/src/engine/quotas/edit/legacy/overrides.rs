@@ -25,12 +25,12 @@ pub(crate) fn override_steps(
     request
         .check(gates.definitions.rates_of(quota, request.tenant.as_deref()))
         .map_err(Refusal::Invalid)?;
-    let pool = pool_of(&quota.name);
+    let state = pool_of(&quota.name);
     check_shared_expiry(gates, quota, request)?;
     let mut counts = BTreeMap::new();
     if let Some(max) = request.max {
         within("max", max.into(), 0, AMOUNT_MAX).map_err(Refusal::Invalid)?;
-        counts.insert(pool.clone(), None);
+        counts.insert(state.clone(), None);
     }
     for rate in &request.rates {
         within("count", rate.count, 0, COUNT_MAX).map_err(Refusal::Invalid)?;
@@ -49,7 +49,7 @@ pub(crate) fn override_steps(
         let r#override = Override {
             count: None,
             window_s: old.window_s.filter(|_| count.is_none()),
-            amount: request.max.filter(|_| id == pool).or(old.amount),
+            amount: request.max.filter(|_| id == state).or(old.amount),
             expires_at: request.expires_at,
             note: if keeps_note {
                 old.note

@@ -154,7 +154,7 @@ impl QuotaEditor<'_> {
                 .is_some_and(|job| matches!(job.state, State::Starting(_)))
         });
         starting
-            .map(|number| self.jobs.launch_options(number))
+            .map(|number| self.jobs.job_options(number))
             .map(|options| (options.tenant.clone(), options.cost_of_rate(unit, unit)))
     }
 

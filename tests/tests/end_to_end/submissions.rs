@@ -1,4 +1,4 @@
-//! Launches through any node behave alike, count once and get a timely response.
+//! Submissions through any node behave alike, count once and get a timely response.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ fn without_identity(job: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn forwarded_launch_matches_direct_launch() {
+async fn forwarded_submission_matches_direct_submission() {
     let cluster = Cluster::start().await;
     cluster.define_event("mail", json!({"title": "Mail"})).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
@@ -72,24 +72,24 @@ async fn forwarded_launch_matches_direct_launch() {
     );
 }
 
-/// F02: ten simultaneous launches all passed a limit of one.
+/// F02: ten simultaneous submissions all passed a limit of one.
 #[tokio::test]
-async fn concurrent_launches_respect_the_limits() {
+async fn concurrent_submissions_respect_the_limits() {
     let cluster = Cluster::start().await;
     let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 3}]);
     cluster
         .define_event("rebuild", json!({"limits": limits}))
         .await;
 
-    let mut launches = JoinSet::new();
+    let mut submissions = JoinSet::new();
     for number in 0..50_u64 {
         let http = cluster.http().clone();
         let url = cluster.url(1 + number % 3, "/v1/jobs");
         let body = caller_job(&format!("job-{number}"), "rebuild");
-        launches.spawn(async move { http.post(&url, &body).await });
+        submissions.spawn(async move { http.post(&url, &body).await });
     }
     let mut outcomes: BTreeMap<String, usize> = BTreeMap::new();
-    for response in launches.join_all().await {
+    for response in submissions.join_all().await {
         let state = match response.json["state"].as_str() {
             Some(state) => state.to_owned(),
             None => format!("{} {}", response.status.as_u16(), response.code()),
@@ -159,7 +159,7 @@ fn assert_same_job(one: &Response, other: &Response) {
 
 /// F25: without a quorum, requests hung forever.
 #[tokio::test]
-async fn launch_fails_in_time_without_a_quorum() {
+async fn submission_fails_in_time_without_a_quorum() {
     let mut cluster = Cluster::start().await;
     cluster.define_event("mail", json!({})).await;
     for (round, survivor) in [cluster.leader().await, cluster.follower().await]
@@ -213,8 +213,8 @@ async fn idle_cluster_writes_nothing() {
     let worker = WorkerOptions::sleeping("idler", cluster.urls());
     let _worker = Worker::start(worker, cluster.directory());
     wait_for("the worker is online", DEADLINE, async || {
-        let server = client.get_server("idler").await.ok()?;
-        server.online.then_some(())
+        let worker_id = client.get_server("idler").await.ok()?;
+        worker_id.online.then_some(())
     })
     .await;
 
@@ -258,9 +258,9 @@ const BACKLOG: usize = 20_000;
 /// Jobs in one request.
 const BATCH: usize = 1_000;
 
-/// F36: 200,000 queued jobs slowed every launch, and snapshots caused elections.
+/// F36: 200,000 queued jobs slowed every submission, and snapshots caused elections.
 ///
-/// Launch time stays flat as the backlog grows, the term does not change, and a second backlog
+/// Submission time stays flat as the backlog grows, the term does not change, and a second backlog
 /// reuses the memory of the first. The pool's tests count the steps with 1,000,000 queued jobs.
 #[tokio::test(flavor = "multi_thread")]
 async fn f36_large_backlog_causes_no_slowdown_or_election() {
@@ -281,8 +281,8 @@ async fn f36_large_backlog_causes_no_slowdown_or_election() {
     api.must_put("/v1/settings", &settings).await;
     let limits = json!([{"type": "job", "amount": 1}, {"type": "queue", "amount": 1_000_000}]);
     let event = json!({"limits": limits});
-    let launch = json!({"event": "backlog", "executor": "caller", "lease_s": 3_600});
-    let batch = json!({"jobs": vec![launch; BATCH]});
+    let request = json!({"event": "backlog", "executor": "caller", "lease_s": 3_600});
+    let batch = json!({"jobs": vec![request; BATCH]});
     let process = cluster.node(leader).process().id();
     let mut resident = Vec::new();
     for _ in 0..2 {

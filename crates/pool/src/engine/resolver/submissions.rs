@@ -1,9 +1,9 @@
-//! Resolves a launch to its job spec and pool (S7, S9).
+//! Resolves a submission to its job spec and pool (S7, S9).
 
 use super::{Resolver, legacy};
 use crate::engine::quotas::QuotaView;
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::{Executor, Launch};
+use crate::model::command::{Executor, JobRequest};
 use crate::model::definitions::{Event, EventKind, Node, ResolveLimits};
 use crate::model::format::Features;
 use crate::model::interned_spec::{InternedSpec, pool_name, pool_parent};
@@ -13,7 +13,7 @@ use crate::model::limits::{InvalidField, LIMITS_MAX};
 use crate::model::memory::HEADROOM_WAITERS_MAX;
 use crate::model::outcome::Refusal;
 use crate::model::queue_order::order;
-use crate::model::quota::LaunchOptions;
+use crate::model::quota::JobOptions;
 use crate::model::submission::Submission;
 use crate::model::workflow::Graph;
 use crate::parts::gates::Applicant;
@@ -24,10 +24,10 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The specs of earlier launches in a batch, by job id. Later launches may use them as parents.
+/// The specs of earlier submissions in a batch, by job id. Later submissions may use them as parents.
 pub(crate) type PendingSpecs = BTreeMap<Box<str>, Arc<JobSpec>>;
 
-/// The definition that a launch refers to.
+/// The definition that a submission refers to.
 pub(crate) struct Definition<'a> {
     pub(crate) event: Option<&'a Event>,
     pub(crate) node: Option<&'a Node>,
@@ -46,16 +46,16 @@ impl Definition<'_> {
             .is_some_and(|event| event.resolve == ResolveLimits::FirstStart)
     }
 
-    /// Whether limits are resolved when the job is due instead of at launch (S8).
-    pub(crate) fn is_late(&self, launch: &Launch) -> bool {
-        self.is_first_start() && launch.delay_s.unwrap_or(0) > 0
+    /// Whether limits are resolved when the job is due instead of at submission (S8).
+    pub(crate) fn is_late(&self, request: &JobRequest) -> bool {
+        self.is_first_start() && request.delay_s.unwrap_or(0) > 0
     }
 
     /// What the job must keep if its limits are resolved later.
-    pub(crate) fn unresolved(&self, launch: &Launch) -> Option<Box<Unresolved>> {
-        self.is_late(launch).then(|| {
+    pub(crate) fn unresolved(&self, request: &JobRequest) -> Option<Box<Unresolved>> {
+        self.is_late(request).then(|| {
             Box::new(Unresolved {
-                launch: launch.limits.clone(),
+                request: request.limits.clone(),
                 node: self
                     .node
                     .map(|node| node.limits.clone())
@@ -77,21 +77,21 @@ impl Definition<'_> {
         )
     }
 
-    pub(crate) fn executor(&self, launch: &Launch) -> Executor {
+    pub(crate) fn executor(&self, request: &JobRequest) -> Executor {
         match self.graph {
             Some(_) => Executor::Cluster,
             None if self.is_workflow() => Executor::Caller,
-            None => launch.executor.unwrap_or_default(),
+            None => request.executor.unwrap_or_default(),
         }
     }
 
-    pub(crate) fn is_callers(&self, launch: &Launch) -> bool {
-        self.executor(launch) == Executor::Caller
+    pub(crate) fn is_callers(&self, request: &JobRequest) -> bool {
+        self.executor(request) == Executor::Caller
     }
 
     /// Rejects an executor that the workflow cannot have, and a step that is not the cluster's own (S207).
     fn check_workflow(&self, submission: &Submission<'_>) -> Result<(), InvalidField> {
-        let launch = submission.launch;
+        let request = submission.request;
         if self.is_in_run {
             if find_attribute!(submission.attributes, Step).is_none() {
                 let given = "a workflow with `run: cluster`";
@@ -103,8 +103,8 @@ impl Definition<'_> {
                 return Err(Graph::nested_workflow(&event.id));
             }
         }
-        match (launch.executor, self.executor(launch)) {
-            (Some(Executor::Server), Executor::Caller) => {
+        match (request.executor, self.executor(request)) {
+            (Some(Executor::Worker), Executor::Caller) => {
                 let allowed = "`caller` or no value, because a workflow is executed by its caller";
                 Err(InvalidField::new("executor", "`server`", allowed))
             }
@@ -117,14 +117,14 @@ impl Definition<'_> {
         }
     }
 
-    pub(crate) fn priority(&self, launch: &Launch) -> i8 {
+    pub(crate) fn priority(&self, request: &JobRequest) -> i8 {
         let inherited = self.event.map(|event| event.priority);
-        launch.priority.or(inherited).unwrap_or(0)
+        request.priority.or(inherited).unwrap_or(0)
     }
 
-    /// The targets of the launch, or else of its event, or else of its workflow.
-    pub(crate) fn targets<'a>(&'a self, launch: &'a Launch) -> &'a [Box<str>] {
-        let lists = [launch.targets.as_ref(), self.event.map(|it| &it.targets)];
+    /// The targets of the submission, or else of its event, or else of its workflow.
+    pub(crate) fn targets<'a>(&'a self, request: &'a JobRequest) -> &'a [Box<str>] {
+        let lists = [request.targets.as_ref(), self.event.map(|it| &it.targets)];
         let first = lists.into_iter().flatten().find(|it| !it.is_empty());
         first.map_or(self.workflow_targets, Vec::as_slice)
     }
@@ -135,16 +135,16 @@ impl Definition<'_> {
     }
 }
 
-/// A launch with defaults and inherited limits applied.
-pub(crate) struct ResolvedLaunch {
+/// A submission with defaults and inherited limits applied.
+pub(crate) struct ResolvedSubmission {
     pub(crate) interned: Arc<InternedSpec>,
     /// `None` if it has none.
-    pub(crate) options: Option<Arc<LaunchOptions>>,
+    pub(crate) options: Option<Arc<JobOptions>>,
     pub(crate) priority: i8,
     pub(crate) pool_name: String,
     /// Whether limits are resolved only when the job is due (S8).
     pub(crate) is_late: bool,
-    /// The queue timeout of the launch or its event (S88).
+    /// The queue timeout of the submission or its event (S88).
     pub(crate) timeout_s: Option<u64>,
 }
 
@@ -161,7 +161,7 @@ fn check_resolved(limits: &[SourcedLimit], features: Features) -> Result<(), Ref
             "limits", given, allowed,
         )));
     }
-    if features.waits_for_servers() {
+    if features.waits_for_workers() {
         Ok(())
     } else {
         legacy::check_queue_has_gate(limits)
@@ -169,7 +169,7 @@ fn check_resolved(limits: &[SourcedLimit], features: Features) -> Result<(), Ref
 }
 
 impl<'a> Resolver<'a> {
-    /// The queue timeout of a launch, or else of its event (S88).
+    /// The queue timeout of a submission, or else of its event (S88).
     pub(crate) fn queue_timeout_of(
         self,
         submission: &Submission<'_>,
@@ -186,15 +186,15 @@ impl<'a> Resolver<'a> {
             .copied()
     }
 
-    /// Validates a launch against the state, and looks up its event and workflow node.
-    pub(crate) fn check_launch(
+    /// Validates a submission against the state, and looks up its event and workflow node.
+    pub(crate) fn check_request(
         self,
         submission: &Submission<'_>,
         pending: Option<&'a PendingSpecs>,
     ) -> Result<Definition<'a>, Refusal> {
-        let launch = submission.launch;
+        let request = submission.request;
         let settings = &self.gates.header.settings;
-        launch
+        request
             .check(settings.params_bytes_max)
             .and_then(|()| submission.check_attributes())
             .map_err(Refusal::Invalid)?;
@@ -205,7 +205,7 @@ impl<'a> Resolver<'a> {
         if is_full && !self.may_use_headroom(submission) {
             return Err(Refusal::ClusterFull);
         }
-        let definition = self.definition_of(launch, pending)?;
+        let definition = self.definition_of(request, pending)?;
         (definition.check_workflow(submission)).map_err(Refusal::Invalid)?;
         if definition.graph.is_some()
             && !jobs.has_room_for_run(header)
@@ -213,8 +213,8 @@ impl<'a> Resolver<'a> {
         {
             return Err(Refusal::ClusterFull);
         }
-        let is_callers = definition.is_callers(launch);
-        if let (Some(lease_s), false) = (launch.lease_s, is_callers) {
+        let is_callers = definition.is_callers(request);
+        if let (Some(lease_s), false) = (request.lease_s, is_callers) {
             let allowed =
                 "no value unless `executor` is `caller`; jobs on a server use the worker's lease";
             let wrong = InvalidField::new("lease_s", format!("{lease_s}"), allowed);
@@ -245,7 +245,7 @@ impl<'a> Resolver<'a> {
     fn may_use_headroom(self, submission: &Submission<'_>) -> bool {
         let is_permit = submission.attributes.contains(&Attribute::Confirm);
         is_permit
-            && submission.launch.delay_s.unwrap_or(0) == 0
+            && submission.request.delay_s.unwrap_or(0) == 0
             && self.gates.jobs.has_permit_headroom(self.gates.header)
     }
 
@@ -261,34 +261,34 @@ impl<'a> Resolver<'a> {
         Ok(pool.is_some_and(|pool| self.waiters.waiting_in(pool) >= HEADROOM_WAITERS_MAX))
     }
 
-    /// Resolves a launch against the current definitions and the `pending` launches before it.
-    pub(crate) fn resolve_launch(
+    /// Resolves a submission against the current definitions and the `pending` submissions before it.
+    pub(crate) fn resolve_request(
         self,
         submission: &Submission<'_>,
         pending: Option<&PendingSpecs>,
-    ) -> Result<ResolvedLaunch, Refusal> {
-        self.resolve_checked(submission, &self.check_launch(submission, pending)?)
+    ) -> Result<ResolvedSubmission, Refusal> {
+        self.resolve_checked(submission, &self.check_request(submission, pending)?)
     }
 
     pub(crate) fn resolve_checked(
         self,
         submission: &Submission<'_>,
         definition: &Definition<'_>,
-    ) -> Result<ResolvedLaunch, Refusal> {
+    ) -> Result<ResolvedSubmission, Refusal> {
         let resolved = self.resolve_unchecked(submission, definition, None)?;
         self.check_against_limits(submission, &resolved)?;
         Ok(resolved)
     }
 
-    /// `known` is the launch's spec, if an earlier launch of its batch has resolved it.
+    /// `known` is the submission's spec, if an earlier submission of its batch has resolved it.
     pub(crate) fn resolve_unchecked(
         self,
         submission: &Submission<'_>,
         definition: &Definition<'_>,
         known: Option<&Arc<InternedSpec>>,
-    ) -> Result<ResolvedLaunch, Refusal> {
+    ) -> Result<ResolvedSubmission, Refusal> {
         let Submission {
-            launch, options, ..
+            request, options, ..
         } = submission;
         let interned = match known {
             Some(known) => Arc::clone(known),
@@ -298,14 +298,14 @@ impl<'a> Resolver<'a> {
                 .interner()
                 .describe(self.resolve_spec(submission, definition)?),
         };
-        let parent = pool_parent(launch.parent.as_ref(), submission.attributes);
-        let pool_name = pool_name(&interned, parent, &launch.id).into_owned();
-        Ok(ResolvedLaunch {
+        let parent = pool_parent(request.parent.as_ref(), submission.attributes);
+        let pool_name = pool_name(&interned, parent, &request.id).into_owned();
+        Ok(ResolvedSubmission {
             interned,
             options: (!options.is_default()).then(|| Arc::new(options.clone())),
-            priority: definition.priority(launch),
+            priority: definition.priority(request),
             pool_name,
-            is_late: definition.is_late(launch),
+            is_late: definition.is_late(request),
             timeout_s: self.queue_timeout_of(submission, definition.event),
         })
     }
@@ -314,7 +314,7 @@ impl<'a> Resolver<'a> {
     pub(crate) fn check_against_limits(
         self,
         submission: &Submission<'_>,
-        resolved: &ResolvedLaunch,
+        resolved: &ResolvedSubmission,
     ) -> Result<(), Refusal> {
         let options = &submission.options;
         self.check_lender(submission, resolved)
@@ -337,17 +337,17 @@ impl<'a> Resolver<'a> {
         Ok(())
     }
 
-    /// The job that a launch would create.
+    /// The job that a submission would create.
     pub(crate) fn applicant_for(
         self,
         submission: &Submission<'_>,
-        resolved: &ResolvedLaunch,
+        resolved: &ResolvedSubmission,
     ) -> Applicant {
-        let launch = submission.launch;
+        let request = submission.request;
         let interned = Arc::clone(&resolved.interned);
         // No scope or spec has number 0, so a new one looks empty.
         let pool = self.gates.windows.number(&resolved.pool_name);
-        let spec = interned.has_own_pool(launch.parent.as_ref()).then(|| {
+        let spec = interned.has_own_pool(request.parent.as_ref()).then(|| {
             let spec = self.gates.jobs.interner().find(&interned.spec);
             spec.unwrap_or_default()
         });
@@ -355,7 +355,7 @@ impl<'a> Resolver<'a> {
         let order = order(resolved.priority, JobNumber(self.gates.header.last.job + 1));
         let job = Applicant {
             may_wait: resolved.timeout_s != Some(0),
-            is_step: launch.parent.is_some(),
+            is_step: request.parent.is_some(),
             ..self
                 .gates
                 .new_applicant(pool.unwrap_or_default(), interned, options, spec, order)
@@ -369,11 +369,11 @@ impl<'a> Resolver<'a> {
 
     pub(crate) fn definition_of(
         self,
-        launch: &Launch,
+        request: &JobRequest,
         pending: Option<&'a PendingSpecs>,
     ) -> Result<Definition<'a>, Refusal> {
         let (mut node, mut workflow_targets, mut is_in_run) = (None, &[][..], false);
-        if let Some(parent) = &launch.parent {
+        if let Some(parent) = &request.parent {
             let spec = self.parent_spec(&parent.job, pending);
             let spec = spec.ok_or_else(|| Refusal::UnknownParent {
                 job: parent.job.clone(),
@@ -387,7 +387,7 @@ impl<'a> Resolver<'a> {
                 node: parent.node.clone(),
             })?);
         }
-        let event_id = launch.event.as_ref().or_else(|| node?.event.as_ref());
+        let event_id = request.event.as_ref().or_else(|| node?.event.as_ref());
         let event = match event_id {
             None => None,
             Some(id) => {
@@ -419,7 +419,7 @@ impl<'a> Resolver<'a> {
             .number_of_job(job)
             .and_then(|it| self.gates.jobs.get(it));
         match known.filter(|known| !matches!(known.state, State::Ended(_))) {
-            Some(known) => self.gates.jobs.spec(known.terms).map(|spec| &**spec),
+            Some(known) => self.gates.jobs.spec(known.spec).map(|spec| &**spec),
             None => pending?.get(job).map(|spec| &**spec),
         }
     }
@@ -431,14 +431,14 @@ impl<'a> Resolver<'a> {
         definition: &Definition<'_>,
     ) -> Result<JobSpec, Refusal> {
         let Submission {
-            launch, options, ..
+            request, options, ..
         } = submission;
         let first_start = definition.is_first_start();
         let Definition { event, node, .. } = definition;
         let node_limits = node.map_or(&[][..], |node| &node.limits);
         let mut limits = self.gates.definitions.resolve_for(
             options,
-            &launch.limits,
+            &request.limits,
             *event,
             node_limits,
             self.gates.header,
@@ -453,18 +453,18 @@ impl<'a> Resolver<'a> {
         Ok(JobSpec {
             event: event.map(|event| event.id.clone()),
             limits,
-            targets: definition.targets(launch).to_vec(),
+            targets: definition.targets(request).to_vec(),
             algo: event.map(|event| event.algo).unwrap_or_default(),
-            executor: definition.executor(launch),
+            executor: definition.executor(request),
             nodes: event.map(|event| event.nodes.clone()).unwrap_or_default(),
             on_start: event.and_then(|event| event.on_start.clone()),
         })
     }
 
-    /// The length of the parameters that this launch's job has, or would have.
-    pub(crate) fn params_len(self, launch: &Launch) -> usize {
+    /// The length of the parameters that this submission's job has, or would have.
+    pub(crate) fn params_len(self, request: &JobRequest) -> usize {
         let inherited = || {
-            self.definition_of(launch, None)
+            self.definition_of(request, None)
                 .ok()?
                 .event?
                 .params
@@ -473,20 +473,20 @@ impl<'a> Resolver<'a> {
         let params = match self
             .gates
             .jobs
-            .holder_of_id(&launch.id, self.gates.header)
+            .holder_of_id(&request.id, self.gates.header)
             .and_then(|it| self.gates.jobs.job_behind(it))
         {
             Some(number) => self.gates.jobs.params_of(number),
-            None => launch.params.as_deref().or_else(inherited),
+            None => request.params.as_deref().or_else(inherited),
         };
         params.map_or(0, <[u8]>::len)
     }
 
-    /// Lets later launches of a batch name this one as their parent.
+    /// Lets later submissions of a batch name this one as their parent.
     pub(crate) fn add_pending(self, submission: &Submission<'_>, pending: &mut PendingSpecs) {
-        if let Ok(resolved) = self.resolve_launch(submission, Some(pending)) {
+        if let Ok(resolved) = self.resolve_request(submission, Some(pending)) {
             pending
-                .entry(submission.launch.id.clone())
+                .entry(submission.request.id.clone())
                 .or_insert(Arc::clone(&resolved.interned.spec));
         }
     }

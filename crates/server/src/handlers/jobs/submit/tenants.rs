@@ -1,4 +1,4 @@
-//! Chooses the tenant of a launch that names none (S224).
+//! Chooses the tenant of a submission that names none (S224).
 //!
 //! That is its workflow's, else its event's, else its lender's, else that of the enclosing job. A tenant
 //! that the sender's key may not name is passed over, and the key's default comes last.
@@ -6,25 +6,25 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
 
 use crate::convert::submission::{NewJob, TenantFallback};
 use crate::protocol::principal::Principal;
 
-/// The tenant of each launch, in order.
+/// The tenant of each submission, in order.
 pub(super) struct Tenants {
     chosen: Vec<Option<Arc<str>>>,
-    /// Whether the state has the event and the workflow of each launch that asked for them.
+    /// Whether the state has the event and the workflow of each submission that asked for them.
     pub(super) is_certain: bool,
 }
 
-/// Whether the launch's tenant depends on more than its request.
+/// Whether the submission's tenant depends on more than its request.
 pub(super) fn may_inherit(job: &NewJob) -> bool {
     match job.fallback {
         TenantFallback::Usual => {
             let has_source =
-                job.launch.event.is_some() || job.launch.parent.is_some() || job.borrows();
+                job.request.event.is_some() || job.request.parent.is_some() || job.borrows();
             has_source && job.tenant().is_none()
         }
         TenantFallback::Enclosing => true,
@@ -34,30 +34,33 @@ pub(super) fn may_inherit(job: &NewJob) -> bool {
 
 impl Tenants {
     pub(super) fn choose<'a>(
-        pool: &Pool,
+        state: &ClusterState,
         principal: &Principal,
         jobs: impl Iterator<Item = &'a NewJob> + Clone,
     ) -> Self {
-        let has_steps = jobs.clone().any(|job| job.launch.parent.is_some());
+        let has_steps = jobs.clone().any(|job| job.request.parent.is_some());
         let (mut chosen, mut is_certain) = (Vec::new(), true);
         // A list can have a workflow and then its steps.
         let mut earlier = HashMap::<&str, Option<Arc<str>>>::new();
         for job in jobs {
             let mut tenant = job.tenant().cloned();
             if may_inherit(job) {
-                let of_workflow = job.launch.parent.as_ref().map_or(Some(None), |parent| {
+                let of_workflow = job.request.parent.as_ref().map_or(Some(None), |parent| {
                     let stored = || {
                         Some(
-                            pool.launch_options(pool.job(&parent.job)?.number)
+                            state
+                                .job_options(state.job(&parent.job)?.number)
                                 .tenant
                                 .clone(),
                         )
                     };
                     earlier.get(&*parent.job).cloned().or_else(stored)
                 });
-                let of_event = pool.event_tenant(&job.launch);
+                let of_event = state.event_tenant(&job.request);
                 is_certain &= of_workflow.is_some() && of_event.is_some();
-                let of_lender = job.borrows().then(|| pool.lender_tenant(&job.submission()));
+                let of_lender = job
+                    .borrows()
+                    .then(|| state.lender_tenant(&job.submission()));
                 let inherited = [
                     of_event.flatten().map(Arc::from),
                     of_lender.flatten(),
@@ -70,7 +73,7 @@ impl Tenants {
                 tenant = of_workflow.flatten().or(allowed);
             }
             if has_steps {
-                earlier.insert(&job.launch.id, tenant.clone());
+                earlier.insert(&job.request.id, tenant.clone());
             }
             chosen.push(tenant);
         }

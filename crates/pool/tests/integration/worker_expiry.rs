@@ -1,16 +1,16 @@
-//! Server expiry in a full table (S77). The cases and the model cover small ones.
+//! Worker expiry in a full table (S77). The cases and the model cover small ones.
 
 use crate::quotas::harness::{Cluster, LATEST};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Holder, SERVERS_MAX, ServerDefinition};
+use fermata_pool::command::{Command, Holder, WORKERS_MAX, WorkerDefinition};
 use fermata_pool::outcome::{Outcome, Refusal};
 
 fn put(id: &str) -> Command {
-    Command::PutServer {
-        server: ServerDefinition {
+    Command::PutWorker {
+        worker: WorkerDefinition {
             id: id.into(),
             enabled: true,
-            ..ServerDefinition::default()
+            ..WorkerDefinition::default()
         },
         if_revision: None,
     }
@@ -21,37 +21,37 @@ fn register(id: &str) -> Command {
 }
 
 fn seen(id: &str) -> Command {
-    Command::ServerSeen(Holder {
-        server: id.into(),
+    Command::WorkerSeen(Holder {
+        worker: id.into(),
         incarnation: "1".into(),
     })
 }
 
 #[test]
-fn full_table_gives_up_the_server_that_is_next_to_expire() {
+fn full_table_gives_up_the_worker_that_is_next_to_expire() {
     let mut cluster = Cluster::new(LATEST);
     cluster.apply_all(vec![register("online"), seen("online"), register("oldest")]);
     cluster.now = cluster.now.plus_s(1);
     cluster.apply(register("newer"));
     cluster.apply_all(
-        (3..SERVERS_MAX)
+        (3..WORKERS_MAX)
             .map(|number| put(&format!("s{number}")))
             .collect(),
     );
 
     for (joins, leaves) in [("first", "oldest"), ("second", "newer")] {
-        assert!(cluster.pool.server(leaves).is_some());
+        assert!(cluster.state.worker(leaves).is_some());
         let outcomes = cluster.apply_all(vec![register(joins), seen(joins)]);
         assert!(
             matches!(outcomes[0], Outcome::Stored { .. }),
             "{outcomes:?}"
         );
-        assert!(cluster.pool.server(leaves).is_none());
+        assert!(cluster.state.worker(leaves).is_none());
     }
     let full = Refusal::TooMany {
-        most: SERVERS_MAX as u64,
+        most: WORKERS_MAX as u64,
     };
     assert_eq!(cluster.apply(register("third")), Outcome::Refused(full));
-    assert_eq!(cluster.pool.servers("").count(), SERVERS_MAX);
-    assert_eq!(cluster.pool.check_invariants(), Ok(()));
+    assert_eq!(cluster.state.workers("").count(), WORKERS_MAX);
+    assert_eq!(cluster.state.check_invariants(), Ok(()));
 }

@@ -1,4 +1,4 @@
-//! Server definitions, drains and departures. Worker polls are in [`super::poll`].
+//! Worker definitions, drains and departures. Worker polls are in [`super::poll`].
 
 use axum::Extension;
 use axum::extract::State;
@@ -6,7 +6,7 @@ use axum::response::Response;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_api::servers::{LeaveRequest, Server, ServerDefinition};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::outcome::Refusal;
@@ -15,7 +15,7 @@ use http::{HeaderMap, StatusCode};
 use super::event_filters::FilterEdit;
 use crate::convert::visibility::Visibility;
 use crate::convert::{from_api, rejections, to_api};
-use crate::handlers::access::ownership::ServerAction;
+use crate::handlers::access::ownership::WorkerAction;
 use crate::handlers::revisions::{Resource, with_etag};
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -39,7 +39,7 @@ pub(crate) async fn put(
     headers: HeaderMap,
     PutBody(mut body): PutBody<ServerDefinition>,
 ) -> Result<Response, ApiError> {
-    let expected = app.expected(Resource::Server(&id), &headers, body.revision)?;
+    let expected = app.expected(Resource::Worker(&id), &headers, body.revision)?;
     let if_revision = expected.revision;
     let is_registration = prefers_ephemeral(&headers);
     let edit = FilterEdit {
@@ -48,20 +48,20 @@ pub(crate) async fn put(
         is_registration,
         is_conditional: if_revision.is_some(),
     };
-    let filter = app.replica.read(|pool| edit.into_attribute(pool, &id))?;
-    let mut server = from_api::server(body, &id)?;
+    let filter = app.replica.read(|state| edit.into_attribute(state, &id))?;
+    let mut worker = from_api::worker(body, &id)?;
     // Workers send their groups at every start, and would exit after a rejection (S108).
     if !principal.is_admin()
         && let Some(kept) = app
             .replica
-            .read(|pool| pool.admin_groups(&id).map(<[_]>::to_vec))
+            .read(|state| state.admin_groups(&id).map(<[_]>::to_vec))
     {
-        server.groups = kept;
+        worker.groups = kept;
     }
-    app.authorize_server(&principal, deadline, &id, ServerAction::Define(&server))
+    app.authorize_worker(&principal, deadline, &id, WorkerAction::Define(&worker))
         .await?;
-    let command = Command::PutServer {
-        server,
+    let command = Command::PutWorker {
+        worker,
         if_revision,
     };
     let is_worker = !principal.is_admin() || is_registration;
@@ -81,7 +81,7 @@ pub(crate) async fn get(
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
-    if !app.replica.read(|pool| visibility.sees_server(pool, &id)) {
+    if !app.replica.read(|state| visibility.sees_worker(state, &id)) {
         return Err(unknown(&id).into());
     }
     respond(&app, &id)
@@ -92,20 +92,20 @@ pub(crate) async fn delete(
     principal: Principal,
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
-    Id(server): Id,
+    Id(worker): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    app.authorize_server(&principal, deadline, &server, ServerAction::Delete)
+    app.authorize_worker(&principal, deadline, &worker, WorkerAction::Delete)
         .await?;
-    let expected = app.expected(Resource::Server(&server), &headers, None)?;
-    let command = Command::DeleteServer {
-        server: server.clone(),
+    let expected = app.expected(Resource::Worker(&worker), &headers, None)?;
+    let command = Command::DeleteWorker {
+        worker: worker.clone(),
         if_revision: expected.revision,
     };
     app.edit(actor, deadline, expected, command).await?;
     // End the worker's long poll.
-    app.notifications.servers.wake(&server);
+    app.notifications.workers.wake(&worker);
     Ok(no_content())
 }
 
@@ -113,33 +113,33 @@ pub(crate) async fn drain(
     State(app): State<AppState>,
     Extension(deadline): Extension<Deadline>,
     actor: Actor,
-    Id(server): Id,
+    Id(worker): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
 ) -> Result<Response, ApiError> {
-    let command = Command::DrainServer {
-        server: server.clone(),
+    let command = Command::DrainWorker {
+        worker: worker.clone(),
     };
     app.propose_by(actor, deadline, command).await?;
     // Deliver the drain request through the open long poll.
-    app.notifications.servers.wake(&server);
-    respond(&app, &server)
+    app.notifications.workers.wake(&worker);
+    respond(&app, &worker)
 }
 
 pub(crate) async fn leave(
     State(app): State<AppState>,
     principal: Principal,
     Extension(deadline): Extension<Deadline>,
-    Id(server): Id,
+    Id(worker): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(LeaveRequest { incarnation }): Json<LeaveRequest>,
 ) -> Result<Response, ApiError> {
-    app.authorize_server(&principal, deadline, &server, ServerAction::Use)
+    app.authorize_worker(&principal, deadline, &worker, WorkerAction::Use)
         .await?;
-    let holder = from_api::holder(&server, incarnation);
+    let holder = from_api::holder(&worker, incarnation);
     // End the abandoned attempts now instead of waiting for the lease to expire.
-    app.propose(deadline, Command::ServerLost(holder)).await?;
-    respond(&app, &server)
+    app.propose(deadline, Command::WorkerLost(holder)).await?;
+    respond(&app, &worker)
 }
 
 pub(crate) async fn list(
@@ -147,34 +147,34 @@ pub(crate) async fn list(
     visibility: Visibility,
     Query(query): Query<PageQuery>,
 ) -> Response {
-    let servers = |pool: &Pool, after: &str, most| {
-        let servers = pool.servers(after);
-        let servers = servers.filter(|it| visibility.sees_server(pool, &it.definition.id));
-        servers
+    let workers = |state: &ClusterState, after: &str, most| {
+        let workers = state.workers(after);
+        let workers = workers.filter(|it| visibility.sees_worker(state, &it.definition.id));
+        workers
             .take(most)
-            .map(|server| to_api::server(pool, server))
+            .map(|worker| to_api::worker(state, worker))
             .collect()
     };
-    let mut page = app.page(&query, servers, |server: &Server| server.id.clone());
-    for server in &mut page.items {
-        add_poll_history(&app, server);
+    let mut page = app.page(&query, workers, |worker: &Server| worker.id.clone());
+    for worker in &mut page.items {
+        add_poll_history(&app, worker);
     }
     json(StatusCode::OK, &page)
 }
 
-fn add_poll_history(app: &AppState, server: &mut Server) {
-    let heard = app.replica.server_last_heard(&server.id);
-    server.seen_at = heard.map(to_api::time);
+fn add_poll_history(app: &AppState, worker: &mut Server) {
+    let heard = app.replica.worker_last_heard(&worker.id);
+    worker.seen_at = heard.map(to_api::time);
     let failures = app
         .replica
-        .read(|pool| app.polls.failures(pool, &server.id));
-    server.failing = Some(failures).filter(|failures| *failures >= FAILING_FROM);
+        .read(|state| app.polls.failures(state, &worker.id));
+    worker.failing = Some(failures).filter(|failures| *failures >= FAILING_FROM);
 }
 
 fn respond(app: &AppState, id: &str) -> Result<Response, ApiError> {
     let view = app
         .replica
-        .read(|pool| pool.server(id).map(|server| to_api::server(pool, server)));
+        .read(|state| state.worker(id).map(|worker| to_api::worker(state, worker)));
     let Some(mut view) = view else {
         return Err(unknown(id).into());
     };
@@ -183,5 +183,5 @@ fn respond(app: &AppState, id: &str) -> Result<Response, ApiError> {
 }
 
 pub(crate) fn unknown(id: &str) -> ProblemDetails {
-    rejections::refusal(Refusal::UnknownServer { server: id.into() })
+    rejections::refusal(Refusal::UnknownWorker { worker: id.into() })
 }

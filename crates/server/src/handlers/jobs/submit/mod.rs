@@ -1,7 +1,7 @@
-//! `POST /v1/jobs`: launches one job or a list of jobs.
+//! `POST /v1/jobs`: submits one job or a list of jobs.
 //!
 //! `single` or `list` validates the request, and `authorize` checks it against the sender's key.
-//! From there every launch takes the same `steps`, as does one in `POST /v1/batch`. `dry_run`
+//! From there every submission takes the same `steps`, as does one in `POST /v1/batch`. `dry_run`
 //! predicts the outcome instead.
 
 mod authorize;
@@ -20,7 +20,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 
 use self::list::in_batch;
 use self::response::Form;
-use self::single::{IdSource, SingleLaunch};
+use self::single::{IdSource, SingleSubmission};
 use crate::handlers::operation::{Operation, Runner};
 use crate::idempotency::job_id::IdSeed;
 use crate::protocol::deadline::Deadline;
@@ -31,7 +31,7 @@ use crate::protocol::response::ApiError;
 use crate::state::AppState;
 use crate::telemetry::trace_context;
 
-pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Response, ApiError> {
+pub(crate) async fn submit(app: &AppState, request: &BoxedRequest) -> Result<Response, ApiError> {
     let BoxedRequest { parts, body } = request;
     let principal = Principal::of_request(&parts.extensions)?;
     let deadline = Deadline::of_request(&parts.extensions)?;
@@ -41,7 +41,7 @@ pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Res
     };
     let is_dry = query.dry_run == Some(true);
     if is_dry && query.wait.is_some() {
-        let detail = "wait cannot be combined with dry_run, which launches nothing";
+        let detail = "wait cannot be combined with dry_run, which submits nothing";
         return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail)
             .with_field("wait")
             .into());
@@ -67,21 +67,25 @@ pub(crate) async fn launch(app: &AppState, request: &BoxedRequest) -> Result<Res
             };
             // The body parsed as JSON, so it is UTF-8.
             let json = std::str::from_utf8(body).unwrap_or_default();
-            let launch = SingleLaunch::new(app, *request, json, source, trace)?;
+            let job_request = SingleSubmission::new(app, *request, json, source, trace)?;
             if is_dry {
-                let job = runner.authorize_launch(runner.scoped_job(launch)).await?;
+                let job = runner
+                    .authorize_request(runner.scoped_job(job_request))
+                    .await?;
                 return Box::pin(app.dry_run_one(&principal, job)).await;
             }
-            runner.run_alone(Operation::Launch(launch), form).await
+            runner.run_alone(Operation::Submit(job_request), form).await
         }
         LaunchBody::Batch(items) => {
             let key = key.map(|key| app.canonical_key(key, items.len()));
-            let mut launches = app.check_list(&principal, items, key.as_deref(), seed)?;
-            runner.authorize_launches(&mut launches, in_batch).await?;
+            let mut submissions = app.check_list(&principal, items, key.as_deref(), seed)?;
+            runner
+                .authorize_requests(&mut submissions, in_batch)
+                .await?;
             if is_dry {
-                return Box::pin(app.dry_run_list(&principal, launches)).await;
+                return Box::pin(app.dry_run_list(&principal, submissions)).await;
             }
-            Box::pin(runner.launch_list(launches, trace, form)).await
+            Box::pin(runner.submit_list(submissions, trace, form)).await
         }
     }
 }

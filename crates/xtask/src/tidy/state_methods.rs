@@ -1,6 +1,6 @@
-//! Checks that only the listed files add methods to `Pool`.
+//! Checks that only the listed files add methods to `ClusterState`.
 //!
-//! A method of `Pool` can reach the whole state, so all other work belongs to a type that borrows only
+//! A method of `ClusterState` can reach the whole state, so all other work belongs to a type that borrows only
 //! the parts it needs. `engine/borrows.rs` lists those types.
 
 use super::source::tokenize;
@@ -8,7 +8,7 @@ use super::{Findings, Tree};
 
 const CRATE: &str = "crates/pool/src/";
 
-/// The directories that may have `impl Pool`, without their subdirectories.
+/// The directories that may have `impl ClusterState`, without their subdirectories.
 const DIRECTORIES: &[&str] = &[
     // `apply`, snapshots, and the commands that start or end jobs.
     "engine",
@@ -32,9 +32,9 @@ pub(super) fn check(tree: &Tree, findings: &mut Findings) {
             continue;
         }
         for tokens in tokenize(&source.code).windows(3) {
-            if let [(offset, "impl"), (_, "Pool"), (_, "{")] = tokens {
+            if let [(offset, "impl"), (_, "ClusterState"), (_, "{")] = tokens {
                 let message = format!(
-                    "{directory} must not add methods to Pool; use a type that borrows its parts"
+                    "{directory} must not add methods to ClusterState; use a type that borrows its parts"
                 );
                 findings.error(&source.path, Some(source.line_of(*offset)), &message);
             }

@@ -1,4 +1,4 @@
-//! The server ID of a worker that was given none.
+//! The ID of a worker that was given none.
 
 use fermata_client::{Client, ClientError};
 use tracing::warn;
@@ -6,7 +6,7 @@ use tracing::warn;
 /// Leaves room for the suffix within an ID's 64 bytes.
 const HOST_BYTES_MAX: usize = 40;
 
-/// The server to which the API key is bound, or else an ID that no other worker has. Retries while
+/// The ID to which the API key is bound, or else one that no other worker has. Retries while
 /// the cluster is unreachable.
 pub(super) async fn default_id(client: &Client) -> Result<String, ClientError> {
     loop {

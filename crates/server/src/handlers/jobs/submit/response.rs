@@ -1,4 +1,4 @@
-//! Builds the responses to launches, in full or minimal form.
+//! Builds the responses to submissions, in full or minimal form.
 
 use std::cell::Cell;
 
@@ -9,7 +9,7 @@ use fermata_api::jobs::{
     AbortReason, BatchResponse, BatchResult, Job, MinimalBatchResponse, MinimalJob,
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
-use fermata_pool::Pool;
+use fermata_pool::ClusterState;
 use fermata_pool::outcome::{JobOutcome, JobStatus};
 use http::{HeaderValue, StatusCode};
 use serde::{Serialize, Serializer};
@@ -18,7 +18,7 @@ use super::list::in_batch;
 use crate::convert::full_queue::{self, Cause};
 use crate::convert::visibility::Visibility;
 use crate::convert::{meta_log, pools, reasons, summary, to_api};
-use crate::handlers::operation::Launched;
+use crate::handlers::operation::Submitted;
 use crate::handlers::rate_headers::{self, Rate, with_rate};
 use crate::protocol::response::{self, json, large_json};
 use crate::state::AppState;
@@ -46,7 +46,7 @@ fn drain<S: Serializer>(
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     Full,
-    /// Only the id and state, taken from the result of applying the launch.
+    /// Only the id and state, taken from the result of applying the submission.
     Minimal,
 }
 
@@ -56,16 +56,16 @@ pub(crate) fn mark_minimal(mut response: Response) -> Response {
     response
 }
 
-fn created_or_rejected(launched: Result<Job, ProblemDetails>) -> Response {
-    match launched {
+fn created_or_rejected(submitted: Result<Job, ProblemDetails>) -> Response {
+    match submitted {
         Ok(job) => json(StatusCode::CREATED, &job),
         Err(problem) => response::problem(&problem),
     }
 }
 
 fn describe_each<T>(
-    items: Vec<Result<Launched, ProblemDetails>>,
-    describe: impl Fn(&Launched) -> Result<T, ProblemDetails>,
+    items: Vec<Result<Submitted, ProblemDetails>>,
+    describe: impl Fn(&Submitted) -> Result<T, ProblemDetails>,
 ) -> impl Iterator<Item = Result<T, ProblemDetails>> {
     let items = items.into_iter().enumerate();
     items.map(move |(position, item)| {
@@ -74,63 +74,63 @@ fn describe_each<T>(
 }
 
 /// Returns the job's id, even if it was aborted, or `None` if no job was created.
-fn launched_id(result: &BatchResult) -> Option<&str> {
+fn submitted_id(result: &BatchResult) -> Option<&str> {
     let aborted = || result.problem.as_ref()?.job.as_deref();
     let job = result.job.as_deref().or_else(aborted)?;
     Some(&job.id)
 }
 
 impl AppState {
-    pub(in crate::handlers) fn respond_to_launch(
+    pub(in crate::handlers) fn respond_to_submission(
         &self,
-        launched: &Launched,
+        submitted: &Submitted,
         form: Form,
         visibility: &Visibility,
     ) -> Response {
         let response = match form {
-            Form::Full => created_or_rejected(self.launched_job(launched, visibility)),
-            Form::Minimal => match self.minimal(launched, visibility) {
+            Form::Full => created_or_rejected(self.submitted_job(submitted, visibility)),
+            Form::Minimal => match self.minimal(submitted, visibility) {
                 Ok(job) => mark_minimal(json(StatusCode::CREATED, &job)),
                 Err(problem) => response::problem(&problem),
             },
         };
-        self.with_rate_headers(&[&launched.outcome.job], response)
+        self.with_rate_headers(&[&submitted.outcome.job], response)
     }
 
-    pub(in crate::handlers) fn launched_job(
+    pub(in crate::handlers) fn submitted_job(
         &self,
-        launched: &Launched,
+        submitted: &Submitted,
         visibility: &Visibility,
     ) -> Result<Job, ProblemDetails> {
-        let outcome = &launched.outcome;
+        let outcome = &submitted.outcome;
         let mut job = self.job(&outcome.job, visibility)?;
-        job.deduplicated = launched.has_joined;
-        job.warnings.clone_from(&launched.warnings);
+        job.deduplicated = submitted.has_joined;
+        job.warnings.clone_from(&submitted.warnings);
         self.explain(job, outcome, visibility)
     }
 
-    pub(in crate::handlers) fn launch_summary(
+    pub(in crate::handlers) fn submission_summary(
         &self,
-        launched: &Launched,
+        submitted: &Submitted,
         visibility: &Visibility,
     ) -> Result<JobSummary, ProblemDetails> {
-        let outcome = &launched.outcome;
-        let read = |pool: &Pool| Some(summary::job(pool, &pool.job(&outcome.job)?));
+        let outcome = &submitted.outcome;
+        let read = |state: &ClusterState| Some(summary::job(state, &state.job(&outcome.job)?));
         match self.replica.read(read).filter(|it| it.reason.is_none()) {
             Some(mut job) => {
-                job.deduplicated = launched.has_joined;
-                job.warnings.clone_from(&launched.warnings);
+                job.deduplicated = submitted.has_joined;
+                job.warnings.clone_from(&submitted.warnings);
                 Ok(job)
             }
             // The error for an aborted job includes the full job, even in a minimal response.
-            None => self.launched_job(launched, visibility).map(Into::into),
+            None => self.submitted_job(submitted, visibility).map(Into::into),
         }
     }
 
     /// The problems in `items` must already name their positions.
     pub(super) fn respond_to_list(
         &self,
-        items: Vec<Result<Launched, ProblemDetails>>,
+        items: Vec<Result<Submitted, ProblemDetails>>,
         params_bytes: usize,
         form: Form,
         visibility: &Visibility,
@@ -140,7 +140,7 @@ impl AppState {
         let response = match form {
             Form::Full => {
                 let bytes = items.len() * RESULT_BYTES_TYPICAL + params_bytes;
-                let jobs = describe_each(items, |it| self.launched_job(it, visibility));
+                let jobs = describe_each(items, |it| self.submitted_job(it, visibility));
                 let results = Cell::new(Some(jobs.map(BatchResult::from)));
                 large_json(StatusCode::OK, &LazyBatchResponse { results }, bytes)
             }
@@ -155,28 +155,28 @@ impl AppState {
 
     fn minimal(
         &self,
-        launched: &Launched,
+        submitted: &Submitted,
         visibility: &Visibility,
     ) -> Result<MinimalJob, ProblemDetails> {
-        let outcome = &launched.outcome;
-        if matches!(outcome.standing, JobStatus::Aborted { .. }) {
+        let outcome = &submitted.outcome;
+        if matches!(outcome.status, JobStatus::Aborted { .. }) {
             self.explain(self.job(&outcome.job, visibility)?, outcome, visibility)?;
         }
-        let state = to_api::standing(&outcome.standing);
+        let state = to_api::job_status(&outcome.status);
         let mut job = MinimalJob::new(String::from(&*outcome.job), state);
-        job.deduplicated = launched.has_joined;
-        job.warnings.clone_from(&launched.warnings);
+        job.deduplicated = submitted.has_joined;
+        job.warnings.clone_from(&submitted.warnings);
         Ok(job)
     }
 
-    /// A repeat of a rejected launch gets no retry time, because it can never succeed (S40).
+    /// A repeat of a rejected submission gets no retry time, because it can never succeed (S40).
     fn explain(
         &self,
         job: Job,
         outcome: &JobOutcome,
         visibility: &Visibility,
     ) -> Result<Job, ProblemDetails> {
-        self.launched(job, visibility).map_err(|mut problem| {
+        self.submitted(job, visibility).map_err(|mut problem| {
             if outcome.repeated {
                 problem.retry_after_ms = None;
             }
@@ -185,7 +185,7 @@ impl AppState {
     }
 
     /// Like [`Job::launched`], with details of the limit that rejected the job.
-    pub(crate) fn launched(
+    pub(crate) fn submitted(
         &self,
         job: Job,
         visibility: &Visibility,
@@ -203,7 +203,8 @@ impl AppState {
         let Some(job) = problem.job.take_if(|job| job.deadlock.is_none()) else {
             return problem;
         };
-        let recorded = |pool: &Pool| meta_log::pause_or_event_max(pool, &pool.job(&job.id)?);
+        let recorded =
+            |state: &ClusterState| meta_log::pause_or_event_max(state, &state.job(&job.id)?);
         if let Some(cause) = self.replica.read(recorded) {
             problem.detail = format!("{}; {cause}", problem.detail);
         } else if problem.code == ErrorCode::RateLimited
@@ -215,11 +216,11 @@ impl AppState {
             problem.field = cause.field;
         }
         problem.detail.extend(self.overridden(&job.id));
-        problem.retry_after_ms = self.replica.read(|pool| {
+        problem.retry_after_ms = self.replica.read(|state| {
             // Use the last replicated timestamp, not the local clock: it is never ahead of the
             // leader's time.
-            let at = pool.stamp().at;
-            let admits = pool.admits_at(&job.id, at, &self.calendar())?;
+            let at = state.stamp().at;
+            let admits = state.admits_at(&job.id, at, &self.calendar())?;
             Some(to_api::millis_until(admits, at))
         });
         problem.job = Some(job);
@@ -227,38 +228,39 @@ impl AppState {
     }
 
     fn blocking_rate(&self, job: &str, visibility: &Visibility) -> Option<String> {
-        self.replica.read(|pool| {
-            let (view, at) = (pool.job(job)?, pool.stamp().at);
-            let (rates, name) = (pool.job_rates(&view, at), pool.pool_name(&view));
-            let tenant = pool.launch_options(view.number).tenant.as_deref();
-            let denial = pool.denial(
+        self.replica.read(|state| {
+            let (view, at) = (state.job(job)?, state.stamp().at);
+            let (rates, name) = (state.job_rates(&view, at), state.pool_name(&view));
+            let tenant = state.job_options(view.number).tenant.as_deref();
+            let denial = state.denial(
                 &rates,
                 (&name.unwrap_or_default(), tenant),
                 at,
                 &self.calendar(),
             )?;
-            Some(reasons::denial(pool, &denial, visibility))
+            Some(reasons::denial(state, &denial, visibility))
         })
     }
 
-    /// Describes the lack of a slot, server or place in the queue that rejected the job.
+    /// Describes the lack of a slot, worker or place in the queue that rejected the job.
     fn blocking_limit(&self, job: &Job, visibility: &Visibility) -> Option<Cause> {
         let name = job.pool.as_deref()?;
         let detail = match job.reason? {
             AbortReason::QueueFull => {
-                let cause =
-                    |pool: &Pool| full_queue::cause(pool, name, job.tenant.as_deref(), visibility);
+                let cause = |state: &ClusterState| {
+                    full_queue::cause(state, name, job.tenant.as_deref(), visibility)
+                };
                 return Some(self.replica.read(cause));
             }
             AbortReason::ConcurrencyLimited => self
                 .replica
-                .read(|pool| full_queue::no_slot(pool, name, job.tenant.as_deref())),
-            AbortReason::NoServer => self.replica.read(|pool| {
-                let spec = pool.job(&job.id)?.terms;
+                .read(|state| full_queue::no_slot(state, name, job.tenant.as_deref())),
+            AbortReason::NoServer => self.replica.read(|state| {
+                let spec = state.job(&job.id)?.spec;
                 let targets = spec.named_targets().join(", ");
                 let event = spec.event.as_ref().filter(|_| visibility.is_all());
                 let idle =
-                    event.map(|event| reasons::idle_workers(pool, event, spec.named_targets()));
+                    event.map(|event| reasons::idle_workers(state, event, spec.named_targets()));
                 let of = if targets.is_empty() {
                     String::new()
                 } else {
@@ -279,15 +281,15 @@ impl AppState {
 
     /// Describes the pool's override, if any, since an operator may have blocked the pool.
     fn overridden(&self, job: &str) -> Option<String> {
-        self.replica.read(|pool| {
-            let name = pool.pool_name(&pool.job(job)?)?;
-            Some(format!("; {}", pools::explain_overrides(pool, &name)?))
+        self.replica.read(|state| {
+            let name = state.pool_name(&state.job(job)?)?;
+            Some(format!("; {}", pools::explain_overrides(state, &name)?))
         })
     }
 
-    pub(crate) fn launch_response(&self, job: Job, visibility: &Visibility) -> Response {
+    pub(crate) fn submission_response(&self, job: Job, visibility: &Visibility) -> Response {
         let id = job.id.clone();
-        self.with_rate_headers(&[&id], created_or_rejected(self.launched(job, visibility)))
+        self.with_rate_headers(&[&id], created_or_rejected(self.submitted(job, visibility)))
     }
 
     /// Adds the headers of the jobs' tightest rate limit.
@@ -296,16 +298,16 @@ impl AppState {
     }
 
     pub(crate) fn batch_response(&self, batch: &BatchResponse) -> Response {
-        let ids: Vec<&str> = batch.results.iter().filter_map(launched_id).collect();
+        let ids: Vec<&str> = batch.results.iter().filter_map(submitted_id).collect();
         self.with_rate_headers(&ids, json(StatusCode::OK, batch))
     }
 
     /// Returns `None` if none of the jobs has a rate limit.
     fn tightest_rate(&self, ids: &[&str]) -> Option<Rate> {
         let calendar = self.calendar();
-        self.replica.read(|pool| {
-            let jobs = ids.iter().filter_map(|id| pool.job(id));
-            rate_headers::tightest(pool, jobs, pool.stamp().at, &calendar)
+        self.replica.read(|state| {
+            let jobs = ids.iter().filter_map(|id| state.job(id));
+            rate_headers::tightest(state, jobs, state.stamp().at, &calendar)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Routes of servers and their workers.
+//! Routes of workers, which the API calls servers.
 
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
@@ -6,7 +6,7 @@ use fermata_api::servers::{LeaveRequest, PollResponse, Server, ServerDefinition,
 use fermata_api::trace::PollTraces;
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::workers::{poll, servers};
+use crate::handlers::workers::{definitions, poll};
 use crate::middleware::auth::policy::Access::{Admin, Viewer, Worker};
 use crate::openapi::schemas::{inline, merged, of, page};
 
@@ -27,12 +27,12 @@ pub(super) fn routes() -> Vec<Route> {
                     .ok(&[merged::<PollResponse, PollTraces>])
                 },
             ),
-        get(routes::SERVERS, Viewer, servers::list)
+        get(routes::SERVERS, Viewer, definitions::list)
             .filtered()
             .describe("list_servers", "List servers", |it| {
                 it.query(inline::<PageQuery>).ok(&[page::<Server>])
             }),
-        put(routes::SERVER, Worker, servers::put)
+        put(routes::SERVER, Worker, definitions::put)
             .filtered()
             .preconditions()
             .describe("put_server", "Create or replace a server", |it| {
@@ -44,24 +44,24 @@ pub(super) fn routes() -> Vec<Route> {
                 .with_revision()
                 .headers(&["If-Match", "If-None-Match", "Prefer"], &[])
             }),
-        get(routes::SERVER, Viewer, servers::get)
+        get(routes::SERVER, Viewer, definitions::get)
             .filtered()
             .preconditions()
             .describe("get_server", "Get a server", |it| {
                 it.ok(&[of::<Server>]).with_revision()
             }),
-        delete(routes::SERVER, Worker, servers::delete)
+        delete(routes::SERVER, Worker, definitions::delete)
             .filtered()
             .preconditions()
             .describe("delete_server", "Delete a server", |it| {
                 it.no_content().with_revision()
             }),
-        post(routes::SERVER_DRAIN, Admin, servers::drain).describe(
+        post(routes::SERVER_DRAIN, Admin, definitions::drain).describe(
             "drain_server",
             "Drain a server",
             |it| it.ok(&[of::<Server>]),
         ),
-        post(routes::SERVER_LEAVE, Worker, servers::leave)
+        post(routes::SERVER_LEAVE, Worker, definitions::leave)
             .filtered()
             .describe("leave_server", "Report that a worker has stopped", |it| {
                 it.body(&[of::<LeaveRequest>], r#"{"incarnation": 1}"#)

@@ -1,27 +1,27 @@
-//! Renews the lease of a repeated launch with `confirm` (S41, S87).
+//! Renews the lease of a repeated submission with `confirm` (S41, S87).
 //!
-//! The response to such a launch may be the permit, and its holder counts the lease from when it
-//! sent the request. A first launch starts the lease after that time. A repeat must renew it, or the
+//! The response to such a submission may be the permit, and its holder counts the lease from when it
+//! sent the request. A first submission starts the lease after that time. A repeat must renew it, or the
 //! leader would count from the first one and could free the slot while the holder still runs.
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::outcome::{JobOutcome, Refusal};
 use tokio::time::timeout_at;
 
-use crate::handlers::operation::{Launched, Reply, Runner};
+use crate::handlers::operation::{Reply, Runner, Submitted};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
 
 impl Runner<'_> {
-    /// A launch whose lease cannot be renewed becomes an unknown outcome.
-    pub(in crate::handlers) async fn renew_repeated_launches(
+    /// A submission whose lease cannot be renewed becomes an unknown outcome.
+    pub(in crate::handlers) async fn renew_repeated_submissions(
         &self,
         replies: &mut [Result<Reply, ApiError>],
     ) {
         let (mut positions, mut outcomes) = (Vec::new(), Vec::new());
         for (position, reply) in replies.iter_mut().enumerate() {
-            if let Ok(Reply::Launched(Launched { outcome, .. })) = reply
+            if let Ok(Reply::Submitted(Submitted { outcome, .. })) = reply
                 && self.app.needs_renewal(outcome)
             {
                 positions.push(position);
@@ -43,16 +43,20 @@ impl Runner<'_> {
 impl AppState {
     fn needs_renewal(&self, outcome: &JobOutcome) -> bool {
         outcome.repeated
-            && !outcome.standing.is_final()
-            && self.replica.read(|pool| {
+            && !outcome.status.is_final()
+            && self.replica.read(|state| {
                 // The renewal reports a job that is gone.
-                let job = pool.job(&outcome.job);
-                job.is_none_or(|it| pool.job_attributes(it.number).contains(&Attribute::Confirm))
+                let job = state.job(&outcome.job);
+                job.is_none_or(|it| {
+                    state
+                        .job_attributes(it.number)
+                        .contains(&Attribute::Confirm)
+                })
             })
     }
 
     /// Renews each lease, or updates the outcome if its job has ended meanwhile. Returns false for
-    /// those whose outcome is unknown. That is never `no_leader`, because a launch was applied.
+    /// those whose outcome is unknown. That is never `no_leader`, because a submission was applied.
     async fn renew_repeated(
         &self,
         deadline: Deadline,
@@ -65,8 +69,8 @@ impl AppState {
         let finish = |(outcome, heard): (&mut JobOutcome, Result<(), Refusal>)| match heard {
             Ok(()) => true,
             Err(Refusal::Final) => {
-                let standing = self.replica.read(|pool| pool.standing(&outcome.job));
-                standing.map(|it| outcome.standing = it).is_some()
+                let status = self.replica.read(|state| state.job_status(&outcome.job));
+                status.map(|it| outcome.status = it).is_some()
             }
             Err(_) => false,
         };

@@ -1,6 +1,6 @@
-//! Wakes the heads of lanes that wait for a server one at a time, while a server has room (S172).
+//! Wakes the heads of lanes that wait for a worker one at a time, while a worker has room (S172).
 //!
-//! Each set of targets has its own holder, and many sets may include one server. Waking all of them for each
+//! Each set of targets has its own holder, and many sets may include one worker. Waking all of them for each
 //! free place would make a start as slow as their number.
 
 use alloc::boxed::Box;
@@ -17,7 +17,7 @@ use crate::parts::waiters::Scheduler;
 /// How many holders one search compares. Part of the format.
 const COMPARED_MAX: usize = 64;
 
-/// The holders that name one server or group.
+/// The holders that name one worker or group.
 #[derive(Debug, Default)]
 struct Target {
     /// By flow, age and number.
@@ -27,9 +27,9 @@ struct Target {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct ServerOffers {
+pub(crate) struct WorkerOffers {
     targets: SortedMap<Box<str>, Target>,
-    /// The targets that may have a server with room, by their first holder. Empty between commands, unless
+    /// The targets that may have a worker with room, by their first holder. Empty between commands, unless
     /// the entry has used up its budget.
     offered: SortedSet<(Rank, Box<str>)>,
 }
@@ -42,7 +42,7 @@ impl Target {
     }
 }
 
-impl ServerOffers {
+impl WorkerOffers {
     /// Adds or removes a holder. A new one is offered the target, which may have gained room meanwhile.
     pub(super) fn update(&mut self, name: &str, flow: &FlowKey, holder: Rank, waits: bool) {
         let target = self.targets.entry(name.into()).or_default();
@@ -85,8 +85,8 @@ impl ServerOffers {
 }
 
 impl Scheduler<'_> {
-    /// The rank with which the first holder that a server has room for would compete.
-    pub(in crate::parts::waiters) fn next_server_holder(&mut self) -> Option<Rank> {
+    /// The rank with which the first holder that a worker has room for would compete.
+    pub(in crate::parts::waiters) fn next_worker_holder(&mut self) -> Option<Rank> {
         let offers = &self.waiters.managed.offers;
         if !offers.has_offers() {
             return None;
@@ -96,8 +96,8 @@ impl Scheduler<'_> {
             if best.is_some_and(|best| best <= *first) || compared >= COMPARED_MAX {
                 break;
             }
-            let server = self.fleet.server_with_room(slice::from_ref(name), 1);
-            let Some(target) = server.and_then(|_| offers.targets.get(name)) else {
+            let worker = self.fleet.worker_with_room(slice::from_ref(name), 1);
+            let Some(target) = worker.and_then(|_| offers.targets.get(name)) else {
                 full.push(offer.clone());
                 continue;
             };
@@ -116,8 +116,8 @@ impl Scheduler<'_> {
         best
     }
 
-    pub(in crate::parts::waiters) fn wake_server_holder(&mut self, job: JobNumber) {
-        self.clear_gate(job, Gate::Server);
-        self.wake_managed(job, Gate::Server);
+    pub(in crate::parts::waiters) fn wake_worker_holder(&mut self, job: JobNumber) {
+        self.clear_gate(job, Gate::Worker);
+        self.wake_managed(job, Gate::Worker);
     }
 }

@@ -1,4 +1,4 @@
-//! Tells a client the generated ids of a launch whose outcome is unknown, so that it can retry.
+//! Tells a client the generated ids of a submission whose outcome is unknown, so that it can retry.
 //!
 //! The leader may die without responding, so the node with the client's connection picks the ids.
 
@@ -25,7 +25,7 @@ pub(crate) async fn assign(mut request: BoxedRequest, next: impl Continuation) -
     }
     let seed = IdSeed::generate();
     seed.write(&mut parts.headers);
-    let launches = request.body.clone();
+    let submissions = request.body.clone();
     let response = next.run(request).await;
     if response.status() != StatusCode::SERVICE_UNAVAILABLE {
         return response;
@@ -34,18 +34,18 @@ pub(crate) async fn assign(mut request: BoxedRequest, next: impl Continuation) -
     let Ok(problem) = body.collect().await.map(Collected::to_bytes) else {
         return ApiError::unknown().into_response();
     };
-    let body = with_ids(&problem, &launches, seed).map_or_else(|| problem.into(), Body::from);
+    let body = with_ids(&problem, &submissions, seed).map_or_else(|| problem.into(), Body::from);
     parts.headers.remove(CONTENT_LENGTH);
     Response::from_parts(parts, body)
 }
 
 /// Returns `None` for other problems, and if the client chose every id.
-fn with_ids(problem: &[u8], launches: &[u8], seed: IdSeed) -> Option<String> {
+fn with_ids(problem: &[u8], submissions: &[u8], seed: IdSeed) -> Option<String> {
     let mut problem: Value = serde_json::from_slice(problem).ok()?;
     if problem["code"] != "unknown_outcome" {
         return None;
     }
-    let (is_batch, given) = match LaunchBody::decode(launches).ok()? {
+    let (is_batch, given) = match LaunchBody::decode(submissions).ok()? {
         LaunchBody::One(request) => (false, vec![request.id]),
         LaunchBody::Batch(items) => (
             true,
@@ -66,7 +66,7 @@ fn with_ids(problem: &[u8], launches: &[u8], seed: IdSeed) -> Option<String> {
         format!("to retry safely, add \"id\": \"{id}\"")
     };
     problem["detail"] = json!(format!(
-        "the launch may have been applied or may still be; {advice}"
+        "the submission may have been applied or may still be; {advice}"
     ));
     Some(problem.to_string())
 }

@@ -1,20 +1,20 @@
-//! What a launch would inherit, join or replace.
+//! What a submission would inherit, join or replace.
 
 use alloc::sync::Arc;
 
-use crate::engine::Pool;
-use crate::model::command::Launch;
+use crate::engine::ClusterState;
+use crate::model::command::JobRequest;
 use crate::model::submission::Submission;
 use crate::parts::gates::Applicant;
 
-impl Pool {
-    /// The id of the job that a launch has joined or would join, instead of creating one (S101).
+impl ClusterState {
+    /// The id of the job that a submission has joined or would join, instead of creating one (S101).
     #[must_use]
     pub fn duplicate_of(&self, submission: &Submission<'_>) -> Option<&str> {
         self.resolver().duplicate_of(submission)
     }
 
-    /// Whether a launch would end a waiting job, and so needs no room under `unfinished_max` (S191).
+    /// Whether a submission would end a waiting job, and so needs no room under `unfinished_max` (S191).
     #[must_use]
     pub fn replaces_waiting_job(&self, submission: &Submission<'_>) -> bool {
         self.resolver().replaces_waiting_job(submission)
@@ -38,16 +38,16 @@ impl Pool {
         Some(&*self.jobs.get(old.number()).filter(|_| !runs_alone)?.id)
     }
 
-    /// The length of the parameters that this launch's job has, or would have.
+    /// The length of the parameters that this submission's job has, or would have.
     #[must_use]
-    pub fn params_len(&self, launch: &Launch) -> usize {
-        self.resolver().params_len(launch)
+    pub fn params_len(&self, request: &JobRequest) -> usize {
+        self.resolver().params_len(request)
     }
 
-    /// The tenant of a launch's event, or `None` if the launch is not valid in this state.
+    /// The tenant of a submission's event, or `None` if the submission is not valid in this state.
     #[must_use]
-    pub fn event_tenant(&self, launch: &Launch) -> Option<Option<&str>> {
-        let event = self.resolver().definition_of(launch, None).ok()?.event;
+    pub fn event_tenant(&self, request: &JobRequest) -> Option<Option<&str>> {
+        let event = self.resolver().definition_of(request, None).ok()?.event;
         Some(event.and_then(|it| self.definitions.event_triggers(&it.id).tenant))
     }
 

@@ -1,14 +1,14 @@
-//! The directories that may have `impl Pool`.
+//! The directories that may have `impl ClusterState`.
 
 use crate::harness::{assert_error, assert_passes};
 
-const METHODS: &str = "\nimpl Pool { fn f(&self) {} }";
+const METHODS: &str = "\nimpl ClusterState { fn f(&self) {} }";
 
 #[test]
 fn other_directories_are_reported() {
     for directory in ["engine/ledger", "engine/jobs/inner", "explain"] {
         let path = format!("crates/pool/src/{directory}/a.rs");
-        let expected = format!(":2: {directory} must not add methods to Pool");
+        let expected = format!(":2: {directory} must not add methods to ClusterState");
         assert_error(path.leak(), METHODS, &expected);
     }
 }

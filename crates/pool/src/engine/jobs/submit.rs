@@ -1,15 +1,15 @@
-//! Decides whether a launch repeats a request, reruns a job, joins one, replaces one or creates one.
+//! Decides whether a submission repeats a request, reruns a job, joins one, replaces one or creates one.
 
-use crate::engine::Pool;
+use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::Launch;
+use crate::model::command::JobRequest;
 use crate::model::outcome::Refusal;
 use crate::model::submission::Submission;
 use crate::parts::jobs::fingerprint;
 
-impl Pool {
-    fn launch(
+impl ClusterState {
+    fn submit(
         &mut self,
         submission: &Submission<'_>,
         actor: &str,
@@ -17,7 +17,7 @@ impl Pool {
     ) -> Result<PendingOutcome, Refusal> {
         let sender = self.authorizer().authorize_sender(submission)?;
         let fingerprint = fingerprint(submission);
-        if let Some(row) = self.jobs.holder_of_id(&submission.launch.id, &self.header) {
+        if let Some(row) = self.jobs.holder_of_id(&submission.request.id, &self.header) {
             return self
                 .jobs
                 .repeated_job(row, fingerprint)
@@ -30,7 +30,7 @@ impl Pool {
         let owner = sender.owner.as_deref();
         if let Some(joined) = self.resolver().job_to_join(submission, owner)? {
             self.store_duplicate(submission, fingerprint, sender.owner, joined);
-            self.expedite(joined, submission.launch, context);
+            self.expedite(joined, submission.request, context);
             return Ok(PendingOutcome::first(joined));
         }
         let number = if submission.replaces() {
@@ -41,20 +41,20 @@ impl Pool {
         Ok(PendingOutcome::first(number))
     }
 
-    pub(crate) fn launch_scoped(
+    pub(crate) fn submit_scoped(
         &mut self,
-        launch: &Launch,
+        request: &JobRequest,
         attributes: &[Attribute],
         actor: &str,
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let Some(id) = self.authorizer().rescoped_id(&launch.id, attributes) else {
-            return self.launch(&Submission::new(launch, attributes), actor, context);
+        let Some(id) = self.authorizer().rescoped_id(&request.id, attributes) else {
+            return self.submit(&Submission::new(request, attributes), actor, context);
         };
-        let launch = Launch {
+        let request = JobRequest {
             id,
-            ..launch.clone()
+            ..request.clone()
         };
-        self.launch(&Submission::new(&launch, attributes), actor, context)
+        self.submit(&Submission::new(&request, attributes), actor, context)
     }
 }

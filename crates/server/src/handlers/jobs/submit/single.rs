@@ -1,4 +1,4 @@
-//! Validates one launch and chooses its id, on its own route or in `POST /v1/batch`.
+//! Validates one submission and chooses its id, on its own route or in `POST /v1/batch`.
 
 use fermata_api::jobs::Launch;
 use fermata_api::problem::ProblemDetails;
@@ -9,23 +9,23 @@ use crate::idempotency::fingerprint;
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::state::AppState;
 
-/// A validated launch that is not authorized yet.
+/// A validated submission that is not authorized yet.
 #[derive(Clone)]
-pub(in crate::handlers) struct SingleLaunch {
+pub(in crate::handlers) struct SingleSubmission {
     pub(in crate::handlers) job: NewJob,
     /// Whether the id comes from an idempotency key.
     pub(in crate::handlers) is_derived: bool,
     pub(in crate::handlers) trace: Option<TraceContext>,
 }
 
-/// Where the id of a launch comes from, unless it has its own.
+/// Where the id of a submission comes from, unless it has its own.
 pub(in crate::handlers) enum IdSource {
     Key(String),
-    /// Has the launch's position in its request.
+    /// Has the submission's position in its request.
     Seed(IdSeed, usize),
 }
 
-impl SingleLaunch {
+impl SingleSubmission {
     /// `json` is the text from which `request` was parsed.
     pub(in crate::handlers) fn new(
         app: &AppState,
@@ -44,7 +44,7 @@ impl SingleLaunch {
             }
         };
         let has_new_id = request.id.is_none() && !is_derived;
-        let mut job = NewJob::new(request, &id, fingerprint::of_launch(json))?;
+        let mut job = NewJob::new(request, &id, fingerprint::of_submission(json))?;
         job.has_new_id = has_new_id;
         Ok(Self {
             job,

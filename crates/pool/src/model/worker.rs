@@ -1,7 +1,7 @@
-//! A server's definition, liveness and load.
+//! A worker's definition, liveness and load.
 
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::definitions::ServerDefinition;
+use crate::model::definitions::WorkerDefinition;
 use crate::model::id::check_id;
 use crate::model::limits::InvalidField;
 use crate::model::time::Instant;
@@ -10,21 +10,21 @@ use alloc::format;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of superseded incarnations kept per server.
+/// Maximum number of superseded incarnations kept per worker.
 pub const SUPERSEDED_MAX: usize = 64;
 
-/// How long a server that no admin configured stays offline and without jobs before it is deleted,
+/// How long a worker that no admin configured stays offline and without jobs before it is deleted,
 /// in seconds (S77).
-pub const SERVER_EXPIRY_S: u64 = 86_400;
+pub const WORKER_EXPIRY_S: u64 = 86_400;
 
-/// Maximum number of events in a server's filter (S184).
+/// Maximum number of events in a worker's filter (S184).
 const EVENT_FILTER_MAX: usize = 32;
 
 /// A target that executes jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Server {
+pub struct Worker {
     /// The configuration.
-    pub definition: ServerDefinition,
+    pub definition: WorkerDefinition,
     /// Increases with each update of the definition.
     pub revision: u64,
     /// The worker's current incarnation.
@@ -50,8 +50,8 @@ pub struct Server {
     pub used: u32,
 }
 
-impl Server {
-    /// Free capacity in weight units; 0 if the server is offline, draining or disabled.
+impl Worker {
+    /// Free capacity in weight units; 0 if the worker is offline, draining or disabled.
     #[must_use]
     pub fn room(&self) -> u32 {
         if !self.is_available() {
@@ -73,47 +73,47 @@ impl Server {
         !self.online && self.jobs == 0
     }
 
-    /// The targets that match this server: the wildcard, its id and its groups.
+    /// The targets that match this worker: the wildcard, its id and its groups.
     pub(crate) fn target_names(&self) -> impl Iterator<Item = &str> {
-        let own = [ANY_SERVER, &self.definition.id];
+        let own = [ANY_WORKER, &self.definition.id];
         let groups = self.definition.groups.iter().map(|group| &**group);
         own.into_iter().chain(groups)
     }
 }
 
-/// The target that matches every server.
-pub(crate) const ANY_SERVER: &str = "";
+/// The target that matches every worker.
+pub(crate) const ANY_WORKER: &str = "";
 
-/// The wildcard of an owner's isolated servers, which [`ANY_SERVER`] does not match (S229). No ID has an at sign.
+/// The wildcard of an owner's isolated workers, which [`ANY_WORKER`] does not match (S229). No ID has an at sign.
 pub(crate) fn owner_target(owner: &str) -> Box<str> {
     ["@", owner].concat().into()
 }
 
 /// The targets of a job that names none, and whose owner has isolated workers.
 pub(crate) fn wildcards_of(owner: &str) -> Vec<Box<str>> {
-    Vec::from([ANY_SERVER.into(), owner_target(owner)])
+    Vec::from([ANY_WORKER.into(), owner_target(owner)])
 }
 
-/// The servers and groups among a job's targets.
+/// The workers and groups among a job's targets.
 pub(crate) fn named_targets(targets: &[Box<str>]) -> &[Box<str>] {
-    let are_wildcards = targets.first().is_some_and(|first| **first == *ANY_SERVER);
+    let are_wildcards = targets.first().is_some_and(|first| **first == *ANY_WORKER);
     if are_wildcards { &[] } else { targets }
 }
 
 /// A job's targets, or the wildcard if it has none.
 pub(crate) fn job_targets(targets: &[Box<str>]) -> impl Iterator<Item = &str> {
-    let every = targets.is_empty().then_some(ANY_SERVER);
+    let every = targets.is_empty().then_some(ANY_WORKER);
     every
         .into_iter()
         .chain(targets.iter().map(|target| &**target))
 }
 
-/// Whether a job with these targets can run on the server.
-pub(crate) fn is_targeted(server: &Server, targets: &[Box<str>]) -> bool {
-    job_targets(targets).any(|target| server.target_names().any(|name| name == target))
+/// Whether a job with these targets can run on the worker.
+pub(crate) fn is_targeted(worker: &Worker, targets: &[Box<str>]) -> bool {
+    job_targets(targets).any(|target| worker.target_names().any(|name| name == target))
 }
 
-/// A target as it applies to the jobs of one event. A server with an event filter is indexed only under
+/// A target as it applies to the jobs of one event. A worker with an event filter is indexed only under
 /// such names, so that the index needs no second kind of lookup. No ID has a slash.
 pub(crate) fn event_target(event: &str, target: &str) -> Box<str> {
     [event, "/", target].concat().into()
@@ -127,7 +127,7 @@ pub(crate) fn event_targets(event: &str, targets: &[Box<str>]) -> Vec<Box<str>> 
         .collect()
 }
 
-/// The targets of a dedicated event's job. Without any of its own, it matches only the servers that list the event (S218).
+/// The targets of a dedicated event's job. Without any of its own, it matches only the workers that list the event (S218).
 pub(crate) fn dedicated_targets(event: &str, targets: &[Box<str>]) -> Vec<Box<str>> {
     if named_targets(targets).is_empty() {
         Vec::from_iter(job_targets(targets).map(|wildcard| event_target(event, wildcard)))
@@ -150,10 +150,10 @@ pub(crate) fn check_event_filter(events: &[Box<str>]) -> Result<(), InvalidField
     events.try_for_each(|(position, event)| check_id(&format!("events[{position}]"), event))
 }
 
-/// The filter of a server whose two lists have nothing in common. No event can have this ID.
+/// The filter of a worker whose two lists have nothing in common. No event can have this ID.
 const NO_EVENT: &str = "(none)";
 
-/// The events that an admin allows a server, and those that its worker takes (S205). An empty list
+/// The events that an admin allows a worker, and those that it takes (S205). An empty list
 /// allows all. Stored since format 7.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventFilters {
@@ -186,7 +186,7 @@ impl EventFilters {
     }
 }
 
-/// The filter that the attributes of a server's definition give it.
+/// The filter that the attributes of a worker's definition give it.
 pub(crate) fn event_filter_of(attributes: &[Attribute]) -> Vec<Box<str>> {
     match find_attribute!(attributes, EventFilters) {
         Some(filters) => filters.effective(),

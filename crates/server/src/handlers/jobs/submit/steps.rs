@@ -1,4 +1,4 @@
-//! The steps of a launch before and after its proposal, for [`Runner`].
+//! The steps of a submission before and after its proposal, for [`Runner`].
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
@@ -6,9 +6,9 @@ use fermata_pool::format::IMMEDIATE_CONFIRMATIONS;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::trace::TraceContext;
 
-use super::single::SingleLaunch;
+use super::single::SingleSubmission;
 use crate::convert::submission::NewJob;
-use crate::handlers::operation::{Launched, Pending, Reply, Runner, Step};
+use crate::handlers::operation::{Pending, Reply, Runner, Step, Submitted};
 use crate::idempotency::joins::Joiner;
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
@@ -17,8 +17,8 @@ use crate::warnings::costs::of_cost_max;
 use crate::warnings::superseded::of_overlap;
 
 impl Runner<'_> {
-    /// Proposes an authorized launch, with the attributes of its sender.
-    pub(super) fn launch_step(&mut self, mut job: NewJob, sender: &[Attribute]) -> Step {
+    /// Proposes an authorized submission, with the attributes of its sender.
+    pub(super) fn submit_step(&mut self, mut job: NewJob, sender: &[Attribute]) -> Step {
         if job.may_hold_id() {
             job.parts_mut().1.extend(self.chosen_id());
         }
@@ -30,7 +30,7 @@ impl Runner<'_> {
         }
         let replaces = job.has(&Attribute::Replace);
         let joiner = || Box::new(Joiner::new(&job.submission()));
-        let pending = Pending::Launch {
+        let pending = Pending::Submit {
             joiner: (job.has_dedup_key() && !replaces).then(joiner),
             has_cost_max: job.has_cost_max(),
             replaces,
@@ -47,12 +47,12 @@ impl Runner<'_> {
         Step::Propose(command, pending)
     }
 
-    /// The launch's job, with the id that it has for the sender's owner (S111).
-    pub(super) fn scoped_job(&self, mut launch: SingleLaunch) -> NewJob {
-        if launch.is_derived {
-            self.app.scope_job(self.principal, &mut launch.job);
+    /// The submission's job, with the id that it has for the sender's owner (S111).
+    pub(super) fn scoped_job(&self, mut request: SingleSubmission) -> NewJob {
+        if request.is_derived {
+            self.app.scope_job(self.principal, &mut request.job);
         }
-        launch.job
+        request.job
     }
 
     /// The attributes that every job of a request gets from its sender.
@@ -61,16 +61,16 @@ impl Runner<'_> {
         Vec::from_iter(self.owner.clone().into_iter().chain(trace))
     }
 
-    pub(in crate::handlers) async fn prepare_launch(
+    pub(in crate::handlers) async fn prepare_submission(
         &mut self,
-        mut launch: SingleLaunch,
+        mut request: SingleSubmission,
     ) -> Result<Step, ApiError> {
-        let sender = self.sender(launch.trace.take());
-        let job = self.authorize_launch(self.scoped_job(launch)).await?;
-        Ok(self.launch_step(job, &sender))
+        let sender = self.sender(request.trace.take());
+        let job = self.authorize_request(self.scoped_job(request)).await?;
+        Ok(self.submit_step(job, &sender))
     }
 
-    pub(in crate::handlers) fn finish_launch(
+    pub(in crate::handlers) fn finish_submission(
         &mut self,
         joiner: Option<&Joiner>,
         has_cost_max: bool,
@@ -79,19 +79,23 @@ impl Runner<'_> {
     ) -> Result<Step, ApiError> {
         match outcome {
             Outcome::Job(outcome) => {
-                let joined = joiner.and_then(|it| self.app.replica.read(|pool| it.joined(pool)));
+                let joined = joiner.and_then(|it| self.app.replica.read(|state| it.joined(state)));
                 let (has_joined, mut warnings) = (joined.is_some(), joined.unwrap_or_default());
                 if has_cost_max {
                     warnings.extend(
                         self.app
                             .replica
-                            .read(|pool| of_cost_max(pool, &outcome.job)),
+                            .read(|state| of_cost_max(state, &outcome.job)),
                     );
                 }
                 if replaces {
-                    warnings.extend(self.app.replica.read(|pool| of_overlap(pool, &outcome.job)));
+                    warnings.extend(
+                        self.app
+                            .replica
+                            .read(|state| of_overlap(state, &outcome.job)),
+                    );
                 }
-                Ok(Step::Done(Reply::Launched(Launched {
+                Ok(Step::Done(Reply::Submitted(Submitted {
                     outcome,
                     has_joined,
                     warnings,

@@ -1,12 +1,12 @@
-//! Decides which servers a worker key may act for, and which groups it may give them (S108).
+//! Decides which workers a worker key may act for, and which groups it may give them (S108).
 //!
-//! Server ids and groups are both targets, so a worker that chose either freely could receive the
-//! jobs of another server.
+//! Worker ids and groups are both targets, so a worker that chose either freely could receive the
+//! jobs of another.
 
 use super::Authorizer;
 use crate::model::access::{ApiKey, GroupSource, Role};
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::definitions::ServerDefinition;
+use crate::model::definitions::WorkerDefinition;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
 use crate::model::restrictions::check_listed;
@@ -18,14 +18,14 @@ impl Authorizer<'_> {
     pub(crate) fn authorize_definition(
         self,
         key: &ApiKey,
-        definition: &ServerDefinition,
+        definition: &WorkerDefinition,
     ) -> Result<(), InvalidField> {
-        let ServerDefinition { id, groups, .. } = definition;
+        let WorkerDefinition { id, groups, .. } = definition;
         if let Some(kept) = self.gates.fleet.admin_groups(id) {
             let error = || InvalidField::new("groups", "other groups", "those that an admin set");
             return (kept == &groups[..]).then_some(()).ok_or_else(error);
         }
-        if key.server.is_none()
+        if key.worker.is_none()
             && self.gates.fleet.takes_name(definition)
             && self.is_group_name(key, id)
         {
@@ -42,7 +42,7 @@ impl Authorizer<'_> {
         let mut joined = groups
             .iter()
             .filter(|it| ***it != **id && !before.contains(it));
-        match joined.find(|group| self.is_server_name(group)) {
+        match joined.find(|group| self.is_worker_name(group)) {
             Some(group) => {
                 let allowed = "a group that is not the id of another server";
                 Err(InvalidField::new(
@@ -55,27 +55,27 @@ impl Authorizer<'_> {
         }
     }
 
-    /// Checks that a worker key may receive the jobs of a server's id and current groups.
+    /// Checks that a worker key may receive the jobs of a worker's id and current groups.
     pub(crate) fn authorize_membership(
         self,
         key: &ApiKey,
-        server: &str,
+        worker: &str,
     ) -> Result<(), InvalidField> {
-        match self.gates.fleet.admin_groups(server) {
+        match self.gates.fleet.admin_groups(worker) {
             Some(_) => Ok(()),
             None => self
-                .check_groups_listed(key, server)
-                .and_then(|()| self.check_id_unlisted(key, server)),
+                .check_groups_listed(key, worker)
+                .and_then(|()| self.check_id_unlisted(key, worker)),
         }
     }
 
     /// Keeps an unbound key with `groups` from serving under a name that another owner uses.
-    fn check_id_unlisted(self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+    fn check_id_unlisted(self, key: &ApiKey, worker: &str) -> Result<(), InvalidField> {
         let Some(groups) = self.access.allowed_groups(key) else {
             return Ok(());
         };
-        let is_approved = key.server.is_some() || groups.iter().any(|it| **it == *server);
-        let mut listers = self.access.keys_listing(server);
+        let is_approved = key.worker.is_some() || groups.iter().any(|it| **it == *worker);
+        let mut listers = self.access.keys_listing(worker);
         if is_approved || listers.all(|other| other.owner == key.owner) {
             return Ok(());
         }
@@ -83,19 +83,19 @@ impl Authorizer<'_> {
                        or a key that is bound to it";
         Err(InvalidField::new(
             "id",
-            format!("server \"{server}\""),
+            format!("server \"{worker}\""),
             allowed,
         ))
     }
 
-    fn check_groups_listed(self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+    fn check_groups_listed(self, key: &ApiKey, worker: &str) -> Result<(), InvalidField> {
         let Some(allowed) = self.access.allowed_groups(key) else {
             return Ok(());
         };
         let mut groups = self
             .gates
             .fleet
-            .groups_of(server)
+            .groups_of(worker)
             .unwrap_or_default()
             .iter();
         if groups.all(|group| allowed.contains(group)) {
@@ -104,19 +104,19 @@ impl Authorizer<'_> {
         let allowed = "a server in no groups but those that the key lists";
         Err(InvalidField::new(
             "id",
-            format!("server \"{server}\""),
+            format!("server \"{worker}\""),
             allowed,
         ))
     }
 
-    /// A server that is in a group of its own name shares that name with the group.
-    pub(crate) fn is_server_name(self, name: &str) -> bool {
+    /// A worker that is in a group of its own name shares that name with the group.
+    pub(crate) fn is_worker_name(self, name: &str) -> bool {
         match self.gates.fleet.groups_of(name) {
             Some(groups) => groups.iter().all(|it| **it != *name),
             None => self
                 .access
                 .keys("")
-                .any(|it| it.key.server.as_deref() == Some(name)),
+                .any(|it| it.key.worker.as_deref() == Some(name)),
         }
     }
 
@@ -131,10 +131,10 @@ impl Authorizer<'_> {
             && (!self.gates.fleet.other_members(name).is_empty() || all.any(lists))
     }
 
-    /// Checks the key that stores a server, if any, and returns who will have chosen its groups.
+    /// Checks the key that stores a worker, if any, and returns who will have chosen its groups.
     pub(crate) fn authorize_groups(
         self,
-        definition: &ServerDefinition,
+        definition: &WorkerDefinition,
         attributes: &[Attribute],
     ) -> Result<Option<GroupSource>, Refusal> {
         let number = self.gates.fleet.capacity().number(&definition.id);
@@ -160,7 +160,7 @@ impl Authorizer<'_> {
                 is_edit.then_some(GroupSource::Admin)
             });
         };
-        self.authorize_server(key, &definition.id)
+        self.authorize_worker(key, &definition.id)
             .and_then(|()| self.authorize_definition(key, definition))
             .map_err(Refusal::Invalid)?;
         let is_unapproved =
@@ -183,53 +183,53 @@ impl Authorizer<'_> {
         !is_isolated || is_owners_event
     }
 
-    /// Checks that a worker key may act for a server, which need not exist.
-    pub(crate) fn authorize_server(self, key: &ApiKey, server: &str) -> Result<(), InvalidField> {
+    /// Checks that a worker key may act for a worker, which need not exist.
+    pub(crate) fn authorize_worker(self, key: &ApiKey, worker: &str) -> Result<(), InvalidField> {
         if key.role == Role::Admin {
             return Ok(());
         }
-        if let Some(bound) = key.server.as_deref().filter(|bound| *bound != server) {
+        if let Some(bound) = key.worker.as_deref().filter(|bound| *bound != worker) {
             let allowed = format!("\"{bound}\", which the key is bound to");
             return Err(InvalidField::new(
                 "id",
-                format!("server \"{server}\""),
+                format!("server \"{worker}\""),
                 allowed,
             ));
         }
-        if self.gates.fleet.server_owner(server) == Some(&key.owner) {
+        if self.gates.fleet.worker_owner(worker) == Some(&key.owner) {
             return Ok(());
         }
-        if key.server.is_none() && self.access.allowed_groups(key).is_some() {
-            if self.gates.fleet.server_owner(server).is_some() {
-                let given = format!("server \"{server}\" of another owner");
+        if key.worker.is_none() && self.access.allowed_groups(key).is_some() {
+            if self.gates.fleet.worker_owner(worker).is_some() {
+                let given = format!("server \"{worker}\" of another owner");
                 return Err(InvalidField::new(
                     "id",
                     given,
                     "a new server or the owner's",
                 ));
             }
-            self.check_groups_listed(key, server)?;
+            self.check_groups_listed(key, worker)?;
         }
-        if key.server.is_none() && self.access.is_reserved_from(key, server) {
+        if key.worker.is_none() && self.access.is_reserved_from(key, worker) {
             let allowed = "a server to which no key of another owner is bound";
             return Err(InvalidField::new(
                 "id",
-                format!("server \"{server}\""),
+                format!("server \"{worker}\""),
                 allowed,
             ));
         }
         let is_in_use = self
             .gates
             .fleet
-            .server_named(server)
+            .worker_named(worker)
             .is_ok_and(|(_, it)| it.online || it.jobs > 0);
-        match self.gates.fleet.server_owner(server) {
+        match self.gates.fleet.worker_owner(worker) {
             Some(owner) if is_in_use => Err(InvalidField::new(
                 "id",
                 if self.access.restrictions(key).is_some_and(|it| it.reads_own) {
-                    format!("server \"{server}\" of another owner")
+                    format!("server \"{worker}\" of another owner")
                 } else {
-                    format!("server \"{server}\" of owner \"{owner}\"")
+                    format!("server \"{worker}\" of owner \"{owner}\"")
                 },
                 "a server of the key's owner, or one that is offline and has no jobs",
             )),

@@ -1,16 +1,16 @@
-//! The plain heads that wait for a server, with one representative for each waiter class.
+//! The plain heads that wait for a worker, with one representative for each waiter class.
 
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::job::{ScopeNumber, ServerNumber};
-use crate::model::server::job_targets;
+use crate::model::job::{ScopeNumber, WorkerNumber};
+use crate::model::worker::job_targets;
 use crate::parts::fleet::Fleet;
 use alloc::boxed::Box;
 
 /// By target, the weight, order and pool of each head.
 #[derive(Debug, Default)]
-pub(crate) struct ServerWaiters(SortedMap<Box<str>, SortedSet<(u32, u64, ScopeNumber)>>);
+pub(crate) struct WorkerWaiters(SortedMap<Box<str>, SortedSet<(u32, u64, ScopeNumber)>>);
 
-impl ServerWaiters {
+impl WorkerWaiters {
     /// Adds or removes a head under each of its targets.
     pub(crate) fn update(
         &mut self,
@@ -30,17 +30,17 @@ impl ServerWaiters {
         }
     }
 
-    /// The order and pool of the first head that fits on this server.
+    /// The order and pool of the first head that fits on this worker.
     pub(crate) fn best_fit(
         &self,
         fleet: &Fleet,
-        number: ServerNumber,
+        number: WorkerNumber,
     ) -> Option<(u64, ScopeNumber)> {
         if self.0.is_empty() {
             return None;
         }
-        let server = fleet.get(number)?;
-        let room = Some(fleet.capacity().room(number, server)).filter(|room| *room > 0)?;
+        let worker = fleet.get(number)?;
+        let room = Some(fleet.capacity().room(number, worker)).filter(|room| *room > 0)?;
         fleet
             .target_names(number)
             .filter_map(|target| best_within(self.0.get(target)?, room))
