@@ -574,7 +574,7 @@ export interface paths {
         get: operations["list_jobs"];
         put?: never;
         /**
-         * Launch a job or a batch
+         * Submit a job or a batch
          * @description Role: submitter.
          */
         post: operations["launch_job"];
@@ -1746,7 +1746,7 @@ export interface components {
          */
         AbortReason: "rate_limited" | "concurrency_limited" | "queue_full" | "no_server" | "server_lost" | "start_timeout" | "lease_expired" | "cancelled" | "event_missing" | "time_limit";
         /**
-         * @description How a server is picked among the eligible ones (S18).
+         * @description How a worker is picked among the eligible ones (S18).
          * @enum {string}
          */
         Algorithm: "fewest_jobs" | "round_robin" | "prefer_first" | "prefer_last" | "random";
@@ -1770,7 +1770,7 @@ export interface components {
             /**
              * Format: int64
              * @description The lease in seconds, counted from when the request was sent (S41). Absent for a job on a
-             *     server, which uses the server's lease.
+             *     worker, which uses the worker's lease.
              */
             lease_s?: number | null;
             /** @description The job's state. */
@@ -1806,7 +1806,7 @@ export interface components {
         /**
          * @description An audit record with its values: an item of `GET /v1/audit?values=true`.
          *
-         *     Records written while the cluster was on format 1 have no values.
+         *     The oldest records of an upgraded cluster may have no values.
          */
         AuditEntry: components["schemas"]["AuditRecord"] & {
             /** @description The new values of the changed fields. Absent if the target was deleted. */
@@ -1862,7 +1862,7 @@ export interface components {
              * @description The definition's revision after the change.
              */
             revision?: number | null;
-            /** @description The id of the definition, server, pool, bucket or node. Absent for cluster-wide changes. */
+            /** @description The id of the definition, worker, pool, bucket or node. Absent for cluster-wide changes. */
             target?: string | null;
         };
         /** @description The body of `GET` and `PUT /v1/settings/auth`. */
@@ -1906,7 +1906,7 @@ export interface components {
             after?: string;
             items: components["schemas"]["BackoffView"][];
         };
-        /** @description The response to a batch launch. Its status is 200 even if items failed. */
+        /** @description The response to a batch submission. Its status is 200 even if items failed. */
         BatchAnswer: {
             /** @description One result per job, in request order. */
             results: components["schemas"]["LaunchResult"][];
@@ -2049,10 +2049,7 @@ export interface components {
             /** @description The responding node's certificate and CA, and the certificates that its peers present. */
             certificates?: components["schemas"]["CertificateView"][];
             invariant_violations?: components["schemas"]["InvariantViolations"] | null;
-            /**
-             * @description The last 20 changes of leader that the responding node has applied, newest first. Recorded from
-             *     format 6.
-             */
+            /** @description The last 20 changes of leader that the responding node has applied, newest first. */
             leader_changes?: components["schemas"]["LeaderChange"][];
             network?: components["schemas"]["NetworkView"] | null;
             /** @description The faults that degrade the cluster although its nodes respond. */
@@ -2206,8 +2203,7 @@ export interface components {
             warnings?: components["schemas"]["EditWarning"][];
         };
         /**
-         * @description The `reason` of a 401 or 403 problem. Its `code` is `invalid_request`, because released clients
-         *     cannot parse a new one.
+         * @description The `reason` of a 401 or 403 problem. Its `code` is `invalid_request`.
          * @enum {string}
          */
         Denial: "unauthenticated" | "forbidden" | "foreign_origin" | "csrf";
@@ -2287,11 +2283,11 @@ export interface components {
         ErrorCode: "invalid_json" | "invalid_request" | "unknown_field" | "event_missing" | "event_disabled" | "unknown_parent" | "unknown_node" | "unknown_job" | "unknown_server" | "unknown_category" | "unknown_member" | "unknown_pool" | "unknown_window" | "unknown_override" | "too_many" | "stale_attempt" | "not_active" | "start_action_pending" | "final" | "superseded" | "id_conflict" | "revision_conflict" | "in_use" | "membership_conflict" | "rate_limited" | "concurrency_limited" | "queue_full" | "no_server" | "cluster_full" | "not_leader" | "no_leader" | "unknown_outcome" | "wrong_cluster" | "overloaded" | "body_too_large" | "unsupported_media_type" | "not_found" | "method_not_allowed" | "internal";
         /**
          * @description A named job definition. A `PUT` replaces it, and absent fields take their defaults. The exceptions are
-         *     `schedule`, `time_zone`, `notify`, `owner` and `tenant`, which older clients do not know: an absent one
+         *     `schedule`, `time_zone`, `notify`, `owner` and `tenant`: an absent one
          *     keeps its stored value, and `null` removes it. An absent `enabled` keeps its stored value too.
          */
         Event: {
-            /** @description How a server is picked among the eligible ones (S18). */
+            /** @description How a worker is picked among the eligible ones (S18). */
             algo?: components["schemas"]["Algorithm"];
             /** @description The category that supplies the limit types that the event does not set (S7). */
             category?: string | null;
@@ -2301,7 +2297,7 @@ export interface components {
              *     targets (S218). Absent if not.
              */
             dedicated?: boolean;
-            /** @description Whether it may be launched (S10). */
+            /** @description Whether it may be submitted (S10). */
             enabled?: boolean;
             /** @description The id. Optional in a `PUT`, where it must match the path. */
             id?: string | null;
@@ -2370,7 +2366,7 @@ export interface components {
              */
             schedule?: string[] | null;
             schedule_status?: components["schemas"]["ScheduleStatus"] | null;
-            /** @description Servers and groups that may run its jobs, at most 32. Empty means any (S18). */
+            /** @description Workers and groups that may run its jobs, at most 32. Empty means any (S18). */
             targets?: string[];
             /** @description The tenant of those jobs. */
             tenant?: string | null;
@@ -2579,8 +2575,8 @@ export interface components {
             opens_at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
-             *     under the current limits (S62, S81). For the server gate, whether the weight exceeds the
-             *     capacity of every matching server.
+             *     under the current limits (S62, S81). For the worker gate, whether the weight exceeds the
+             *     capacity of every matching worker.
              */
             oversized?: boolean;
             paced_until?: components["schemas"]["Timestamp"] | null;
@@ -2638,8 +2634,8 @@ export interface components {
             opens_at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
-             *     under the current limits (S62, S81). For the server gate, whether the weight exceeds the
-             *     capacity of every matching server.
+             *     under the current limits (S62, S81). For the worker gate, whether the weight exceeds the
+             *     capacity of every matching worker.
              */
             oversized?: boolean;
             paced_until?: components["schemas"]["Timestamp"] | null;
@@ -2664,7 +2660,7 @@ export interface components {
         }) | ({
             /** @enum {string} */
             gate: "server";
-            /** @description Some of the servers that match the job's targets. */
+            /** @description Some of the workers that match the job's targets. */
             servers?: components["schemas"]["ServerRoom"][];
             /**
              * Format: int64
@@ -2689,8 +2685,8 @@ export interface components {
             opens_at?: components["schemas"]["Timestamp"] | null;
             /**
              * @description Whether the cost exceeds the rate's capacity less the reserve, so that waiting cannot help
-             *     under the current limits (S62, S81). For the server gate, whether the weight exceeds the
-             *     capacity of every matching server.
+             *     under the current limits (S62, S81). For the worker gate, whether the weight exceeds the
+             *     capacity of every matching worker.
              */
             oversized?: boolean;
             paced_until?: components["schemas"]["Timestamp"] | null;
@@ -2720,7 +2716,7 @@ export interface components {
          *     attempt, the request fails with `stale_attempt` and the sender must stop it. If the job has
          *     ended, it fails with `final`. Both errors include the job.
          *
-         *     An executor on a server has no lease of its own, but may send this to learn whether it must
+         *     A worker's job has no lease of its own, but may send this to learn whether it must
          *     stop.
          */
         HeartbeatRequest: {
@@ -2786,7 +2782,7 @@ export interface components {
             /** @description The value of the `Idempotency-Key` header. */
             idempotency_key?: string | null;
             /**
-             * @description The percent-encoded path and query of a launch, take, charge, heartbeat, completion or
+             * @description The percent-encoded path and query of a submission, take, charge, heartbeat, completion or
              *     cancellation.
              */
             path: string;
@@ -2866,7 +2862,7 @@ export interface components {
             type: "job";
             /**
              * Format: int64
-             * @description Capacity units that one job takes on its server; 1 by default.
+             * @description Capacity units that one job takes on its worker; 1 by default.
              */
             weight?: number | null;
             /**
@@ -2885,7 +2881,7 @@ export interface components {
          * @enum {string}
          */
         JobState: "delayed" | "queued" | "starting" | "active" | "complete" | "aborted";
-        /** @description The fields of a job that its launcher or executor acts on. */
+        /** @description The fields of a job that its submitter or executor acts on. */
         JobSummary: {
             /**
              * Format: int32
@@ -2899,11 +2895,11 @@ export interface components {
              * @description The exit code.
              */
             code?: number | null;
-            /** @description The costs given at launch, by unit or window id (S62). */
+            /** @description The costs given at submission, by unit or window id (S62). */
             cost?: {
                 [key: string]: number;
             };
-            /** @description Whether the request's launch joined this job instead of creating one; absent if not (S101). */
+            /** @description Whether the request's submission joined this job instead of creating one; absent if not (S101). */
             deduplicated?: boolean;
             /** @description The executor's description of the result. */
             description?: string | null;
@@ -2921,7 +2917,7 @@ export interface components {
             start_index?: components["schemas"]["LogPlace"] | null;
             /** @description The state. */
             state: components["schemas"]["JobState"];
-            /** @description In the response to a launch: what had no effect, such as the params of one that joined this job. */
+            /** @description In the response to a submission: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
         };
         /** @description A job in a response. */
@@ -2944,7 +2940,7 @@ export interface components {
             code?: number | null;
             /** @description Whether its starts are confirmed at once; absent if not (S87). */
             confirm?: boolean;
-            /** @description The costs given at launch, by unit or window id (S62). */
+            /** @description The costs given at submission, by unit or window id (S62). */
             cost?: {
                 [key: string]: number;
             };
@@ -2957,9 +2953,9 @@ export interface components {
              *     the ID of that event or pool (S143).
              */
             deadlock?: string | null;
-            /** @description The key by which later launches join it while it waits (S101). */
+            /** @description The key by which later submissions join it while it waits (S101). */
             dedup_key?: string | null;
-            /** @description Whether the request's launch joined this job instead of creating one; absent if not (S101). */
+            /** @description Whether the request's submission joined this job instead of creating one; absent if not (S101). */
             deduplicated?: boolean;
             /** @description The executor's description of the result. */
             description?: string | null;
@@ -2971,20 +2967,20 @@ export interface components {
             error?: string | null;
             /** @description The same for jobs whose errors differ only in numbers and ids. */
             error_group?: string | null;
-            /** @description The event from which it was launched. */
+            /** @description The event from which it was submitted. */
             event?: string | null;
             /** @description Who executes it. It is `server` for a workflow with `run: cluster`, because no caller holds that. */
             executor: components["schemas"]["Executor"];
             /** @description The id. */
             id: string;
-            /** @description False if the launch dropped inherited `rate` limits; otherwise absent (S73). */
+            /** @description False if the submission dropped inherited `rate` limits; otherwise absent (S73). */
             inherit_rates?: boolean | null;
             /**
              * Format: int64
-             * @description The launch sequence number, which orders jobs of equal priority (S19).
+             * @description The submission sequence number, which orders jobs of equal priority (S19).
              */
             launch_number: number;
-            /** @description When it was launched. */
+            /** @description When it was submitted. */
             launched_at: components["schemas"]["Timestamp"];
             /**
              * Format: int64
@@ -2995,7 +2991,7 @@ export interface components {
             limits?: components["schemas"]["SourcedLimit"][];
             /** @description Its meta log, oldest first; absent in lists. */
             meta?: components["schemas"]["MetaLine"][];
-            /** @description The owner of the API key that launched it (S59). */
+            /** @description The owner of the API key that submitted it (S59). */
             owner?: string | null;
             params?: components["schemas"]["Params"] | null;
             /**
@@ -3012,13 +3008,13 @@ export interface components {
             priority: components["schemas"]["Priority"];
             /**
              * Format: int64
-             * @description Its queue timeout in seconds, from the launch or the event (S88).
+             * @description Its queue timeout in seconds, from the submission or the event (S88).
              */
             queue_timeout_s?: number | null;
             /** @description The quota that it names, or that governs its pool (S79, S80). */
             quota?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
-            /** @description The job whose launch replaced it (S186). */
+            /** @description The job whose submission replaced it (S186). */
             replaced_by?: string | null;
             /** @description Why a workflow's job or step that did not succeed cannot be rerun, if so. */
             rerun_error?: string | null;
@@ -3029,7 +3025,7 @@ export interface components {
             retry_of?: string | null;
             run?: components["schemas"]["Runner"] | null;
             scheduled_at?: components["schemas"]["Timestamp"] | null;
-            /** @description The server of the current or last attempt. */
+            /** @description The worker of the current or last attempt. */
             server?: string | null;
             start_index?: components["schemas"]["LogPlace"] | null;
             started_at?: components["schemas"]["Timestamp"] | null;
@@ -3046,7 +3042,7 @@ export interface components {
              * @description How often the job was requeued because it was throttled; absent if never (S67).
              */
             throttles?: number;
-            /** @description In the response to a launch: what had no effect, such as the params of one that joined this job. */
+            /** @description In the response to a submission: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
             workflow?: components["schemas"]["WorkflowNode"] | null;
         };
@@ -3071,18 +3067,18 @@ export interface components {
             groups?: string[] | null;
             /** @description The key's name in lists and in the audit log. */
             id: string;
-            /** @description Lets a submitter set `limits` on a launch. */
+            /** @description Lets a submitter set `limits` on a submission. */
             limits?: boolean;
-            /** @description Keys with the same owner share their jobs and servers (S59). Defaults to `id`. */
+            /** @description Keys with the same owner share their jobs and workers (S59). Defaults to `id`. */
             owner?: string | null;
             priority_max?: components["schemas"]["Priority"] | null;
             read?: components["schemas"]["ReadScope"] | null;
             /** @description The role. */
             role: components["schemas"]["KeyRole"];
             secret?: components["schemas"]["Secret"] | null;
-            /** @description Binds a worker to this server. */
+            /** @description Binds a worker key to this worker ID. */
             server?: string | null;
-            /** @description The servers and groups on which a submitter's jobs may run. Empty allows only permits. */
+            /** @description The workers and groups on which a submitter's jobs may run. Empty allows only permits. */
             targets?: string[] | null;
             /** @description The tenants that a submitter may use. The first is its default. */
             tenants?: string[] | null;
@@ -3117,7 +3113,7 @@ export interface components {
             groups?: string[] | null;
             /** @description The key's name. */
             id: string;
-            /** @description Whether the key may set `limits` on a launch. */
+            /** @description Whether the key may set `limits` on a submission. */
             limits: boolean;
             /** @description See `KeyRequest::owner`. */
             owner: string;
@@ -3143,13 +3139,13 @@ export interface components {
             after?: string;
             items: components["schemas"]["KeyView"][];
         };
-        /** @description The request body of a batch launch. */
+        /** @description The request body of a batch submission. */
         LaunchBatch: {
             /** @description The jobs, at most 1000. */
             jobs: components["schemas"]["LaunchRequest"][];
         };
         /**
-         * @description One job to launch.
+         * @description One job to submit.
          *
          *     An absent field differs from an explicit default, because retries are compared before defaults
          *     are applied (S40).
@@ -3163,7 +3159,7 @@ export interface components {
             /**
              * Format: int32
              * @description The running attempt of the job in `borrows`. A worker's job requires it, and lends only to the
-             *     owner of the job or of the worker (S196). Needs format 7.
+             *     owner of the job or of the worker (S196).
              */
             borrows_attempt?: number | null;
             /**
@@ -3188,14 +3184,14 @@ export interface components {
                 [key: string]: number;
             };
             /**
-             * @description While a job of the same event and owner with this key is delayed or queued, the launch returns
+             * @description While a job of the same event and owner with this key is delayed or queued, the submission returns
              *     that job instead of creating one (S101).
              */
             dedup_key?: string | null;
             /**
              * Format: int64
              * @description Shortens `delay_s`, so that the job is due at most this many seconds after the first of the
-             *     launches that have replaced each other without running. Needs `replace`, and must be at least
+             *     submissions that have replaced each other without running. Needs `replace`, and must be at least
              *     `delay_s` (S190).
              */
             delay_max_s?: number | null;
@@ -3205,7 +3201,7 @@ export interface components {
              */
             delay_s?: number | null;
             /**
-             * @description The event. A job without one gets its own pool (S9). A launch from a workflow node defaults
+             * @description The event. A job without one gets its own pool (S9). A submission from a workflow node defaults
              *     to the node's event, and uses the node's limits with any event.
              */
             event?: string | null;
@@ -3235,12 +3231,12 @@ export interface components {
             quota?: string | null;
             /**
              * @description Cancels the waiting jobs with the same `dedup_key`, event, owner and tenant instead of joining one.
-             *     Running ones continue, but are not retried. If the launch is refused, they all stay (S186).
+             *     Running ones continue, but are not retried. If the submission is refused, they all stay (S186).
              *     Without a delay, the new job takes the place of a queued one of its pool and priority (S189).
              */
             replace?: boolean;
             /**
-             * @description Servers and groups that replace the event's targets (S18); at most 32. Not
+             * @description Workers and groups that replace the event's targets (S18); at most 32. Not
              *     allowed if the caller executes the job.
              */
             targets?: string[];
@@ -3308,7 +3304,7 @@ export interface components {
             leader?: components["schemas"]["Leader"] | null;
         };
         /**
-         * @description The body of `POST /v1/servers/{id}/leave`. The server goes offline immediately. Its `starting`
+         * @description The body of `POST /v1/servers/{id}/leave`. The worker goes offline immediately. Its `starting`
          *     attempts are requeued, and its `active` ones end as `server_lost`.
          */
         LeaveRequest: {
@@ -3322,7 +3318,7 @@ export interface components {
         Limit: components["schemas"]["JobLimit"] | components["schemas"]["QueueLimit"] | components["schemas"]["RateLimit"] | components["schemas"]["TimeLimit"] | components["schemas"]["RetryLimit"];
         /** @description The override of one limit. */
         LimitOverride: {
-            /** @description The API key that set it, or `anonymous@ADDRESS`. Absent if it was set before format 4. */
+            /** @description The API key that set it, or `anonymous@ADDRESS`. */
             author?: string | null;
             /**
              * Format: int64
@@ -3383,7 +3379,7 @@ export interface components {
             rate?: components["schemas"]["RateInForce"] | null;
         };
         /**
-         * @description A position in the replicated log. Launches and starts are numbered separately, so a launch and a
+         * @description A position in the replicated log. Submissions and starts are numbered separately, so a submission and a
          *     start in the same entry are not ordered.
          */
         LogPlace: {
@@ -3394,7 +3390,7 @@ export interface components {
             index: number;
             /**
              * Format: int32
-             * @description The number of the launch or start within the entry, from 0.
+             * @description The number of the submission or start within the entry, from 0.
              */
             ordinal: number;
         };
@@ -3421,10 +3417,7 @@ export interface components {
             /** @description Its address for peers, as `HOST:PORT`. */
             peer_address: string;
         };
-        /**
-         * @description The body of `PUT /v1/settings/memory` (S57). It is separate from `Settings`, which older
-         *     clients parse strictly and replace as a whole.
-         */
+        /** @description The body of `PUT /v1/settings/memory` (S57). */
         MemoryBudget: {
             /**
              * Format: int64
@@ -3436,7 +3429,7 @@ export interface components {
         MemoryView: {
             /**
              * Format: int64
-             * @description The budget. Absent while the cluster is on format 1.
+             * @description The budget.
              */
             budget_bytes?: number | null;
             /**
@@ -3456,7 +3449,7 @@ export interface components {
             tenant_bytes?: number;
             /**
              * Format: int64
-             * @description The size of unfinished jobs. If they fill what the next three leave, launches get `cluster_full`.
+             * @description The size of unfinished jobs. If they fill what the next three leave, submissions get `cluster_full`.
              */
             unfinished_bytes: number;
             /**
@@ -3472,20 +3465,20 @@ export interface components {
             /** @description A human-readable message. */
             text: string;
         };
-        /** @description The response to a batch launch with `Prefer: return=minimal`. */
+        /** @description The response to a batch submission with `Prefer: return=minimal`. */
         MinimalBatch: {
             /** @description One result per job, in request order. */
             results: components["schemas"]["MinimalResult"][];
         };
-        /** @description A launched job in a response to `Prefer: return=minimal`. */
+        /** @description A submitted job in a response to `Prefer: return=minimal`. */
         MinimalJob: {
-            /** @description Whether the request's launch joined this job instead of creating one; absent if not (S101). */
+            /** @description Whether the request's submission joined this job instead of creating one; absent if not (S101). */
             deduplicated?: boolean;
             /** @description The id. */
             id: string;
             /** @description The state when the request was applied. */
             state: components["schemas"]["JobState"];
-            /** @description In the response to a launch: what had no effect, such as the params of one that joined this job. */
+            /** @description In the response to a submission: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
         };
         /** @description The result of one batch item, with a `MinimalJob`. */
@@ -3528,11 +3521,11 @@ export interface components {
              */
             round_trip_us_max: number;
         };
-        /** @description A node of a workflow: jobs launched from it share a pool within one execution (S9). */
+        /** @description A node of a workflow: jobs submitted from it share a pool within one execution (S9). */
         Node: {
             /** @description The nodes whose steps must succeed before this one's is submitted. Needs `run: cluster` (S206). */
             after?: string[];
-            /** @description The default event for jobs launched from this node. */
+            /** @description The default event for jobs submitted from this node. */
             event?: string | null;
             /** @description The id, unique within the workflow. */
             id: string;
@@ -3603,7 +3596,7 @@ export interface components {
              * @description The attempt.
              */
             attempt: number;
-            /** @description The costs given at launch, by unit or window id (S62). */
+            /** @description The costs given at submission, by unit or window id (S62). */
             cost?: {
                 [key: string]: number;
             };
@@ -3763,7 +3756,7 @@ export interface components {
             no_plan?: boolean;
             /** @description One of the quota's plans. */
             plan?: string;
-            /** @description Removes the plan or billing day that is absent here, which otherwise keeps its value. Needs format 5. */
+            /** @description Removes the plan or billing day that is absent here, which otherwise keeps its value. */
             replace?: boolean;
             /**
              * Format: int32
@@ -3794,10 +3787,10 @@ export interface components {
             lease_ms: number;
             /**
              * Format: int64
-             * @description Milliseconds without a poll after which the server is offline.
+             * @description Milliseconds without a poll after which the worker is offline.
              */
             server_timeout_ms: number;
-            /** @description The previous worker of this server is still draining. This one gets jobs once that has left. */
+            /** @description The previous worker with this ID is still draining. This one gets jobs once that has left. */
             standby?: boolean;
             /** @description A result for each confirmation, in the order of the request. */
             started?: components["schemas"]["AttemptResult"][];
@@ -3829,7 +3822,7 @@ export interface components {
             lease_ms?: number | null;
             /**
              * @description Running attempts that have declined a retry. A draining worker lists them, since it may be killed
-             *     before it can report them (S217). Ignored before format 8.
+             *     before it can report them (S217). Ignored until the cluster's upgrade is complete.
              */
             no_retry?: components["schemas"]["AttemptRef"][];
             /**
@@ -3843,7 +3836,7 @@ export interface components {
             number?: number | null;
             /**
              * @description With `draining`: if the worker is lost or restarts before it has reported its attempts, they are
-             *     requeued as interrupted (S217). Ignored before format 8.
+             *     requeued as interrupted (S217). Ignored until the cluster's upgrade is complete.
              */
             requeue?: boolean;
             /** @description Attempts that it confirms. */
@@ -3961,7 +3954,7 @@ export interface components {
             reason?: components["schemas"]["Denial"];
             /**
              * Format: int64
-             * @description Milliseconds until a retry may succeed, if known. For an aborted launch, this assumes no
+             * @description Milliseconds until a retry may succeed, if known. For an aborted submission, this assumes no
              *     other activity, and is absent if queued jobs would go first or time alone is not enough.
              *     `Retry-After` has the same value, rounded up to seconds.
              */
@@ -3994,6 +3987,10 @@ export interface components {
         Quota: {
             /** @description Whether reports of the vendor's limits may slow its rates for a while (S134). */
             follow_vendor?: boolean;
+            /** @description Each plan's `none`, by the plan's name. Responses have it here, and a request may have it in either place. */
+            lifted?: {
+                [key: string]: string[];
+            };
             /**
              * Format: int64
              * @description Maximum jobs running at once; absent if unlimited.
@@ -4585,7 +4582,7 @@ export interface components {
             superseded?: number;
             /**
              * Format: int64
-             * @description The last launch number to consider, so that the action does not reach its own reruns.
+             * @description The last job number to consider, so that the action does not reach its own reruns.
              */
             through: number;
         };
@@ -4613,13 +4610,13 @@ export interface components {
             tenant?: string | null;
             /**
              * Format: int64
-             * @description The last launch number to consider, from the previous step.
+             * @description The last job number to consider, from the previous step.
              */
             through?: number | null;
             until?: components["schemas"]["Timestamp"] | null;
         };
         /**
-         * @description What must change to retry an aborted launch, whose id stays in use (S40).
+         * @description What must change to retry an aborted submission, whose id stays in use (S40).
          * @enum {string}
          */
         RetryWith: "new_id";
@@ -4701,11 +4698,11 @@ export interface components {
             max_jobs?: number | null;
             /**
              * Format: int64
-             * @description The expected revision; 0 requires that the server does not exist.
+             * @description The expected revision; 0 requires that the worker does not exist.
              */
             revision?: number | null;
         };
-        /** @description A candidate server and its free capacity. */
+        /** @description A candidate worker and its free capacity. */
         ServerRoom: {
             /** @description Whether it accepts new jobs. */
             enabled: boolean;
@@ -4724,7 +4721,7 @@ export interface components {
              */
             room?: number | null;
         };
-        /** @description A server in a response. */
+        /** @description A worker in a response. */
         ServerView: {
             /**
              * Format: int64
@@ -4803,7 +4800,7 @@ export interface components {
             groups?: string[] | null;
             /** @description The id of the sender's key. */
             key?: string | null;
-            /** @description Whether the sender may set `limits` on a launch. */
+            /** @description Whether the sender may set `limits` on a submission. */
             limits: boolean;
             /** @description See `KeyRequest::owner`. */
             owner?: string | null;
@@ -4970,7 +4967,7 @@ export interface components {
         Statistics: components["schemas"]["StatsView"] & {
             /**
              * @description Unconfirmed starts that were returned to a window, by cause: `takeover`, `start_timeout`,
-             *     `server_offline`, `server_draining` or `ended`. More may be added. Counted from format 6.
+             *     `server_offline`, `server_draining` or `ended`. More may be added.
              */
             refunded?: {
                 [key: string]: number;
@@ -4991,7 +4988,7 @@ export interface components {
             jobs: components["schemas"]["JobCounts"];
             /**
              * Format: int64
-             * @description Jobs launched.
+             * @description Jobs submitted.
              */
             launched: number;
             /**
@@ -5460,7 +5457,7 @@ export interface components {
             /**
              * Format: int64
              * @description The vendor's window. By default that of the unit's longest rate of at most a minute. With 0 it is
-             *     unknown, and inferred from `reset_ms`, which needs format 5.
+             *     unknown, and inferred from `reset_ms`.
              */
             per_seconds?: number | null;
             /**
@@ -5543,7 +5540,7 @@ export interface components {
             jobs: components["schemas"]["JobSummary"][];
             /**
              * @description For reported jobs that a limit aborted, by id: the milliseconds until the same job with a new
-             *     id would not be. Absent where a launch's error would have no `retry_after_ms`.
+             *     id would not be. Absent where a submission's error would have no `retry_after_ms`.
              */
             retry_after_ms?: {
                 [key: string]: number;
@@ -5567,7 +5564,7 @@ export interface components {
              * @description The exit code of a `complete` job.
              */
             code?: number | null;
-            /** @description Whether the launch of a dry run would join a waiting job, which this then explains (S101). */
+            /** @description Whether the submission of a dry run would join a waiting job, which this then explains (S101). */
             deduplicated?: boolean;
             earliest_at?: components["schemas"]["Timestamp"] | null;
             /**
@@ -5579,7 +5576,7 @@ export interface components {
              *
              *     - other jobs are ahead in its queue (`behind`);
              *     - other jobs may take its capacity first (`ahead` lists them for buckets, but not for
-             *       servers or delayed jobs);
+             *       workers or delayed jobs);
              *     - it is delayed while other jobs wait in its pool; or
              *     - its limits are not resolved yet (S8).
              */
@@ -5601,9 +5598,9 @@ export interface components {
             quota?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
             run?: components["schemas"]["Runner"] | null;
-            /** @description The server of that attempt. */
+            /** @description The worker of that attempt. */
             server?: string | null;
-            /** @description The current state, or the state right after the launch. */
+            /** @description The current state, or the state right after the submission. */
             state: components["schemas"]["JobState"];
             step?: components["schemas"]["Step"] | null;
             /** @description The tenant. `position` and `behind` then refer to the tenant's own queue (S69). */
@@ -6109,7 +6106,7 @@ export interface operations {
                 limit?: number;
                 /** @description Makes a follower respond with 307 instead of forwarding. */
                 redirect?: boolean;
-                /** @description Include before and after values. Needs format 2. */
+                /** @description Include before and after values. */
                 values?: boolean;
             };
             header?: never;
@@ -6132,7 +6129,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -6171,7 +6167,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -7051,7 +7046,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -7160,7 +7154,7 @@ export interface operations {
                 event?: string;
                 /** @description The page size, 1 to 1000. */
                 limit?: number;
-                /** @description Jobs that the API keys of this owner launched. */
+                /** @description Jobs that the API keys of this owner submitted. */
                 owner?: string;
                 /** @description Jobs of this pool. */
                 pool?: string;
@@ -7172,9 +7166,9 @@ export interface operations {
                 result?: components["schemas"]["JobResult"];
                 /** @description Jobs that were rerun, or were not. */
                 retried?: boolean;
-                /** @description Jobs whose current or last attempt is on this server. */
+                /** @description Jobs whose current or last attempt is on this worker. */
                 server?: string;
-                /** @description Jobs that ended at this time or later. For an unfinished job, its launch counts. */
+                /** @description Jobs that ended at this time or later. For an unfinished job, its submission counts. */
                 since?: components["schemas"]["Timestamp"];
                 /** @description Jobs in this state. */
                 state?: components["schemas"]["JobState"];
@@ -7213,7 +7207,7 @@ export interface operations {
         parameters: {
             query?: {
                 /**
-                 * @description Predicts the outcome without launching. Returns an explanation, or one for each item of a
+                 * @description Predicts the outcome without submitting. Returns an explanation, or one for each item of a
                  *     batch. Cannot be combined with `wait`.
                  */
                 dry_run?: boolean;
@@ -7700,7 +7694,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -7978,7 +7971,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -8229,7 +8221,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -8268,7 +8259,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -8307,7 +8297,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -8866,7 +8855,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -9109,7 +9097,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -9212,7 +9199,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -9252,7 +9238,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -9973,7 +9958,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -10051,7 +10035,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -10129,7 +10112,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
@@ -10269,7 +10251,7 @@ export interface operations {
                 search?: string;
                 /** @description Filters jobs by server. */
                 server?: string;
-                /** @description Filters jobs by their earliest end, or launch if unfinished (RFC 3339). */
+                /** @description Filters jobs by their earliest end, or submission if unfinished (RFC 3339). */
                 since?: string;
                 /** @description `id`, `status`, `event`, `usage`, `window`, `expires`, `running` or `queued`. */
                 sort?: string;
@@ -10279,7 +10261,7 @@ export interface operations {
                 tenant?: string;
                 /** @description Any of `pools`, `pool`, `jobs` and `stats`, separated by commas. */
                 topics?: string;
-                /** @description Filters jobs by the time before which they ended, or were launched. */
+                /** @description Filters jobs by the time before which they ended, or were submitted. */
                 until?: string;
             };
             header?: never;
@@ -10323,7 +10305,7 @@ export interface operations {
                 local_days?: boolean;
                 /**
                  * @description A quota's billing month that begins in this month, in place of `since` and `until`. It implies
-                 *     `local_days`, and a `step` of a day by default. Needs format 5.
+                 *     `local_days`, and a `step` of a day by default.
                  */
                 month?: string;
                 /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
@@ -10362,7 +10344,6 @@ export interface operations {
             401: components["responses"]["Status401"];
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
-            409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
