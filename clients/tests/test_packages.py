@@ -208,6 +208,18 @@ def test_packages_name_the_glibc_of_the_stripped_binary(packages: Path, project:
     assert re.findall(r"libc6 \(>= (.*?)\)", depends) == [f"2.{minor}"]
 
 
+@linux_only
+def test_debian_upgrade_removes_the_key_that_would_stop_the_node(project: Project) -> None:
+    kept = 'data = "/var/lib/fermata"\n# hide_deprecated_metrics = false\n'
+    config = project.directory / "conductor.toml"
+    config.write_text(kept + " hide_deprecated_metrics=true\n")
+    script = (ROOT / "deploy/debian/postinst").read_text().replace("/etc/fermata", ".")
+    # The script must not change the machine that runs the tests.
+    script = re.sub(r"\b(systemd-sysusers|systemctl) ", "true ", script)
+    project.run("sh", "-c", script, "postinst", "configure", "0.7.0")
+    assert config.read_text() == kept
+
+
 @contextmanager
 def launched_node(
     launcher: Project, directory: Path, dev: str = "node_modules/.bin/fermata dev"

@@ -4,11 +4,10 @@
 //! hold from there or earlier are false only while an old log is replayed, so only this crate needs them.
 
 use super::{
-    ABANDONED_WORK, API_KEYS, ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS,
-    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET,
-    MISSED_START, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TRACE_CONTEXT, URGENT_DUPLICATES,
-    USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
+    ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS, FAILED_JOBS, FAIR_SCHEDULING, LANES,
+    LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS,
+    RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE,
+    URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
     CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DECLARED_LIMITS, DEDICATED_EVENTS,
@@ -16,7 +15,6 @@ use crate::model::format::{
     LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
     SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, TENANT_MONTHS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
 };
-use crate::model::quota::{BACKOFF_S_MAX, LONG_BACKOFF_S_MAX};
 
 /// The rules of one format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,34 +25,6 @@ pub struct Features {
 impl Features {
     pub(crate) fn of(format: u32) -> Self {
         Self { format }
-    }
-
-    /// Nodes of release 0.1.0 can be members, and so may lead.
-    #[must_use]
-    pub fn may_include_first_release(self) -> bool {
-        self.format <= FORMAT_FIRST
-    }
-
-    /// There are costs, backoffs, tenants, takes and large counts (S62–S73).
-    #[must_use]
-    pub fn has_quotas(self) -> bool {
-        self.format >= QUOTAS
-    }
-
-    /// There are named quotas, confirmed submissions and queue timeouts (S78–S88).
-    #[must_use]
-    pub fn has_named_quotas(self) -> bool {
-        self.format >= NAMED_QUOTAS
-    }
-
-    /// The longest backoff, in seconds (S66, S83).
-    #[must_use]
-    pub fn backoff_s_max(self) -> u64 {
-        if self.has_named_quotas() {
-            LONG_BACKOFF_S_MAX
-        } else {
-            BACKOFF_S_MAX
-        }
     }
 
     /// The settings of jobs prevail over those of takes (S89).
@@ -68,26 +38,18 @@ impl Features {
     }
 
     /// Small jobs backfill past a blocked head, and a starving head holds several gates (S91–S94).
-    #[must_use]
-    pub fn schedules_fairly(self) -> bool {
+    pub(crate) fn schedules_fairly(self) -> bool {
         self.format >= FAIR_SCHEDULING
     }
 
     /// `apply` records the usage history (S102–S104).
-    #[must_use]
-    pub fn records_usage(self) -> bool {
+    pub(crate) fn records_usage(self) -> bool {
         self.format >= USAGE_HISTORY
     }
 
     /// The usage history prefers a unit's cost to that of one of its rates (S102).
     pub(crate) fn records_usage_by_unit(self) -> bool {
         self.format >= USAGE_BY_UNIT
-    }
-
-    /// A waiting take can have a lease (S116).
-    #[must_use]
-    pub fn leases_takes(self) -> bool {
-        self.format >= ABANDONED_WORK
     }
 
     /// A key with `tenants` uses shared rates only within its tenant's (S118).
@@ -105,15 +67,8 @@ impl Features {
         self.format >= FAIR_SCHEDULING
     }
 
-    /// The state holds API keys, and jobs and workers have owners (S58, S59).
-    #[must_use]
-    pub fn has_api_keys(self) -> bool {
-        self.format >= API_KEYS
-    }
-
     /// Keys have restrictions, and cannot leave their pools or choose any group (S106–S108).
-    #[must_use]
-    pub fn isolates_keys(self) -> bool {
+    pub(crate) fn isolates_keys(self) -> bool {
         self.format >= SHARED_CLUSTERS
     }
 
@@ -122,38 +77,13 @@ impl Features {
         self.format >= SHARED_CLUSTERS
     }
 
-    /// A job keeps the trace context of its submission (S61).
-    #[must_use]
-    pub fn keeps_trace_context(self) -> bool {
-        self.format >= TRACE_CONTEXT
-    }
-
-    /// An interrupted attempt can be requeued without using a retry (S75).
-    #[must_use]
-    pub fn requeues_interrupted_jobs(self) -> bool {
-        self.format >= WORKER_CHURN
-    }
-
     /// A retry prefers a worker on which the job has not failed (S76).
     pub(crate) fn retries_on_another_worker(self) -> bool {
         self.format >= WORKER_CHURN
     }
 
-    /// Idle workers that no admin configured expire (S77).
-    #[must_use]
-    pub fn expires_workers(self) -> bool {
-        self.format >= WORKER_CHURN
-    }
-
     /// Worker jobs that did not succeed are kept longer than others, and evicted last (S98).
-    #[must_use]
-    pub fn retains_failures(self) -> bool {
-        self.format >= FAILED_JOBS
-    }
-
-    /// Bulk actions leave an audit record (S100).
-    #[must_use]
-    pub fn audits_bulk_actions(self) -> bool {
+    pub(crate) fn retains_failures(self) -> bool {
         self.format >= FAILED_JOBS
     }
 
@@ -168,8 +98,7 @@ impl Features {
     }
 
     /// Each owner has its own idempotency keys (S111).
-    #[must_use]
-    pub fn scopes_idempotency_keys(self) -> bool {
+    pub(crate) fn scopes_idempotency_keys(self) -> bool {
         self.format >= SEPARATE_SENDERS
     }
 
@@ -251,8 +180,7 @@ impl Features {
     }
 
     /// A ledger has what was spent, from which budgets and reports follow (S148–S155).
-    #[must_use]
-    pub fn has_ledger(self) -> bool {
+    pub(crate) fn has_ledger(self) -> bool {
         self.format >= LEDGER
     }
 
@@ -277,8 +205,7 @@ impl Features {
     }
 
     /// A nested permit borrows single slots, each of which has one borrower at a time (S142).
-    #[must_use]
-    pub fn lends_single_slots(self) -> bool {
+    pub(crate) fn lends_single_slots(self) -> bool {
         self.format >= PARENT_LIMITS
     }
 
@@ -328,12 +255,6 @@ impl Features {
         self.format >= PARENT_LIMITS
     }
 
-    /// A throttle can concern one tenant (S128).
-    #[must_use]
-    pub fn backs_off_tenants(self) -> bool {
-        self.format >= QUOTA_OPTIONS
-    }
-
     /// A vendor's responses slow the quota that made the call, instead of pacing rates (S157).
     pub(crate) fn has_slowdowns(self) -> bool {
         self.format >= VENDOR_CALLS
@@ -371,14 +292,12 @@ impl Features {
     }
 
     /// Refunds, which every format makes, are logged and counted (S178).
-    #[must_use]
-    pub fn records_refunds(self) -> bool {
+    pub(crate) fn records_refunds(self) -> bool {
         self.format >= REFUND_RECORDS
     }
 
     /// A takeover names its leader, and recent ones are listed (S179).
-    #[must_use]
-    pub fn records_leader_changes(self) -> bool {
+    pub(crate) fn records_leader_changes(self) -> bool {
         self.format >= REFUND_RECORDS
     }
 
@@ -389,8 +308,7 @@ impl Features {
 
     /// Events keep their last results, and a job that a submission joins keeps the backoff of its retry
     /// (S101, S185).
-    #[must_use]
-    pub fn has_event_controls(self) -> bool {
+    pub(crate) fn has_event_controls(self) -> bool {
         self.format >= EVENT_CONTROLS
     }
 
@@ -401,8 +319,7 @@ impl Features {
     }
 
     /// A replacement supersedes the earlier jobs of its key that did not succeed (S192).
-    #[must_use]
-    pub fn supersedes_failures(self) -> bool {
+    pub(crate) fn supersedes_failures(self) -> bool {
         self.format >= INHERITED_PLACES
     }
 
@@ -447,8 +364,7 @@ impl Features {
     }
 
     /// Unrelated owners can use the same usage ID or credit ID (S151, S162).
-    #[must_use]
-    pub fn scopes_ledger_ids(self) -> bool {
+    pub(crate) fn scopes_ledger_ids(self) -> bool {
         self.format >= LEDGER_ISOLATION
     }
 
@@ -480,12 +396,6 @@ impl Features {
     /// A job records that it inherited its targets, so that its rerun follows an edit of them (S100).
     pub(crate) fn marks_inherited_targets(self) -> bool {
         self.format >= KEPT_RESULTS
-    }
-
-    /// A worker's own event filter is kept apart from an admin's (S205).
-    #[must_use]
-    pub fn separates_event_filters(self) -> bool {
-        self.format >= WORKER_SAFEGUARDS
     }
 
     /// A job without a `job` or `queue` limit waits at any gate that does not skip it (S216).
@@ -542,8 +452,7 @@ impl Features {
     }
 
     /// An isolated worker gets only its owner's jobs, and those that target it (S229).
-    #[must_use]
-    pub fn isolates_workers(self) -> bool {
+    pub(crate) fn isolates_workers(self) -> bool {
         self.format >= ISOLATED_WORKERS
     }
 }

@@ -31,25 +31,22 @@ pub const FORMAT_SERVED_MIN: u32 = 7;
 pub const AUDIT_VALUES: u32 = 2;
 
 /// From this format on, a job that was told to stop keeps its exit code (S54).
-pub const STOPPED_EXIT_CODE: u32 = 2;
+pub(crate) const STOPPED_EXIT_CODE: u32 = 2;
 
 /// From this format on, a worker that misses a start is offline until it polls again (S55).
-pub const MISSED_START: u32 = 2;
+pub(crate) const MISSED_START: u32 = 2;
 
 /// From this format on, jobs that inherit their parameters share one copy (S56).
-pub const SHARED_PARAMS: u32 = 2;
+pub(crate) const SHARED_PARAMS: u32 = 2;
 
 /// From this format on, jobs are limited by a memory budget (S57).
-pub const MEMORY_BUDGET: u32 = 2;
+pub(crate) const MEMORY_BUDGET: u32 = 2;
 
 /// From this format on, a start action may have an `https://` URL.
-pub const HTTPS_START_ACTIONS: u32 = 2;
+pub(crate) const HTTPS_START_ACTIONS: u32 = 2;
 
 /// From this format on, the state holds API keys, and jobs and workers have owners (S58, S59).
-pub const API_KEYS: u32 = 2;
-
-/// From this format on, a job keeps the trace context of its submission (S61).
-pub const TRACE_CONTEXT: u32 = 2;
+pub(crate) const API_KEYS: u32 = 2;
 
 /// From this format on, there are costs, backoffs, tenants, takes and large counts (S62–S73).
 pub const QUOTAS: u32 = 2;
@@ -59,29 +56,29 @@ pub const ATTRIBUTES: u32 = 3;
 
 /// From this format on, interrupted jobs can be requeued, retries prefer another worker, and workers
 /// expire (S75–S77).
-pub const WORKER_CHURN: u32 = 3;
+pub(crate) const WORKER_CHURN: u32 = 3;
 
 /// From this format on, there are named quotas and the rules that came with them (S78–S89).
-pub const NAMED_QUOTAS: u32 = 3;
+pub(crate) const NAMED_QUOTAS: u32 = 3;
 
 /// From this format on, small jobs backfill, no managed head starves, and tenants share by cost
 /// (S91–S97).
-pub const FAIR_SCHEDULING: u32 = 3;
+pub(crate) const FAIR_SCHEDULING: u32 = 3;
 
 /// From this format on, only admins displace admins' audit records, each owner has its own
 /// idempotency keys, and sessions can be ended (S110–S112).
-pub const SEPARATE_SENDERS: u32 = 3;
+pub(crate) const SEPARATE_SENDERS: u32 = 3;
 
 /// From this format on, keys have restrictions, and the other rules for shared clusters apply
 /// (S106–S113).
-pub const SHARED_CLUSTERS: u32 = 3;
+pub(crate) const SHARED_CLUSTERS: u32 = 3;
 
 /// From this format on, the state holds a usage history (S102–S104).
-pub const USAGE_HISTORY: u32 = 3;
+pub(crate) const USAGE_HISTORY: u32 = 3;
 
 /// From this format on, failed jobs are kept longer and can be rerun, submissions can be deduplicated,
 /// and bulk actions are audited (S98, S100, S101).
-pub const FAILED_JOBS: u32 = 3;
+pub(crate) const FAILED_JOBS: u32 = 3;
 
 /// From this format on, the usage history prefers a unit's cost to that of one of its rates (S102).
 const USAGE_BY_UNIT: u32 = 4;
@@ -107,23 +104,23 @@ pub(crate) const RECEIPTS: u32 = 4;
 pub(crate) const COMPACT_TENANTS: u32 = 4;
 
 /// From this format on, a quota is overridden and reset by its name and the names of its rates (S124–S126).
-pub const QUOTA_CONTROLS: u32 = 4;
+pub(crate) const QUOTA_CONTROLS: u32 = 4;
 
 /// From this format on, quotas have parents, plans and billing days, follow their vendor, and share rates,
 /// slots and queues more evenly (S131–S138).
-pub const QUOTA_OPTIONS: u32 = 4;
+pub(crate) const QUOTA_OPTIONS: u32 = 4;
 
 /// From this format on, the cluster's time can be set (S139).
 pub const TIME_CHANGES: u32 = 5;
 
 /// From this format on, a limit works the same on a parent as on the quota itself (S142–S147).
-pub const PARENT_LIMITS: u32 = 5;
+pub(crate) const PARENT_LIMITS: u32 = 5;
 
 /// From this format on, each limit of a quota has its own override, which can be cleared alone (S141).
 pub const LIMIT_OVERRIDES: u32 = 5;
 
 /// From this format on, a ledger has what was spent, and budgets have credits and billing days (S148–S155).
-pub const LEDGER: u32 = 5;
+pub(crate) const LEDGER: u32 = 5;
 
 /// From this format on, there are slowdowns, maximum costs and usage IDs (S157–S162).
 pub(crate) const VENDOR_CALLS: u32 = 5;
@@ -136,18 +133,18 @@ pub const BATCHES: u32 = 5;
 
 /// From this format on, jobs wait in lanes, and a job with a mode or a `rate` limit waits for a worker
 /// (S169–S175).
-pub const LANES: u32 = 6;
+pub(crate) const LANES: u32 = 6;
 
 /// From this format on, the state records refunds, changes of leader and the limit that aborted a job
 /// (S178–S180).
 pub(crate) const REFUND_RECORDS: u32 = 6;
 
 /// From this format on, a reset of all windows can keep the budgets (S181).
-pub const KEPT_BUDGETS: u32 = 6;
+pub(crate) const KEPT_BUDGETS: u32 = 6;
 
 /// From this format on, events have a `max`, results and dedicated workers, and jobs can be replaced or
 /// promoted (S182, S184–S188).
-pub const EVENT_CONTROLS: u32 = 6;
+pub(crate) const EVENT_CONTROLS: u32 = 6;
 
 /// From this format on, a slowdown stays 5% below the quota's rates (S158).
 pub(crate) const PACING_MARGIN: u32 = 6;
