@@ -57,16 +57,16 @@ impl<'a> Predictor<'a> {
             view.is_open &= need.scope.is_some() || need.units(RateOverride::default()).is_some();
             view
         };
-        let backoff = self
+        let backoffs = self
             .gates
-            .tenant_backoff(&subject.job, subject.at)
-            .and_then(|scope| {
+            .tenant_backoffs(&subject.job, subject.at)
+            .filter_map(|scope| {
                 Some(over_time(
                     Gate::Rate(scope),
                     self.describe_rate(self.query.scope_name(scope)?, None, 0, subject.at),
                 ))
             });
-        let mut gates = Vec::from_iter(backoff);
+        let mut gates = Vec::from_iter(backoffs);
         gates.extend(self.gates.tenant_needs_of(&subject.job).map(of_quota));
         let amount = quota.map_or(rules.amount, |quota| quota.max.map_or(0, saturate));
         gates.push(over_time(Gate::Slot, self.describe_slot(*pool, amount)));

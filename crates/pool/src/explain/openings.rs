@@ -97,7 +97,7 @@ impl<'a> Forecaster<'a> {
                     .pools()
                     .map(|pool| applicant.tenant_slot_gate(pool)),
             )
-            .chain(self.gates.tenant_backoff(applicant, at).map(Gate::Rate))
+            .chain(self.gates.tenant_backoffs(applicant, at).map(Gate::Rate))
             .chain(of_tenant);
         let gates = gates.chain(shared).chain(worker);
         let opens = |job: &Applicant, gate, starts| {

@@ -122,13 +122,23 @@ impl<'a> Gates<'a> {
         gate.map_or(Ok(()), |gate| Err(self.blocked_at(job, gate)))
     }
 
-    /// The scope at which the job's tenant backs off or is paused (S128).
+    /// The scopes at which the job's tenant backs off or is paused (S128).
+    pub(crate) fn tenant_backoffs(
+        self,
+        job: &Applicant,
+        at: Instant,
+    ) -> impl Iterator<Item = ScopeNumber> {
+        let tenants = job.queue.tenant.iter();
+        let scopes = tenants.flat_map(move |tenant| {
+            job.levels().filter_map(move |level| {
+                self.windows.whole_tenant(&level.stored.quota.name, tenant)
+            })
+        });
+        scopes.filter(move |scope| self.windows.suspended_until(*scope, at).is_some())
+    }
+
     pub(crate) fn tenant_backoff(self, job: &Applicant, at: Instant) -> Option<ScopeNumber> {
-        let tenant = job.queue.tenant.as_ref()?;
-        let mut scopes = job
-            .levels()
-            .filter_map(|level| self.windows.whole_tenant(&level.stored.quota.name, tenant));
-        scopes.find(|scope| self.windows.suspended_until(*scope, at).is_some())
+        self.tenant_backoffs(job, at).next()
     }
 
     pub(crate) fn closed_tenant_rates(

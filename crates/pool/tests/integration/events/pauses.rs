@@ -64,6 +64,25 @@ fn timed_pause_ends_by_itself() {
 }
 
 #[test]
+fn prediction_covers_a_tenants_pauses_in_a_quota_and_its_parent() {
+    for (own_s, parent_s) in [(60, 90), (90, 60)] {
+        let mut cluster = cluster(9);
+        let mut vendor = Quota::new("vendor");
+        (vendor.queue, vendor.options.parents) = (9, vec!["org".into()]);
+        cluster.apply_all(vec![
+            put(&Quota::new("org")),
+            put(&vendor),
+            pause(&QuotaWindow::whole_tenant("vendor", "acme"), Some(own_s)),
+            pause(&QuotaWindow::whole_tenant("org", "acme"), Some(parent_s)),
+            submit("a1").with(vec![tenant("acme")]),
+        ]);
+        let (ends_at, calendar) = (cluster.now.plus_s(90), |at| Stamp::utc(at).boundaries);
+        let why = cluster.state.why("a1", cluster.now, &calendar).unwrap();
+        assert_eq!(why.earliest, Some(ends_at), "{own_s}");
+    }
+}
+
+#[test]
 fn nothing_but_resume_lifts_a_pause() {
     let mut cluster = cluster(9);
     let scope = || Box::from("cap:vendor");
