@@ -21,7 +21,7 @@ pub enum Invariant {
     OneExecution,
     /// See `invariants/queue_order.rs`.
     QueueOrder,
-    /// See `invariants/launches_exist.rs`.
+    /// See `invariants/submissions_exist.rs`.
     SubmissionsExist,
     /// See `invariants/monotonic_timestamps.rs`.
     StampsRise,

@@ -306,7 +306,8 @@ impl Cluster {
     }
 
     /// A node that holds the format of the previous release, with the contents of that release's backup.
-    pub(crate) fn held() -> Self {
+    /// That cluster required keys, so requests need the bootstrap `key`.
+    pub(crate) fn held(key: &str) -> Self {
         const BACKUP: &str = concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/../replica/tests/fixtures/backups/0.7.0.backup"
@@ -314,9 +315,8 @@ impl Cluster {
         let directory = TempDir::new().expect("a directory");
         let data = directory.path().join("node-1");
         run(&["restore", BACKUP, "--data", &data.to_string_lossy()]).assert_exit(0, "node 1");
-        // The backup's cluster required keys.
         let mut command = fermata();
-        command.env("FERMATA_BOOTSTRAP_KEY", "0123456789abcdef0123456789abcdef");
+        command.env("FERMATA_BOOTSTRAP_KEY", key);
         let flags = ["--hold-format", "--auth", "optional"];
         let node = Node::start_from(command, directory.path(), 1, &flags);
         Self { directory, node }

@@ -49,7 +49,7 @@ const REQUIREMENTS: &[(Group, &[&str])] = &[
             "tests/end_to_end chaos::slow_leader_disk",
             "tests/end_to_end chaos::hung_disk",
             "tests/end_to_end store::failed_sync",
-            "tests/end_to_end store::launch_is_acknowledged_only_after",
+            "tests/end_to_end store::submission_is_acknowledged_only_after",
         ],
     ),
 ];
