@@ -57,9 +57,12 @@ def test_waiting_takes_of_a_killed_caller_are_never_charged(each: Each, cluster)
 def test_paused_caller_submits_its_expired_take_again(each: Each, cluster):
     @each
     def _(case: Case):
-        driver, quota = case.driver(), case.full_quota()
+        (driver, relay), quota = case.relayed_driver(), case.full_quota()
         driver.send("take", quota=quota, timeout_s=600)
         cluster.wait_for_usage(quota, queued=1)
+        # A pause before the take's response has arrived would outlast that request's deadline.
+        (take,) = cluster.jobs(quota, "queued")
+        wait_for(lambda: relay.watches(take["id"]), "its watch")
         driver.process.send_signal(signal.SIGSTOP)
         cluster.wait_for_usage(quota, queued=0)
         driver.process.send_signal(signal.SIGCONT)

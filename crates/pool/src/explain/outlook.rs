@@ -104,7 +104,7 @@ pub struct Flow {
     pub drain: Option<Drain>,
 }
 
-/// What [`ClusterState::why`](crate::engine::Pool::why) does not say about a queued job.
+/// What [`ClusterState::why`](crate::engine::ClusterState::why) does not say about a queued job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JobOutlook<'a> {
     /// The likely start.

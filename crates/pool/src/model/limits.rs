@@ -1,7 +1,7 @@
 //! Declared limits and their validation (S6).
 //!
 //! [`validate`] runs in the HTTP server and again when a command is applied, so invalid limits are
-//! never stored. [`crate::terms`] resolves precedence.
+//! never stored. [`crate::job_spec`] resolves precedence.
 //!
 //! Numbers are `u64` despite their small bounds, so that errors can quote out-of-range values.
 

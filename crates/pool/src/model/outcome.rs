@@ -28,7 +28,7 @@ pub struct Applied {
     /// All job status changes, in order.
     pub moves: Vec<Move>,
     /// Rate decisions in order, up to [`RATE_CHECKS_PER_ENTRY_MAX`]. Empty unless enabled with
-    /// [`ClusterState::record_rate_checks`](crate::Pool::record_rate_checks).
+    /// [`ClusterState::record_rate_checks`](crate::ClusterState::record_rate_checks).
     pub checks: Vec<RateCheck>,
     /// The trace context of the job of each check.
     pub traces: Vec<Option<TraceContext>>,

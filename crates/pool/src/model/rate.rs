@@ -202,7 +202,7 @@ impl From<RateSettings> for Rate {
 
 impl RateSettings {
     /// Applies an override (S33). For counts above the bounds of format 1, use
-    /// [`ClusterState::rate_under_override`](crate::Pool::rate_under_override).
+    /// [`ClusterState::rate_under_override`](crate::ClusterState::rate_under_override).
     #[must_use]
     pub fn under(self, r#override: Option<&Override>) -> RateSettings {
         let r#override = RateOverride::new(r#override, None);

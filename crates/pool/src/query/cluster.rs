@@ -15,7 +15,7 @@ impl ClusterState {
     }
 
     /// The number of takeovers, as used by
-    /// [`Worker::seen_under`](crate::server::Server::seen_under).
+    /// [`Worker::seen_under`](crate::worker::Worker::seen_under).
     #[must_use]
     pub fn takeovers(&self) -> u64 {
         self.header.takeovers

@@ -161,13 +161,13 @@ impl ClusterState {
         self.query_view().recent_failures(pool, at)
     }
 
-    /// The [recent failures](Pool::recent_failures) of a pool and of its quota's descendants.
+    /// The [recent failures](ClusterState::recent_failures) of a pool and of its quota's descendants.
     #[must_use]
     pub fn recent_failures_under(&self, pool: &str, at: Instant) -> u64 {
         self.query_view().recent_failures_under(pool, at)
     }
 
-    /// The shared pools after the cursor that have [recent failures](Pool::recent_failures), by name.
+    /// The shared pools after the cursor that have [recent failures](ClusterState::recent_failures), by name.
     pub fn pools_with_recent_failures(
         &self,
         after: &str,

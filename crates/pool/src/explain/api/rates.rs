@@ -103,7 +103,7 @@ impl ClusterState {
         RetryAdvisor::new(self.query_view()).scarcest(rates, at, calendar)
     }
 
-    /// The [scarcest](Pool::scarcest) rate of a take. `None` if the take is invalid or has no rate.
+    /// The [scarcest](ClusterState::scarcest) rate of a take. `None` if the take is invalid or has no rate.
     #[must_use]
     pub fn scarcest_rate(
         &self,

@@ -14,8 +14,6 @@ use tokio::io::AsyncWrite;
 /// One attempt to transfer a snapshot, on one connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Transfer {
-    /// Whether the sender asked to resume.
-    pub(crate) is_resume: bool,
     pub(crate) outline: SnapshotOutline,
     pub(crate) parts: u64,
     pub(crate) part_bytes: u64,
@@ -41,8 +39,6 @@ struct State {
     cut_after: Option<u64>,
     /// Snapshot connections break immediately.
     is_blocked: bool,
-    /// Closes the connection on a resume request, as a receiver that does not support it would.
-    reject_resume: bool,
 }
 
 /// Clones share their state.
@@ -77,10 +73,6 @@ impl FaultyTransport {
 
     pub(crate) fn unblock(&self) {
         self.lock().is_blocked = false;
-    }
-
-    pub(crate) fn reject_resume(&self) {
-        self.lock().reject_resume = true;
     }
 
     /// All transfers so far.
@@ -164,18 +156,12 @@ impl Connection {
     fn observe_request(&mut self, request: Request, part_bytes: u64) {
         let mut state = self.transport.lock();
         match request {
-            Request::SnapshotBegin { outline, .. } | Request::SnapshotResume { outline, .. }
-                if state.is_blocked =>
-            {
+            Request::SnapshotResume { outline, .. } if state.is_blocked => {
                 self.is_cut = true;
                 drop(outline);
             }
-            Request::SnapshotResume { .. } if state.reject_resume => self.is_cut = true,
-            Request::SnapshotBegin { outline, .. } => {
-                self.transfer = Some(begin_transfer(&mut state, false, outline));
-            }
             Request::SnapshotResume { outline, .. } => {
-                self.transfer = Some(begin_transfer(&mut state, true, outline));
+                self.transfer = Some(begin_transfer(&mut state, outline));
             }
             Request::SnapshotPart => {
                 let number = self.transfer.expect("a transfer has begun");
@@ -194,9 +180,8 @@ impl Connection {
     }
 }
 
-fn begin_transfer(state: &mut State, is_resume: bool, outline: SnapshotOutline) -> usize {
+fn begin_transfer(state: &mut State, outline: SnapshotOutline) -> usize {
     state.transfers.push(Transfer {
-        is_resume,
         outline,
         parts: 0,
         part_bytes: 0,

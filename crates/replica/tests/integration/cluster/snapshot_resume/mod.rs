@@ -54,7 +54,6 @@ async fn wait_for_catch_up(cluster: &Cluster, transport: &FaultyTransport) -> Ve
 
 /// Asserts that `second` continued where `first` broke. The last part of `first` may be lost.
 fn assert_resumed(first: &Transfer, second: &Transfer) {
-    assert!(second.is_resume);
     assert_eq!(first.outline, second.outline);
     let received = first.part_bytes - first.part_bytes / CUT_AFTER;
     let from = second.start_offset();
@@ -205,19 +204,4 @@ async fn make_leader(cluster: &Cluster, node: NodeId) {
             .expect("the transfer succeeds");
     }
     eventually("the node leads", || is_leader(&cluster.running[&node])).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn receiver_without_resume_support_gets_whole_snapshot() {
-    let transport = FaultyTransport::default();
-    let mut cluster = start_single_node(&transport).await;
-    transport.cut_after(CUT_AFTER);
-    cluster.join(2).await.expect("the node joins");
-    wait_for_cut(&transport).await;
-    transport.reject_resume();
-    transport.unblock();
-    let transfers = wait_for_catch_up(&cluster, &transport).await;
-    let last = transfers.last().expect("a transfer");
-    assert!(!last.is_resume);
-    assert_eq!((last.start_offset(), last.parts), (0, last.total_parts()));
 }
