@@ -90,7 +90,6 @@ pub(crate) fn job_request(
     Ok(job_request)
 }
 
-/// A cluster before format [`TRIGGERS`] has no schedule to remove, so a null field needs no attribute there.
 pub(crate) fn event_attributes(
     body: &events::EventDefinition,
 ) -> Result<Vec<Attribute>, ProblemDetails> {

@@ -54,7 +54,7 @@ impl SubmissionFingerprints {
         Some(Self { fields, rest, only })
     }
 
-    /// Equals [`of_launch`] for the submission with these values, which are JSON.
+    /// Equals [`of_submission`] for the submission with these values, which are JSON.
     pub(crate) fn with<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<u64> {
         if self.fields.is_empty() {
             return Some(self.only);
