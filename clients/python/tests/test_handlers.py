@@ -10,7 +10,9 @@ import pytest
 from conftest import wait_for
 
 from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
-from fermata_client._worker.handlers import Execution, Tasks, Threads, describe
+from fermata_client._worker import options
+from fermata_client._worker.errors import describe
+from fermata_client._worker.handlers import Execution, Tasks, Threads
 
 
 def handle(job): ...
@@ -24,7 +26,7 @@ def generate(job):
 
 
 @pytest.mark.parametrize(
-    ("handlers", "options", "message"),
+    ("handlers", "given", "message"),
     [
         ([handle], {}, "handlers: expected functions by event"),
         ({}, {}, "1 to 32 events"),
@@ -36,9 +38,29 @@ def generate(job):
         ({"a": handle}, {"concurrency": 2}, "expected handlers, max_jobs"),
     ],
 )
-def test_bad_worker_names_the_field(handlers, options, message):
+def test_bad_worker_names_the_field(handlers, given, message):
     with pytest.raises((TypeError, ValueError), match=message):
-        Fermata().worker(handlers, **options)
+        Fermata().worker(handlers, **given)
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({}, 4),
+        ({"cpu.max": "max 100000\n"}, 4),
+        ({"cpu.max": "50000 100000\n"}, 1),
+        ({"cpu.max": "800000 100000\n"}, 4),
+        ({"cpu/cpu.cfs_quota_us": "250000\n", "cpu/cpu.cfs_period_us": "100000\n"}, 2),
+        ({"cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n"}, 4),
+    ],
+)
+def test_max_jobs_defaults_to_the_usable_cpus(files, expected, tmp_path, monkeypatch):
+    (tmp_path / "cpu").mkdir()
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    monkeypatch.setattr(options, "CGROUP", tmp_path)
+    monkeypatch.setattr(options.os, "sched_getaffinity", lambda pid: {0, 1, 2, 3}, raising=False)
+    assert options.checked({"a": handle}, {}, is_async=False).max_jobs == expected
 
 
 def test_worker_that_was_drained_first_sends_nothing():
@@ -62,7 +84,14 @@ def test_later_report_replaces_only_what_it_sets():
 
 
 @pytest.mark.parametrize(
-    "report", [{"throttled": "soon"}, {"throttled": None}, {"tenant_only": True}, {"retry": "no"}]
+    "report",
+    [
+        {"throttled": "soon"},
+        {"throttled": None},
+        {"tenant_only": True},
+        {"retry": "no"},
+        {"window": "\ud800", "throttled": 1},
+    ],
 )
 def test_bad_report_records_nothing(report):
     job = RunningJob()
@@ -71,9 +100,17 @@ def test_bad_report_records_nothing(report):
     assert job.reported == {}
 
 
+def caused(error, cause):
+    error.__cause__ = cause
+    return error
+
+
 @pytest.mark.parametrize(
     ("error", "line"),
     [
+        (ValueError("\n  late\nmore"), "ValueError: late"),
+        (ValueError(), "ValueError"),
+        (caused(OSError("a"), caused(TypeError("b"), KeyError("c"))), "OSError: a, caused by KeyError: 'c'"),
         (KeyError("a"), "KeyError: 'a'"),
         (ValueError("first\nsecond" + "é" * 9000), "ValueError: first"),
         (ValueError("\ud800"), "ValueError: ?"),

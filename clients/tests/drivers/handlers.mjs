@@ -37,6 +37,7 @@ async function runChild(job, how) {
 async function work(job, params) {
   const { tenant_only: tenantOnly, ...report } = params.report ?? {};
   if (job.attempt === 1) job.report({ tenantOnly, ...report });
+  if (params.echo) note("echo", job, { text: String(params.echo) });
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms(params.block_s ?? 0));
   if (params.permit) await permits.quota(params.permit).run(({ id }) => note("permit", job, { id }));
   if (params.child) await runChild(job, params.child);
@@ -50,6 +51,9 @@ async function work(job, params) {
       if (params.on_stop !== "linger") throw error;
       params.on_stop = "deaf";
     }
+  }
+  if (params.cause) {
+    throw new WorkError(params.raise, { cause: new AggregateError([new WorkError(params.cause)]) });
   }
   if (params.raise) throw new (params.broken ? BrokenError : WorkError)(params.raise);
 }

@@ -11,16 +11,28 @@ if sys.argv[1] == "gevent":
     monkey.patch_all()
 
 import asyncio
+import atexit
 import contextlib
 import json
 import os
 import subprocess
+import threading
 import time
 
 from fermata_client import AsyncFermata, Fermata
 
 kind, options = sys.argv[1], json.loads(sys.argv[2])
 events, permit_key = options.pop("events"), options.pop("permit_key", None)
+groups = [[event] for event in events] if options.pop("worker_each", False) else [events]
+
+if database := options.pop("django", None):
+    from asgiref.sync import sync_to_async
+    from django.conf import settings
+    from django.db import connection
+
+    settings.configure(
+        DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": database}}
+    )
 
 
 class WorkError(Exception):
@@ -43,11 +55,36 @@ def handling(job):
     try:
         if job.attempt == 1:
             job.report(**job.params.get("report", {}))
+        if "echo" in job.params:
+            note("echo", job, text=str(job.params["echo"]))
+        if "fork" in job.params:
+            fork(job)
         yield job.params
+        if "cause" in job.params:
+            cause = ExceptionGroup("tasks failed", [WorkError(job.params["cause"])])  # noqa: F821
+            raise WorkError(job.params["raise"]) from cause
         if "raise" in job.params:
             raise (BrokenError if job.params.get("broken") else WorkError)(job.params["raise"])
     finally:
         note("end", job)
+
+
+def fork(job):
+    if pid := os.fork():
+        note("forked", job, code=os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+        return
+    atexit.register(note, "atexit", job)
+    if job.params["fork"] == "exit":
+        sys.exit(3)
+    if job.params["fork"] == "raise":
+        raise WorkError("in the child")
+
+
+def query(how):
+    connection.ensure_connection()
+    if how == "lose":
+        connection.connection.close()
+    connection.cursor().execute("select 1")
 
 
 def run_child(job):
@@ -77,6 +114,8 @@ def handle(job):
         if "permit" in params:
             with permits.quota(params["permit"]).permit() as permit:
                 note("permit", job, id=permit.id)
+        if "query" in params:
+            query(params["query"])
         if "child" in params:
             run_child(job)
         while not is_released(params):
@@ -100,6 +139,8 @@ async def ahandle(job):
         if "permit" in params:
             async with permits.quota(params["permit"]).permit() as permit:
                 note("permit", job, id=permit.id)
+        if "query" in params:
+            await sync_to_async(query)(params["query"])
         if params.get("in_thread"):
             await asyncio.to_thread(wait_for_release, params)
         if "child" in params:
@@ -116,9 +157,20 @@ async def ahandle(job):
                     raise
 
 
+async def run_all():
+    workers = [AsyncFermata().worker(dict.fromkeys(it, ahandle), **options) for it in groups]
+    await asyncio.gather(*(worker.run() for worker in workers))
+
+
 if kind == "asyncio":
     permits = AsyncFermata(api_key=permit_key)
-    asyncio.run(AsyncFermata().worker(dict.fromkeys(events, ahandle), **options).run())
+    asyncio.run(run_all())
 else:
     permits = Fermata(api_key=permit_key)
-    Fermata().worker(dict.fromkeys(events, handle), **options).run()
+    first, *others = (Fermata().worker(dict.fromkeys(it, handle), **options) for it in groups)
+    threads = [threading.Thread(target=worker.run) for worker in others]
+    for thread in threads:
+        thread.start()
+    first.run()
+    for thread in threads:
+        thread.join()

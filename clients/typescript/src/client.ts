@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { stringifyExactly } from "./bigints";
 import { CLIENT_OPTIONS, type FermataOptions } from "./config";
 import { checkWorkOptions, type Context, inContext, runInContext } from "./context";
 import type { QuotaDefinition } from "./definition";
@@ -67,7 +68,7 @@ export class Fermata {
     const quota = options.quota ?? "";
     const spec = inContext(options);
     const tenant = chooseTenant(this.#session, quota, spec.tenant);
-    const body = JSON.stringify(encodeSubmission(id, event, spec, tenant));
+    const body = stringifyExactly(encodeSubmission(id, event, spec, tenant));
     return this.#session.declared.withQuota(quota, async () => {
       const outcome = await this.#session.submit(body, id === options.id);
       if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });

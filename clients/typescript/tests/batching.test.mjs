@@ -213,9 +213,11 @@ test("bad input fails no other call", async (t) => {
     big: { text: "x".repeat(70_000) },
     surrogate: { text: "\ud800" },
   };
+  const circular = {};
+  circular.self = circular;
   await Promise.all([
     ...Object.entries(inputs).map(([event, params]) => fermata.submit(event, { params })),
-    assert.rejects(fermata.submit("bigint", { params: { n: 1n } }), TypeError),
+    assert.rejects(fermata.submit("circular", { params: circular }), TypeError),
     assert.rejects(fermata.submit("bad"), { code: "own" }),
   ]);
   const alone = cluster.exchanges.filter(({ path }) => path === "/v1/jobs");

@@ -35,6 +35,14 @@ test("later report replaces only what it sets, and a bad one records nothing", (
   });
 });
 
+test("a bigint in params is submitted as a number", async (t) => {
+  const cluster = await node(t, () => [200, { id: "j", state: "queued" }]);
+  const params = { id: 2n ** 60n, negative: [-(2n ** 70n)], text: "12345678901234567890" };
+  await new Fermata({ url: cluster.url }).submit("a", { params });
+  const [body] = cluster.bodies("/v1/jobs");
+  assert.deepEqual(body.params, { id: 2 ** 60, negative: [-(2 ** 70)], text: params.text });
+});
+
 test("made-up job stops with its signal", () => {
   const controller = new AbortController();
   const job = new RunningJob({ signal: controller.signal });

@@ -7,6 +7,7 @@ import asyncio
 import functools
 import json
 import ssl
+from decimal import Decimal
 from typing import Any, NamedTuple, cast
 
 import h11
@@ -39,10 +40,21 @@ class RawResponse(NamedTuple):
 
     def json(self) -> dict[str, Any] | None:
         try:
-            body = json.loads(self.content)
+            try:
+                body = json.loads(self.content)
+            except ValueError:
+                # Python limits an int's digits, and one job's params must not spoil a whole response.
+                body = json.loads(self.content, parse_int=_integer)
         except ValueError:
             return None
         return body if isinstance(body, dict) else None
+
+
+def _integer(digits: str) -> int | Decimal:
+    try:
+        return int(digits)
+    except ValueError:
+        return Decimal(digits)
 
 
 class ConnectError(OSError):

@@ -73,6 +73,10 @@ class RunningJob:
             raise ValueError(f"cost: expected up to {_costs.COST_NAMES_MAX} names of units, got {cost!r}")
         if not (window is None or isinstance(window, str)):
             raise TypeError(f"window: expected the ID of a window, got {window!r}")
+        for field, name in [("window", window or ""), *(("cost", unit) for unit in costs)]:
+            # It could not be encoded, along with the results of other jobs.
+            if any("\ud800" <= char <= "\udfff" for char in name):
+                raise ValueError(f"{field}: expected a name without a lone surrogate, got {name!r}")
         scope = present(window=window, tenant=boolean("tenant_only", tenant_only) or None)
         if len(scope) > 1 or (scope and throttled is ...):
             raise ValueError("window, tenant_only: expected at most one, and only with throttled")

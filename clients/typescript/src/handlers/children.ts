@@ -5,7 +5,8 @@ import { nextPoll } from "../signals";
 import { now } from "../time";
 import { CHILD_WINDOW_MS } from "./messages";
 
-const CAUSES_MAX = 8;
+/** @internal */
+export const CAUSES_MAX = 8;
 
 /** @internal */
 export class Children {

@@ -96,6 +96,12 @@ export class RunningJob<Params = AnyParams> {
     if (window !== undefined && typeof window !== "string") {
       throw new TypeError(`invalid window: got ${shown(window)}, expected the ID of a window`);
     }
+    // The cluster would reject it, along with the results of other jobs.
+    for (const name of [window ?? "", ...Object.keys(cost ?? {})]) {
+      if (!/\p{Surrogate}/u.test(name)) continue;
+      const field = name === window ? "window" : "cost";
+      throw new TypeError(`invalid ${field}: ${JSON.stringify(name)} has a lone surrogate`);
+    }
     const tenant = checkBoolean("tenantOnly", report.tenantOnly);
     const scope = { ...(window && { window }), ...(tenant && { tenant }) };
     if (Object.keys(scope).length > (throttled === undefined ? 0 : 1)) {

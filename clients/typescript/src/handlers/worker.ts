@@ -2,7 +2,7 @@
 import { AsyncResource } from "node:async_hooks";
 import { inspect, types } from "node:util";
 import { JobLender } from "../borrowing";
-import { ApiError, FermataError, JobStopped, messageOf, shown } from "../errors";
+import { ApiError, FermataError, JobStopped, shown } from "../errors";
 import { Job } from "../job";
 import { pick } from "../json";
 import { checkNoOptions } from "../options";
@@ -13,6 +13,7 @@ import { flush, post, type Reply } from "../thread";
 import { now } from "../time";
 import { Attempt, currentAttempt } from "./attempt";
 import { Children, isChildError } from "./children";
+import { describe, guarded } from "./describe";
 import {
   type Cause,
   type Offer,
@@ -22,9 +23,6 @@ import {
 } from "./messages";
 import { checkWorker, type Handler, type WorkerOptions } from "./options";
 import { RunningJob } from "./running-job";
-
-const DESCRIPTION_BYTES_MAX = 4096;
-const SUMMARY_LENGTH_MAX = 500;
 
 /** Runs a function for each job of its events. */
 export class Worker {
@@ -187,32 +185,3 @@ export class Worker {
 /** Node.js wraps a signal's reason in an `AbortError`. */
 const isStop = (error: unknown) =>
   error instanceof JobStopped || pick(error, "cause") instanceof JobStopped;
-
-/** Any use of a thrown value can run the application's code, which can throw another. */
-function guarded<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
-}
-
-/** The start of the stack. The cluster groups failures by the last line, so that names the error. */
-function describe(error: unknown): string {
-  const text = (...path: string[]) => {
-    const value = guarded(() => pick(error, ...path));
-    return typeof value === "string" ? value : undefined;
-  };
-  const inspected = guarded(() => inspect(error));
-  const type = text("constructor", "name") || "Error";
-  const message = guarded(() => `: ${messageOf(error)}`) ?? "";
-  const isError = text("stack") !== undefined || types.isNativeError(error);
-  const line = isError || !inspected ? type + message : inspected;
-  const stack = inspected ?? text("stack") ?? line;
-  const summary = line.split("\n", 1)[0]!.slice(0, SUMMARY_LENGTH_MAX);
-  // A cut character becomes one of 3 bytes.
-  const room = DESCRIPTION_BYTES_MAX - Buffer.byteLength(summary) - 4;
-  const start = stack === summary ? "" : `${Buffer.from(stack).subarray(0, room).toString()}\n`;
-  // The round trip replaces a lone surrogate, which the cluster would reject.
-  return start + Buffer.from(summary).toString();
-}

@@ -5,7 +5,7 @@ import https from "node:https";
 import type { Socket } from "node:net";
 import { createSecureContext, type TLSSocket } from "node:tls";
 import { urlToHttpOptions } from "node:url";
-import { parseJson } from "../json";
+import { parseResponse } from "../bigints";
 import type { Signal } from "./signal";
 import { TIMED_OUT } from "./tasks";
 
@@ -141,7 +141,7 @@ function read(
     resolve({
       status: response.statusCode ?? 0,
       header: (name) => response.headers[name]?.toString(),
-      body: parseJson(Buffer.concat(chunks).toString()),
+      body: parseResponse(Buffer.concat(chunks).toString()),
     }),
   );
 }

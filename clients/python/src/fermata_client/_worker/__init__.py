@@ -2,18 +2,16 @@
 
 import asyncio
 import contextlib
-import os
-import signal
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from .._cluster import Cluster
 from .._job import AsyncJob, Job, read_job
 from .._running_job import RunningJob
 from .._runtime import log, loop, spawn
 from .._strict import strict
-from . import propagation
+from . import propagation, signals
 from .handlers import Executor, Tasks, Threads
 from .options import Settings
 from .registration import prepare_test_node
@@ -38,31 +36,11 @@ class _Worker:
 
     @contextlib.contextmanager
     def _running(self) -> Iterator[None]:
-        """Handles SIGTERM and Ctrl-C meanwhile. Only the main thread can do that."""
         if not self._used.acquire(blocking=False):
             raise RuntimeError("a worker runs once; call worker() again")
         propagation.install()
-        pid, previous = os.getpid(), dict[int, Any]()
-
-        def on_signal(number: int, _: object) -> None:
-            if pid == os.getpid():
-                loop().post(self._worker_loop.on_signal)
-            else:
-                # A handler's forked child must still end when it is terminated.
-                restore()
-                signal.raise_signal(number)
-
-        def restore() -> None:
-            for number, handler in previous.items():
-                signal.signal(number, signal.SIG_DFL if handler is None else handler)
-
-        with contextlib.suppress(ValueError):
-            for number in (signal.SIGTERM, signal.SIGINT):
-                previous[number] = signal.signal(number, on_signal)
-        try:
+        with signals.listening(self._worker_loop.on_signal):
             yield
-        finally:
-            restore()
 
     async def _prepare(self) -> None:
         """Runs on the loop, where a client under pytest already has its node."""

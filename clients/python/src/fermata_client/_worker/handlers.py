@@ -1,16 +1,19 @@
 """Calls handlers on threads or as tasks, and turns what they do into results."""
 
 import asyncio
+import atexit
 import contextlib
 import contextvars
 import functools
 import inspect
+import os
 import queue
+import sys
 import threading
 import traceback
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, Protocol, cast
+from typing import Any, NoReturn, Protocol, cast
 
 from .. import _green, _origin
 from .._call import Json
@@ -18,12 +21,11 @@ from .._errors import JobStopped
 from .._lending import Lender
 from .._running_job import RunningJob
 from .._runtime import log, loop
+from . import django
 from .children import is_child_error
+from .errors import describe, or_empty
 
 CODE_INTERRUPTED = 75
-DESCRIPTION_BYTES_MAX = 4096
-SUMMARY_LENGTH_MAX = 500
-CUT_MARK = b"[earlier output was cut]\n"
 
 Handlers = Mapping[str, Callable[[RunningJob], Any]]
 
@@ -39,6 +41,7 @@ class Execution:
         self.has_child_error = False
         self._lender = lender
         self._on_end = on_end
+        self._pid = os.getpid()
 
     def __enter__(self) -> None:
         """Encloses the handler, which has a context of its own."""
@@ -46,6 +49,8 @@ class Execution:
         self._lender.enter()
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        if self._pid != os.getpid():
+            _exit_child(error)
         # Any use of an exception can run the application's code, which can raise another.
         with contextlib.suppress(BaseException):
             if error is None or self._is_return(error):
@@ -66,7 +71,7 @@ class Execution:
 
     def _fail(self, error: BaseException) -> None:
         description = self.result["description"] = describe(error)
-        if _or_empty(lambda: "".join(traceback.format_exception(error))):
+        if or_empty(lambda: "".join(traceback.format_exception(error))):
             exc_info = (type(error), error, error.__traceback__)
             log.error("job %s of event %r failed", self.job.id, self.job.event, exc_info=exc_info)
         else:
@@ -87,32 +92,23 @@ def _reject_unfinished(result: object) -> None:
         raise TypeError("the handler returned an awaitable, which needs AsyncFermata")
 
 
-def _or_empty(render: Callable[[], str]) -> str:
+def _exit_child(error: BaseException | None) -> NoReturn:
+    """Ends a forked child that has left its handler, as the interpreter would, or it would run other jobs."""
+    code: object = 0 if error is None else 1
     try:
-        return render()
-    except BaseException:
-        return ""
-
-
-def describe(error: BaseException) -> str:
-    """The end of the traceback. The cluster groups failures by the last line, so that names the exception."""
-    name = type(error).__name__
-    text = (
-        _or_empty(lambda: "".join(traceback.format_exception(error)))
-        or _or_empty(lambda: "".join(traceback.format_tb(error.__traceback__)))
-    ).rstrip()
-    summary = (
-        # A syntax error's own line follows some that are indented.
-        _or_empty(lambda: next(line for line in traceback.format_exception_only(error) if line[:1].strip()))
-        or _or_empty(lambda: f"{name}: {error}")
-        or name
-    ).splitlines()[0][:SUMMARY_LENGTH_MAX]
-    if not text.endswith(f"\n{summary}"):
-        text += f"\n{summary}"
-    encoded = text.encode(errors="replace")
-    if len(encoded) > DESCRIPTION_BYTES_MAX:
-        encoded = CUT_MARK + encoded[len(CUT_MARK) - DESCRIPTION_BYTES_MAX :]
-    return encoded.decode(errors="ignore")
+        if isinstance(error, SystemExit):
+            code = 0 if error.code is None else error.code
+            if not isinstance(code, int):
+                print(code, file=sys.stderr)
+        elif error is not None:
+            sys.excepthook(type(error), error, error.__traceback__)
+        # Only the end of the original main thread does these.
+        threading._shutdown()  # type: ignore[attr-defined]
+        atexit._run_exitfuncs()
+        sys.stdout.flush()
+        sys.stderr.flush()
+    finally:
+        os._exit(code & 0xFF if isinstance(code, int) else 1)
 
 
 class Executor(Protocol):
@@ -152,7 +148,7 @@ class Threads:
             self._context.copy().run(self._call, execution)
 
     def _call(self, execution: Execution) -> None:
-        with execution:
+        with execution, django.connections(db) if (db := django.database()) else contextlib.nullcontext():
             execution.job.check()
             _reject_unfinished(self._handlers[execution.job.event](execution.job))
 
@@ -190,9 +186,15 @@ class Tasks:
         with execution:
             try:
                 execution.job.check()
-                result = self._handlers[execution.job.event](execution.job)
-                while inspect.isawaitable(result):
-                    result = await result
+                db = django.database()
+                async with django.async_connections(db) if db else contextlib.nullcontext():
+                    try:
+                        result = self._handlers[execution.job.event](execution.job)
+                        while inspect.isawaitable(result):
+                            result = await result
+                    finally:
+                        # A stop must not cancel the cleanup.
+                        attempt.on_stop.discard(on_stop)
                 _reject_unfinished(result)
             finally:
                 attempt.on_stop.discard(on_stop)

@@ -1,21 +1,24 @@
 """The options of a worker, which are those of `fermata worker`."""
 
+import contextlib
 import inspect
 import math
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, TypedDict
 
 from .._options import boolean, integer, seconds
 
 EVENTS_MAX = 32
 JOBS_MAX = 100_000
+CGROUP = Path("/sys/fs/cgroup")
 
 
 class WorkerOptions(TypedDict, total=False):
     max_jobs: int
-    """Jobs that run at once, in units of job weight. The default is the number of CPUs."""
+    """Jobs that run at once, in units of job weight. The default is the number of usable CPUs."""
     server: str | None
     """The worker's ID. The default is the API key's worker, or else an ID that no other worker has."""
     groups: Sequence[str]
@@ -41,7 +44,7 @@ class Settings:
 
 def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool) -> Settings:
     _check_handlers(handlers, is_async)
-    max_jobs = integer("max_jobs", options.get("max_jobs", os.cpu_count() or 1))
+    max_jobs = integer("max_jobs", options.get("max_jobs", _cpus()))
     if not 1 <= max_jobs <= JOBS_MAX:
         raise ValueError(f"max_jobs: expected 1 to {JOBS_MAX}, got {max_jobs}")
     worker_id, groups = options.get("server"), options.get("groups", ())
@@ -58,6 +61,18 @@ def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool)
         _duration("drain_timeout", drain_timeout or math.inf),
         boolean("requeue_interrupted", options.get("requeue_interrupted", True)),
     )
+
+
+def _cpus() -> int:
+    """Those that the process may use, which in a container are fewer than the host's."""
+    count = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    # Versions 2 and 1 of cgroups. Without a limit, the quota is "max" or -1.
+    for files in (["cpu.max"], ["cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us"]):
+        with contextlib.suppress(OSError, ValueError):
+            quota, period = (int(word) for file in files for word in (CGROUP / file).read_text().split())
+            if quota > 0:
+                count = min(count, max(1, quota // period))
+    return count
 
 
 def _duration(field: str, value: float) -> float:

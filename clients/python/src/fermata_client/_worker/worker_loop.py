@@ -5,6 +5,7 @@ working ──► draining: jobs finish ──► stopping: handlers are told �
 
 import asyncio
 import math
+import os
 
 from .._attempt import LEASE_ENDING
 from .._call import Json, parse_time
@@ -255,7 +256,9 @@ class WorkerLoop:
             scheduled_at=parse_time(due) if due else None,
         )
         job._attempt.traceparent = traceparent
-        job._attempt.usable_until = lambda: self._polls.usable_until
+        pid = os.getpid()
+        # A forked child never learns of a renewal.
+        job._attempt.usable_until = lambda: self._polls.usable_until if pid == os.getpid() else math.inf
         job._attempt.on_retry_report = lambda: loop().post(self._wake)
         return Execution(job, JobLender(self._config, job.id, job.attempt, job.tenant), self._on_end)
 
