@@ -184,6 +184,11 @@ pub struct WorkerPoll {
         deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>"
     )]
     pub no_retry: Vec<AttemptRef>,
+    /// Whether the worker cannot begin jobs for now, as while its event loop is blocked. Its unconfirmed
+    /// attempts are requeued, and it counts as full until a poll omits this (S232). Ignored until the
+    /// cluster's upgrade is complete, and in a poll without `number`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub busy: bool,
 }
 
 impl WorkerPoll {

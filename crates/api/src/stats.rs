@@ -41,7 +41,7 @@ pub struct Statistics {
     #[serde(flatten)]
     pub totals: StatsView,
     /// Unconfirmed starts that were returned to a window, by cause: `takeover`, `start_timeout`,
-    /// `server_offline`, `server_draining` or `ended`. More may be added.
+    /// `server_offline`, `server_draining`, `server_busy` or `ended`. More may be added.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub refunded: BTreeMap<String, u64>,
 }

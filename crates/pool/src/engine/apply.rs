@@ -362,6 +362,7 @@ impl ClusterState {
                 settings_revision,
             } => self.acknowledge_settings(worker, *settings_revision),
             Command::DrainWorker { worker: worker_id } => self.drain_worker(worker_id, context),
+            Command::WorkerBusy { holder, is_busy } => self.worker_busy(holder, *is_busy, context),
             Command::WorkerDraining(holder) => self.worker_draining(holder, attributes, context),
             // The takeover ran before the commands, and Raft applies membership changes.
             Command::Takeover | Command::MembersChanged(_) => Ok(Outcome::Done),

@@ -81,6 +81,8 @@ macro_rules! unshifted_row {
             | Row::Declarations(..)
             | Row::IsolatedWorker(..)
             | Row::BoundReader(..)
+            | Row::Suspect(..)
+            | Row::BusyWorker(..)
             | Row::HeadAccount(..)
             | Row::BatchPace(..)
             | Row::DormantQueue(..)

@@ -417,6 +417,13 @@ pub enum Command {
     },
     /// Records the limits of a quota that code has declared (S227). Since format 8.
     Declare(Box<Declaration>),
+    /// A worker cannot begin jobs for now, or can again (S232). Since format 8.
+    WorkerBusy {
+        /// The worker.
+        holder: Holder,
+        /// Whether it is busy.
+        is_busy: bool,
+    },
 }
 
 /// A change of membership or leadership.

@@ -21,8 +21,6 @@ pub use crate::model::event_results::ResultJobs;
 pub use crate::model::event_results::{EventResult, EventResults};
 pub use crate::model::queue_order::Promotion;
 
-// Released names.
-
 /// A job's sequence number in submission order (S19). Never reused.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -449,6 +447,17 @@ pub enum Note {
     AwaitsOtherWorker,
     /// The step waits until its workflow is resumed (S209). Since format 7.
     WorkflowPaused,
+    /// It waits for a worker that runs no other suspect (S231). Since format 8.
+    AvoidsSuspects,
+}
+
+/// A job whose last attempt was lost with its worker, which it may have brought down (S231).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Suspect {
+    /// How many attempts in a row were lost.
+    pub losses: u32,
+    /// Whether its wait for a worker without another suspect is over.
+    pub has_waited: bool,
 }
 
 /// Maximum bytes of a failure description in the meta log. The tail is kept, because commands
@@ -513,6 +522,8 @@ pub enum RequeueCause {
     Throttled,
     /// Its executor interrupted the attempt (S75). Since format 3.
     Interrupted,
+    /// The worker could not begin it (S232). Since format 8.
+    WorkerBusy,
 }
 
 /// A limit mismatch between two jobs in a pool (S35).

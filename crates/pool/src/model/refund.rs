@@ -36,6 +36,8 @@ pub enum RefundCause {
     WorkerDraining,
     /// The attempt was ended, for example because the job was cancelled or its lease expired.
     Ended,
+    /// Its worker could not begin it. Since format 8.
+    WorkerBusy,
 }
 
 impl RefundCause {
@@ -46,6 +48,7 @@ impl RefundCause {
         Self::WorkerOffline,
         Self::WorkerDraining,
         Self::Ended,
+        Self::WorkerBusy,
     ];
 
     /// The name in the API and the metrics.
@@ -57,6 +60,7 @@ impl RefundCause {
             Self::WorkerOffline => "server_offline",
             Self::WorkerDraining => "server_draining",
             Self::Ended => "ended",
+            Self::WorkerBusy => "server_busy",
         }
     }
 }
@@ -68,6 +72,7 @@ impl From<RequeueCause> for RefundCause {
             RequeueCause::StartTimeout => Self::StartTimeout,
             RequeueCause::WorkerOffline => Self::WorkerOffline,
             RequeueCause::WorkerDraining => Self::WorkerDraining,
+            RequeueCause::WorkerBusy => Self::WorkerBusy,
             RequeueCause::Throttled | RequeueCause::Interrupted => Self::Ended,
         }
     }

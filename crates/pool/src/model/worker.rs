@@ -48,19 +48,27 @@ pub struct Worker {
     pub jobs: u32,
     /// The total weight of those jobs.
     pub used: u32,
+    /// Whether it cannot begin jobs for now (S232). A row of its own stores this.
+    #[serde(skip)]
+    pub is_busy: bool,
 }
 
 impl Worker {
-    /// Free capacity in weight units; 0 if the worker is offline, draining or disabled.
+    /// Free capacity in weight units; 0 if the worker is offline, draining, disabled or busy.
     #[must_use]
     pub fn room(&self) -> u32 {
-        if !self.is_available() {
+        if !self.is_available() || self.is_busy {
             return 0;
         }
         match self.definition.max_jobs {
             None => u32::MAX,
             Some(max_jobs) => max_jobs.saturating_sub(self.used),
         }
+    }
+
+    /// The weight that it has no room for. To the scheduler, a busy worker is full.
+    pub(crate) fn load(&self) -> u32 {
+        if self.is_busy { u32::MAX } else { self.used }
     }
 
     /// Whether it accepts jobs when it has room.

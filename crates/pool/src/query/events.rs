@@ -135,7 +135,14 @@ impl ClusterState {
         self.fleet.filters_of(self.fleet.capacity().number(id)?)
     }
 
-    /// Until when a job waits for a worker on which it has not failed, if it does so now (S204).
+    /// Whether a job's wait for another worker is that of a suspect (S231).
+    #[must_use]
+    pub fn waits_as_suspect(&self, job: &str) -> bool {
+        let number = self.jobs.number_of_job(job);
+        number.is_some_and(|it| self.jobs.waits_as_suspect(it))
+    }
+
+    /// Until when a job waits for another worker, if it does so now (S204, S231).
     #[must_use]
     pub fn awaits_other_worker_until(&self, job: &str) -> Option<Instant> {
         let number = self.jobs.number_of_job(job)?;

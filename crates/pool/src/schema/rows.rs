@@ -13,17 +13,17 @@ use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
 use crate::model::declaration::Declarations;
 use crate::model::format::{
-    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, BOUND_READS, CHOSEN_IDS, CLUSTER_WORKFLOWS,
-    COMPACT_TENANTS, DECLARED_LIMITS, DEDICATED_EVENTS, EVENT_CONTROLS, FAILED_JOBS,
-    FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS,
-    LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS, PARENT_LIMITS,
-    PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, SHARED_PARAMS, TENANT_MONTHS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY,
-    VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, BOUND_READS, BUSY_WORKERS, CHOSEN_IDS,
+    CLUSTER_WORKFLOWS, COMPACT_TENANTS, DECLARED_LIMITS, DEDICATED_EVENTS, EVENT_CONTROLS,
+    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS,
+    KILLED_DRAINS, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS,
+    PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS,
+    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, SUSPECTS, TENANT_MONTHS, TIME_CHANGES,
+    TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ResultJobs,
-    ScopeNumber, SpecNumber, WorkerNumber,
+    ScopeNumber, SpecNumber, Suspect, WorkerNumber,
 };
 use crate::model::job_spec::JobSpec;
 use crate::model::ledger::{
@@ -287,7 +287,7 @@ rows! {
     Notifications(Arc<str>, Cow<'a, NotificationState>) since TRIGGERS;
     /// What became of all due times since the counters were reset (S199).
     ScheduledRuns(RunTotals) since TRIGGERS;
-    /// Until when the last attempt of an unfinished job may wait for another worker (S204).
+    /// Until when the next attempt of an unfinished job may wait for another worker (S204, S231).
     WorkerWait(JobNumber, Instant) since WORKER_SAFEGUARDS;
     /// The two lists from which a worker's event filter follows (S205).
     EventFilters(WorkerNumber, Cow<'a, EventFilters>) since WORKER_SAFEGUARDS;
@@ -313,4 +313,8 @@ rows! {
     IsolatedWorker(WorkerNumber, Arc<str>) since ISOLATED_WORKERS;
     /// A key that reads only its bindings and its owner's jobs (S230).
     BoundReader(Arc<str>) since BOUND_READS;
+    /// An unfinished job whose last attempt was lost with its worker (S231).
+    Suspect(JobNumber, Suspect) since SUSPECTS;
+    /// A worker that cannot begin jobs for now (S232).
+    BusyWorker(WorkerNumber) since BUSY_WORKERS;
 }

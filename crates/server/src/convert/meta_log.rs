@@ -16,6 +16,8 @@ use super::{event_status, names, pauses};
 
 pub(super) const AWAITS_OTHER_WORKER: &str =
     "its last attempt waits for a worker on which it has not failed";
+pub(super) const AVOIDS_SUSPECTS: &str =
+    "it was lost with its worker, and waits for one that runs no other such job";
 
 /// The line names only the jobs and windows that the reader may see.
 pub(super) fn line(
@@ -49,6 +51,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
                 RequeueCause::Takeover => "a new leader took over",
                 RequeueCause::WorkerOffline => "its worker went offline",
                 RequeueCause::WorkerDraining => "its worker is draining",
+                RequeueCause::WorkerBusy => "its worker is busy",
                 RequeueCause::Throttled => "it was throttled",
                 RequeueCause::Interrupted => "its worker interrupted it",
             };
@@ -106,6 +109,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
             format!("replaced by job {job}")
         }
         Note::Replaced(_) => "replaced by another job".to_owned(),
+        Note::AvoidsSuspects => AVOIDS_SUSPECTS.to_owned(),
         Note::AwaitsOtherWorker => AWAITS_OTHER_WORKER.to_owned(),
         Note::WorkflowPaused => "waits until its workflow is resumed".to_owned(),
         Note::RetryDeclined => {

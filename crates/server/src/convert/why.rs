@@ -14,7 +14,7 @@ use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
-use super::meta_log::AWAITS_OTHER_WORKER;
+use super::meta_log::{AVOIDS_SUSPECTS, AWAITS_OTHER_WORKER};
 use super::pools::{nested_window, overridden};
 use super::rejections::reason;
 use super::status::whole_second;
@@ -196,16 +196,21 @@ fn explain(
         shown.cause = Some(cause);
     }
     if let Some(until) = state.awaits_other_worker_until(subject.id) {
-        (shown.cause, shown.estimated_at) = (Some(other_worker_reason(until)), None);
+        let message = if state.waits_as_suspect(subject.id) {
+            AVOIDS_SUSPECTS
+        } else {
+            AWAITS_OTHER_WORKER
+        };
+        (shown.cause, shown.estimated_at) = (Some(other_worker_reason(message, until)), None);
     }
     shown
 }
 
-fn other_worker_reason(until: Instant) -> Reason {
+fn other_worker_reason(message: &str, until: Instant) -> Reason {
     let mut shown = Reason::default();
     (shown.code, shown.at) = ("servers".to_owned(), Some(time(until)));
     (shown.state, shown.severity) = (ConditionState::Waiting, Severity::Info);
-    shown.message = AWAITS_OTHER_WORKER.to_owned();
+    shown.message = message.to_owned();
     shown
 }
 

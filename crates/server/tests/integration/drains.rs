@@ -38,6 +38,23 @@ async fn worker(node: &Node) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn busy_worker_returns_its_offers_until_a_newer_poll_says_otherwise() {
+    let node = node().await;
+    let poll = async |number: u64, busy: bool| {
+        let body = json!({"holds": held(), "number": number, "busy": busy});
+        node.poll(body).await
+    };
+    assert_eq!(poll(2, true).await["launches"], json!([]));
+    poll(1, false).await;
+    assert_eq!(states(&node).await, ["active", "queued"]);
+    assert_eq!(worker(&node).await, json!([true, true, false]));
+    let stats = node.get("/v1/stats").await.json();
+    assert!(stats.to_string().contains(r#""server_busy":1"#), "{stats}");
+
+    assert_eq!(poll(3, false).await["launches"][0]["attempt"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn draining_worker_gets_no_offers_and_unconfirmed_jobs_requeue() {
     let node = node().await;
     let response = node.poll(json!({"holds": held(), "draining": true})).await;

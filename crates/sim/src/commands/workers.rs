@@ -3,7 +3,7 @@
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, JobRequest, WorkerDefinition};
-use fermata_pool::format::{CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS};
+use fermata_pool::format::{BUSY_WORKERS, CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::rerun::{BulkKind, BulkStep};
@@ -141,6 +141,12 @@ async fn execute(client: &Client, holder: &Holder, (job, attempt): (&str, u32), 
     };
     for command in [told].into_iter().chain(commands) {
         client.commit(command).await;
+    }
+    if client.has_format(BUSY_WORKERS) {
+        for is_busy in [true, false] {
+            let holder = holder.clone();
+            client.commit(Command::WorkerBusy { holder, is_busy }).await;
+        }
     }
 }
 

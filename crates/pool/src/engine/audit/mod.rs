@@ -340,6 +340,7 @@ impl<'a> Auditor<'a> {
             | Command::CallerSeen { .. }
             | Command::LeaseExpired { .. }
             | Command::WorkerDraining(_)
+            | Command::WorkerBusy { .. }
             | Command::WorkerTold { .. }
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }

@@ -41,6 +41,22 @@ impl ClusterState {
         Ok(self.drain(number, context))
     }
 
+    pub(crate) fn worker_busy(
+        &mut self,
+        holder: &Holder,
+        is_busy: bool,
+        context: &mut ApplyContext,
+    ) -> Result<Outcome, Refusal> {
+        let number = self.fleet.check_incarnation(holder)?;
+        self.fleet.set_busy(number, is_busy, &self.header);
+        if is_busy {
+            self.requeue_starting(number, RequeueCause::WorkerBusy, context);
+        } else {
+            self.scheduler().offer_worker(number);
+        }
+        Ok(Outcome::Done)
+    }
+
     /// Stops new assignments and requeues unconfirmed jobs.
     fn drain(&mut self, number: WorkerNumber, context: &mut ApplyContext) -> Outcome {
         self.fleet.apply(number, WorkerChange::Drain, &self.header);
@@ -104,6 +120,7 @@ impl ClusterState {
                 .apply(number, WorkerChange::Offline, &self.header);
             self.requeue_starting(number, RequeueCause::WorkerOffline, context);
             self.end_active(number, context);
+            self.fleet.set_busy(number, false, &self.header);
         }
         let incarnation = &holder.incarnation;
         self.fleet

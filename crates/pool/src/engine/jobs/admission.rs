@@ -1,6 +1,6 @@
 //! Starts, queues or aborts a new or due job, as Waiters decides (S15–S17).
 //!
-//! A submission gets here through `launch.rs`, which recognizes a repeat, and `creation.rs`, which stores the
+//! A submission gets here through `submit.rs`, which recognizes a repeat, and `creation.rs`, which stores the
 //! job. One that is queued starts later from `scheduling.rs`.
 
 use crate::engine::ClusterState;
@@ -55,7 +55,7 @@ impl ClusterState {
         }
     }
 
-    /// Delays a last attempt that is in no queue, so that it holds nothing and later jobs pass (S204).
+    /// Delays a retry that is in no queue, so that it holds nothing and later jobs pass (S204, S231).
     pub(super) fn await_other_worker(&mut self, number: JobNumber, context: &mut ApplyContext) {
         self.job_quotas().end_loans(number);
         self.jobs.await_other_worker(number, self.now());

@@ -54,6 +54,11 @@ impl ClusterState {
         });
         if let Some((retry, failure)) = retry {
             self.record_failed_worker(number, attempt.as_deref());
+            if result == Err(Reason::WorkerLost) && self.features().separates_suspects() {
+                self.jobs.count_loss(number);
+            } else {
+                self.jobs.forget_losses(number);
+            }
             let worker = attempt.and_then(|attempt| attempt.worker);
             self.job_quotas().end_loans(number);
             self.jobs.delay_retry(number, retry, failure, self.now());

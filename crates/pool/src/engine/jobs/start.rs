@@ -16,7 +16,7 @@ use crate::parts::fleet::WorkerChange;
 use crate::parts::gates::Applicant;
 
 impl ClusterState {
-    /// Starts a job whose gates are all open. Without a `server`, its caller or the cluster executes it.
+    /// Starts a job whose gates are all open. Without a `worker`, its caller or the cluster executes it.
     pub(super) fn start(
         &mut self,
         job: &Applicant,

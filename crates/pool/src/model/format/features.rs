@@ -13,7 +13,8 @@ use crate::model::format::{
     CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DECLARED_LIMITS, DEDICATED_EVENTS,
     EVENT_CONTROLS, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS,
     LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
-    SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, TENANT_MONTHS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
+    SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, SUSPECTS, TENANT_MONTHS, WAITING_BY_DEFAULT,
+    WORKER_SAFEGUARDS,
 };
 
 /// The rules of one format.
@@ -454,5 +455,10 @@ impl Features {
     /// An isolated worker gets only its owner's jobs, and those that target it (S229).
     pub(crate) fn isolates_workers(self) -> bool {
         self.format >= ISOLATED_WORKERS
+    }
+
+    /// The retries of jobs that were lost with their worker run apart (S231).
+    pub(crate) fn separates_suspects(self) -> bool {
+        self.format >= SUSPECTS
     }
 }

@@ -224,6 +224,12 @@ pub(crate) const ISOLATED_WORKERS: u32 = 8;
 /// From this format on, a key can read only its bindings, with all their tenants (S230).
 pub const BOUND_READS: u32 = 8;
 
+/// From this format on, the retries of jobs that were lost with their worker run apart (S231).
+pub(crate) const SUSPECTS: u32 = 8;
+
+/// From this format on, a worker can say that it cannot begin jobs for now (S232).
+pub const BUSY_WORKERS: u32 = 8;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -302,6 +308,7 @@ impl Command {
             Command::DeclineRetry { .. } => KILLED_DRAINS,
             Command::ReleaseEvent { .. } => DEDICATED_EVENTS,
             Command::Declare(_) => DECLARED_LIMITS,
+            Command::WorkerBusy { .. } => BUSY_WORKERS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

@@ -28,6 +28,7 @@ pub(crate) enum WorkerChange<'a> {
     Disable,
     /// It finishes its jobs and gets no new ones.
     Drain,
+    Busy(bool),
     Offline,
     /// The leader has heard from this run of its worker, which fences any earlier one.
     Seen {
@@ -65,6 +66,7 @@ impl WorkerChange<'_> {
             }
             Self::Isolation => {}
             Self::Drain => worker.draining = true,
+            Self::Busy(is_busy) => worker.is_busy = is_busy,
             Self::Offline => worker.online = false,
             Self::Seen { incarnation } => {
                 if worker.incarnation.as_deref() != Some(incarnation) {
@@ -177,6 +179,18 @@ impl Fleet {
             None => drop(self.tables.isolated_workers.remove(&number)),
         }
         self.apply(number, WorkerChange::Isolation, header);
+    }
+
+    pub(crate) fn set_busy(&mut self, number: WorkerNumber, is_busy: bool, header: &Header) {
+        if self.get(number).is_none_or(|it| it.is_busy == is_busy) {
+            return;
+        }
+        if is_busy {
+            self.tables.busy_workers.insert(number, ());
+        } else {
+            self.tables.busy_workers.remove(&number);
+        }
+        self.apply(number, WorkerChange::Busy(is_busy), header);
     }
 
     pub(crate) fn set_requeues_if_lost(&mut self, number: WorkerNumber, requeues: bool) {

@@ -67,6 +67,7 @@ impl Fleet {
         self.tables.isolated_workers.remove(&number);
         self.capacity.isolate(number, None);
         self.tables.group_sources.remove(&number);
+        self.tables.busy_workers.remove(&number);
         self.set_requeues_if_lost(number, false);
         self.set_events(number, &[], None);
         if let Some(gone) = self.tables.workers.remove(&number) {

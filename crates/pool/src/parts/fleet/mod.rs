@@ -200,6 +200,11 @@ impl Fleet {
     }
 
     pub(crate) fn rebuild_indexes(&mut self) {
+        for (number, ()) in self.tables.busy_workers.iter() {
+            self.tables
+                .workers
+                .change_and_seal(number, |it| it.is_busy = true);
+        }
         for (number, owner) in self.tables.isolated_workers.iter() {
             self.capacity.isolate(*number, Some(owner));
         }

@@ -49,4 +49,8 @@ tables! {
     isolated_workers: Table<WorkerNumber, Arc<str>> as IsolatedWorker(worker, owner),
         write |worker, owner| (*worker, Arc::clone(owner)),
         read (worker, owner);
+
+    busy_workers: Table<WorkerNumber, ()> as BusyWorker(worker),
+        write |worker, ()| (*worker),
+        read (worker, ());
 }

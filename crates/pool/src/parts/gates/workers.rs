@@ -1,7 +1,11 @@
 //! Picks the worker for a job (S18).
 //!
 //! A retry prefers a worker on which its job has not failed, and only the last attempt waits for one. A broken
-//! worker fails its jobs at once, so it is often the only one with room.
+//! worker fails its jobs at once, so it is often the only one with room. A job that was lost with its worker
+//! also waits for one that runs no other such *suspect*.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::model::definitions::Algo;
 use crate::model::interned_spec::InternedSpec;
@@ -9,6 +13,9 @@ use crate::model::job::{JobNumber, WorkerNumber};
 use crate::parts::fleet::Request;
 use crate::parts::gates::Gates;
 use crate::parts::gates::applicant::Applicant;
+
+/// Bounds the work after each command. Part of the format.
+const WORKERS_WITH_SUSPECTS_MAX: usize = 256;
 
 impl<'a> Gates<'a> {
     /// Picks a worker with enough capacity, using the job's algorithm (S18).
@@ -18,16 +25,21 @@ impl<'a> Gates<'a> {
             .pick(&self.worker_request(interned, seed))
     }
 
-    /// Prefers a worker on which the job has not failed. With `None`, the usual pick stands (S76).
+    /// Prefers a worker without a suspect (S231), and then one on which the job has not failed (S76).
+    /// With `None`, the usual pick stands.
     pub(crate) fn worker_for_retry(self, job: &Applicant, seed: u64) -> Option<WorkerNumber> {
         let failed_on = &self.jobs.past_attempts_of(job.number())?.failed_on;
         let request = self.worker_request(&job.interned, seed);
+        let with_suspects = self.workers_that_suspect_avoids(job.number());
         // Readmit the workers one at a time, starting with the oldest failure.
-        let mut avoided = (0..failed_on.len()).map(|from| &failed_on[from..]);
-        avoided.find_map(|avoided| self.fleet.capacity().pick_except(&request, avoided))
+        let candidates = failed_on.len() + usize::from(!with_suspects.is_empty());
+        (0..candidates).find_map(|from| {
+            let avoided = union(&failed_on[from..], &with_suspects);
+            self.fleet.capacity().pick_except(&request, &avoided)
+        })
     }
 
-    /// Whether a job that could start on `usual` or its preferred worker waits for another instead (S204).
+    /// Whether a job that could start on `usual` or its preferred worker waits for another (S204, S231).
     pub(crate) fn should_await_other_worker(
         self,
         job: &Applicant,
@@ -36,53 +48,71 @@ impl<'a> Gates<'a> {
         let (number, Some(usual)) = (job.number(), usual) else {
             return false;
         };
-        let has_failed_on = |worker| {
-            let past = self.jobs.past_attempts_of(number);
-            let found = past.zip(self.fleet.get(worker));
-            found.is_some_and(|(past, worker)| past.failed_on.contains(&worker.definition.id))
+        let unsuitable = self.unsuitable_workers(number);
+        let chosen = || {
+            self.fleet
+                .get(self.worker_for_retry(job, 0).unwrap_or(usual))
         };
-        self.may_await_other_worker(number)
-            && has_failed_on(self.worker_for_retry(job, 0).unwrap_or(usual))
+        !unsuitable.is_empty()
+            && chosen().is_some_and(|worker| unsuitable.contains(&worker.definition.id))
             && self.jobs.has_room_for_worker_waiter(number)
     }
 
-    /// Whether the next attempt is the job's last, has time left to wait, and has a worker to wait for.
     pub(crate) fn may_await_other_worker(self, number: JobNumber) -> bool {
-        let past = self.jobs.past_attempts_of(number);
-        let Some((past, job)) = past.and_then(|past| Some((past, self.jobs.get(number)?))) else {
-            return false;
-        };
-        let interned = self.jobs.interned(job);
-        let is_last = interned
-            .rules
-            .retry
-            .is_some_and(|it| job.retries >= it.amount);
-        let has_time = self
-            .jobs
-            .worker_wait(number)
-            .is_none_or(|until| self.now() < until);
-        self.header.features().last_attempt_awaits_other_worker()
-            && is_last
-            && has_time
-            && !past.failed_on.is_empty()
-            && self.fleet.could_run_except(&interned, &past.failed_on)
+        self.jobs.waits_as_suspect(number) || !self.unsuitable_workers(number).is_empty()
     }
 
-    /// The oldest waiting job for which another worker has room, or is no longer available.
+    /// The oldest waiting job for which a suitable worker has room, or that no longer avoids any.
     pub(crate) fn next_worker_waiter(self) -> Option<JobNumber> {
         let is_over = |number: &JobNumber| {
-            let found = self
-                .jobs
-                .get(*number)
-                .zip(self.jobs.past_attempts_of(*number));
-            found.is_some_and(|(job, past)| {
+            self.jobs.get(*number).is_some_and(|job| {
                 let interned = self.jobs.interned(job);
                 let request = Gates::worker_request(self, &interned, 0);
-                let other = self.fleet.capacity().pick_except(&request, &past.failed_on);
-                other.is_some() || !self.fleet.could_run_except(&interned, &past.failed_on)
+                let failed_on = self.workers_that_last_attempt_avoids(*number);
+                let unsuitable = union(failed_on, &self.workers_that_suspect_avoids(*number));
+                let capacity = self.fleet.capacity();
+                unsuitable.is_empty() || capacity.pick_except(&request, &unsuitable).is_some()
             })
         };
         self.jobs.first_worker_waiters().filter(is_over).min()
+    }
+
+    /// The workers on which the job would rather wait than start.
+    fn unsuitable_workers(self, number: JobNumber) -> Vec<Arc<str>> {
+        // A last attempt's own wait begins after that of a suspect.
+        if !self.jobs.waits_as_suspect(number) && !self.has_time_to_wait(number) {
+            return Vec::new();
+        }
+        let failed_on = self.workers_that_last_attempt_avoids(number);
+        union(failed_on, &self.workers_that_suspect_avoids(number))
+    }
+
+    /// Those on which it has failed, if its next attempt is its last and it has another to wait for.
+    fn workers_that_last_attempt_avoids(self, number: JobNumber) -> &'a [Arc<str>] {
+        let past = self.jobs.past_attempts_of(number);
+        let Some((past, job)) = past.and_then(|past| Some((past, self.jobs.get(number)?))) else {
+            return &[];
+        };
+        let avoids = self.header.features().last_attempt_awaits_other_worker()
+            && !self.jobs.has_retries_left(number)
+            && !past.failed_on.is_empty()
+            && (self.fleet).could_run_except(&self.jobs.interned(job), &past.failed_on);
+        if avoids { &past.failed_on } else { &[] }
+    }
+
+    fn workers_that_suspect_avoids(self, number: JobNumber) -> Vec<Arc<str>> {
+        if !self.jobs.waits_as_suspect(number) || !self.has_time_to_wait(number) {
+            return Vec::new();
+        }
+        let workers = self.jobs.workers_with_suspects();
+        let workers = workers.take(WORKERS_WITH_SUSPECTS_MAX);
+        let id = |worker| Some(Arc::clone(&self.fleet.get(worker)?.definition.id));
+        workers.filter_map(id).collect()
+    }
+
+    fn has_time_to_wait(self, number: JobNumber) -> bool {
+        let until = self.jobs.worker_wait(number);
+        until.is_none_or(|until| self.now() < until)
     }
 
     fn worker_request(self, interned: &'a InternedSpec, seed: u64) -> Request<'a> {
@@ -107,4 +137,10 @@ impl<'a> Gates<'a> {
             None => self.header.last_pick.as_deref(),
         }
     }
+}
+
+/// Each ID once. `few` is short.
+fn union(few: &[Arc<str>], many: &[Arc<str>]) -> Vec<Arc<str>> {
+    let others = many.iter().filter(|id| !few.contains(id));
+    few.iter().chain(others).cloned().collect()
 }

@@ -30,6 +30,7 @@ mod places;
 mod results;
 mod retention;
 mod runs;
+mod suspects;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -97,6 +98,7 @@ pub(crate) struct Jobs {
     /// The number of starting and active jobs of each event that has any.
     running_by_event: SortedMap<Arc<str>, u32>,
     worker_waiters: worker_waits::WorkerWaiters,
+    running_suspects: suspects::RunningSuspects,
     runs: runs::RunIndex,
     sizes: Sizes,
     /// What tenants and receipts took of the budget at the end of the last entry.
@@ -116,6 +118,7 @@ impl Jobs {
         }
         self.nestings = self.derive_nestings();
         self.worker_waiters = self.derive_worker_waiters();
+        self.running_suspects = self.derive_running_suspects();
         self.runs = self.derive_runs();
         let tickets = self.tables.tickets.iter();
         self.ticket_holders
@@ -151,6 +154,7 @@ impl Jobs {
             past.map(|past| Row::PastAttempts(number, Cow::Borrowed(past))),
             self.worker_wait(number)
                 .map(|it| Row::WorkerWait(number, it)),
+            self.suspect(number).map(|it| Row::Suspect(number, it)),
             self.promotion(number).map(|it| Row::Promotion(number, it)),
             self.inherited_ticket(number)
                 .map(|it| Row::Ticket(number, it)),
@@ -199,6 +203,7 @@ impl Jobs {
             return Err("the holders do not match the inherited tickets".into());
         }
         self.check_worker_waiters()?;
+        self.check_suspects()?;
         self.check_running_by_event()?;
         self.check_nestings()?;
         self.check_runs()?;

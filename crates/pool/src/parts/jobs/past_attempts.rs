@@ -32,6 +32,13 @@ impl Jobs {
         self.is_replaced(number) || self.attributes(number).contains(&Attribute::NoRetry)
     }
 
+    pub(crate) fn has_retries_left(&self, number: JobNumber) -> bool {
+        self.get(number).is_some_and(|job| {
+            let retry = self.interned(job).rules.retry;
+            retry.is_some_and(|it| job.retries < it.amount)
+        })
+    }
+
     /// Counts a requeue after a refusal by the vendor. Returns false if the job has had its last.
     pub(crate) fn count_throttle(&mut self, number: JobNumber) -> bool {
         let throttles = self.throttles(number);

@@ -3,7 +3,7 @@
 use crate::collections::table::{PagedTable, Table};
 use crate::model::access::JobOrigin;
 use crate::model::attribute::Attribute;
-use crate::model::job::{Job, JobNumber, Params, PastAttempts, ResultJobs, SpecNumber};
+use crate::model::job::{Job, JobNumber, Params, PastAttempts, ResultJobs, SpecNumber, Suspect};
 use crate::model::job_spec::JobSpec;
 use crate::model::nesting::Nesting;
 use crate::model::queue::LaneMigration;
@@ -103,4 +103,8 @@ tables! {
     last_replacements: Table<ReplacedKey, JobLink> as LastReplacement(key, job),
         write |key, job| (key.clone(), job.clone()),
         read (key, job);
+
+    suspects: Table<JobNumber, Suspect> as Suspect(job, suspect),
+        write |job, suspect| (*job, *suspect),
+        read (job, suspect);
 }

@@ -89,6 +89,7 @@ impl Jobs {
         now: Instant,
     ) {
         let due = now.plus_s(delay_s);
+        self.forget_worker_wait(number);
         self.transition(number, |job| {
             job.retries = retry;
             job.timeouts = 0;
@@ -99,14 +100,22 @@ impl Jobs {
         });
     }
 
-    /// Delays a job that has left its queue, until another worker has room or its wait is over (S204).
+    /// Delays a job that has left its queue, until another worker has room or its wait is over (S204, S231).
     pub(crate) fn await_other_worker(&mut self, number: JobNumber, now: Instant) {
-        let earlier = self.worker_wait(number);
-        let due = earlier.unwrap_or_else(|| now.plus_s(self.new_worker_wait_s(number)));
+        let mut earlier = self.worker_wait(number);
+        // A last attempt's wait follows that of a suspect.
+        if earlier.take_if(|until| *until <= now).is_some() {
+            self.end_suspect_wait(number);
+        }
+        let (wait_s, note) = match self.suspect_wait_s(number) {
+            Some(wait_s) => (wait_s, Note::AvoidsSuspects),
+            None => (self.new_worker_wait_s(number), Note::AwaitsOtherWorker),
+        };
+        let due = earlier.unwrap_or(now.plus_s(wait_s));
         self.transition(number, |job| {
             job.state = State::Delayed { due };
             if earlier.is_none() {
-                job.log(now, Note::AwaitsOtherWorker);
+                job.log(now, note);
             }
         });
         self.add_worker_waiter(number, due);
@@ -157,13 +166,14 @@ impl Jobs {
         self.count_and_list(number);
     }
 
-    /// `server` is the id of the attempt's worker. Returns the change of status.
+    /// `worker` is the id of the attempt's worker. Returns the change of status.
     pub(crate) fn start(
         &mut self,
         number: JobNumber,
         attempt: Attempt,
         worker: Option<Arc<str>>,
     ) -> Option<Move> {
+        self.track_suspect(number, attempt.worker, true);
         self.transition(number, |job| {
             let now = attempt.at;
             job.state = State::Starting(Box::new(attempt));
@@ -231,6 +241,7 @@ impl Jobs {
             let (attempt, pool) = (take_attempt(job)?, job.pool.required()?);
             Some(Released { attempt, pool })
         })??;
+        self.track_suspect(number, released.attempt.worker, false);
         let tenant = self.slot_tenant(number);
         self.changes.push(Change::SlotFreed(released.pool, tenant));
         Some(released)
@@ -286,6 +297,7 @@ impl Jobs {
         self.count_and_list(number);
         self.forget_worker_wait(number);
         self.forget_past_attempts(number);
+        self.forget_losses(number);
         self.forget_place(number);
         self.index_finished(number, true);
         self.record_end_of_step(number);

@@ -1,4 +1,4 @@
-//! The delayed jobs whose last attempt waits for a worker on which they have not failed (S204).
+//! The delayed jobs that wait for a worker on which they have not failed (S204), or that runs no suspect (S231).
 //!
 //! Jobs that need the same workers form a group, so that only the first of each group has to be checked
 //! after a command, however many wait.
@@ -28,6 +28,8 @@ pub(super) struct Group {
     targets: Arc<[Box<str>]>,
     weight: u32,
     failed_on: Vec<Arc<str>>,
+    has_retries_left: bool,
+    waits_as_suspect: bool,
 }
 
 pub(super) type WorkerWaiters = SortedMap<Group, SortedSet<JobNumber>>;
@@ -83,11 +85,13 @@ impl Jobs {
 
     pub(super) fn shorten_worker_wait(&mut self, number: JobNumber, until: Instant) {
         if self.worker_wait(number).is_some() {
-            self.tables.worker_waits.insert(number, until);
+            self.remove_worker_waiter(number);
+            self.end_suspect_wait(number);
+            self.add_worker_waiter(number, until);
         }
     }
 
-    /// Drops the row of a job that has ended.
+    /// Drops the row of a job whose wait no longer applies.
     pub(super) fn forget_worker_wait(&mut self, number: JobNumber) {
         if self.worker_wait(number).is_some() {
             self.remove_worker_waiter(number);
@@ -104,6 +108,8 @@ impl Jobs {
             targets: Arc::clone(&interned.targets),
             weight: interned.rules.weight,
             failed_on,
+            has_retries_left: self.has_retries_left(number),
+            waits_as_suspect: self.waits_as_suspect(number),
         })
     }
 
@@ -125,7 +131,7 @@ impl Jobs {
         if kept.eq(derived.values().flat_map(SortedSet::iter)) {
             Ok(())
         } else {
-            Err("the jobs that wait for another server do not match their index".into())
+            Err("the jobs that wait for another worker do not match their index".into())
         }
     }
 }

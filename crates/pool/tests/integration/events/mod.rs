@@ -20,6 +20,7 @@ mod replacement;
 mod results;
 mod schedules;
 mod step_pools;
+mod suspects;
 mod workers;
 mod workflow_laws;
 pub(crate) mod workflows;

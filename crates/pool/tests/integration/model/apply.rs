@@ -198,6 +198,8 @@ impl Model {
         match due.filter(|_| !is_last) {
             Some(due) => {
                 self.remember_worker(number);
+                let is_lost = self.has_format(8) && result == Err(Reason::WorkerLost);
+                self.push(Fact::Lost(number, is_lost));
                 self.push(Fact::Retried { job: number, due });
             }
             None => self.push(Fact::Ended {

@@ -64,6 +64,7 @@ pub(crate) enum Case {
     /// Whether a notification was due (S203).
     Notified(bool),
     AwaitedOtherWorker,
+    AvoidedSuspects,
 }
 
 pub(crate) const TRIGGER_CASES: [Case; 7] = [

@@ -213,6 +213,14 @@ impl Model {
                     model.release_worker(&holder.worker, false);
                 })
             }
+            Command::WorkerBusy { holder, is_busy } => {
+                self.worker_command(holder, false, |model, holder| {
+                    model.push(Fact::Busy(holder.worker.clone(), *is_busy));
+                    if *is_busy {
+                        model.release_worker(&holder.worker, false);
+                    }
+                })
+            }
             other => self.quota_command(other),
         }
     }

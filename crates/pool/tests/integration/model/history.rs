@@ -199,6 +199,11 @@ pub(crate) enum Fact {
     },
     /// A promotion ended that wait for good.
     WorkerWaitEnded(Number),
+    /// The attempt that is about to be retried was lost with its worker, or was not (S231).
+    Lost(Number, bool),
+    SuspectWaitEnded(Number),
+    /// The worker cannot begin jobs, or can again (S232).
+    Busy(Box<str>, bool),
     /// Whether a worker may expire from here on (S77).
     SelfRegistered(Box<str>, bool),
     /// The latest version of an event drops inherited rates (S73).
@@ -321,6 +326,9 @@ pub(crate) struct Job<'a> {
     pub(crate) is_last_attempt: bool,
     /// Until when its last attempt may wait for another worker, once it has begun to (S204).
     pub(crate) worker_wait: Option<Instant>,
+    /// The attempts in a row that were lost with their workers (S231).
+    pub(crate) losses: u32,
+    pub(crate) waits_as_suspect: bool,
     /// The quota that governs the job at present (S80).
     pub(crate) quota: Option<&'a Quota>,
     /// That quota, and then its ancestors (S131).
@@ -398,6 +406,8 @@ impl<'a> Job<'a> {
             is_replaced: false,
             is_last_attempt: false,
             worker_wait: None,
+            losses: 0,
+            waits_as_suspect: false,
             quota: None,
             levels: Vec::new(),
             has_relatives: false,
@@ -501,6 +511,7 @@ pub(crate) struct Worker<'a> {
     pub(crate) definition: &'a WorkerDefinition,
     pub(crate) online: bool,
     pub(crate) draining: bool,
+    pub(crate) is_busy: bool,
     pub(crate) incarnations: Vec<&'a str>,
     pub(crate) lease: Lease,
 }
@@ -799,6 +810,7 @@ impl Model {
                         definition,
                         online: false,
                         draining: false,
+                        is_busy: false,
                         incarnations: Vec::new(),
                         lease: Lease::default(),
                     }),
@@ -814,10 +826,15 @@ impl Model {
                         if worker.incarnations.last() != Some(&&**incarnation) {
                             worker.incarnations.push(incarnation);
                             worker.lease = Lease::default();
-                            worker.draining = false;
+                            (worker.draining, worker.is_busy) = (false, false);
                         }
                         worker.online = true;
                         worker.lease.hear(now, takeovers);
+                    }
+                }
+                Fact::Busy(worker, is_busy) => {
+                    if let Some(worker) = named(&mut workers, worker) {
+                        worker.is_busy = *is_busy;
                     }
                 }
                 Fact::Draining(worker) => {
@@ -861,7 +878,19 @@ fn note_change<'a>(jobs: &mut [Job<'a>], fact: &'a Fact, now: Instant) {
             (job.phase, job.in_queue) = (Phase::Delayed(*due), false);
             job.worker_wait = Some(*due);
         }
-        Fact::WorkerWaitEnded(job) => jobs[*job].worker_wait = jobs[*job].worker_wait.map(|_| now),
+        Fact::WorkerWaitEnded(job) => {
+            let job = &mut jobs[*job];
+            job.waits_as_suspect &= job.worker_wait.is_none();
+            job.worker_wait = job.worker_wait.map(|_| now);
+        }
+        Fact::Lost(job, is_lost) => {
+            let job = &mut jobs[*job];
+            job.losses = if *is_lost { job.losses + 1 } else { 0 };
+            (job.waits_as_suspect, job.worker_wait) = (*is_lost, None);
+        }
+        Fact::SuspectWaitEnded(job) => {
+            (jobs[*job].waits_as_suspect, jobs[*job].worker_wait) = (false, None);
+        }
         Fact::RetryDeclined(job) => jobs[*job].is_last_attempt = true,
         Fact::Continues {
             job,

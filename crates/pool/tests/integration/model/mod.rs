@@ -463,6 +463,17 @@ fn fixed_seed_retries_match_the_model() {
 }
 
 #[test]
+fn fixed_seed_lost_jobs_match_the_model() {
+    run_scenarios(
+        "random_lost_jobs",
+        &workers::lost_jobs(),
+        1,
+        RETRY_SCENARIOS,
+    )
+    .assert_complete(&[coverage::Case::AvoidedSuspects], 3);
+}
+
+#[test]
 fn random_retries_match_the_model() {
     let (seed, count) = seed_and_count(RETRY_SCENARIOS);
     run_scenarios("random_retries", &workers::failing_jobs(), seed, count);

@@ -23,8 +23,14 @@ impl Model {
         let mut workers = self.workers();
         workers.retain(|it| it.online && !it.draining && it.definition.enabled);
         workers.retain(|it| self.may_run(job, it.definition));
-        let definitions = workers.iter().map(|it| it.definition);
-        definitions.map(|it| (it, load(&it.id))).collect()
+        let loads = workers.iter().map(|it| {
+            let full = it.is_busy.then_some(u32::MAX.into());
+            (
+                it.definition,
+                full.unwrap_or_else(|| load(&it.definition.id)),
+            )
+        });
+        loads.collect()
     }
 
     /// The heads that reserve a worker, by rank.
@@ -49,7 +55,7 @@ impl Model {
     pub(crate) fn eligible(&self, job: &Job<'_>) -> Vec<Box<str>> {
         let fits = |(worker, load): &(&WorkerDefinition, u64), reserved: u64| {
             let needed = load + reserved + job.weight();
-            worker.max_jobs.is_none_or(|max| needed <= u64::from(max))
+            needed <= u64::from(worker.max_jobs.unwrap_or(u32::MAX))
         };
         let mut workers = self.targeted(job);
         workers.retain(|worker| fits(worker, 0));
@@ -81,7 +87,7 @@ impl Model {
             let reserver = reservations.iter().find(|it| *it.1 == *worker.id);
             let reserved = reserver.map_or(0, |(head, _)| self.job(head.job).weight());
             let needed = load + reserved + job.weight();
-            worker.max_jobs.is_none_or(|max| needed <= u64::from(max))
+            needed <= u64::from(worker.max_jobs.unwrap_or(u32::MAX))
         };
         Vec::from_iter(self.targeted(job).into_iter().filter(fits).map(|it| it.0))
     }

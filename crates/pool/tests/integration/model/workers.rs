@@ -8,6 +8,7 @@ use super::scenarios::{Advance, Leader, Operation, Scenario, Sender, Step, with_
 use super::strategies::id;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Algo, Command, Event, JobRequest, Settings, WorkerDefinition};
+use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, RetryLimit};
 use fermata_pool::named_quota::VendorReading;
 use fermata_pool::time::Instant;
@@ -99,44 +100,78 @@ impl Model {
                 && matches!(other.phase, Phase::Delayed(_))
                 && (&other.plan.event, &other.plan.targets) == (&job.plan.event, &job.plan.targets)
                 && (other.weight(), failed_on(other)) == (job.weight(), failed_on(job))
+                && !other.waits_as_suspect
         };
         600 + 10 * self.jobs().iter().filter(is_ahead).count() as u64
     }
 
-    /// Delays a last attempt that could start, but only where its job has failed (S204).
-    pub(crate) fn await_other_worker(&mut self, number: Number) -> bool {
-        let job = self.job(number);
-        let retry = job.limits.and_then(job_spec::retry);
-        let due = job
-            .worker_wait
-            .unwrap_or_else(|| self.now().plus_s(self.worker_wait_s(&job)));
-        let waits = self.has_format(7)
-            && retry.is_some_and(|retry| u64::from(job.retries) >= retry.amount)
-            && self.now() < due
-            && self
-                .pick(&job)
-                .is_some_and(|it| self.failed_on(&job).contains(&&*it))
-            && self.has_other_worker(&job);
-        if waits {
-            self.reach_if(true, Case::AwaitedOtherWorker);
-            self.push(Fact::AwaitsWorker { job: number, due });
-        }
-        waits
+    /// Whether a suspect still keeps away from this worker (S231).
+    fn avoids_suspect_on(&self, job: &Job<'_>, worker: &str) -> bool {
+        let is_suspect = |other: &Job<'_>| other.losses > 0 && other.worker() == Some(worker);
+        job.waits_as_suspect
+            && job.worker_wait.is_none_or(|due| self.now() < due)
+            && self.jobs().iter().any(is_suspect)
     }
 
-    /// The oldest such job for which another worker has room, or none is left.
+    /// Whether the next attempt is the last, and has a better worker than this to wait for (S204).
+    fn avoids_failure_on(&self, job: &Job<'_>, worker: &str) -> bool {
+        let retry = job.limits.and_then(job_spec::retry);
+        self.has_format(7)
+            && retry.is_some_and(|retry| u64::from(job.retries) >= retry.amount)
+            && self.failed_on(job).contains(&worker)
+            && self.has_other_worker(job)
+    }
+
+    fn avoids(&self, job: &Job<'_>, worker: &str) -> bool {
+        self.avoids_suspect_on(job, worker) || self.avoids_failure_on(job, worker)
+    }
+
+    /// Delays a retry that could start, but only on a worker that it avoids (S204, S231).
+    pub(crate) fn await_other_worker(&mut self, number: Number) -> bool {
+        let job = self.job(number);
+        let is_over = job.worker_wait.is_some_and(|due| due <= self.now());
+        let waits = (job.waits_as_suspect || !is_over)
+            && self.pick(&job).is_some_and(|it| self.avoids(&job, &it));
+        if !waits {
+            return false;
+        }
+        if is_over {
+            self.push(Fact::SuspectWaitEnded(number));
+        }
+        let job = self.job(number);
+        let (wait_s, case) = match (job.waits_as_suspect, job.losses) {
+            (false, _) => (self.worker_wait_s(&job), Case::AwaitedOtherWorker),
+            (true, 1) => (15, Case::AvoidedSuspects),
+            (true, _) => (3600, Case::AvoidedSuspects),
+        };
+        let due = job.worker_wait.unwrap_or(self.now().plus_s(wait_s));
+        self.reach_if(true, case);
+        self.push(Fact::AwaitsWorker { job: number, due });
+        true
+    }
+
+    /// The oldest such job for which a suitable worker has room, or that no longer avoids any.
     pub(crate) fn next_worker_waiter(&self) -> Option<Number> {
         let is_over = |job: &&Job<'_>| {
-            let is_other = |it: &&WorkerDefinition| !self.failed_on(job).contains(&&*it.id);
+            let is_suitable = |it: &&WorkerDefinition| !self.avoids(job, &it.id);
+            let avoids_any = || {
+                let workers = self.workers();
+                let ids = workers.iter().map(|it| &*it.definition.id);
+                let mut ids = ids.chain(self.failed_on(job));
+                ids.any(|id| self.avoids(job, id))
+            };
             job.worker_wait.is_some()
                 && matches!(job.phase, Phase::Delayed(_))
-                && (self.unreserved(job).iter().any(is_other) || !self.has_other_worker(job))
+                && (self.unreserved(job).iter().any(is_suitable) || !avoids_any())
         };
         self.jobs().iter().find(is_over).map(|job| job.number)
     }
 
-    /// The eligible workers that `algo` chooses from (S76).
+    /// The eligible workers that `algo` chooses from (S76, S231).
     pub(crate) fn preferred(&self, job: &Job<'_>, mut eligible: Vec<Box<str>>) -> Vec<Box<str>> {
+        if eligible.iter().any(|id| !self.avoids_suspect_on(job, id)) {
+            eligible.retain(|id| !self.avoids_suspect_on(job, id));
+        }
         let newest_first = self.failed_on(job);
         let age = |id: &str| {
             newest_first
@@ -399,5 +434,31 @@ pub(crate) fn failing_jobs() -> impl Strategy<Value = Scenario> {
             setup,
             steps,
         }
+    })
+}
+
+/// The same on the newest format, where most attempts are lost instead, and workers are busy at times.
+pub(crate) fn lost_jobs() -> impl Strategy<Value = Scenario> {
+    failing_jobs().prop_map(|mut scenario| {
+        scenario.setup[0] = Command::RaiseFormat { to: FORMAT_LATEST };
+        let holders = Vec::from_iter(scenario.setup.iter().filter_map(|it| match it {
+            Command::WorkerSeen(holder) => Some(holder.clone()),
+            _ => None,
+        }));
+        for (position, step) in scenario.steps.iter_mut().enumerate() {
+            if position % 3 == 0 {
+                step.operations.push(Operation::Plain(Command::WorkerBusy {
+                    holder: holders[position / 6 % holders.len()].clone(),
+                    is_busy: position % 6 == 0,
+                }));
+            }
+            if let Operation::Completed { job, attempt, .. } = step.operations[1]
+                && position % 5 > 0
+            {
+                let from = Sender::Holder;
+                step.operations[1] = Operation::Missing { job, attempt, from };
+            }
+        }
+        scenario
     })
 }

@@ -31,6 +31,7 @@ fn worker(online: bool, jobs: u32, heard_s: i64) -> Worker {
         told_until: Instant::EPOCH,
         jobs,
         used: jobs,
+        is_busy: false,
     }
 }
 

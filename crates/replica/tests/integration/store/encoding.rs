@@ -205,6 +205,7 @@ fn ordinal(command: &Command) -> usize {
         Command::DeclineRetry { .. } => 68,
         Command::ReleaseEvent { .. } => 69,
         Command::Declare(_) => 70,
+        Command::WorkerBusy { .. } => 71,
     }
 }
 

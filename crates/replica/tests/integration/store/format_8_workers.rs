@@ -1,4 +1,4 @@
-//! Pins the commands, attributes and rows of drains, dedicated events, step pools and chosen IDs (S217–S220).
+//! Pins the commands, attributes and rows of format 8 for workers, steps and chosen IDs (S217–S220, S231, S232).
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use fermata_pool::command::{
     Command, Entry, Event, EventKind, Holder, JobRequest, Node, Term, WorkerDefinition,
 };
 use fermata_pool::job::JobNumber;
-use fermata_pool::limits::{JobLimit, Limit, LimitKind};
+use fermata_pool::limits::{JobLimit, Limit, LimitKind, RetryLimit};
 use fermata_pool::named_quota::{Quota, QuotaUse};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::workflow::{Graph, GraphNode, StepRequest};
@@ -91,6 +91,60 @@ fn drain_and_dedicated_event_are_restored() {
     assert!(state.requeues_if_lost("w"));
     assert_eq!(state.job_attributes(JobNumber(1)), [Attribute::NoRetry]);
     assert_eq!(["a", "b"].map(|it| state.is_dedicated(it)), [true, false]);
+}
+
+#[test]
+fn suspects_and_busy_worker_are_restored() {
+    let worker = WorkerDefinition {
+        id: "w".into(),
+        enabled: true,
+        ..WorkerDefinition::default()
+    };
+    let holder = |incarnation: &str| Holder {
+        worker: "w".into(),
+        incarnation: incarnation.into(),
+    };
+    let limits = vec![Limit {
+        enabled: true,
+        kind: LimitKind::Retry(RetryLimit {
+            amount: 2,
+            duration: 0,
+            backoff: None,
+        }),
+    }];
+    let event = Event {
+        limits,
+        ..Event::default()
+    };
+    let if_revision = None;
+    let mut commands = vec![
+        put("a", event),
+        Command::PutWorker {
+            worker,
+            if_revision,
+        },
+        Command::WorkerSeen(holder("1")),
+    ];
+    for job in ["j", "k"] {
+        let started = Command::Started {
+            job: job.into(),
+            attempt: 1,
+            from: None,
+        };
+        commands.extend([submit(job, "a"), started]);
+    }
+    commands.push(Command::WorkerSeen(holder("2")));
+    commands.extend(["j", "k"].map(|job| Command::Promote {
+        job: job.into(),
+        priority: None,
+    }));
+    commands.push(Command::WorkerBusy {
+        holder: holder("2"),
+        is_busy: true,
+    });
+    let state = pinned("suspects", commands);
+    assert!(state.waits_as_suspect("j") && state.waits_as_suspect("k"));
+    assert_eq!(state.worker("w").unwrap().room(), 0);
 }
 
 #[test]

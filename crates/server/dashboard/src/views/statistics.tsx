@@ -15,6 +15,7 @@ const REFUND_CAUSES: Record<string, string> = {
   start_timeout: "Start timeout",
   server_offline: "Worker offline",
   server_draining: "Worker draining",
+  server_busy: "Worker busy",
   ended: "Ended while starting",
 };
 

@@ -134,12 +134,17 @@ fn nth_except(all: &Ranked, seed: u64, excluded: &[Label]) -> Option<Label> {
 #[derive(Clone, Copy)]
 struct Need<'a> {
     weight: u32,
+    /// Sorted.
     excluded: &'a [Label],
 }
 
 impl Need<'_> {
+    fn excludes(self, label: Label) -> bool {
+        self.excluded.binary_search(&label).is_ok()
+    }
+
     fn is_met_by(self, label: Label, room: u32) -> bool {
-        room >= self.weight && !self.excluded.contains(&label)
+        room >= self.weight && !self.excludes(label)
     }
 }
 
@@ -179,7 +184,7 @@ impl<'a> Target<'a> {
         let highest = group.by_load.last()?.0;
         while next <= highest {
             let mut rest = group.by_load.range((next, 0, Label(0))..);
-            let Some((class, jobs, label)) = rest.find(|it| !need.excluded.contains(&it.2)) else {
+            let Some((class, jobs, label)) = rest.find(|it| !need.excludes(it.2)) else {
                 break;
             };
             if best.is_none_or(|best| (*jobs, *label) < best) {

@@ -161,7 +161,7 @@ impl Scheduler<'_> {
         };
         let reservation = Reservation {
             worker,
-            used: chosen.used,
+            used: chosen.load(),
             max_jobs: chosen.definition.max_jobs,
         };
         if let Some(later) = self.waiters.managed.reserver(worker) {

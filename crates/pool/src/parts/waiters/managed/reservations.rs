@@ -41,7 +41,7 @@ impl<'a> WaitersView<'a> {
         let job = &head.job;
         match self.waiters.reservation_of(head.rank.job) {
             Some(reserved) => !self.gates.fleet.get(reserved.worker).is_some_and(|worker| {
-                let load = (worker.used, worker.definition.max_jobs);
+                let load = (worker.load(), worker.definition.max_jobs);
                 load == (reserved.used, reserved.max_jobs)
                     && worker.is_available()
                     && self.gates.fleet.is_targeted(reserved.worker, &job.interned)

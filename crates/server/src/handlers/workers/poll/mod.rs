@@ -104,11 +104,15 @@ pub(crate) async fn poll(
             .read(|state| drain::fail_unrepeatable(state, &mut completed));
     }
     let mut reports = Reports::read(&poll, body.started, completed, sender)?;
-    reports.drain = app
+    reports.status = app
         .replica
         .read(|state| drain::commands(state, &poll, body.requeue, body.no_retry));
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);
+    let busy = app.replica.read(|state| poll.busy_change(state, body.busy));
+    reports
+        .status
+        .extend(busy.filter(|_| app.polls.is_newest(&poll)));
     if poll.acknowledges_shorter_lease() && app.polls.is_newest(&poll) {
         // On failure, the next poll repeats the acknowledgement.
         let told = app.replica.worker_told(poll.holder.clone(), poll.arrival);

@@ -1,4 +1,4 @@
-//! Commits a poll's drain flag, confirmations and completions.
+//! Commits a poll's flags, confirmations and completions.
 //!
 //! They form one proposal, in that order. The commit confirms the leader, so it also renews the
 //! lease. Reports are idempotent (S40), so a worker resends a failed poll in full.
@@ -26,8 +26,8 @@ use crate::state::{AppState, unexpected};
 
 /// Confirmations and completions, each with its command.
 pub(super) struct Reports {
-    /// What the poll adds to the record of its worker's drain.
-    pub(super) drain: Vec<Command>,
+    /// What the poll changes about its worker: that it drains, or is busy.
+    pub(super) status: Vec<Command>,
     started: Vec<(AttemptRef, Command)>,
     completed: Vec<(AttemptRef, Command)>,
     /// Whether each completion is a success, or `None` if it says nothing about the worker's health.
@@ -67,7 +67,7 @@ impl Reports {
         sender: impl Fn(&[Attribute]) -> Option<Attribute>,
     ) -> Result<Self, ProblemDetails> {
         let mut reports = Self {
-            drain: Vec::new(),
+            status: Vec::new(),
             started: Vec::with_capacity(started.len()),
             completed: Vec::with_capacity(completed.len()),
             successes: Vec::with_capacity(completed.len()),
@@ -108,7 +108,7 @@ impl Reports {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.started.is_empty() && self.completed.is_empty()
+        self.status.is_empty() && self.started.is_empty() && self.completed.is_empty()
     }
 }
 
@@ -121,7 +121,7 @@ impl AppState {
         poll: &Poll,
         reports: Reports,
     ) -> Result<Renewal, ApiError> {
-        let count = reports.drain.len() + reports.started.len() + reports.completed.len();
+        let count = reports.status.len() + reports.started.len() + reports.completed.len();
         let _share = self
             .capacity
             .reserve_commands(principal, count, reports.bytes)?;
@@ -155,12 +155,17 @@ impl AppState {
                 .map(|AttemptRef { job, attempt }| self.not_ready(state, poll.term, job, *attempt));
             not_ready.collect()
         });
-        let drain_len = reports.drain.len();
+        let status_len = reports.status.len();
         let (started, confirmations): (Vec<_>, Vec<_>) = reports.started.into_iter().unzip();
         let (completed, ends): (Vec<_>, Vec<_>) = reports.completed.into_iter().unzip();
         let ready = confirmations.into_iter().zip(&not_ready);
         let ready = ready.filter_map(|(command, not_ready)| not_ready.is_none().then_some(command));
-        let commands: Vec<Command> = reports.drain.into_iter().chain(ready).chain(ends).collect();
+        let commands: Vec<Command> = reports
+            .status
+            .into_iter()
+            .chain(ready)
+            .chain(ends)
+            .collect();
         let late = if commands.is_empty() {
             ApiError::quorum_timeout
         } else {
@@ -176,7 +181,7 @@ impl AppState {
             results.filter_map(|(outcome, success)| success.filter(|_| is_own_result(outcome)));
         self.polls.record_results(poll, &Vec::from_iter(results));
         let mut outcomes = outcomes.into_iter();
-        for outcome in outcomes.by_ref().take(drain_len) {
+        for outcome in outcomes.by_ref().take(status_len) {
             // An attempt that declined its retry may have ended meanwhile, which is no error.
             if let Outcome::Refused(
                 refusal @ (Refusal::Superseded | Refusal::UnknownWorker { .. }),

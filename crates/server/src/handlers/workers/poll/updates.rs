@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, JobOffer, StopOrder, StopReason};
+use fermata_pool::command::Command;
+use fermata_pool::format::BUSY_WORKERS;
 use fermata_pool::job::State as JobState;
 use fermata_pool::{ClusterState, time as pool_time};
 
@@ -22,6 +24,15 @@ impl Poll {
     pub(super) fn acknowledges_shorter_lease(&self) -> bool {
         let lease = self.arrival.lease.whole();
         self.arrival.longest > lease && self.lease.is_some_and(|told| told <= lease)
+    }
+
+    /// The command for a worker that has become busy, or is no longer (S232).
+    pub(super) fn busy_change(&self, state: &ClusterState, is_busy: bool) -> Option<Command> {
+        let has_changed = state.worker(&self.worker)?.is_busy != is_busy;
+        (has_changed && state.format() >= BUSY_WORKERS).then(|| Command::WorkerBusy {
+            holder: self.holder.clone(),
+            is_busy,
+        })
     }
 
     /// Returns the `active` attempts that the poll omits, with their confirmation times.
