@@ -74,7 +74,12 @@ def commands(
 
 
 @pytest.fixture
-def cases(commands: dict[str, list[str]], cluster: Cluster) -> Iterator[list[Case]]:
+def cases(
+    request: pytest.FixtureRequest, commands: dict[str, list[str]], cluster: Cluster
+) -> Iterator[list[Case]]:
+    has_processes = "sync" in commands and not request.config.getoption("--released")
+    if has_processes and getattr(request.module, "WITH_PROCESSES", False):
+        commands = commands | {"processes": [*commands["sync"][:-1], "processes"]}
     cases = [Case(kind, command, cluster) for kind, command in commands.items()]
     with cluster.repaired_afterwards():
         yield cases

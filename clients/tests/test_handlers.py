@@ -9,10 +9,11 @@ from datetime import datetime
 import pytest
 
 from harness.cluster import running_cluster
-from harness.handlers import Event, Worker, new_key
+from harness.handlers import Event, Worker, is_alive, new_key
 from harness.scenario import Case, Each
 from harness.wait import keep_checking, wait_for
 
+WITH_PROCESSES = True
 WORKER_TIMEOUT_S, LEASE_S = 4, 12
 TRACE = "0af7651916cd43dd8448eb211c80319c"
 
@@ -140,6 +141,8 @@ def test_cancellation_ends_a_handlers_wait_for_a_permit(each: Each, cluster):
 def test_handler_that_ignores_a_stop_ends_the_process_after_the_other_jobs(each: Each, cluster):
     @each
     def _(case: Case):
+        if case.kind == "processes":
+            return
         event = Event(case)
         worker = event.worker(grace=0.2)
         deaf, other = event.running(worker, on_stop="deaf", until="/never"), event.running(worker)
@@ -161,9 +164,14 @@ def test_process_exits_before_its_lease_ends(each: Each, cluster, block_s):
         worker = event.worker({"FERMATA_URL": relay.url})
         told = event.running(worker)
         deaf = event.running(worker, on_stop="deaf", block_s=block_s)
+        pid = worker.wait_for("begin", deaf)["pid"]
         with relay.partitioned():
+            wait_for(lambda: not is_alive(pid), "the end of the handler's process")
+            assert cluster.job(deaf)["state"] == "active"
+            if case.kind == "processes":
+                assert worker.process.poll() is None
+                return
             assert worker.exit_code() in (1, -signal.SIGKILL)
-        assert cluster.job(deaf)["state"] == "active"
         assert block_s or "lease" in worker.wait_for("told", told)["why"]
         assert deaf in worker.log()
         assert event.wait_for(deaf)["reason"] == "server_lost"

@@ -5,10 +5,12 @@ import signal
 
 import pytest
 
-from harness.handlers import Event, Worker
+from harness.handlers import Event, Worker, is_alive
 from harness.scenario import Case, Each
+from harness.wait import wait_for
 
-PYTHON = ("sync", "asyncio")
+WITH_PROCESSES = True
+PYTHON = ("sync", "asyncio", "processes")
 ID = 2**60 + 7
 
 
@@ -17,6 +19,130 @@ def submit_text(cluster, event, params):
     submitted = cluster.cli("job", "submit", event.id, "--id", event.id, "--params", params)
     assert submitted.returncode == 0, submitted.stderr
     return event.id
+
+
+# Each misbehaving job's params, and a part of its error in each mode, or else in all others.
+MISBEHAVIOURS = {
+    "segfault": ({"crash": "segfault"}, {"processes": "killed by SIGSEGV", "": "server_lost"}),
+    "kill": ({"crash": "kill"}, {"processes": "lack of memory", "": "server_lost"}),
+    "exit": (
+        {"crash": "exit"},
+        {"processes": "exited with code 0", "typescript": "process.exit(0)", "": "server_lost"},
+    ),
+    "background": ({"crash": "background"}, {"typescript": "not awaited", "": "SystemExit: 3"}),
+    "stream": ({"crash": "stream"}, {"typescript": "ENOENT"}),
+    "spin": ({"crash": "spin"}, {"": "time_limit"}),
+    "command": ({"child": "wait"}, {"": "time_limit"}),
+    "blocking_command": ({"child": "block"}, {"typescript": "time_limit"}),
+    "awaited_command": ({"child": "await"}, {"asyncio": "time_limit"}),
+    "orphan": ({"child": "orphan"}, {"": "time_limit"}),
+}
+
+
+class Supervisor:
+    """Restarts a worker under the same ID."""
+
+    def __init__(self, event: Event, **options):
+        self._start = lambda: event.worker(server=event.id, **options)
+        self.workers = [self._start()]
+
+    def find(self, what, job=None):
+        return [note for worker in self.workers for note in worker.find(what, job)]
+
+    def wait_for(self, condition, what):
+        def check():
+            if self.workers[-1].process.poll() is not None:
+                self.workers.append(self._start())
+            return condition()
+
+        return wait_for(check, what)
+
+
+@pytest.mark.parametrize("name", MISBEHAVIOURS)
+def test_healthy_jobs_succeed_beside_a_misbehaving_one(each: Each, cluster, name):
+    params, errors = MISBEHAVIOURS[name]
+
+    @each
+    def _(case: Case):
+        if not (error := errors.get(case.kind) or errors.get("")):
+            return
+        event = Event(case, retries=2)
+        supervisor = Supervisor(event, grace=0.2)
+        first = supervisor.workers[0]
+        healthy = [event.running(first, sleep_s=0.5) for _ in range(3)]
+        limits = [{"type": "time", "duration": 1}] if error == "time_limit" else []
+        culprit = event.submit({"sleep_s": 0.1, **params}, limits=limits)
+
+        def was_retried(job):
+            return any("retry 1" in line["text"] for line in cluster.job(job)["meta"])
+
+        def has_done_harm():
+            return was_retried(culprit) or "within the grace period" in first.log()
+
+        def has_ended(job):
+            commands = [note["pid"] for note in supervisor.find("child", culprit)]
+            assert not any(map(is_alive, commands[:-1])), "a command runs beside its retry"
+            return cluster.job(job).get("ended_at")
+
+        supervisor.wait_for(has_done_harm, "the first failure")
+        event.release()
+        for job in [*healthy, culprit]:
+            supervisor.wait_for(lambda job=job: has_ended(job), f"the end of {job}")
+        assert [cluster.job(job)["result"] for job in healthy] == ["succeeded"] * 3
+        assert error in cluster.job(culprit)["error"]
+        assert len(supervisor.find("begin", culprit)) == 3
+        assert not any(is_alive(note["pid"]) for note in supervisor.find("child"))
+        assert error == "server_lost" or not any(map(was_retried, healthy))
+        if case.kind == "processes" or name == "background":
+            assert len(supervisor.workers) == 1 and len(supervisor.find("begin")) == 6
+
+
+def test_blocked_event_loop_takes_no_job(each: Each, cluster):
+    @each
+    def _(case: Case):
+        if case.kind not in ("asyncio", "typescript"):
+            return
+        event = Event(case)
+        blocking = event.submit({"block_s": 600})
+        jobs = [event.submit() for _ in range(5)]
+        blocked = event.worker(max_jobs=8)
+        blocked.wait_for("begin", blocking)
+        for job in jobs:
+            event.wait_for(job, "queued")
+        event.worker()
+        assert [event.wait_for(job)["result"] for job in jobs] == ["succeeded"] * 5
+        assert len(blocked.find("begin")) == 1
+
+
+def test_jobs_that_each_block_the_event_loop_run_in_turn(each: Each, cluster):
+    @each
+    def _(case: Case):
+        quota = case.quota()
+        event = Event(case, quota=quota)
+        jobs = [event.submit({"block_s": 0.8}) for _ in range(4)]
+        event.worker()
+        assert [event.wait_for(job)["result"] for job in jobs] == ["succeeded"] * 4
+        assert cluster.used(quota) == {"requests": 4}
+
+
+def test_exit_outside_any_job_counts_as_a_loss(cluster, installed):
+    case = Case("typescript", installed.driver_command("typescript"), cluster)
+    with case.cleanup:
+        event = Event(case)
+        worker = event.worker()
+        job = event.running(worker)
+        worker.process.send_signal(signal.SIGUSR2)
+        assert event.wait_for(job)["reason"] == "server_lost"
+
+
+def test_end_of_the_asyncio_loop_requeues_its_jobs(cluster, installed):
+    case = Case("asyncio", installed.driver_command("asyncio"), cluster)
+    with case.cleanup:
+        event = Event(case)
+        worker = event.worker()
+        job = event.running(worker)
+        event.submit({"crash": "callback"})
+        assert worker.exit_code() == 3 and cluster.job(job)["state"] == "queued"
 
 
 def test_large_integer_arrives_intact(each: Each, cluster):

@@ -12,7 +12,8 @@ from conftest import wait_for
 from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
 from fermata_client._worker import options
 from fermata_client._worker.errors import describe
-from fermata_client._worker.handlers import Execution, Tasks, Threads
+from fermata_client._worker.handlers import Execution, Threads
+from fermata_client._worker.tasks import Tasks
 
 
 def handle(job): ...

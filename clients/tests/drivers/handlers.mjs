@@ -2,7 +2,7 @@
 // The README describes the params.
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, writeSync } from "node:fs";
+import { createReadStream, existsSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Fermata } from "fermata-client";
 
@@ -27,11 +27,21 @@ function note(what, job, fields) {
 /** The child notes its own ID, because a blocked handler cannot. */
 async function runChild(job, how) {
   const script = `printf '{"child": "${job.id}", "pid": %s}\\n' $$; exec sleep 600`;
-  const command = ["sh", ["-c", script], { stdio: "inherit" }];
+  const wrapper = how === "orphan" ? ['(setsid sh -c "$0" &); exec sleep 600'] : [];
+  const command = ["sh", ["-c", ...wrapper, script], { stdio: "inherit" }];
   if (how === "raise") execFileSync(...command);
   else if (how === "block") spawnSync(...command);
   else await once(spawn(...command), "exit");
   throw new WorkError("the child ended");
+}
+
+async function crash(how) {
+  if (how === "segfault") process.kill(process.pid, "SIGSEGV");
+  else if (how === "kill") process.kill(process.pid, "SIGKILL");
+  else if (how === "exit") process.exit(0);
+  else if (how === "background") void Promise.reject(new WorkError("not awaited"));
+  else if (how === "stream") await new Promise(() => createReadStream("/no/such/file"));
+  else if (how === "spin") for (;;);
 }
 
 async function work(job, params) {
@@ -41,6 +51,8 @@ async function work(job, params) {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms(params.block_s ?? 0));
   if (params.permit) await permits.quota(params.permit).run(({ id }) => note("permit", job, { id }));
   if (params.child) await runChild(job, params.child);
+  if (params.sleep_s) await sleep(ms(params.sleep_s));
+  if (params.crash) await crash(params.crash);
   while (!existsSync(params.until ?? "/")) {
     if (existsSync(params.decline_at ?? "") && !("retry" in job.reported)) job.report({ retry: false });
     try {
@@ -59,10 +71,11 @@ async function work(job, params) {
 }
 
 async function handle(job) {
-  note("begin", job, { event: job.event, tenant: job.tenant ?? null });
+  note("begin", job, { event: job.event, tenant: job.tenant ?? null, pid: process.pid });
   await work(job, job.params).finally(() => note("end", job));
 }
 
+process.on("SIGUSR2", () => process.exit(0));
 if (options.exit_on_signal) process.on("SIGTERM", () => process.exit(0));
 const handlers = Object.fromEntries(options.events.map((event) => [event, handle]));
 await new Fermata()

@@ -1,6 +1,6 @@
 """Runs a worker whose handlers do what each job's params say: `handlers.py KIND OPTIONS`.
 
-KIND is `sync`, `asyncio` or `gevent`. The README describes the params.
+KIND is `sync`, `asyncio`, `processes` or `gevent`. The README describes the params.
 """
 
 import sys
@@ -13,8 +13,11 @@ if sys.argv[1] == "gevent":
 import asyncio
 import atexit
 import contextlib
+import ctypes
 import json
 import os
+import resource
+import signal
 import subprocess
 import threading
 import time
@@ -24,6 +27,9 @@ from fermata_client import AsyncFermata, Fermata
 kind, options = sys.argv[1], json.loads(sys.argv[2])
 events, permit_key = options.pop("events"), options.pop("permit_key", None)
 groups = [[event] for event in events] if options.pop("worker_each", False) else [events]
+if kind == "processes":
+    options["processes"] = True
+resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
 if database := options.pop("django", None):
     from asgiref.sync import sync_to_async
@@ -51,7 +57,7 @@ def note(what, job, **fields):
 
 @contextlib.contextmanager
 def handling(job):
-    note("begin", job, event=job.event, tenant=job.tenant)
+    note("begin", job, event=job.event, tenant=job.tenant, pid=os.getpid())
     try:
         if job.attempt == 1:
             job.report(**job.params.get("report", {}))
@@ -87,10 +93,33 @@ def query(how):
     connection.cursor().execute("select 1")
 
 
-def run_child(job):
+def crash(how):
+    if how == "segfault":
+        ctypes.string_at(0)
+    elif how == "kill":
+        os.kill(os.getpid(), signal.SIGKILL)
+    elif how == "exit":
+        os._exit(0)
+    elif how == "background":
+        sys.exit(3)
+    while how == "spin":
+        pass
+
+
+async def crash_in_task(how):
+    crash(how)
+
+
+def child_command(job):
     """The child notes its own ID, because a blocked handler cannot."""
     script = f"""printf '{{"child": "{job.id}", "pid": %s}}\\n' $$; exec sleep 600"""
-    child = subprocess.run(["sh", "-c", script], check=job.params["child"] == "raise")
+    if job.params["child"] == "orphan":
+        return ["sh", "-c", '(setsid sh -c "$0" &); exec sleep 600', script]
+    return ["sh", "-c", script]
+
+
+def run_child(job):
+    child = subprocess.run(child_command(job), check=job.params["child"] == "raise")
     raise WorkError(f"the child ended with {child.returncode}")
 
 
@@ -118,6 +147,9 @@ def handle(job):
             query(params["query"])
         if "child" in params:
             run_child(job)
+        time.sleep(params.get("sleep_s", 0))
+        if "crash" in params:
+            crash(params["crash"])
         while not is_released(params):
             decline_retry(job)
             try:
@@ -133,6 +165,9 @@ def handle(job):
             time.sleep(0.02)
 
 
+background = []
+
+
 async def ahandle(job):
     with handling(job) as params:
         time.sleep(params.get("block_s", 0))
@@ -143,8 +178,17 @@ async def ahandle(job):
             await sync_to_async(query)(params["query"])
         if params.get("in_thread"):
             await asyncio.to_thread(wait_for_release, params)
-        if "child" in params:
+        if params.get("child") == "await":
+            await (await asyncio.create_subprocess_exec(*child_command(job))).wait()
+        elif "child" in params:
             await asyncio.to_thread(run_child, job)
+        await asyncio.sleep(params.get("sleep_s", 0))
+        if params.get("crash") == "background":
+            background.append(asyncio.create_task(crash_in_task("background")))
+        elif params.get("crash") == "callback":
+            asyncio.get_running_loop().call_soon(sys.exit, 3)
+        elif "crash" in params:
+            crash(params["crash"])
         while not is_released(params):
             decline_retry(job)
             try:

@@ -37,6 +37,14 @@ class Worker(Driver):
         wait_for(lambda: text in self.log(), f"{text!r} in the log")
 
 
+def is_alive(pid: int) -> bool:
+    """A zombie is not."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
 def new_key(case: Case, role: str, **fields: Any) -> str:
     secret = f"fermata_{secrets.token_hex(32)}"
     key = {"id": case.name(), "role": role, "secret": secret, **fields}

@@ -11,7 +11,12 @@ import {
   QuotaTimeout,
   Unavailable,
 } from "./errors";
-import type { FromHandlers, ToHandlers, WorkerSettings } from "./handlers/messages";
+import type {
+  FromHandlers,
+  ProcessSettings,
+  ToHandlers,
+  WorkerSettings,
+} from "./handlers/messages";
 
 /** Amounts by unit, such as `{ tokens: 1200 }`. */
 export type Cost = Record<string, number>;
@@ -270,7 +275,7 @@ export interface Operations {
   /** Returns the outcome of the releases that got none in time. */
   release: [[leases: number[], reports: PackedReport[]], Outcomes["release"]];
   /** Polls for a worker until it has drained. The memory is that of its `SharedStopState`. */
-  work: [[WorkerSettings, SharedArrayBuffer], void];
+  work: [[WorkerSettings, ProcessSettings, SharedArrayBuffer], void];
 }
 
 /** The operations that carry many calls, and what each of those calls gets. */

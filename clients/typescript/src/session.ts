@@ -5,7 +5,6 @@ import type { QuotaDefinition } from "./definition";
 import { type Level, parseLevels } from "./enclosing";
 import { FermataError, Unavailable } from "./errors";
 import { currentAttempt } from "./handlers/attempt";
-import type { WorkerSettings } from "./handlers/messages";
 import type { ApiRequest, Connection, Demand, Operations, PackedReport } from "./protocol";
 import { type Route, routing } from "./routing";
 import { begin, call, clusterIdentity, type Reply } from "./thread";
@@ -114,8 +113,8 @@ export class Session {
    * Starts a worker's polls, and returns the ID of that operation.
    * @internal
    */
-  work(settings: WorkerSettings, memory: SharedArrayBuffer, onReply: (reply: Reply) => void) {
-    return begin(this.#settings, "work", [settings, memory], undefined, onReply);
+  work(args: Operations["work"][0], onReply: (reply: Reply) => void) {
+    return begin(this.#settings, "work", args, undefined, onReply);
   }
 
   /** A lease keeps its own cluster, so this works even after its test node has stopped. */

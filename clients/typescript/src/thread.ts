@@ -22,8 +22,11 @@ import { clockLeadMs } from "./time";
 
 /** The bundled code of `worker/main.ts`, which the build inserts. */
 declare const WORKER_SOURCE: string;
-// On a line of its own, because Node.js prints the line at which an error is thrown.
-const workerSource = WORKER_SOURCE;
+/**
+ * On a line of its own, because Node.js prints the line at which an error is thrown.
+ * @internal
+ */
+export const workerSource = WORKER_SOURCE;
 
 /** It covers giving up on a frozen leader. */
 const EXIT_WAIT_MS = 5000;

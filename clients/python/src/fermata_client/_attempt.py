@@ -11,6 +11,7 @@ from ._runtime import now
 
 T = TypeVar("T")
 
+SHUTDOWN = "the worker is shutting down"
 LEASE_ENDING = "the worker's lease could not be renewed in time"
 
 
@@ -25,9 +26,14 @@ class Attempt:
         self.is_interrupted = False
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
         self.on_stop: set[Callable[[], object]] = set()
-        self.on_retry_report: Callable[[], object] = lambda: None
+        self.on_report: Callable[[], object] = lambda: None
         self.threads: set[Future[Any]] = set()
         """What an asyncio handler runs on other threads."""
+        self.processes: set[asyncio.subprocess.Process] = set()
+        """The processes that an asyncio handler waited for when it was cancelled."""
+        self.has_subtasks = False
+        self.subtask_error: BaseException | None = None
+        """It fails the job, whether or not the handler awaits that task."""
 
     def stop(self, reason: str) -> None:
         if self.stop_reason is None:

@@ -296,7 +296,7 @@ def _disconnect(sender: Sender, pid: int) -> None:
 
 
 @atexit.register
-def _at_exit() -> None:
+def close_all_at_exit() -> None:
     for cluster in list(_clusters):
         cluster.close_at_exit()
 

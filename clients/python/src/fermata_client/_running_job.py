@@ -85,8 +85,7 @@ class RunningJob:
             throttled=None if throttled is ... else {"retry_after_s": _delay(throttled), **scope},
             retry=None if retry is None else boolean("retry", retry),
         )
-        if retry is not None:
-            self._attempt.on_retry_report()
+        self._attempt.on_report()
 
 
 def _delay(throttled: float | str) -> float:

@@ -5,6 +5,13 @@ import { JobStopped } from "../errors";
 import { type Stop, STOP_REASONS } from "./messages";
 
 /** @internal */
+export interface AttemptListener {
+  onRetryReport(retry: boolean): void;
+  /** An error of the job's code that nothing has caught, also after the job's end. */
+  onStrayError(error: unknown): void;
+}
+
+/** @internal */
 export class Attempt {
   #stop: Stop | undefined;
   /** Created on demand, because it is costly. */
@@ -16,7 +23,7 @@ export class Attempt {
     private readonly job: string,
     readonly traceparent: string | undefined,
     private readonly readStop: () => Stop | undefined,
-    readonly onRetryReport: (retry: boolean) => void,
+    readonly listener: AttemptListener,
   ) {}
 
   get interruptedBy(): Stop | undefined {

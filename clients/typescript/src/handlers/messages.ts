@@ -10,6 +10,13 @@ export interface WorkerSettings {
   requeueInterrupted: boolean;
 }
 
+/** What the worker thread needs to end this process. */
+export interface ProcessSettings {
+  /** The `NAME=VALUE` that its commands inherit. */
+  ancestorMark: string;
+  workerSource: string;
+}
+
 /** The fields of the HTTP API's offer that this package reads. */
 export interface Offer {
   job: string;
@@ -51,12 +58,29 @@ export const CHILD_WINDOW_MS = 1000;
 export type ToHandlers =
   | [type: "run", id: number, call: number, Offer, traceparent: string | undefined]
   | [type: "stop", id: number, call: number, Stop]
-  | [type: "halt", id: number];
+  | [type: "halt" | "probe", id: number];
 
+/**
+ * `settled` follows `ended` and `probe` in the next turn of the event loop. Until then, `failed` can
+ * replace a result. `crashed` says that a job, which may have ended, is ending the process.
+ */
 export type FromHandlers =
   | [type: "ended", id: number, call: number, Result, cause: Cause | undefined]
   | [type: "retry", id: number, call: number, retry: boolean]
+  | [type: "failed", id: number, call: number, description: string]
+  | [type: "settled", id: number, isProbed: boolean]
+  | [type: "crashed", id: number, culprit: [call: number, Result] | undefined]
   | [type: "drain" | "signal", id: number];
+
+export const FROM_HANDLERS: ReadonlySet<string> = new Set<FromHandlers[0]>([
+  "ended",
+  "retry",
+  "failed",
+  "settled",
+  "crashed",
+  "drain",
+  "signal",
+]);
 
 const SLOTS = 4096;
 

@@ -114,7 +114,7 @@ export class RunningJob<Params = AnyParams> {
     if (cost) this.reported.cost = cost;
     if (retry === undefined) return;
     this.reported.retry = retry;
-    this.#attempt?.onRetryReport(retry);
+    this.#attempt?.listener.onRetryReport(retry);
   }
 }
 

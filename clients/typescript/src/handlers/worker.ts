@@ -1,5 +1,6 @@
 // Runs handlers on the application's thread. The worker thread polls, so none can delay the lease.
 import { AsyncResource } from "node:async_hooks";
+import { randomBytes } from "node:crypto";
 import { inspect, types } from "node:util";
 import { JobLender } from "../borrowing";
 import { ApiError, FermataError, JobStopped, shown } from "../errors";
@@ -8,8 +9,8 @@ import { pick } from "../json";
 import { checkNoOptions } from "../options";
 import { decodeError, jobPath } from "../protocol";
 import type { Session } from "../session";
-import { SIGNALS } from "../signals";
-import { flush, post, type Reply } from "../thread";
+import { nextPoll, SIGNALS } from "../signals";
+import { flush, post, type Reply, workerSource } from "../thread";
 import { now } from "../time";
 import { Attempt, currentAttempt } from "./attempt";
 import { Children, isChildError } from "./children";
@@ -23,6 +24,14 @@ import {
 } from "./messages";
 import { checkWorker, type Handler, type WorkerOptions } from "./options";
 import { RunningJob } from "./running-job";
+import { monitorStrayErrors } from "./stray-errors";
+
+interface Call {
+  attempt: Attempt;
+  job: RunningJob;
+  /** The description of its first error that nothing has caught. */
+  strayError?: string;
+}
 
 /** Runs a function for each job of its events. */
 export class Worker {
@@ -31,10 +40,12 @@ export class Worker {
   readonly #settings: WorkerSettings;
   readonly #stopState = new SharedStopState();
   readonly #children = new Children();
-  readonly #attempts = new Map<number, Attempt>();
+  readonly #calls = new Map<number, Call>();
   /** The ID of its operation on the worker thread, once it runs. */
   #id: number | undefined;
   #isDrained = false;
+  /** Set while a `settled` message is due. */
+  #settling: { isProbed: boolean } | undefined;
 
   /** @internal */
   constructor(session: Session, handlers: Record<string, Handler>, options: WorkerOptions) {
@@ -91,15 +102,19 @@ export class Worker {
     const scope = new AsyncResource("FermataWorker");
     const ended = new AbortController();
     let waitError: Error | undefined;
+    const endMonitor = monitorStrayErrors();
     try {
       await new Promise<void>((resolve, reject) => {
-        this.#id = this.#session.work(this.#settings, this.#stopState.memory, (reply) => {
+        const own = { ancestorMark: markDescendants(), workerSource };
+        this.#id = this.#session.work([this.#settings, own, this.#stopState.memory], (reply) => {
           if (reply[0] === "result") resolve();
           else if (reply[0] === "error") reject(decodeError(reply[2]));
           else scope.runInAsyncScope(() => this.#onReply(reply));
         });
         // First, because a listener of the application may end the process.
         for (const signal of SIGNALS) process.prependListener(signal, onSignal);
+        // Before the listener that lets the worker thread report.
+        process.prependListener("exit", this.#onExit);
         process.on("SIGCHLD", this.#children.onEnd);
         void until
           ?.wait({ signal: ended.signal })
@@ -110,9 +125,11 @@ export class Worker {
     } finally {
       ended.abort();
       for (const signal of SIGNALS) process.off(signal, onSignal);
+      endMonitor();
+      process.off("exit", this.#onExit);
       process.off("SIGCHLD", this.#children.onEnd);
       // Some are left only if the worker thread has failed.
-      for (const attempt of this.#attempts.values()) attempt.stop("lease");
+      for (const { attempt } of this.#calls.values()) attempt.stop("lease");
     }
   }
 
@@ -127,19 +144,57 @@ export class Worker {
       // `AsyncLocalStorage.enterWith` changes the current resource, so each job gets its own.
       const scope = new AsyncResource("FermataJob");
       void scope.runInAsyncScope(() => this.#call(reply[2], reply[3], reply[4]));
-    } else if (reply[0] === "stop") this.#attempts.get(reply[2])?.stop(reply[3]);
+    } else if (reply[0] === "stop") this.#calls.get(reply[2])?.attempt.stop(reply[3]);
+    else if (reply[0] === "probe") this.#settle(true);
     else if (reply[0] === "warning") this.#session.warn(reply[2]);
     // The exit listener then blocks every handler, while the worker thread reports their jobs.
     else if (reply[0] === "halt") process.exit(1);
   }
 
+  /** Node.js reports an unhandled rejection only after all microtasks. */
+  #settle(isProbed: boolean): void {
+    if (this.#settling) return void (this.#settling.isProbed ||= isProbed);
+    const settling = (this.#settling = { isProbed });
+    void nextPoll().then(() => {
+      this.#settling = undefined;
+      post(["settled", this.#id!, settling.isProbed]);
+    });
+  }
+
+  /** An exit listener runs in the context of the code that has ended the process. */
+  readonly #onExit = (code: number): void => {
+    const attempt = currentAttempt.getStore();
+    if (!attempt) return;
+    const found = [...this.#calls].find(([, it]) => it.attempt === attempt);
+    if (!found) return post(["crashed", this.#id!, undefined]);
+    const [call, { job, strayError }] = found;
+    const description =
+      strayError ?? describe(new Error(`the handler called process.exit(${code})`));
+    post(["crashed", this.#id!, [call, { ...job.reported, code: 1, description }]]);
+  };
+
+  #onStrayError(call: number, { job, event }: Offer, error: unknown): void {
+    const [running, description] = [this.#calls.get(call), describe(error)];
+    if (running) running.strayError ??= description;
+    else post(["failed", this.#id!, call, description]);
+    this.#logError(`job ${job} of event "${event}" left an error unhandled`, error, description);
+  }
+
+  #logError(what: string, error: unknown, description: string): void {
+    const details = guarded(() => inspect(error)) ?? description;
+    guarded(() => this.#session.warn(`${what}: ${details}`));
+  }
+
   async #call(call: number, offer: Offer, traceparent: string | undefined): Promise<void> {
     const { job: id, event, params, tenant, scheduled_at: due } = offer;
     const readStop = () => this.#stopState.stopOf(call, now());
-    const attempt = new Attempt(id, traceparent, readStop, (retry) => {
-      post(["retry", this.#id!, call, retry]);
-      // The handler may go on to block the event loop.
-      flush();
+    const attempt = new Attempt(id, traceparent, readStop, {
+      onRetryReport: (retry) => {
+        post(["retry", this.#id!, call, retry]);
+        // The handler may go on to block the event loop.
+        flush();
+      },
+      onStrayError: (error) => this.#onStrayError(call, offer, error),
     });
     const scheduledAt = due ? new Date(due) : undefined;
     const fields = { id, event, params, tenant, attempt: offer.attempt, scheduledAt };
@@ -147,7 +202,8 @@ export class Worker {
     const lender = new JobLender(this.#session, offer);
     const result: Result = { code: 1 };
     let hasChildError: boolean | undefined;
-    this.#attempts.set(call, attempt);
+    const running: Call = { attempt, job };
+    this.#calls.set(call, running);
     try {
       job.check();
       const handler = this.#handlers.get(event)!;
@@ -164,12 +220,10 @@ export class Worker {
       else {
         result.description = describe(error);
         hasChildError = guarded(() => isChildError(error));
-        const details = guarded(() => inspect(error)) ?? result.description;
-        guarded(() => this.#session.warn(`job ${id} of event "${event}" failed: ${details}`));
+        this.#logError(`job ${id} of event "${event}" failed`, error, result.description);
       }
     }
     lender.close();
-    this.#attempts.delete(call);
     let cause: Cause | undefined = attempt.interruptedBy;
     if (
       !cause &&
@@ -178,8 +232,19 @@ export class Worker {
     ) {
       cause = "child";
     }
+    this.#calls.delete(call);
+    if (result.code === 0 && running.strayError) {
+      [result.code, result.description] = [1, running.strayError];
+    }
     post(["ended", this.#id!, call, { ...job.reported, ...result }, cause]);
+    this.#settle(false);
   }
+}
+
+/** Passes a variable on to this process's commands, by which Linux shows those whose parent has ended. */
+function markDescendants(): string {
+  const name = `FERMATA_ANCESTOR_${process.pid}`;
+  return `${name}=${(process.env[name] ??= randomBytes(8).toString("hex"))}`;
 }
 
 /** Node.js wraps a signal's reason in an `AbortError`. */

@@ -1,7 +1,7 @@
 // The worker thread: runs the application's calls, and cleans up when the process ends.
 import { parentPort, workerData } from "node:worker_threads";
 import { FermataError } from "../errors";
-import type { FromHandlers } from "../handlers/messages";
+import { FROM_HANDLERS, type FromHandlers } from "../handlers/messages";
 import { parseJson } from "../json";
 import { encodeError, jobPath, quotaPath } from "../protocol";
 import type {
@@ -20,6 +20,7 @@ import { Table } from "../table";
 import { alignClock } from "../time";
 import { bodyOf, takeOutcome } from "./answer";
 import { Cluster } from "./cluster";
+import { ForcedExit } from "./handlers/forced-exit";
 import { WorkerLoop } from "./handlers/worker-loop";
 import { Lease } from "./lease";
 import { LongWaits, type Wait } from "./long-waits";
@@ -82,10 +83,7 @@ const granter = (id: number) => (call: number, rate: RateLeft | undefined) => {
 };
 
 const isFromHandlers = (message: ToWorker): message is FromHandlers =>
-  message[0] === "ended" ||
-  message[0] === "retry" ||
-  message[0] === "drain" ||
-  message[0] === "signal";
+  FROM_HANDLERS.has(message[0]);
 
 parentPort?.on("message", (messages: ToWorker[]) => {
   for (const message of messages) {
@@ -158,7 +156,8 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
       );
     case "work": {
-      const loop = new WorkerLoop(call[1], cluster, call[3], call[4], post, (it) =>
+      const exit = new ForcedExit(call[4], client.connection);
+      const loop = new WorkerLoop(call[1], cluster, call[3], exit, call[5], post, (it) =>
         warn(call[1], it),
       );
       workerLoops.set(call[1], loop);

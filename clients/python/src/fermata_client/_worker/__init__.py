@@ -11,10 +11,11 @@ from .._job import AsyncJob, Job, read_job
 from .._running_job import RunningJob
 from .._runtime import log, loop, spawn
 from .._strict import strict
-from . import propagation, signals
-from .handlers import Executor, Tasks, Threads
+from . import descendants, propagation, signals
+from .handlers import Executor, Threads
 from .options import Settings
 from .registration import prepare_test_node
+from .tasks import Tasks
 from .worker_loop import WorkerLoop
 
 J = TypeVar("J", Job, AsyncJob)
@@ -27,7 +28,9 @@ class _Worker:
     def __init__(self, cluster: Cluster, handlers: Mapping[str, Handler], settings: Settings) -> None:
         self._cluster = cluster
         self._handlers = dict(handlers)
+        self._settings = settings
         self._worker_loop = WorkerLoop(settings)
+        self._working: asyncio.Task[None] | None = None
         self._used = threading.Lock()
 
     def drain(self) -> None:
@@ -39,7 +42,8 @@ class _Worker:
         if not self._used.acquire(blocking=False):
             raise RuntimeError("a worker runs once; call worker() again")
         propagation.install()
-        with signals.listening(self._worker_loop.on_signal):
+        descendants.mark()
+        with signals.listening(lambda: loop().post(self._worker_loop.on_signal)):
             yield
 
     async def _prepare(self) -> None:
@@ -49,7 +53,7 @@ class _Worker:
 
     async def _work(self, executor: Executor, until: Job | AsyncJob | None) -> None:
         # A task of its own, because it must enforce the lease for as long as any handler runs.
-        working = spawn(self._worker_loop.run(self._cluster.config, executor))
+        working = self._working = spawn(self._worker_loop.run(self._cluster.config, executor))
         waiting = spawn(self._drain_after(until)) if until else None
         try:
             await asyncio.shield(working)
@@ -77,13 +81,13 @@ def _submitted(job: object, kind: type[J]) -> J:
 
 @strict
 class Worker(_Worker):
-    """Runs each job's function on a thread."""
+    """Runs each job's function on a thread, or in a child process."""
 
     def run(self) -> None:
         """Works until it has drained, after SIGTERM, Ctrl-C or `fermata workers drain`.
 
         Raises `FermataError` if a job that it interrupted was not requeued, or the cluster rejects it.
-        If a handler does not stop when it must, the process exits.
+        If a handler on a thread does not stop when it must, the process exits.
         """
         self._cluster.run(self._prepare())
         self._run(None)
@@ -97,8 +101,16 @@ class Worker(_Worker):
         return Job(self._cluster, self._cluster.run(read_job(self._cluster, job.id)))
 
     def _run(self, until: Job | None) -> None:
-        with self._running(), contextlib.closing(Threads(self._handlers)) as threads:
-            self._cluster.run(self._work(threads, until))
+        with self._running():
+            self._cluster.run(self._work(self._executor(), until))
+
+    def _executor(self) -> Executor:
+        if not self._settings.processes:
+            return Threads(self._handlers)
+        # Imported here, so that only such a worker loads multiprocessing's connections.
+        from .processes import Processes
+
+        return Processes(self._handlers, self._cluster.config, self._settings)
 
 
 @strict
@@ -119,12 +131,15 @@ class AsyncWorker(_Worker):
 
     async def _run(self, until: AsyncJob | None) -> None:
         with self._running():
-            working = asyncio.ensure_future(self._cluster.arun(self._work(Tasks(self._handlers), until)))
             try:
-                await asyncio.shield(working)
+                await self._cluster.arun(self._work(Tasks(self._handlers), until))
             except asyncio.CancelledError:
-                loop().post(self._worker_loop.stop, "the worker was cancelled")
-                (error,) = await asyncio.gather(working, return_exceptions=True)
-                if isinstance(error, Exception):
-                    log.warning("%s", error)
+                await self._cluster.arun(self._stop(), is_close=True)
                 raise
+
+    async def _stop(self) -> None:
+        self._worker_loop.stop("the worker was cancelled")
+        if self._working:
+            (error,) = await asyncio.gather(asyncio.shield(self._working), return_exceptions=True)
+            if isinstance(error, Exception):
+                log.warning("%s", error)

@@ -29,6 +29,9 @@ else:
 
 class Children:
     def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
         self._usage = _usage()
         self._ended_at = -math.inf
 

@@ -1,4 +1,4 @@
-"""Calls handlers on threads or as tasks, and turns what they do into results."""
+"""Calls handlers, and turns what they do into results."""
 
 import asyncio
 import atexit
@@ -6,21 +6,22 @@ import contextlib
 import contextvars
 import functools
 import inspect
+import math
 import os
 import queue
 import sys
 import threading
 import traceback
 from collections.abc import Callable, Mapping
-from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, NoReturn, Protocol, cast
+from typing import Any, NoReturn, cast
 
 from .. import _green, _origin
-from .._call import Json
+from .._call import Json, parse_time
+from .._config import Config
 from .._errors import JobStopped
-from .._lending import Lender
+from .._lending import JobLender, Lender
 from .._running_job import RunningJob
-from .._runtime import log, loop
+from .._runtime import log
 from . import django
 from .children import is_child_error
 from .errors import describe, or_empty
@@ -39,9 +40,35 @@ class Execution:
         self.result: Json = {"code": 1, "description": "the handler raised an exception"}
         """A failure, until the handler is known to have returned."""
         self.has_child_error = False
+        self.offer: Json = {}
         self._lender = lender
         self._on_end = on_end
         self._pid = os.getpid()
+
+    @classmethod
+    def of(
+        cls,
+        offer: Json,
+        config: Config,
+        usable_until: Callable[[], float],
+        on_end: Callable[["Execution"], None],
+    ) -> "Execution":
+        """`on_end` is called on the handler's thread."""
+        due = offer.get("scheduled_at")
+        job = RunningJob(
+            id=offer["job"],
+            event=offer["event"],
+            params=offer.get("params"),
+            tenant=offer.get("tenant"),
+            attempt=offer["attempt"],
+            scheduled_at=parse_time(due) if due else None,
+        )
+        execution = cls(job, JobLender(config, job.id, job.attempt, job.tenant), on_end)
+        execution.offer, execution.attempt.traceparent = offer, offer["traceparent"]
+        pid = os.getpid()
+        # A forked child never learns of a renewal.
+        execution.attempt.usable_until = lambda: usable_until() if pid == os.getpid() else math.inf
+        return execution
 
     def __enter__(self) -> None:
         """Encloses the handler, which has a context of its own."""
@@ -50,18 +77,24 @@ class Execution:
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
         if self._pid != os.getpid():
-            _exit_child(error)
+            exit_child(error)
         # Any use of an exception can run the application's code, which can raise another.
         with contextlib.suppress(BaseException):
             if error is None or self._is_return(error):
+                error = self.attempt.subtask_error
+            if error is None:
                 self.result = {"code": 0}
             else:
                 self._fail(error)
                 self.has_child_error = is_child_error(error)
         self._lender.leave()
-        self.attempt.end()
-        loop().post(self._end)
+        self.end()
         return True
+
+    def end(self) -> None:
+        self.attempt.end()
+        self._lender.end()
+        self._on_end(self)
 
     def _is_return(self, error: BaseException) -> bool:
         # Not `isinstance`, which reads an attribute of the exception.
@@ -77,12 +110,8 @@ class Execution:
         else:
             log.error("job %s of event %r failed\n%s", self.job.id, self.job.event, description)
 
-    def _end(self) -> None:
-        self._lender.end()
-        self._on_end(self)
 
-
-def _reject_unfinished(result: object) -> None:
+def reject_unfinished(result: object) -> None:
     """A wrapper can hide that a handler is a generator or a coroutine, whose body has then not run."""
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError("the handler returned a generator; expected a function that does not yield")
@@ -92,7 +121,7 @@ def _reject_unfinished(result: object) -> None:
         raise TypeError("the handler returned an awaitable, which needs AsyncFermata")
 
 
-def _exit_child(error: BaseException | None) -> NoReturn:
+def exit_child(error: BaseException | None) -> NoReturn:
     """Ends a forked child that has left its handler, as the interpreter would, or it would run other jobs."""
     code: object = 0 if error is None else 1
     try:
@@ -111,12 +140,31 @@ def _exit_child(error: BaseException | None) -> NoReturn:
         os._exit(code & 0xFF if isinstance(code, int) else 1)
 
 
-class Executor(Protocol):
+class Executor:
+    """Runs a worker's handlers. Its methods are called on the background loop."""
+
+    event_loop: asyncio.AbstractEventLoop | None = None
+    """The loop that all handlers share, if there is one."""
+
+    def open(self) -> None:
+        """Precedes the first job."""
+
     def start(self, executions: list[Execution], running: int) -> None:
-        """Is called on the background loop. `running` includes these."""
+        """`running` includes these."""
+        raise NotImplementedError
+
+    def kill(self, execution: Execution) -> bool:
+        """Ends a handler by force. Returns false if only the end of this process can do that."""
+        return False
+
+    def renew(self, usable_until: float, exit_at: float) -> None:
+        """Passes on the times of the worker's lease."""
+
+    async def close(self) -> None:
+        """Follows the last job."""
 
 
-class Threads:
+class Threads(Executor):
     """Keeps its threads, and with them a handler's connections. With monkey-patching it uses greenlets."""
 
     def __init__(self, handlers: Handlers) -> None:
@@ -138,7 +186,7 @@ class Threads:
         for execution in executions:
             self._queue.put(execution)
 
-    def close(self) -> None:
+    async def close(self) -> None:
         threads, self._threads = self._threads, 0
         for _ in range(threads):
             self._queue.put(None)
@@ -150,71 +198,4 @@ class Threads:
     def _call(self, execution: Execution) -> None:
         with execution, django.connections(db) if (db := django.database()) else contextlib.nullcontext():
             execution.job.check()
-            _reject_unfinished(self._handlers[execution.job.event](execution.job))
-
-
-class Tasks:
-    def __init__(self, handlers: Handlers) -> None:
-        self._handlers = handlers
-        self._context = contextvars.copy_context()
-        self._loop = asyncio.get_running_loop()
-        self._tasks: set[asyncio.Task[None]] = set()
-        _track_threads(self._loop)
-
-    def start(self, executions: list[Execution], running: int) -> None:
-        self._loop.call_soon_threadsafe(self._create, executions, context=self._context)
-
-    def _create(self, executions: list[Execution]) -> None:
-        for execution in executions:
-            task = self._loop.create_task(self._call(execution))
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
-
-    async def _call(self, execution: Execution) -> None:
-        task, attempt = asyncio.current_task(), execution.attempt
-
-        def cancel() -> None:
-            # The handler may have returned since.
-            if task and on_stop in attempt.on_stop and task.cancel(attempt.stop_reason):
-                attempt.is_interrupted = True
-
-        def on_stop() -> None:
-            self._loop.call_soon_threadsafe(cancel)
-
-        # Before the check, so that no stop is missed.
-        attempt.on_stop.add(on_stop)
-        with execution:
-            try:
-                execution.job.check()
-                db = django.database()
-                async with django.async_connections(db) if db else contextlib.nullcontext():
-                    try:
-                        result = self._handlers[execution.job.event](execution.job)
-                        while inspect.isawaitable(result):
-                            result = await result
-                    finally:
-                        # A stop must not cancel the cleanup.
-                        attempt.on_stop.discard(on_stop)
-                _reject_unfinished(result)
-            finally:
-                attempt.on_stop.discard(on_stop)
-                # Cancelling `to_thread` does not stop its thread, which still uses the job's slot.
-                if attempt.stop_reason and (threads := list(attempt.threads)):
-                    await asyncio.gather(*map(asyncio.wrap_future, threads), return_exceptions=True)
-
-
-def _track_threads(event_loop: asyncio.AbstractEventLoop) -> None:
-    """Notes which job each call on the loop's default executor belongs to. asyncio has no hook for that."""
-    executor: Any = getattr(event_loop, "_default_executor", None)
-    if executor is None:
-        executor = ThreadPoolExecutor(thread_name_prefix="asyncio")
-        event_loop.set_default_executor(executor)
-
-    def submit(*args: Any, **kwargs: Any) -> Future[Any]:
-        future: Future[Any] = type(executor).submit(executor, *args, **kwargs)
-        if attempt := _origin.current().attempt:
-            attempt.threads.add(future)
-            future.add_done_callback(attempt.threads.discard)
-        return future
-
-    executor.submit = submit
+            reject_unfinished(self._handlers[execution.job.event](execution.job))

@@ -30,7 +30,10 @@ class Ledger:
         """Failures in `ended` that a signal may yet turn into interruptions, and until when."""
         self.watchers: list[set[Key]] = []
         """For each poll in flight, what was forgotten since. Its response may still offer or stop those."""
+        self._admitted: dict[Key, None] = {}
+        """The offers to confirm, in order."""
         self._confirming: set[Key] = set()
+        """Those whose confirmation was sent."""
 
     def holds(self) -> list[Key]:
         running = [(job, execution.job.attempt) for job, execution in self.running.items()]
@@ -48,13 +51,25 @@ class Ledger:
         if key not in self.ended and not self.execution(key):
             self.offers.setdefault(key, offer)
 
+    def admissible(self, width: float) -> list[Key]:
+        """The next offers, up to `width` with those that were admitted and have not begun."""
+        waiting = (key for key in self.offers if key not in self._admitted and key[0] not in self.running)
+        return list(islice(waiting, int(max(0, min(width - len(self._admitted), len(self.offers))))))
+
+    def admit(self, width: float) -> int:
+        keys = self.admissible(width)
+        self._admitted.update(dict.fromkeys(keys))
+        return len(keys)
+
     def has_reports(self) -> bool:
-        has_results = len(self.ended) > len(self.withheld)
-        return has_results or any(job not in self.running for job, _ in self.offers)
+        return len(self.ended) > len(self.withheld) or bool(self._confirmable())
+
+    def _confirmable(self) -> list[Key]:
+        return [key for key in self._admitted if key[0] not in self.running]
 
     def reports(self) -> Json:
         """The confirmations and completions for the next poll."""
-        started = [key for key in self.offers if key[0] not in self.running]
+        started = self._confirmable()
         self._confirming.update(started)
         completed = (result for key, result in self.ended.items() if key not in self.withheld)
         return {"started": references(started), "completed": list(islice(completed, COMPLETIONS_MAX))}
@@ -72,12 +87,14 @@ class Ledger:
         return "requeue" in self.ended.get(key, {})
 
     def take_offer(self, key: Key) -> Json | None:
+        self._admitted.pop(key, None)
         self._confirming.discard(key)
         return self.offers.pop(key, None)
 
     def drop_offers(self) -> None:
         """Keeps those whose confirmation was sent, because the cluster may have accepted it."""
         self.offers = {key: offer for key, offer in self.offers.items() if key in self._confirming}
+        self._admitted = dict.fromkeys(self.offers)
 
     def forget(self, key: Key) -> None:
         self.take_offer(key)

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypedDict
 
+from .. import _green
 from .._options import boolean, integer, seconds
 
 EVENTS_MAX = 32
@@ -19,6 +20,8 @@ CGROUP = Path("/sys/fs/cgroup")
 class WorkerOptions(TypedDict, total=False):
     max_jobs: int
     """Jobs that run at once, in units of job weight. The default is the number of usable CPUs."""
+    processes: bool
+    """Runs each job in one of `max_jobs` child processes instead of on a thread. Not for `AsyncFermata`."""
     server: str | None
     """The worker's ID. The default is the API key's worker, or else an ID that no other worker has."""
     groups: Sequence[str]
@@ -40,6 +43,7 @@ class Settings:
     grace: float
     drain_timeout: float
     requeue_interrupted: bool
+    processes: bool
 
 
 def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool) -> Settings:
@@ -60,7 +64,18 @@ def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool)
         # As in the CLI, 0 is no timeout.
         _duration("drain_timeout", drain_timeout or math.inf),
         boolean("requeue_interrupted", options.get("requeue_interrupted", True)),
+        _uses_processes(options, is_async),
     )
+
+
+def _uses_processes(options: WorkerOptions, is_async: bool) -> bool:
+    if not boolean("processes", options.get("processes", False)):
+        return False
+    if is_async:
+        raise TypeError("processes: expected Fermata and plain functions, which can call asyncio.run")
+    if not hasattr(os, "fork") or _green.is_patched():
+        raise ValueError("processes: not available on Windows, or with gevent or eventlet")
+    return True
 
 
 def _cpus() -> int:

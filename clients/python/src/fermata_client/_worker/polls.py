@@ -26,8 +26,8 @@ QUIET_S = 0.005
 SLOW_REPORT_S = 0.25
 # Another node may accept a key that is being replaced.
 DENIALS_MAX = 5
-# The first that requeues the jobs of a worker that is killed while it drains.
-REQUEUE_FORMAT = 8
+# The first whose polls may have `busy`, `requeue` and `no_retry`.
+STATUS_FORMAT = 8
 
 # Applies a response, except for the attempts given. Returns whether it changed anything.
 OnResponse = Callable[[Json, set[Key]], bool]
@@ -58,6 +58,7 @@ class Polls:
         self.exit_at = math.inf
         """When no handler may run any more, just before the lease ends."""
         self.is_draining = False
+        self.is_busy = False
         self.is_on_standby = False
         self.error: Exception | None = None
         """Why the worker cannot go on."""
@@ -69,14 +70,14 @@ class Polls:
         self._long_poll_at = -math.inf
         self._renewed_at = -math.inf
         self._worker_timeout = 0.0
-        self._reported_drain: Json = {"draining": False}
+        self._reported_status: Json = {"draining": False}
         self._failing_since = math.inf
         self._has_warned = False
         self._denials = 0
 
     def send(self) -> float:
         """Starts the polls that are due. Returns when to call it again, unless it wakes the worker first."""
-        must_report = self._ledger.has_reports() or self._drain() != self._reported_drain
+        must_report = self._ledger.has_reports() or self._status() != self._reported_status
         if must_report and PollKind.REPORT not in self._tasks:
             self._tasks[PollKind.REPORT] = spawn(self._poll(PollKind.REPORT))
             self._long_poll_at = now() + SLOW_REPORT_S
@@ -91,12 +92,17 @@ class Polls:
     def body(self) -> Json:
         self.number += 1
         holds = references(self._ledger.holds())
-        return {"incarnation": self.incarnation, "number": self.number, "holds": holds, **self._drain()}
+        return {"incarnation": self.incarnation, "number": self.number, "holds": holds, **self._status()}
 
-    def _drain(self) -> Json:
-        """The fields that tell the cluster what to do if the worker is killed before it has drained."""
-        if not self.is_draining or self._sender.cluster_format < REQUEUE_FORMAT:
+    def accepts_status(self) -> bool:
+        return self._sender.cluster_format >= STATUS_FORMAT
+
+    def _status(self) -> Json:
+        """Whether the worker takes jobs, and what the cluster must do if it is killed during its drain."""
+        if not self.accepts_status():
             return {"draining": self.is_draining}
+        if not self.is_draining:
+            return {"draining": False, "busy": True} if self.is_busy else {"draining": False}
         no_retry = references(self._ledger.declining_retry())
         return {"draining": True, "requeue": self._settings.requeue_interrupted, "no_retry": no_retry}
 
@@ -125,7 +131,7 @@ class Polls:
         interval = min(self._worker_timeout / 3, WAIT_MAX_S)
         # After a failure, the lease needs a quick renewal.
         wait = 0 if is_report or self._failing_since < math.inf else interval
-        drain = self._drain()
+        status_sent = self._status()
         body = self.body() | {"wait_ms": round(wait * 1000)} | (self._ledger.reports() if is_report else {})
         call = Call("POST", path("servers", self.worker_id, "poll"), body, hold=wait)
         # The worker's jobs belong to this cluster, and not to one that replaces it.
@@ -146,12 +152,12 @@ class Polls:
         self.is_on_standby = bool(response.get("standby"))
         is_first_response = not interval
         has_recovered = self._failing_since < math.inf
-        is_drain_report = is_report and drain != self._reported_drain
-        if is_drain_report:
-            self._reported_drain = drain
+        is_status_report = is_report and status_sent != self._reported_status
+        if is_status_report:
+            self._reported_status = status_sent
         self._failing_since, self._has_warned, self._denials = math.inf, False, 0
         has_changes = self._on_response(response, forgotten)
-        return has_changes or is_first_response or has_recovered or is_drain_report
+        return has_changes or is_first_response or has_recovered or is_status_report
 
     def _renew(self, response: Json, sent_at: float) -> bool:
         """Returns false if the response is so late, as in a paused process, that no job may start."""

@@ -1,8 +1,8 @@
 """Leaves the cluster, also if handlers will not stop.
 
 A job's slot must stay taken until its function is gone, and only the end of the process stops a thread.
-So the process replaces itself with a new interpreter, which reports those jobs. Otherwise they would hold
-their slots until the lease ends.
+So the process replaces itself with a new interpreter, which ends the handlers' commands and reports those
+jobs. Otherwise they would hold their slots until the lease ends.
 """
 
 import asyncio
@@ -19,6 +19,7 @@ from .._config import Config
 from .._errors import FermataError
 from .._runtime import Blocked, log, loop, spawn
 from .._sender import Sender
+from . import descendants
 
 FLUSH_TIME_S = 0.02
 LEAVE_TIME_S = 3
@@ -57,7 +58,14 @@ def _flush_output() -> None:
 
 def exit_now(why: str) -> NoReturn:
     _print(why)
-    os._exit(1)
+    _exit()
+
+
+def _exit() -> NoReturn:
+    try:
+        descendants.end(os.getpid())
+    finally:
+        os._exit(1)
 
 
 def exit_and_report(why: str, config: Config, worker_id: str, poll: Json) -> NoReturn:
@@ -75,11 +83,13 @@ def exit_and_report(why: str, config: Config, worker_id: str, poll: Json) -> NoR
             code = f"import sys; sys.path[:] = {sys.path!r}; import {__name__} as it; it.report()"
             os.execv(sys.executable, [sys.executable, "-c", code])
     finally:
-        os._exit(1)
+        _exit()
 
 
 def report() -> NoReturn:
     """The main function of the new interpreter."""
+    descendants.continue_marks()
+    descendants.end(os.getpid())
     settings, worker_id, poll = pickle.load(sys.stdin.buffer)
     done = Blocked()
 

@@ -6,8 +6,6 @@ import signal
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from .._runtime import loop
-
 _pid = os.getpid()
 _listeners: list[Callable[[], None]] = []
 _main_thread_workers = 0
@@ -39,7 +37,7 @@ def listening(listener: Callable[[], None]) -> Iterator[None]:
 def _on_signal(number: int, _: object) -> None:
     if _pid == os.getpid():
         for listener in list(_listeners):
-            loop().post(listener)
+            listener()
     else:
         # The signal has reached a forked child before `_after_fork`.
         _after_fork()

@@ -1,22 +1,21 @@
 """A worker's event loop, a task on the background loop: it starts and stops handlers, and drains.
 
-working ──► draining: jobs finish ──► stopping: handlers are told ──► the process exits if one goes on
+working ──► draining: jobs finish ──► stopping: handlers are told ──► one that goes on loses its process
 """
 
 import asyncio
+import functools
 import math
-import os
 
-from .._attempt import LEASE_ENDING
-from .._call import Json, parse_time
+from .._attempt import LEASE_ENDING, SHUTDOWN
+from .._call import Json
 from .._completion import ENDED_CODES
 from .._config import Config
 from .._errors import FermataError
-from .._lending import JobLender
-from .._running_job import RunningJob
 from .._runtime import log, loop, now, resolve, spawn, wait_until
 from .._sender import Sender
 from . import shutdown
+from .admission import BLOCKED_S, Admission
 from .children import WINDOW_S, Children
 from .handlers import CODE_INTERRUPTED, Execution, Executor
 from .ledger import Key, Ledger, key_of
@@ -31,7 +30,6 @@ SLEEP_MAX_S = 1
 # A wrapper such as `timeout` can deliver one signal twice.
 DEBOUNCE_S = 0.2
 
-SHUTDOWN = "the worker is shutting down"
 STALE = "the attempt is no longer current"
 _STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": "it exceeded its time limit", "stale": STALE}
 # The cluster has not asked for these. A handler can notice the lease's end before a reason is set.
@@ -97,11 +95,18 @@ class WorkerLoop:
             self._wake()
 
     async def run(self, config: Config, executor: Executor) -> None:
-        if self._drain_ends is not None:
-            return
         self._config, self._executor = config, executor
+        self._admission = Admission(self._ledger, executor.event_loop, self._wake)
+        try:
+            executor.open()
+            if self._drain_ends is None:
+                await self._run()
+        finally:
+            await executor.close()
+
+    async def _run(self) -> None:
         # Its own connections, which closing the client must not disturb.
-        sender = Sender(config)
+        sender = Sender(self._config)
         try:
             self._registering = spawn(register(sender, self._settings, self._settings.worker_id))
             await asyncio.wait([self._registering])
@@ -136,7 +141,8 @@ class WorkerLoop:
                 self.stop(str(polls.error))
             self._children.observe()
             next_at = min(self._enforce_deadlines(), self._ledger.release_withheld(now()))
-            polls.is_draining = self._drain_ends is not None
+            next_at = min(next_at, self._admission.update(polls.accepts_status(), bool(self._grace_ends)))
+            polls.is_draining, polls.is_busy = self._drain_ends is not None, self._admission.is_busy()
             gives_up = polls.error or (self._reports_end is not None and now() >= self._reports_end)
             if polls.is_draining and (ledger.is_empty() or (gives_up and not ledger.running)):
                 return
@@ -152,15 +158,16 @@ class WorkerLoop:
     def _enforce_deadlines(self) -> float:
         """Returns the next one."""
         running, polls = self._ledger.running, self._polls
-        if running and now() >= polls.exit_at:
-            shutdown.exit_now(f"{LEASE_ENDING}, and these jobs still run: {', '.join(running)}")
         if now() >= polls.usable_until:
             # No grace applies, because a handler may go on if the lease is renewed after all.
             for execution in running.values():
                 execution.attempt.stop(LEASE_ENDING)
+        if now() >= polls.exit_at and not all(map(self._executor.kill, running.values())):
+            shutdown.exit_now(f"{LEASE_ENDING}, and these jobs still run: {', '.join(running)}")
         if self._drain_ends is not None and now() >= self._drain_ends:
             self.stop("the drain timeout has expired")
-        if overdue := [execution for execution, ends in self._grace_ends.items() if now() >= ends]:
+        overdue = [execution for execution, ends in self._grace_ends.items() if now() >= ends]
+        if not all(map(self._executor.kill, overdue)):
             self._on_overdue(overdue)
         times = (polls.usable_until, polls.exit_at, self._drain_ends or 0, *self._grace_ends.values())
         return min([now() + SLEEP_MAX_S, *(time for time in times if time > now())])
@@ -173,12 +180,12 @@ class WorkerLoop:
             self._failure = why
             log.error("%s; draining", why)
             self.drain()
-        if len(overdue) == len(self._ledger.running):
-            for execution in overdue:
-                execution.result = {
-                    "code": 1,
-                    "description": "the handler did not stop, so its worker exited",
-                }
+        # The others cannot finish either while the event loop is blocked.
+        is_blocked = self._admission.blocked_s() >= max(self._settings.grace, BLOCKED_S)
+        if is_blocked or len(overdue) == len(self._ledger.running):
+            for execution in list(self._ledger.running.values()):
+                whose = "the handler" if execution in overdue else "another handler"
+                execution.result = {"code": 1, "description": f"{whose} did not stop, so its worker exited"}
                 execution.attempt.is_interrupted = True
                 self._on_end(execution)
             polls = self._polls
@@ -194,6 +201,7 @@ class WorkerLoop:
 
     def _apply(self, response: Json, forgotten: set[Key]) -> bool:
         """Returns whether the response has changed anything."""
+        self._executor.renew(self._polls.usable_until, self._polls.exit_at)
         changes = [self._on_completed(result) for result in response["completed"]]
         started: list[Execution] = []
         traces = response.get("traceparents", {})
@@ -246,21 +254,14 @@ class WorkerLoop:
         return offer is not None
 
     def _execution_of(self, offer: Json, traceparent: str | None) -> Execution:
-        due = offer.get("scheduled_at")
-        job = RunningJob(
-            id=offer["job"],
-            event=offer["event"],
-            params=offer.get("params"),
-            tenant=offer.get("tenant"),
-            attempt=offer["attempt"],
-            scheduled_at=parse_time(due) if due else None,
+        execution = Execution.of(
+            offer | {"traceparent": traceparent},
+            self._config,
+            lambda: self._polls.usable_until,
+            functools.partial(loop().post, self._on_end),
         )
-        job._attempt.traceparent = traceparent
-        pid = os.getpid()
-        # A forked child never learns of a renewal.
-        job._attempt.usable_until = lambda: self._polls.usable_until if pid == os.getpid() else math.inf
-        job._attempt.on_retry_report = lambda: loop().post(self._wake)
-        return Execution(job, JobLender(self._config, job.id, job.attempt, job.tenant), self._on_end)
+        execution.attempt.on_report = lambda: loop().post(self._wake)
+        return execution
 
     def _on_stop_order(self, order: Json) -> bool:
         key, reason = key_of(order), str(order["reason"])

@@ -29,6 +29,9 @@ export class Ledger {
   readonly withheld = new Map<string, number>();
   /** For each poll in flight, what was forgotten since. Its response may still offer or stop those. */
   readonly watchers = new Set<Set<string>>();
+  /** The offers to confirm. */
+  readonly #admitted = new Map<string, Offer>();
+  /** Those whose confirmation was sent. */
   readonly #confirming = new Set<string>();
 
   get isEmpty(): boolean {
@@ -53,6 +56,22 @@ export class Ledger {
     const key = keyOf(offer);
     if (this.offers.has(key) || this.ended.has(key) || this.runningOf(offer)) return;
     this.offers.set(key, offer);
+  }
+
+  /** The next offers, up to `width` with those that were admitted and have not begun. */
+  admissible(width: number): [string, Offer][] {
+    const next: [string, Offer][] = [];
+    for (const [key, offer] of this.offers) {
+      if (this.#admitted.size + next.length >= width) break;
+      if (!this.#admitted.has(key) && !this.running.has(offer.job)) next.push([key, offer]);
+    }
+    return next;
+  }
+
+  admit(width: number): number {
+    const next = this.admissible(width);
+    for (const [key, offer] of next) this.#admitted.set(key, offer);
+    return next.length;
   }
 
   /** The confirmations and completions for the next poll. */
@@ -84,13 +103,14 @@ export class Ledger {
   takeOffer(key: string): Offer | undefined {
     const offer = this.offers.get(key);
     this.offers.delete(key);
+    this.#admitted.delete(key);
     this.#confirming.delete(key);
     return offer;
   }
 
   /** Keeps those whose confirmation was sent, because the cluster may have accepted it. */
   dropOffers(): void {
-    for (const key of this.offers.keys()) if (!this.#confirming.has(key)) this.offers.delete(key);
+    for (const key of this.offers.keys()) if (!this.#confirming.has(key)) this.takeOffer(key);
   }
 
   forget(key: string): void {
@@ -107,6 +127,6 @@ export class Ledger {
   }
 
   #confirmable(): Offer[] {
-    return [...this.offers.values()].filter((offer) => !this.running.has(offer.job));
+    return [...this.#admitted.values()].filter((offer) => !this.running.has(offer.job));
   }
 }

@@ -21,8 +21,8 @@ const QUIET_MS = 5;
 const SLOW_REPORT_MS = 250;
 /** Another node may accept a key that is being replaced. */
 const DENIALS_MAX = 5;
-/** The first that requeues the jobs of a worker that is killed while it drains. */
-const REQUEUE_FORMAT = 8;
+/** The first whose polls may have `busy`, `requeue` and `no_retry`. */
+const STATUS_FORMAT = 8;
 
 export interface AttemptResult extends Reference {
   state?: string;
@@ -63,6 +63,9 @@ export class Polls {
   exitAt = Infinity;
   killAt = Infinity;
   isDraining = false;
+  isBusy = false;
+  /** Set if the process ends for an unknown reason, so that its jobs count as lost. */
+  hasCrashed = false;
   isOnStandby = false;
   /** Why the worker cannot go on. */
   error: Error | undefined;
@@ -73,7 +76,7 @@ export class Polls {
   #longPollAt = -Infinity;
   #renewedAt = -Infinity;
   #workerTimeoutMs = 0;
-  #reportedDrain = JSON.stringify({ draining: false });
+  #reportedStatus = JSON.stringify({ draining: false });
   #failingSince = Infinity;
   #hasWarned = false;
   #denials = 0;
@@ -89,7 +92,7 @@ export class Polls {
   /** Starts the polls that are due. Returns when to call it again, unless it wakes the worker first. */
   send(): number {
     const mustReport = () =>
-      this.ledger.hasReports || JSON.stringify(this.#drain()) !== this.#reportedDrain;
+      this.ledger.hasReports || JSON.stringify(this.#status()) !== this.#reportedStatus;
     if (!this.#report.signal && mustReport()) {
       void this.#poll(this.#report);
       this.#longPollAt = now() + SLOW_REPORT_MS;
@@ -102,11 +105,21 @@ export class Polls {
     for (const slot of [this.#longPoll, this.#report]) slot.signal?.abort(ABORTED);
   }
 
-  /** The fields that tell the cluster what to do if the worker is killed before it has drained. */
-  #drain(): object {
+  get acceptsStatus(): boolean {
+    return this.sender.format >= STATUS_FORMAT;
+  }
+
+  body(): object {
+    const { incarnation } = this;
+    return { incarnation, number: ++this.#number, holds: this.ledger.holds(), ...this.#status() };
+  }
+
+  /** Whether the worker takes jobs, and what the cluster must do if it is killed during its drain. */
+  #status(): object {
     const draining = this.isDraining;
-    if (!draining || this.sender.format < REQUEUE_FORMAT) return { draining };
-    const requeue = this.settings.requeueInterrupted;
+    if (!this.acceptsStatus) return { draining };
+    if (!draining) return this.isBusy ? { draining, busy: true } : { draining };
+    const requeue = this.settings.requeueInterrupted && !this.hasCrashed;
     return { draining, requeue, no_retry: this.ledger.decliningRetry() };
   }
 
@@ -139,11 +152,9 @@ export class Polls {
     const wasFailing = this.#failingSince < Infinity;
     // After a failure, the lease needs a quick renewal.
     const waitMs = isReport || wasFailing ? 0 : intervalMs;
-    const { incarnation } = this;
-    const drain = this.#drain();
+    const status = JSON.stringify(this.#status());
     const reports = isReport ? this.ledger.reports() : undefined;
-    const poll = { incarnation, number: ++this.#number, holds: this.ledger.holds(), ...drain };
-    const body = JSON.stringify({ ...poll, ...reports, wait_ms: waitMs });
+    const body = JSON.stringify({ ...this.body(), ...reports, wait_ms: waitMs });
     // A report waits for a commit.
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
     const responseMs = intervalMs ? Math.min(timeoutMsMax, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
@@ -161,11 +172,11 @@ export class Polls {
     }
     this.isOnStandby = response.standby === true;
     const isFirstResponse = !intervalMs;
-    const isDrainReport = isReport && JSON.stringify(drain) !== this.#reportedDrain;
-    if (isDrainReport) this.#reportedDrain = JSON.stringify(drain);
+    const isStatusReport = isReport && status !== this.#reportedStatus;
+    if (isStatusReport) this.#reportedStatus = status;
     [this.#failingSince, this.#hasWarned, this.#denials] = [Infinity, false, 0];
     const hasChanges = this.listener.apply(response, forgotten);
-    return hasChanges || isFirstResponse || wasFailing || isDrainReport;
+    return hasChanges || isFirstResponse || wasFailing || isStatusReport;
   }
 
   /** Returns false if the response is so late, as in a paused process, that no job may start. */

@@ -12,15 +12,19 @@ import type {
   WorkerSettings,
 } from "../../handlers/messages";
 import { CHILD_WINDOW_MS, STOP_REASONS, SharedStopState } from "../../handlers/messages";
+import type { ApiRequest } from "../../protocol";
 import { now } from "../../time";
 import { bodyOf } from "../answer";
 import { ENDED_CODES } from "../renewal";
 import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
 import { until } from "../tasks";
+import { Admission, BLOCKED_MS } from "./admission";
+import type { ForcedExit } from "./forced-exit";
 import { keyOf, Ledger, type Reference, type Running } from "./ledger";
 import { type AttemptResult, type PollResponse, Polls } from "./polls";
 import { register, workerPath, type Warn } from "./registration";
+import { Unsettled } from "./unsettled";
 
 const CODE_INTERRUPTED = 75;
 /** How long a worker that has stopped its jobs tries to report them. */
@@ -34,10 +38,21 @@ const DEBOUNCE_MS = 200;
 
 /** The cluster has not asked for these. */
 const isOwn = (stop: Stop) => stop === "shutdown" || stop === "lease";
-const kill = () => process.kill(process.pid, "SIGKILL");
+
+function resultAtExit({ stop, declinesRetry }: Running): Result {
+  const description = stop
+    ? "the handler did not stop, so its worker exited"
+    : "the process exited";
+  return { code: 1, description, retry: declinesRetry ? false : undefined };
+}
 
 export class WorkerLoop {
   readonly #ledger = new Ledger();
+  readonly #admission = new Admission(this.#ledger, () => this.post(["probe", this.id]));
+  readonly #unsettled = new Unsettled((call, result, cause) => {
+    this.#onEnd(call, result, cause);
+    this.#wake();
+  });
   readonly #stopState: SharedStopState;
   readonly #calls = new Map<number, Running>();
   /** The calls that have a grace period. */
@@ -51,6 +66,8 @@ export class WorkerLoop {
   #reportsEnd: number | undefined;
   /** Set once the process is asked to exit. */
   #killAt: number | undefined;
+  /** Set if a job ends the process. It has no culprit if that job has ended. */
+  #crash: { culprit: [call: number, Result] | undefined } | undefined;
   #isExiting = false;
   #failure: string | undefined;
   #isShuttingDown = false;
@@ -62,6 +79,7 @@ export class WorkerLoop {
     private readonly id: number,
     private readonly sender: Sender,
     private readonly settings: WorkerSettings,
+    private readonly forcedExit: ForcedExit,
     memory: SharedArrayBuffer,
     private readonly post: (message: ToHandlers) => void,
     private readonly warn: Warn,
@@ -70,10 +88,27 @@ export class WorkerLoop {
   }
 
   receive(message: FromHandlers): void {
-    if (message[0] === "drain") this.#shutDown();
-    else if (message[0] === "signal") this.#onSignal();
-    else if (message[0] === "ended") this.#onEnd(message[2], message[3], message[4]);
-    else if (message[0] === "retry") this.#onRetryReport(message[2], message[3]);
+    switch (message[0]) {
+      case "ended":
+        return this.#unsettled.add(message[2], message[3], message[4]);
+      case "failed":
+        return this.#unsettled.fail(message[2], message[3]);
+      case "crashed":
+        this.#crash = { culprit: message[2] };
+        return;
+      case "settled":
+        this.#unsettled.settle();
+        if (message[2]) this.#admission.onResponse();
+        break;
+      case "retry":
+        this.#onRetryReport(message[2], message[3]);
+        break;
+      case "drain":
+        this.#shutDown();
+        break;
+      case "signal":
+        this.#onSignal();
+    }
     this.#wake();
   }
 
@@ -110,7 +145,8 @@ export class WorkerLoop {
     for (const [ledger, polls] = [this.#ledger, this.#polls]; ;) {
       if (polls.error) this.#stop(polls.error.message);
       let nextAt = Math.min(this.#enforceDeadlines(), ledger.releaseWithheld(now()));
-      polls.isDraining = this.#drainEnds !== undefined;
+      nextAt = Math.min(nextAt, this.#admission.update(polls.acceptsStatus, this.#told.size > 0));
+      [polls.isDraining, polls.isBusy] = [this.#drainEnds !== undefined, this.#admission.isBusy];
       const givesUp = polls.error ?? now() >= (this.#reportsEnd ?? Infinity);
       if (polls.isDraining && (ledger.isEmpty || (givesUp && ledger.running.size === 0))) return;
       if (!polls.error) nextAt = Math.min(nextAt, polls.send());
@@ -125,13 +161,18 @@ export class WorkerLoop {
 
   /** Tells the cluster that it need not wait for the lease to end. */
   async #leave(): Promise<void> {
-    const { workerId, incarnation } = this.#polls;
-    const [path, body] = [`${workerPath(workerId)}/leave`, JSON.stringify({ incarnation })];
+    const { workerId } = this.#polls;
     await until(now() + LEAVE_MS, new Signal(), (signal) =>
-      this.sender.send({ method: "POST", path, body }, { signal }).then(bodyOf),
+      this.sender.send(this.#leaveRequest(), { signal }).then(bodyOf),
     ).catch((error) =>
       this.warn(`worker ${workerId} failed to leave the cluster: ${messageOf(error)}`),
     );
+  }
+
+  #leaveRequest(): ApiRequest {
+    const { workerId, incarnation } = this.#polls;
+    const [path, body] = [`${workerPath(workerId)}/leave`, JSON.stringify({ incarnation })];
+    return { method: "POST", path, body };
   }
 
   #drain(): void {
@@ -174,23 +215,40 @@ export class WorkerLoop {
   #onExit(): void {
     this.#isExiting = true;
     this.#drain();
+    this.#unsettled.settle();
     if (this.#calls.size > 0) {
+      this.forcedExit.endDescendants();
       // Their pending I/O goes on while the process waits for reports and releases.
-      setTimeout(kill, Math.min(this.#polls.killAt - now(), REPORT_MS));
+      setTimeout(() => this.forcedExit.kill(), Math.min(this.#polls.killAt - now(), REPORT_MS));
       if (now() >= this.#polls.exitAt) this.#polls.error = new FermataError(STOP_REASONS.lease);
     }
-    for (const { call, stop, declinesRetry } of this.#calls.values()) {
-      const why = stop ? "the handler did not stop, so its worker exited" : "the process exited";
-      // An application may exit from a signal listener of its own.
-      const cause = stop ?? (this.#isShuttingDown ? "shutdown" : undefined);
-      this.#onEnd(
-        call,
-        { code: 1, description: why, retry: declinesRetry ? false : undefined },
-        cause,
-      );
+    if (this.#crash?.culprit) this.#onEnd(...this.#crash.culprit, undefined);
+    // An application may exit from a signal listener of its own.
+    const hasCause = this.#crash || this.#isShuttingDown || this.#killAt !== undefined;
+    for (const running of this.#calls.values()) {
+      if (hasCause || running.stop || running.declinesRetry) {
+        this.#onEnd(running.call, resultAtExit(running), running.stop ?? "shutdown");
+      } else {
+        // Any of them may be the cause. They count as lost, so the cluster keeps their retries apart.
+        this.#polls.hasCrashed = true;
+        this.#remove(running);
+      }
     }
     this.#ledger.withheld.clear();
     this.#wake();
+  }
+
+  #killAndReport(): void {
+    const [polls, { requeueInterrupted }] = [this.#polls, this.settings];
+    const interrupted = [...this.#calls.values()].map((running) => {
+      const requeue = requeueInterrupted && isOwn(running.stop ?? "shutdown");
+      return { job: running.job, attempt: running.attempt, ...resultAtExit(running), requeue };
+    });
+    const completed = [...this.#ledger.ended.values(), ...interrupted];
+    const body = JSON.stringify({ ...polls.body(), completed, wait_ms: 0 });
+    const report = { method: "POST", path: `${workerPath(polls.workerId)}/poll`, body } as const;
+    this.#killAt = Infinity;
+    void this.forcedExit.killAndReport([report, this.#leaveRequest()]);
   }
 
   /** Returns the next one. */
@@ -200,9 +258,8 @@ export class WorkerLoop {
     if (this.#calls.size > 0 && now() >= exitAt) {
       this.#halt(`${STOP_REASONS.lease}, and these jobs still run: ${jobs(this.#calls.values())}`);
     }
-    if (this.#calls.size > 0 && now() >= Math.min(killAt, this.#killAt ?? Infinity)) {
-      kill();
-    }
+    if (this.#calls.size > 0 && now() >= killAt) this.forcedExit.kill();
+    if (this.#calls.size > 0 && now() >= (this.#killAt ?? Infinity)) this.#killAndReport();
     // No grace applies, because a handler may go on if the lease is renewed after all.
     if (now() >= usableUntil) this.#calls.forEach((running) => this.#notify(running, "lease"));
     if (now() >= (this.#drainEnds ?? Infinity)) this.#stop("the drain timeout has expired");
@@ -212,8 +269,9 @@ export class WorkerLoop {
       if (!this.#failure) this.warn(`${why}; draining`);
       this.#failure ??= why;
       this.#drain();
-      // Only the end of the process stops a function, so that waits for the other jobs.
-      if (overdue.length === this.#calls.size) this.#halt(why);
+      // Only the end of the process stops a function, so that waits for the other jobs if they can finish.
+      const isBlocked = this.#admission.blockedMs >= Math.max(this.settings.graceMs, BLOCKED_MS);
+      if (isBlocked || overdue.length === this.#calls.size) this.#halt(why);
     }
     const times = [usableUntil, exitAt, killAt, this.#killAt ?? 0, this.#drainEnds ?? 0];
     for (const running of this.#told) times.push(running.graceEnds!);
@@ -331,9 +389,7 @@ export class WorkerLoop {
     const running = this.#calls.get(call);
     if (!running) return;
     const { job, attempt } = running;
-    this.#calls.delete(call);
-    this.#told.delete(running);
-    this.#ledger.running.delete(job);
+    this.#remove(running);
     const interruptedBy = cause === "child" ? undefined : cause;
     if (interruptedBy && result.code === 0) {
       result.code = CODE_INTERRUPTED;
@@ -350,6 +406,12 @@ export class WorkerLoop {
       if (this.#isShuttingDown) this.#interrupt(key);
       else this.#ledger.withheld.set(key, now() + CHILD_WINDOW_MS);
     }
+  }
+
+  #remove(running: Running): void {
+    this.#calls.delete(running.call);
+    this.#told.delete(running);
+    this.#ledger.running.delete(running.job);
   }
 
   #interrupt(key: string): void {

@@ -1,0 +1,61 @@
+"""Confirms only the offers that a worker can begin. One handler can block the event loop that all need."""
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Callable
+
+from .._runtime import loop, now
+from .ledger import Ledger
+
+# After this long without a response from its event loop, a worker returns its offers.
+BLOCKED_S = 0.5
+# The jobs that are confirmed together wait if the first one blocks, so their number grows slowly.
+JOBS_PER_WIDENING = 8
+
+
+class Admission:
+    """Without an event loop, it admits every offer."""
+
+    def __init__(
+        self, ledger: Ledger, event_loop: asyncio.AbstractEventLoop | None, wake: Callable[[], None]
+    ) -> None:
+        self._ledger, self._event_loop, self._wake = ledger, event_loop, wake
+        self._probed_at: float | None = None
+        self._responded_at = -math.inf
+        self._admitted = 0
+        """Since the event loop was last blocked."""
+
+    def blocked_s(self) -> float:
+        return 0 if self._probed_at is None else now() - self._probed_at
+
+    def is_busy(self) -> bool:
+        return self.blocked_s() >= BLOCKED_S
+
+    def update(self, may_return_offers: bool, is_watching: bool) -> float:
+        """Returns when to call it again. With `is_watching`, `blocked_s` stays current without offers."""
+        if self._event_loop is None or (self.is_busy() and not may_return_offers):
+            self._ledger.admit(math.inf)
+        elif self.is_busy():
+            self._admitted = 0
+            self._ledger.drop_offers()
+        elif self._probed_at is not None:
+            return self._probed_at + BLOCKED_S
+        elif self._ledger.admissible(self._width()) or (
+            is_watching and now() > self._responded_at + BLOCKED_S
+        ):
+            self._probed_at = now()
+            # The second step lets the handlers that were started before it begin first.
+            with contextlib.suppress(RuntimeError):
+                later = self._event_loop.call_soon
+                self._event_loop.call_soon_threadsafe(later, loop().post, self._on_response)
+            return self._probed_at + BLOCKED_S
+        return math.inf
+
+    def _width(self) -> int:
+        return max(1, self._admitted // JOBS_PER_WIDENING)
+
+    def _on_response(self) -> None:
+        self._probed_at, self._responded_at = None, now()
+        self._admitted += self._ledger.admit(self._width())
+        self._wake()

@@ -1,0 +1,91 @@
+"""Ends the processes that handlers have started, so that no command runs on beside its job's retry."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from collections import defaultdict
+from pathlib import Path
+
+# Handlers on other threads may go on starting processes.
+SEARCHES_MAX = 10
+
+_run = os.urandom(8).hex()
+
+
+def mark() -> None:
+    """Passes a variable on to this process's commands, by which Linux shows those whose parent has ended."""
+    os.environ[f"FERMATA_ANCESTOR_{os.getpid()}"] = _run
+
+
+def continue_marks() -> None:
+    """For a program that has replaced the one that called `mark`."""
+    global _run
+    _run = os.environ.get(f"FERMATA_ANCESTOR_{os.getpid()}", _run)
+
+
+def find(root: int) -> set[int]:
+    children, found = defaultdict[int, list[int]](list), set[int]()
+    for pid, parent in _processes(f"FERMATA_ANCESTOR_{root}={_run}\0".encode(), root):
+        children[parent].append(pid)
+    unvisited = [root]
+    while unvisited:
+        new = children.pop(unvisited.pop(), [])
+        found.update(new)
+        unvisited += new
+    return found - {root}
+
+
+def end(root: int) -> None:
+    """Stops them first, so that none starts another or loses its parent during the search."""
+    if sys.platform == "win32":
+        return
+    stopped = set[int]()
+    for _ in range(SEARCHES_MAX):
+        if not (new := find(root) - stopped):
+            break
+        send(signal.SIGSTOP, *new)
+        stopped |= new
+    send(signal.SIGKILL, *stopped)
+
+
+def end_with_root(root: int) -> None:
+    if sys.platform == "win32":
+        send(signal.SIGTERM, root)
+    else:
+        send(signal.SIGSTOP, root)
+        end(root)
+        send(signal.SIGKILL, root)
+
+
+def send(number: int, *pids: int) -> None:
+    for pid in pids:
+        # It may have ended, or belong to another user.
+        with contextlib.suppress(OSError):
+            os.kill(pid, number)
+
+
+def _processes(variable: bytes, root: int) -> list[tuple[int, int]]:
+    """Each process with its parent, which is `root` for one that has the variable."""
+    if sys.platform != "linux":
+        return _processes_of_ps()
+    processes = []
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            # The fields follow the command's name, which may contain anything.
+            parent = int(Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()[1])
+            with contextlib.suppress(OSError):
+                if variable in Path(f"/proc/{name}/environ").read_bytes():
+                    parent = root
+            processes.append((int(name), parent))
+    return processes
+
+
+def _processes_of_ps() -> list[tuple[int, int]]:
+    try:
+        with subprocess.Popen(["ps", "-A", "-o", "pid=", "-o", "ppid="], stdout=subprocess.PIPE) as ps:
+            rows = [line.split() for line in ps.communicate()[0].splitlines()]
+    except OSError:
+        return []
+    return [(int(pid), int(parent)) for pid, parent in rows if int(pid) != ps.pid]

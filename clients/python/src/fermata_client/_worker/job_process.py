@@ -1,0 +1,138 @@
+"""A child process that runs one job at a time.
+
+The handler runs on a new thread, so it inherits no thread-local connection. The main thread listens to the
+worker.
+"""
+
+import atexit
+import contextlib
+import faulthandler
+import logging
+import math
+import mmap
+import os
+import signal
+import sys
+import threading
+from multiprocessing.connection import Connection
+from typing import NamedTuple
+
+from .. import _cluster
+from .._call import Json
+from .._config import Config
+from .._runtime import loop, now
+from . import descendants, signals
+from .children import WINDOW_S, Children
+from .fork_server import flush_output
+from .handlers import Execution, Handlers, Threads
+
+
+class Start(NamedTuple):
+    offer: Json
+    stop_reason: str | None
+
+
+class Stop(NamedTuple):
+    reason: str
+
+
+class Reported(NamedTuple):
+    """Sent at once, because a crash must not lose a cost or a declined retry."""
+
+    reported: Json
+
+
+class Ended(NamedTuple):
+    result: Json
+    is_interrupted: bool
+    has_child_error: bool
+    must_be_killed: bool
+    """The job was told to stop, and processes that it may have started still run."""
+
+
+class SharedLease:
+    """The times of the worker's lease, which a child can read while the worker is suspended."""
+
+    def __init__(self) -> None:
+        self._times = memoryview(mmap.mmap(-1, 16)).cast("d")
+        self.renew(math.inf, math.inf)
+
+    def renew(self, usable_until: float, exit_at: float) -> None:
+        self._times[0], self._times[1] = usable_until, exit_at
+
+    def usable_until(self) -> float:
+        return self._times[0]
+
+    def exit_at(self) -> float:
+        return self._times[1]
+
+
+class JobProcess:
+    def __init__(
+        self, connection: Connection, handlers: Handlers, config: Config, lease: SharedLease
+    ) -> None:
+        self._connection, self._config, self._lease = connection, config, lease
+        self._threads = Threads(handlers)
+        self._children = Children()
+        self._execution: Execution | None = None
+        self._pid = os.getpid()
+        self._sending = threading.Lock()
+
+    def run(self) -> None:
+        descendants.mark()
+        if not faulthandler.is_enabled():
+            faulthandler.enable(2)
+        # Otherwise every child would draw the same numbers.
+        if numpy_random := sys.modules.get("numpy.random"):
+            numpy_random.seed()
+        atexit.register(logging.shutdown)
+        atexit.register(_cluster.close_all_at_exit)
+        # The worker decides what a signal to all processes means.
+        with signals.listening(lambda: None):
+            with contextlib.suppress(EOFError, OSError):
+                self._listen()
+            if self._execution:
+                descendants.end(self._pid)
+                descendants.send(signal.SIGKILL, -self._pid)
+            atexit._run_exitfuncs()
+
+    def _listen(self) -> None:
+        """Returns if a job still runs at the end of the lease, and raises once the worker has gone."""
+        while True:
+            while self._execution and not self._connection.poll(min(WINDOW_S, self._lease.exit_at() - now())):
+                self._children.observe()
+                if self._execution and now() >= self._lease.exit_at():
+                    return
+            message = self._connection.recv()
+            if isinstance(message, Start):
+                self._start(message)
+            elif execution := self._execution:
+                loop().post(execution.attempt.stop, message.reason)
+
+    def _start(self, start: Start) -> None:
+        execution = Execution.of(start.offer, self._config, self._lease.usable_until, self._on_end)
+        execution.attempt.stop_reason = start.stop_reason
+        execution.attempt.on_report = lambda: self._send(execution, Reported(execution.job.reported))
+        self._execution = execution
+        self._children.reset()
+        self._threads.start([execution], 1)
+
+    def _on_end(self, execution: Execution) -> None:
+        attempt, result = execution.attempt, execution.result
+        has_child_error = bool(result["code"]) and (
+            execution.has_child_error or self._children.has_one_just_ended()
+        )
+        must_be_killed = bool((attempt.stop_reason or attempt.is_interrupted) and descendants.find(self._pid))
+        if must_be_killed:
+            _cluster.close_all_at_exit()
+        flush_output()
+        self._send(execution, Ended(result, attempt.is_interrupted, has_child_error, must_be_killed))
+
+    def _send(self, execution: Execution, message: Reported | Ended) -> None:
+        # A forked child is no worker, and a thread may outlive its job.
+        if self._pid == os.getpid():
+            with self._sending, contextlib.suppress(OSError):
+                if execution is self._execution:
+                    if isinstance(message, Ended):
+                        self._execution = None
+                    self._connection.send(message)

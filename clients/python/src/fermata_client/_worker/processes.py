@@ -1,0 +1,166 @@
+"""Runs each job in a child process, so that a crash or a kill ends only that job.
+
+worker ──► fork server ──► a child for each place
+   └────── jobs, stops, reports and results ──┘
+"""
+
+import asyncio
+import contextlib
+import functools
+import signal
+from dataclasses import dataclass
+from multiprocessing.connection import Connection
+
+from .._call import Json
+from .._config import Config
+from .._runtime import log, loop, now, resolve, wait_until
+from . import shutdown
+from .fork_server import NOT_STARTED, ForkServer
+from .handlers import Execution, Executor, Handlers
+from .job_process import Ended, JobProcess, Reported, SharedLease, Start, Stop
+from .options import Settings
+
+
+@dataclass
+class _Child:
+    number: int
+    connection: Connection
+    execution: Execution | None = None
+    has_result: bool = False
+    is_killed: bool = False
+
+
+class Processes(Executor):
+    def __init__(self, handlers: Handlers, config: Config, settings: Settings) -> None:
+        self._settings = settings
+        lease = self._lease = SharedLease()
+        self._server = ForkServer(lambda connection: JobProcess(connection, handlers, config, lease).run())
+        self._children: dict[int, _Child] = {}
+        self._idle: dict[int, _Child] = {}
+        self._busy: dict[Execution, _Child] = {}
+        self._all_ended: asyncio.Future[None] | None = None
+
+    def open(self) -> None:
+        loop().add_reader(self._server.socket, self._on_exit)
+        for _ in range(self._settings.max_jobs):
+            self._add_child()
+
+    def start(self, executions: list[Execution], running: int) -> None:
+        for execution in executions:
+            if not self._idle:
+                self._add_child()
+            # The child that ran last has the warmest caches and connections.
+            child = self._busy[execution] = self._idle.popitem()[1]
+            child.execution = execution
+            execution.attempt.on_stop.add(functools.partial(self._stop, execution))
+            _send(child, Start(execution.offer, execution.attempt.stop_reason))
+
+    def kill(self, execution: Execution) -> bool:
+        if child := self._busy.get(execution):
+            self._kill(child)
+        return True
+
+    def renew(self, usable_until: float, exit_at: float) -> None:
+        self._lease.renew(usable_until, exit_at)
+
+    async def close(self) -> None:
+        """Gives the children the grace period to exit."""
+        self._all_ended = loop().create_future()
+        self._server.spare_descendants()
+        for child in self._children.values():
+            self._disconnect(child)
+        if self._children:
+            await wait_until(self._all_ended, now() + self._settings.grace)
+        loop().remove_reader(self._server.socket)
+        self._server.close()
+
+    def _add_child(self) -> None:
+        child = _Child(*self._server.start())
+        self._children[child.number] = self._idle[child.number] = child
+        loop().add_reader(child.connection.fileno(), self._read, child)
+
+    def _stop(self, execution: Execution) -> None:
+        if (child := self._busy.get(execution)) and (reason := execution.attempt.stop_reason):
+            _send(child, Stop(reason))
+
+    def _kill(self, child: _Child) -> None:
+        self._idle.pop(child.number, None)
+        if not child.is_killed:
+            child.is_killed = True
+            self._server.kill(child.number)
+
+    def _disconnect(self, child: _Child) -> None:
+        self._idle.pop(child.number, None)
+        if not child.connection.closed:
+            loop().remove_reader(child.connection.fileno())
+            child.connection.close()
+
+    def _read(self, child: _Child) -> None:
+        try:
+            message: Reported | Ended = child.connection.recv()
+        except (EOFError, OSError):
+            # The fork server reports how it has ended. One that has replaced its program still runs.
+            return self._disconnect(child)
+        execution = child.execution
+        assert execution
+        if isinstance(message, Reported):
+            execution.job.reported = message.reported
+            execution.attempt.on_report()
+            return
+        execution.result, execution.attempt.is_interrupted, execution.has_child_error, must_be_killed = (
+            message
+        )
+        if must_be_killed or child.is_killed:
+            child.has_result = True
+            self._kill(child)
+        else:
+            child.execution = None
+            self._idle[child.number] = self._busy.pop(execution)
+            execution.end()
+
+    def _on_exit(self) -> None:
+        ended = self._server.read_exit()
+        if ended is None:
+            shutdown.exit_now("the process that forks its children has ended")
+        child = self._children.pop(ended[0])
+        while not child.connection.closed and child.connection.poll():
+            self._read(child)
+        self._disconnect(child)
+        if execution := child.execution:
+            del self._busy[execution]
+            if not child.has_result:
+                self._fail(execution, ended[1], child.is_killed or now() >= self._lease.exit_at())
+            execution.end()
+        if self._all_ended and not self._children:
+            resolve(self._all_ended)
+
+    def _fail(self, execution: Execution, code: int, was_stopped: bool) -> None:
+        if was_stopped:
+            execution.result = {
+                "code": 1,
+                "description": "the handler did not stop, so its process was killed",
+            }
+            execution.attempt.is_interrupted = True
+        else:
+            execution.result = _result_of(code)
+            # A new child does not yet ignore the signals that drain its worker.
+            execution.has_child_error = -code in (signal.SIGTERM, signal.SIGINT)
+        job = execution.job
+        log.error("job %s of event %r failed: %s", job.id, job.event, execution.result["description"])
+
+
+def _send(child: _Child, message: Start | Stop) -> None:
+    # If the child has ended, the fork server says so next.
+    with contextlib.suppress(OSError):
+        child.connection.send(message)
+
+
+def _result_of(code: int) -> Json:
+    """The handler has not returned, so even an exit code of 0 is a failure."""
+    if code == NOT_STARTED:
+        return {"code": 1, "description": "the worker could not start a process; its log has the cause"}
+    if code >= 0:
+        return {"code": code or 1, "description": f"the handler's process exited with code {code}"}
+    name = {int(it): it.name for it in signal.Signals}.get(-code, f"signal {-code}")
+    hint = ", perhaps for lack of memory" if -code == signal.SIGKILL else ""
+    return {"code": 128 - code, "description": f"the handler's process was killed by {name}{hint}"}

@@ -1,0 +1,161 @@
+"""Runs handlers as asyncio tasks. asyncio has no hooks for what they start, so this wraps a few methods."""
+
+import asyncio
+import contextlib
+import contextvars
+import functools
+import inspect
+import os
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
+
+from .. import _origin
+from .._attempt import SHUTDOWN, Attempt
+from .._runtime import log
+from . import descendants, django
+from .handlers import Execution, Executor, Handlers, exit_child, reject_unfinished
+
+
+class Tasks(Executor):
+    def __init__(self, handlers: Handlers) -> None:
+        self._handlers = handlers
+        self._context = contextvars.copy_context()
+        self._loop = self.event_loop = asyncio.get_running_loop()
+        self._tasks: set[asyncio.Task[None]] = set()
+        # Only the end of the event loop cancels this, as `asyncio.run` does with every task.
+        self._loop_end: asyncio.Future[None] = self._loop.create_future()
+        self._sentinel = self._loop.create_task(_wait_for(self._loop_end))
+        _track_threads(self._loop)
+        _track_processes()
+        if not isinstance(self._loop.get_task_factory(), _TaskFactory):
+            self._loop.set_task_factory(_TaskFactory(self._loop.get_task_factory()))
+
+    def start(self, executions: list[Execution], running: int) -> None:
+        self._loop.call_soon_threadsafe(self._create, executions, context=self._context)
+
+    async def close(self) -> None:
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._sentinel.cancel)
+
+    def _create(self, executions: list[Execution]) -> None:
+        for execution in executions:
+            task = self._loop.create_task(self._call(execution))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+
+    async def _call(self, execution: Execution) -> None:
+        task, attempt = asyncio.current_task(), execution.attempt
+
+        def cancel() -> None:
+            # The handler may have returned since.
+            if task and on_stop in attempt.on_stop and task.cancel(attempt.stop_reason):
+                attempt.is_interrupted = True
+
+        def on_stop() -> None:
+            self._loop.call_soon_threadsafe(cancel)
+
+        # Before the check, so that no stop is missed.
+        attempt.on_stop.add(on_stop)
+        with execution:
+            try:
+                execution.job.check()
+                db = django.database()
+                async with django.async_connections(db) if db else contextlib.nullcontext():
+                    try:
+                        result = self._handlers[execution.job.event](execution.job)
+                        while inspect.isawaitable(result):
+                            result = await result
+                    finally:
+                        # A stop must not cancel the cleanup.
+                        attempt.on_stop.discard(on_stop)
+                reject_unfinished(result)
+            finally:
+                attempt.on_stop.discard(on_stop)
+                if self._loop_end.cancelled():
+                    attempt.stop_reason, attempt.is_interrupted = attempt.stop_reason or SHUTDOWN, True
+                await _finish(attempt)
+
+
+async def _wait_for(future: asyncio.Future[None]) -> None:
+    await future
+
+
+async def _finish(attempt: Attempt) -> None:
+    if attempt.has_subtasks:
+        # One that was created last may fail in its first step.
+        await asyncio.sleep(0)
+    if attempt.stop_reason:
+        # Cancelling a wait stops neither a process nor a thread, which still use the job's slot.
+        for process in attempt.processes:
+            if process.returncode is None:
+                descendants.end_with_root(process.pid)
+        await asyncio.gather(*map(asyncio.wrap_future, list(attempt.threads)), return_exceptions=True)
+
+
+class _TaskFactory:
+    """asyncio lets `SystemExit` in any task end the event loop, and with it every job."""
+
+    def __init__(self, inner: Callable[..., Any] | None) -> None:
+        self._inner = inner or (
+            lambda loop, coroutine, **options: asyncio.Task(coroutine, loop=loop, **options)
+        )
+
+    def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, /, **options: Any) -> Any:
+        attempt = _origin.current().attempt
+        if attempt is None or not asyncio.iscoroutine(coroutine):
+            return self._inner(loop, coroutine, **options)
+        attempt.has_subtasks = True
+        contained: Any = _contain_exit(coroutine, attempt, os.getpid())
+        contained.__qualname__ = getattr(coroutine, "__qualname__", "coroutine")
+        task = self._inner(loop, contained, **options)
+        # A task that is cancelled before its first step never awaits it.
+        task.add_done_callback(lambda _: coroutine.close())
+        return task
+
+
+async def _contain_exit(coroutine: Coroutine[Any, Any, Any], attempt: Attempt, pid: int) -> Any:
+    try:
+        return await coroutine
+    except (SystemExit, KeyboardInterrupt) as cause:
+        if pid != os.getpid():
+            exit_child(cause)
+        if attempt.has_ended:
+            log.error("a task of job %s, which has ended, tried to end the process", attempt.job)
+        attempt.subtask_error = RuntimeError("a task of the handler tried to end the process")
+        raise attempt.subtask_error from cause
+
+
+@functools.cache
+def _track_processes() -> None:
+    def tracked(method: Callable[..., Any]) -> Callable[..., Any]:
+        @functools.wraps(method)
+        async def call(process: asyncio.subprocess.Process, /, *args: Any, **kwargs: Any) -> Any:
+            try:
+                return await method(process, *args, **kwargs)
+            except asyncio.CancelledError:
+                if (attempt := _origin.current().attempt) and attempt.stop_reason:
+                    attempt.processes.add(process)
+                raise
+
+        return call
+
+    for name in ("wait", "communicate"):
+        setattr(asyncio.subprocess.Process, name, tracked(getattr(asyncio.subprocess.Process, name)))
+
+
+def _track_threads(event_loop: asyncio.AbstractEventLoop) -> None:
+    """Notes which job each call on the loop's default executor belongs to."""
+    executor: Any = getattr(event_loop, "_default_executor", None)
+    if executor is None:
+        executor = ThreadPoolExecutor(thread_name_prefix="asyncio")
+        event_loop.set_default_executor(executor)
+
+    def submit(*args: Any, **kwargs: Any) -> Future[Any]:
+        future: Future[Any] = type(executor).submit(executor, *args, **kwargs)
+        if attempt := _origin.current().attempt:
+            attempt.threads.add(future)
+            future.add_done_callback(attempt.threads.discard)
+        return future
+
+    executor.submit = submit

@@ -1,0 +1,59 @@
+// Ends a process whose event loop is blocked, which only SIGKILL can do.
+//
+// A job's slot must stay taken until its handler is gone, so another process reports the jobs
+// afterwards. Otherwise they would hold their slots until the lease ends.
+import { spawn } from "node:child_process";
+import { basename } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { ProcessSettings } from "../../handlers/messages";
+import type { ApiRequest, Connection } from "../../protocol";
+import { endDescendants } from "./descendants";
+
+const HANDOVER_MS = 5000;
+
+/** Its input ends when this process has. It then sends each request through a worker thread of its own. */
+const REPORTER = `
+require("node:stream/consumers").json(process.stdin).then(({ source, connection, requests }) => {
+  const thread = new (require("node:worker_threads").Worker)(source, { eval: true, workerData: 0 });
+  const next = () =>
+    requests.length ? thread.postMessage([["request", 2, 1, requests.shift()]]) : process.exit();
+  thread.on("message", (replies) => replies.some(([it]) => /^(result|error)$/.test(it)) && next());
+  thread.postMessage([["connect", 1, connection]]);
+  next();
+});`;
+
+export class ForcedExit {
+  constructor(
+    private readonly settings: ProcessSettings,
+    private readonly connection: Connection,
+  ) {}
+
+  endDescendants(spared?: number): void {
+    endDescendants(this.settings.ancestorMark, spared);
+  }
+
+  kill(spared?: number): void {
+    this.endDescendants(spared);
+    process.kill(process.pid, "SIGKILL");
+  }
+
+  async killAndReport(requests: ApiRequest[]): Promise<void> {
+    let reporter: number | undefined;
+    try {
+      // In a packaged program, the executable is not an interpreter.
+      if (!basename(process.execPath).startsWith("node")) return;
+      const child = spawn(process.execPath, ["-e", REPORTER], {
+        detached: true,
+        stdio: ["pipe", "ignore", "ignore"],
+      });
+      reporter = child.pid;
+      const input = { source: this.settings.workerSource, connection: this.connection, requests };
+      const handedOver = new Promise((resolve) => {
+        child.on("error", resolve).stdin.on("error", resolve).write(JSON.stringify(input), resolve);
+      });
+      await Promise.race([handedOver, sleep(HANDOVER_MS)]);
+    } finally {
+      this.kill(reporter);
+    }
+  }
+}
