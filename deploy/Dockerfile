@@ -1,6 +1,6 @@
 # From the repository root: docker build -f deploy/Dockerfile -t fermata:local .
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \

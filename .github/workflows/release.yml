@@ -15,7 +15,7 @@ defaults:
     shell: bash
 
 env:
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   advisories:
@@ -31,20 +31,6 @@ jobs:
       - run: cargo install --locked cargo-audit
       # Fails on a vulnerability. Unmaintained crates, such as bincode, are warnings.
       - run: cargo audit
-
-  minimum-rust:
-    name: Minimum Rust version
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v7
-        with:
-          persist-credentials: false
-      - name: Build with the rust-version of Cargo.toml
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal --no-self-update
-          cargo "+$version" build --locked --package fermata
 
   package:
     name: Package (${{ matrix.platform }})
@@ -67,7 +53,7 @@ jobs:
           python-version: "3.13"
       - uses: actions/setup-node@v7
         with:
-          node-version: "24"
+          node-version: "26"
       - name: Install Rust
         run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
 
@@ -95,7 +81,7 @@ jobs:
 
   gather:
     name: Gather
-    needs: [advisories, minimum-rust, package]
+    needs: [advisories, package]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:

@@ -27,7 +27,7 @@ packages:
   tarball     the binary, the license and the changelog
   deb         the Debian package (Linux only; needs dpkg-dev)
   python      fermata-client for pip
-  typescript  fermata-client for npm (needs Node.js 20 or later, with npm)
+  typescript  fermata-client for npm (needs Node.js 26 or later, with npm)
 
 environment:
   FERMATA_BIN       a binary for this machine to package, instead of building one

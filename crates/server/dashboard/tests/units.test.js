@@ -1,21 +1,11 @@
 // Functions that need no browser.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { transformSync } from "esbuild";
-
-/** Node 20 cannot import TypeScript. */
-function load(name) {
-  const source = readFileSync(new URL(`../src/${name}.ts`, import.meta.url), "utf8");
-  const { code } = transformSync(source, { loader: "ts" });
-  return import(`data:text/javascript,${encodeURIComponent(code)}`);
-}
-
-const { isDollars, parseCount, parseDollars } = await load("count");
-const { dollars, dollarsInput } = await load("money");
-const { periodStart } = await load("calendar");
-const { lengthInput, parseLength } = await load("length");
-const { parseList } = await load("list");
+import { periodStart } from "../src/calendar.ts";
+import { isDollars, parseCount, parseDollars } from "../src/count.ts";
+import { lengthInput, parseLength } from "../src/length.ts";
+import { parseList } from "../src/list.ts";
+import { dollars, dollarsInput } from "../src/money.ts";
 
 test("lists are split at commas, without empty names", () => {
   assert.deepEqual(parseList(" eu,worker 1 ,, "), ["eu", "worker 1"]);
