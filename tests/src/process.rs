@@ -29,17 +29,16 @@ pub fn binary() -> PathBuf {
         );
         return path;
     }
-    // Cargo puts tests in `PROFILE/deps`, examples in `PROFILE/examples` and binaries in `PROFILE`.
+    // Cargo puts binaries in the profile's directory, and tests and examples at various depths below it.
     let executable = std::env::current_exe().expect("the path of this executable");
-    let profile = executable.ancestors().nth(2).unwrap_or(&executable);
-    let path = profile.join("fermata");
-    assert!(
-        path.is_file(),
-        "{} does not exist: run `cargo build --workspace` with the same profile, or set \
-         {BINARY_VARIABLE}",
-        path.display()
-    );
-    path
+    let mut candidates = executable.ancestors().map(|it| it.join("fermata"));
+    candidates.find(|it| it.is_file()).unwrap_or_else(|| {
+        panic!(
+            "no `fermata` binary above {}: run `cargo build --workspace` with the same profile, or \
+             set {BINARY_VARIABLE}",
+            executable.display()
+        )
+    })
 }
 
 /// The exit status and output of a process.

@@ -298,7 +298,7 @@ pub(super) fn keyed(
     key: Option<String>,
 ) -> Result<ApiRequest, ClientError> {
     let key = key.unwrap_or_else(|| Uuid::now_v7().to_string());
-    let key = HeaderValue::try_from(key).map_err(|_| {
+    let key = HeaderValue::try_from(key.into_bytes()).map_err(|_| {
         ClientError::InvalidRequest("the idempotency key must have no control characters".into())
     })?;
     let mut call = ApiRequest::new(Method::POST, routes::path(route, quota)).json(body)?;

@@ -173,7 +173,7 @@ fn start_action(action: events::StartAction) -> Result<Box<StartAction>, Problem
     for (name, value) in action.headers {
         let is_free =
             HeaderName::try_from(&name).is_ok_and(|name| !RESERVED_HEADERS.contains(&name));
-        if !is_free || HeaderValue::try_from(&value).is_err() {
+        if !is_free || HeaderValue::from_bytes(value.as_bytes()).is_err() {
             let allowed = format!(
                 "valid HTTP headers other than the reserved {}",
                 RESERVED_HEADERS.map(|name| name.to_string()).join(", ")

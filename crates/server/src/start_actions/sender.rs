@@ -156,7 +156,7 @@ fn request(notice: &StartNotification, action: &StartAction) -> Result<Request<B
         .header(CONTENT_TYPE, HeaderValue::from_static(headers::JSON))
         .header(headers::IDEMPOTENCY_KEY, key);
     for header in &action.headers {
-        request = request.header(&*header.name, &*header.value);
+        request = request.header(&*header.name, header.value.as_bytes());
     }
     request
         .body(Body::from(body))

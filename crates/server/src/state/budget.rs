@@ -68,7 +68,7 @@ impl Budget {
     fn take_common(&self, amount: usize) -> bool {
         let add = |used: usize| used.checked_add(amount).filter(|it| *it <= self.common_max);
         let order = Ordering::Relaxed;
-        self.common.fetch_update(order, order, add).is_ok()
+        self.common.try_update(order, order, add).is_ok()
     }
 
     fn take_reserve(&self, owner: Option<&Arc<str>>, amount: usize) -> bool {

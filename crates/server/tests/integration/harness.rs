@@ -54,7 +54,7 @@ pub(crate) async fn request(
 ) -> Response {
     let mut request = Request::builder().method(method).uri(url);
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     let request = request.body(body.into()).unwrap();
     let exchange = async {

@@ -145,7 +145,7 @@ fn headers(variables: &mut Variables<'_>) -> HeaderMap {
 fn header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
     // Like the SDK, accept a token with an unescaped `%`.
     let value = percent_decode(value).unwrap_or_else(|| value.to_owned());
-    let mut value = HeaderValue::try_from(value).ok()?;
+    let mut value = HeaderValue::try_from(value.into_bytes()).ok()?;
     value.set_sensitive(true);
     Some((name.parse().ok()?, value))
 }
