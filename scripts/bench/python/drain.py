@@ -25,7 +25,8 @@ PARAMS = {"text": "x" * 189}
 BATCH_JOBS = 1000
 SAMPLE_S = 0.1
 # Each outlasts a default measurement.
-JOBS = {"python": 60_000, "node": 80_000, "bullmq": 60_000, "dramatiq": 20_000, "celery": 5_000}
+FERMATA_JOBS = {"python": 60_000, "processes": 60_000, "computing": 2_000, "node": 80_000}
+JOBS = FERMATA_JOBS | {"bullmq": 60_000, "dramatiq": 20_000, "celery": 5_000}
 
 
 def request(url: str, method: str = "GET", body: object = None) -> Any:
@@ -66,12 +67,11 @@ def worker_command(system: str, url: str, clients: int) -> list[str]:
     if system in ("node", "bullmq"):
         return node(system, url, clients)
     arguments = {
-        "python": f"drain_workers {clients}",
         "celery": f"celery --app drain_workers --quiet worker --concurrency {clients}"
         " --without-gossip --without-mingle --without-heartbeat",
         "dramatiq": f"dramatiq drain_workers --processes 1 --threads {clients}",
     }
-    return [sys.executable, "-m", *arguments[system].split()]
+    return [sys.executable, "-m", *arguments.get(system, f"drain_workers {clients}").split()]
 
 
 def resident_mib(pid: int) -> int:
@@ -101,7 +101,7 @@ def watch(backlog: Callable[[], int], jobs: int, pid: int, options: argparse.Nam
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("system", choices=JOBS, help="python and node are fermata's clients")
+    parser.add_argument("system", choices=JOBS, help=f"fermata's are {', '.join(FERMATA_JOBS)}")
     parser.add_argument("url", help="of fermata's leader, or of Redis")
     parser.add_argument("--clients", type=int, default=10, help="jobs at once (default 10)")
     parser.add_argument("--jobs", type=int, help="the size of the backlog")
@@ -110,7 +110,7 @@ def main() -> None:
     options = parser.parse_args()
     system, url, jobs = options.system, options.url, options.jobs or JOBS[options.system]
     os.environ.update(DRAIN_SYSTEM=system, DRAIN_URL=url)
-    backlog = fill_fermata(url, jobs) if system in ("python", "node") else fill_redis(system, url, jobs)
+    backlog = fill_fermata(url, jobs) if system in FERMATA_JOBS else fill_redis(system, url, jobs)
     if backlog() != jobs:
         sys.exit(f"only {backlog()} of {jobs} jobs were queued")
     command = worker_command(system, url, options.clients)

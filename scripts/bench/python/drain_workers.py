@@ -11,6 +11,10 @@ def empty(_: object) -> None:
     pass
 
 
+def compute(_: object) -> None:
+    sum(number * number for number in range(1_000_000))
+
+
 if SYSTEM == "celery":
     from celery import Celery
 
@@ -29,4 +33,5 @@ else:
     sys.path.insert(0, os.environ.get("FERMATA_PYTHON_CLIENT") or str(checkout))
     from fermata_client import Fermata
 
-    Fermata(URL).worker({"drain": empty}, max_jobs=int(sys.argv[1])).run()
+    handlers = {"drain": compute if SYSTEM == "computing" else empty}
+    Fermata(URL).worker(handlers, max_jobs=int(sys.argv[1]), processes=SYSTEM != "python").run()

@@ -42,6 +42,8 @@ pub(crate) enum Call {
     PythonTake,
     NodeWorker,
     PythonWorker,
+    PythonProcesses,
+    PythonComputing,
     BullmqAdd,
     BullmqWorker,
     Celery,
@@ -94,6 +96,8 @@ impl Call {
             | Self::NodeMeteredPermit
             | Self::NodeWorker
             | Self::PythonWorker
+            | Self::PythonProcesses
+            | Self::PythonComputing
             | Self::PythonTake => "fermata",
             Self::Celery => "Celery",
             Self::Dramatiq => "Dramatiq",
@@ -120,6 +124,8 @@ impl Call {
             Self::BullmqAdd => node("add"),
             Self::NodeWorker => drain("node"),
             Self::PythonWorker => drain("python"),
+            Self::PythonProcesses => drain("processes"),
+            Self::PythonComputing => drain("computing"),
             Self::BullmqWorker => drain("bullmq"),
             Self::Celery => drain("celery"),
             Self::Dramatiq => drain("dramatiq"),

@@ -49,6 +49,7 @@ pub(crate) enum Row {
     HotPool,
     ManyPools,
     PythonWorker,
+    PythonProcesses,
     NodeWorker,
     Failover,
     Frozen,

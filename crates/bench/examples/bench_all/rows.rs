@@ -162,12 +162,12 @@ const fn library(call: Call, clients: usize, batch: u64) -> Workload {
 }
 
 fn drain(calls: [Call; 2], at_once: usize, targets: &'static [Target]) -> Comparison {
-    let language = if calls[0] == Call::NodeWorker {
-        "Node.js"
-    } else {
-        "Python"
+    let worker = match calls[0] {
+        Call::NodeWorker => "Node.js worker",
+        Call::PythonProcesses => "Python worker with processes",
+        _ => "Python worker",
     };
-    let title = format!("{language} worker, {at_once} empty jobs at once");
+    let title = format!("{worker}, {at_once} empty jobs at once");
     compare(
         &title,
         PER_SECOND,
@@ -256,6 +256,18 @@ impl Row {
                     drain([Call::PythonWorker, Call::Celery], 10, &[AtLeast(2.0)]),
                     drain([Call::PythonWorker, Call::Dramatiq], 10, &[]),
                     drain([Call::PythonWorker, Call::Dramatiq], 100, &[]),
+                ];
+            }
+            Row::PythonProcesses => {
+                return vec![
+                    drain([Call::PythonProcesses, Call::Celery], 10, &[AtLeast(2.0)]),
+                    compare(
+                        "Python worker with processes, two CPU-bound jobs at once against one",
+                        PER_SECOND,
+                        [2, 1].map(|at_once| library(Call::PythonComputing, at_once, 1)),
+                        // Two jobs may take 1.3 times as long as one.
+                        &[AtLeast(2.0 / 1.3)],
+                    ),
                 ];
             }
             Row::NodeWorker => {
