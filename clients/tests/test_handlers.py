@@ -214,7 +214,8 @@ def test_handler_that_a_drain_stops_has_not_succeeded(each: Each, cluster, reque
         worker = event.worker(drain_timeout=0.2, grace=0.5, requeue_interrupted=requeue)
         jobs = [event.running(worker, on_stop=how) for how in ("raise", "return", "deaf")]
         worker.process.terminate()
-        assert worker.exit_code() == 1
+        # Only a worker with processes can end a handler without ending itself.
+        assert worker.exit_code() == (0 if requeue and case.kind == "processes" else 1)
         ends = [(job["state"], job.get("code")) for job in map(cluster.job, jobs)]
         failed = [("complete", 75), ("complete", 75), ("complete", 1)]
         assert ends == ([("queued", None)] * 3 if requeue else failed)

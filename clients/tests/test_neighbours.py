@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from harness.handlers import Event, Worker, is_alive
+from harness.handlers import Event, Worker, is_alive, new_key
 from harness.scenario import Case, Each
 from harness.wait import wait_for
 
@@ -43,7 +43,8 @@ class Supervisor:
     """Restarts a worker under the same ID."""
 
     def __init__(self, event: Event, **options):
-        self._start = lambda: event.worker(server=event.id, **options)
+        env = {"FERMATA_API_KEY": new_key(event.case, "worker")}
+        self._start = lambda: event.worker(env, server=event.id, **options)
         self.workers = [self._start()]
 
     def find(self, what, job=None):

@@ -65,6 +65,11 @@ SOURCES = {
     "Quiet time": ("_worker/polls QUIET_S", "worker/handlers/polls QUIET_MS"),
     "Slow report": ("_worker/polls SLOW_REPORT_S", "worker/handlers/polls SLOW_REPORT_MS"),
     "Child window": ("_worker/children WINDOW_S", "handlers/messages CHILD_WINDOW_MS"),
+    "Blocked time": ("_worker/admission BLOCKED_S", "worker/handlers/admission BLOCKED_MS"),
+    "Confirmation step": (
+        "_worker/admission JOBS_PER_WIDENING",
+        "worker/handlers/admission JOBS_PER_WIDENING",
+    ),
     "Exit margin": ("_worker/polls EXIT_MARGIN_S", "worker/handlers/polls EXIT_MARGIN_MS"),
 }
 
