@@ -3799,6 +3799,12 @@ export interface components {
         };
         /** @description A worker's heartbeat and long poll: the body of `POST /v1/servers/{id}/poll`. */
         PollRequest: {
+            /**
+             * @description Whether the worker cannot begin jobs for now, as while its event loop is blocked. Its unconfirmed
+             *     attempts are requeued, and it counts as full until a poll omits this (S232). Ignored until the
+             *     cluster's upgrade is complete, and in a poll without `number`.
+             */
+            busy?: boolean;
             /** @description Attempts that have ended. */
             completed?: components["schemas"]["Completion"][];
             /**
@@ -4967,7 +4973,7 @@ export interface components {
         Statistics: components["schemas"]["StatsView"] & {
             /**
              * @description Unconfirmed starts that were returned to a window, by cause: `takeover`, `start_timeout`,
-             *     `server_offline`, `server_draining` or `ended`. More may be added.
+             *     `server_offline`, `server_draining`, `server_busy` or `ended`. More may be added.
              */
             refunded?: {
                 [key: string]: number;
