@@ -98,6 +98,21 @@ def test_healthy_jobs_succeed_beside_a_misbehaving_one(each: Each, cluster, name
             assert len(supervisor.workers) == 1 and len(supervisor.find("begin")) == 6
 
 
+def test_command_whose_shell_is_killed_at_a_stop_ends_before_its_job(each: Each, cluster):
+    @each
+    def _(case: Case):
+        event = Event(case)
+        worker = event.worker()
+        jobs = [event.submit({"child": "shell"}) for _ in range(2)]
+        stopped, other = (worker.wait_for("child", job)["pid"] for job in jobs)
+        for job, pid in zip(jobs, (stopped, other), strict=True):
+            assert is_alive(pid)
+            cluster.api("POST", f"/v1/jobs/{job}/cancel")
+            event.wait_for(job)
+            assert not is_alive(pid)
+        assert worker.process.poll() is None
+
+
 def test_blocked_event_loop_takes_no_job(each: Each, cluster):
     @each
     def _(case: Case):

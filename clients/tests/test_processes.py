@@ -94,3 +94,40 @@ def test_child_has_the_application_but_not_its_connections_or_hooks(case, instal
     )
     lines = ["loaded", [True, "inherited", [1, 2]], True, "succeeded", "x", "atexit"]
     assert list(map(json.loads, ran.stdout.splitlines())) == lines, ran.stderr
+
+
+IMPORTED = """
+import json, logging, logging.handlers, queue, signal, sys
+from concurrent.futures import ThreadPoolExecutor
+import sqlalchemy
+from fermata_client import Fermata
+
+pool = ThreadPoolExecutor(1)
+pool.submit(int).result()
+records = queue.Queue()
+logging.getLogger("app").addHandler(logging.handlers.QueueHandler(records))
+logging.handlers.QueueListener(records, logging.StreamHandler(sys.stdout)).start()
+engine = sqlalchemy.create_engine("sqlite:///" + sys.argv[2])
+engine.dialect.name = "one with sockets"
+engine.connect().close()
+
+def handler(job):
+    if job.params["first"]:
+        signal.alarm(600)
+    else:
+        seen = [pool.submit(abs, -1).result(), engine.pool.checkedin(), signal.alarm(0)]
+        logging.getLogger("app").error(json.dumps(seen))
+
+fermata = Fermata()
+fermata.submit(sys.argv[1], params={"first": True})
+worker = fermata.worker({sys.argv[1]: handler}, processes=True, max_jobs=1)
+worker.run_until(lambda: fermata.submit(sys.argv[1], params={"first": False}))
+"""
+
+
+def test_pools_and_log_queues_from_import_time_work_in_a_child(case, installed, tmp_path):
+    command = [installed.python, "-c", IMPORTED, Event(case).id, tmp_path / "db"]
+    ran = subprocess.run(
+        command, env=case.cluster.env(), capture_output=True, text=True, timeout=TIMEOUT_S
+    )
+    assert ran.stdout == "[1, 0, 0]\n", ran.stderr

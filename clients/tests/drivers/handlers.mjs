@@ -27,8 +27,9 @@ function note(what, job, fields) {
 /** The child notes its own ID, because a blocked handler cannot. */
 async function runChild(job, how) {
   const script = `printf '{"child": "${job.id}", "pid": %s}\\n' $$; exec sleep 600`;
-  const wrapper = how === "orphan" ? ['(setsid sh -c "$0" &); exec sleep 600'] : [];
-  const command = ["sh", ["-c", ...wrapper, script], { stdio: "inherit" }];
+  const wrapper = { orphan: ['(setsid sh -c "$0" &); exec sleep 600'], shell: ['sh -c "$0"; true'] }[how];
+  const signal = how === "shell" ? job.signal : undefined;
+  const command = ["sh", ["-c", ...(wrapper ?? []), script], { stdio: "inherit", signal }];
   if (how === "raise") execFileSync(...command);
   else if (how === "block") spawnSync(...command);
   else await once(spawn(...command), "exit");

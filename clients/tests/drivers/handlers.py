@@ -115,10 +115,20 @@ def child_command(job):
     script = f"""printf '{{"child": "{job.id}", "pid": %s}}\\n' $$; exec sleep 600"""
     if job.params["child"] == "orphan":
         return ["sh", "-c", '(setsid sh -c "$0" &); exec sleep 600', script]
+    if job.params["child"] == "shell":
+        return ["sh", "-c", 'sh -c "$0"; true', script]
     return ["sh", "-c", script]
 
 
 def run_child(job):
+    if job.params["child"] == "shell":
+        with subprocess.Popen(child_command(job)) as shell:
+            try:
+                while True:
+                    job.check()
+                    time.sleep(0.02)
+            finally:
+                shell.kill()
     child = subprocess.run(child_command(job), check=job.params["child"] == "raise")
     raise WorkError(f"the child ended with {child.returncode}")
 

@@ -25,6 +25,7 @@ export interface Offer {
   params?: unknown;
   tenant?: string;
   scheduled_at?: string;
+  scheduled_at_local?: string;
 }
 
 /** What `report()` has recorded, in the form of the HTTP API. */

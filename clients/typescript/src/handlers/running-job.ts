@@ -19,9 +19,19 @@ export interface RunningJobFields<Params = AnyParams> {
   tenant?: string;
   attempt?: number;
   scheduledAt?: Date;
+  scheduledAtLocal?: string;
   signal?: AbortSignal;
 }
-const FIELDS = ["id", "event", "params", "tenant", "attempt", "scheduledAt", "signal"];
+const FIELDS = [
+  "id",
+  "event",
+  "params",
+  "tenant",
+  "attempt",
+  "scheduledAt",
+  "scheduledAtLocal",
+  "signal",
+];
 
 export interface JobReport {
   /** The actual cost. */
@@ -49,6 +59,8 @@ export class RunningJob<Params = AnyParams> {
   readonly attempt: number;
   /** The due time, if a schedule submitted the job. */
   readonly scheduledAt: Date | undefined;
+  /** The same in RFC 3339 with the schedule's offset, so that it begins with the local date. */
+  readonly scheduledAtLocal: string | undefined;
   /** What `report` has recorded, in the form of the HTTP API. */
   readonly reported: Reported = {};
   readonly #attempt: Attempt | undefined;
@@ -65,6 +77,7 @@ export class RunningJob<Params = AnyParams> {
     this.tenant = fields.tenant;
     this.attempt = fields.attempt ?? 1;
     this.scheduledAt = fields.scheduledAt;
+    this.scheduledAtLocal = fields.scheduledAtLocal ?? fields.scheduledAt?.toISOString();
     this.#attempt = attempt;
     this.#signal = fields.signal;
   }

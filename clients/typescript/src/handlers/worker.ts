@@ -165,6 +165,8 @@ export class Worker {
   readonly #onExit = (code: number): void => {
     const attempt = currentAttempt.getStore();
     if (!attempt) return;
+    // A supervisor would take code 0 for a drain, and might not restart the worker.
+    if (code === 0) process.exitCode = 1;
     const found = [...this.#calls].find(([, it]) => it.attempt === attempt);
     if (!found) return post(["crashed", this.#id!, undefined]);
     const [call, { job, strayError }] = found;
@@ -196,8 +198,11 @@ export class Worker {
       },
       onStrayError: (error) => this.#onStrayError(call, offer, error),
     });
-    const scheduledAt = due ? new Date(due) : undefined;
-    const fields = { id, event, params, tenant, attempt: offer.attempt, scheduledAt };
+    const times = {
+      scheduledAt: due ? new Date(due) : undefined,
+      scheduledAtLocal: offer.scheduled_at_local,
+    };
+    const fields = { id, event, params, tenant, attempt: offer.attempt, ...times };
     const job = new RunningJob(fields, attempt);
     const lender = new JobLender(this.#session, offer);
     const result: Result = { code: 1 };

@@ -25,16 +25,18 @@ def continue_marks() -> None:
     _run = os.environ.get(f"FERMATA_ANCESTOR_{os.getpid()}", _run)
 
 
-def find(root: int) -> set[int]:
-    children, found = defaultdict[int, list[int]](list), set[int]()
-    for pid, parent in _processes(f"FERMATA_ANCESTOR_{root}={_run}\0".encode(), root):
-        children[parent].append(pid)
+def find(root: int) -> dict[int, int]:
+    """Each descendant with its parent."""
+    parents, marked = _processes(f"FERMATA_ANCESTOR_{root}={_run}\0".encode())
+    children, found = defaultdict[int, list[int]](list), dict[int, int]()
+    for pid, parent in parents.items():
+        children[root if pid in marked else parent].append(pid)
     unvisited = [root]
     while unvisited:
-        new = children.pop(unvisited.pop(), [])
-        found.update(new)
+        new = [pid for pid in children.pop(unvisited.pop(), []) if pid != root]
+        found.update((pid, parents[pid]) for pid in new)
         unvisited += new
-    return found - {root}
+    return found
 
 
 def end(root: int) -> None:
@@ -43,7 +45,7 @@ def end(root: int) -> None:
         return
     stopped = set[int]()
     for _ in range(SEARCHES_MAX):
-        if not (new := find(root) - stopped):
+        if not (new := find(root).keys() - stopped):
             break
         send(signal.SIGSTOP, *new)
         stopped |= new
@@ -66,20 +68,18 @@ def send(number: int, *pids: int) -> None:
             os.kill(pid, number)
 
 
-def _processes(variable: bytes, root: int) -> list[tuple[int, int]]:
-    """Each process with its parent, which is `root` for one that has the variable."""
+def _processes(variable: bytes) -> tuple[dict[int, int], set[int]]:
+    """Each process with its parent, and those that have the variable."""
+    parents, marked = dict[int, int](), set[int]()
     if sys.platform != "linux":
-        return _processes_of_ps()
-    processes = []
-    for name in filter(str.isdigit, os.listdir("/proc")):
+        return dict(_processes_of_ps()), marked
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         with contextlib.suppress(OSError):
             # The fields follow the command's name, which may contain anything.
-            parent = int(Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()[1])
-            with contextlib.suppress(OSError):
-                if variable in Path(f"/proc/{name}/environ").read_bytes():
-                    parent = root
-            processes.append((int(name), parent))
-    return processes
+            parents[pid] = int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1])
+            if variable in Path(f"/proc/{pid}/environ").read_bytes():
+                marked.add(pid)
+    return parents, marked
 
 
 def _processes_of_ps() -> list[tuple[int, int]]:

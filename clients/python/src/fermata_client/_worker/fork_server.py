@@ -11,7 +11,6 @@ import multiprocessing
 import os
 import signal
 import socket
-import stat
 import struct
 import sys
 import traceback
@@ -21,7 +20,7 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import NoReturn
 
-from . import descendants, signals
+from . import descendants, inherited, signals
 
 # Other forked processes can hold the descriptors that would show the end of the worker or of a child.
 CHECK_INTERVAL_S = 0.25
@@ -110,7 +109,7 @@ class _Server:
             atexit._clear()
             multiprocessing.current_process().daemon = False
             self._control.setblocking(True)
-            _disconnect_sockets()
+            inherited.disconnect()
             with signals.listening(lambda: None), contextlib.suppress(ConnectionError):
                 self._work()
         except BaseException:
@@ -175,28 +174,3 @@ def flush_output() -> None:
         # The application may have closed or removed it.
         with contextlib.suppress(Exception):
             stream.flush()
-
-
-def _disconnect_sockets() -> None:
-    """Children that shared a connection would read each other's responses. A pool replaces a closed one."""
-    timeout = socket.getdefaulttimeout()
-    # With a default timeout, wrapping a descriptor would make it non-blocking for the worker too.
-    socket.setdefaulttimeout(None)
-    fds = list(map(int, os.listdir("/dev/fd")))
-    closed, peer = socket.socketpair()
-    with closed:
-        peer.close()
-        for fd in filter(_is_connection, fds):
-            os.dup2(closed.fileno(), fd, inheritable=False)
-    socket.setdefaulttimeout(timeout)
-
-
-def _is_connection(fd: int) -> bool:
-    """Excludes the standard streams, and socket pairs, whose peers have no name."""
-    try:
-        if not stat.S_ISSOCK(os.fstat(fd).st_mode) or any(os.path.sameopenfile(fd, it) for it in range(3)):
-            return False
-        with socket.socket(fileno=os.dup(fd)) as copy:
-            return copy.type == socket.SOCK_STREAM and bool(copy.getpeername())
-    except OSError:
-        return False

@@ -54,7 +54,7 @@ class Execution:
         on_end: Callable[["Execution"], None],
     ) -> "Execution":
         """`on_end` is called on the handler's thread."""
-        due = offer.get("scheduled_at")
+        due = offer.get("scheduled_at_local") or offer.get("scheduled_at")
         job = RunningJob(
             id=offer["job"],
             event=offer["event"],

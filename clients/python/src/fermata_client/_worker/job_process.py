@@ -21,7 +21,7 @@ from .. import _cluster
 from .._call import Json
 from .._config import Config
 from .._runtime import loop, now
-from . import descendants, signals
+from . import descendants, inherited, signals
 from .children import WINDOW_S, Children
 from .fork_server import flush_output
 from .handlers import Execution, Handlers, Threads
@@ -47,7 +47,7 @@ class Ended(NamedTuple):
     is_interrupted: bool
     has_child_error: bool
     must_be_killed: bool
-    """The job was told to stop, and processes that it may have started still run."""
+    """The job has failed or was told to stop, and processes that it may have started still run."""
 
 
 class SharedLease:
@@ -86,6 +86,7 @@ class JobProcess:
         if numpy_random := sys.modules.get("numpy.random"):
             numpy_random.seed()
         atexit.register(logging.shutdown)
+        inherited.restart_threads()
         atexit.register(_cluster.close_all_at_exit)
         # The worker decides what a signal to all processes means.
         with signals.listening(lambda: None):
@@ -122,7 +123,10 @@ class JobProcess:
         has_child_error = bool(result["code"]) and (
             execution.has_child_error or self._children.has_one_just_ended()
         )
-        must_be_killed = bool((attempt.stop_reason or attempt.is_interrupted) and descendants.find(self._pid))
+        is_cut_short = attempt.stop_reason or attempt.is_interrupted or result["code"]
+        must_be_killed = bool(is_cut_short and descendants.find(self._pid))
+        # An alarm that the handler has left would end the next job.
+        signal.alarm(0)
         if must_be_killed:
             _cluster.close_all_at_exit()
         flush_output()

@@ -20,6 +20,7 @@ from .children import WINDOW_S, Children
 from .handlers import CODE_INTERRUPTED, Execution, Executor
 from .ledger import Key, Ledger, key_of
 from .options import Settings
+from .orphans import Orphans
 from .polls import Polls
 from .registration import register
 
@@ -49,6 +50,8 @@ class WorkerLoop:
         self._stale: set[Execution] = set()
         self._failure: str | None = None
         self._children = Children()
+        self._orphans = Orphans()
+        self._at_risk: dict[Execution, dict[int, int]] = {}
         self._is_shutting_down = False
         self._not_requeued = 0
         self._signals = 0
@@ -161,7 +164,7 @@ class WorkerLoop:
         if now() >= polls.usable_until:
             # No grace applies, because a handler may go on if the lease is renewed after all.
             for execution in running.values():
-                execution.attempt.stop(LEASE_ENDING)
+                self._stop_handler(execution, LEASE_ENDING)
         if now() >= polls.exit_at and not all(map(self._executor.kill, running.values())):
             shutdown.exit_now(f"{LEASE_ENDING}, and these jobs still run: {', '.join(running)}")
         if self._drain_ends is not None and now() >= self._drain_ends:
@@ -196,8 +199,13 @@ class WorkerLoop:
     def _tell(self, execution: Execution, reason: str) -> bool:
         is_new = execution not in self._grace_ends
         self._grace_ends.setdefault(execution, now() + self._settings.grace)
-        execution.attempt.stop(reason)
+        self._stop_handler(execution, reason)
         return is_new
+
+    def _stop_handler(self, execution: Execution, reason: str) -> None:
+        if not execution.attempt.stop_reason and not self._settings.processes:
+            self._at_risk[execution] = self._orphans.at_risk()
+        execution.attempt.stop(reason)
 
     def _apply(self, response: Json, forgotten: set[Key]) -> bool:
         """Returns whether the response has changed anything."""
@@ -258,7 +266,7 @@ class WorkerLoop:
             offer | {"traceparent": traceparent},
             self._config,
             lambda: self._polls.usable_until,
-            functools.partial(loop().post, self._on_end),
+            functools.partial(loop().post, self._on_return),
         )
         execution.attempt.on_report = lambda: loop().post(self._wake)
         return execution
@@ -275,6 +283,12 @@ class WorkerLoop:
             return False
         self._ledger.forget(key)
         return True
+
+    def _on_return(self, execution: Execution) -> None:
+        if at_risk := self._at_risk.pop(execution, None):
+            self._orphans.end(at_risk, lambda: self._on_end(execution))
+        else:
+            self._on_end(execution)
 
     def _on_end(self, execution: Execution) -> None:
         job, attempt, result = execution.job, execution.attempt, execution.result

@@ -5,11 +5,14 @@ import { readdirSync, readFileSync } from "node:fs";
 /** A handler may go on starting processes. */
 const SEARCHES_MAX = 10;
 
+/** Each process with its parent. */
+export type Parents = Map<number, number>;
+
 /** Stops them first, so that none starts another or loses its parent during the search. */
-export function endDescendants(mark: string, spared?: number): void {
+export function endProcesses(find: () => Iterable<number>, spared?: number): void {
   const stopped = new Set([spared]);
   for (let search = 0; search < SEARCHES_MAX && process.platform !== "win32"; search++) {
-    const found = descendants(mark).filter((pid) => !stopped.has(pid));
+    const found = [...find()].filter((pid) => !stopped.has(pid));
     if (found.length === 0) break;
     for (const pid of found) ignoringErrors(() => stopped.add(pid) && process.kill(pid, "SIGSTOP"));
   }
@@ -17,25 +20,31 @@ export function endDescendants(mark: string, spared?: number): void {
   for (const pid of stopped) ignoringErrors(() => process.kill(pid!, "SIGKILL"));
 }
 
-function descendants(mark: string): number[] {
-  const parents = process.platform === "linux" ? parentsInProc(mark) : parentsOfPs();
-  const found = new Set([process.pid]);
+/** Includes the processes that have the mark, whose parent may have ended. */
+export function descendants(mark: string): Parents {
+  const parents = new Map(process.platform === "linux" ? parentsInProc() : parentsOfPs());
+  const marked = parents.keys().filter((pid) => read(`/proc/${pid}/environ`).includes(`${mark}\0`));
+  const found = withDescendants([process.pid, ...marked], parents);
+  found.delete(process.pid);
+  return new Map(found.values().map((pid) => [pid, parents.get(pid)!]));
+}
+
+export function withDescendants(roots: Iterable<number>, parents: Parents): Set<number> {
+  const found = new Set(roots);
   // The iteration also visits what it adds.
   for (const ancestor of found) {
     for (const [pid, parent] of parents) if (parent === ancestor) found.add(pid);
   }
-  return [...found].slice(1);
+  return found;
 }
 
-/** Each process with its parent, which is this process for one that has the mark. */
-function parentsInProc(mark: string): [number, number][] {
-  const read = (path: string) => ignoringErrors(() => readFileSync(path, "latin1")) ?? "";
+const read = (path: string) => ignoringErrors(() => readFileSync(path, "latin1")) ?? "";
+
+function parentsInProc(): [number, number][] {
   const pids = (ignoringErrors(() => readdirSync("/proc")) ?? []).map(Number).filter(Boolean);
-  return pids.map((pid) => {
-    if (read(`/proc/${pid}/environ`).includes(`${mark}\0`)) return [pid, process.pid];
-    // The fields follow the command's name, which may contain anything.
-    return [pid, Number(read(`/proc/${pid}/stat`).split(")").pop()!.split(" ")[2])];
-  });
+  // The fields follow the command's name, which may contain anything.
+  const parentOf = (pid: number) => read(`/proc/${pid}/stat`).split(")").pop()!.split(" ")[2];
+  return pids.map((pid) => [pid, Number(parentOf(pid))]);
 }
 
 function parentsOfPs(): [number, number][] {

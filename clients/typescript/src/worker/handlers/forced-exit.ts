@@ -7,7 +7,7 @@ import { basename } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ProcessSettings } from "../../handlers/messages";
 import type { ApiRequest, Connection } from "../../protocol";
-import { endDescendants } from "./descendants";
+import { descendants, endProcesses } from "./descendants";
 
 const HANDOVER_MS = 5000;
 
@@ -24,12 +24,12 @@ require("node:stream/consumers").json(process.stdin).then(({ source, connection,
 
 export class ForcedExit {
   constructor(
-    private readonly settings: ProcessSettings,
+    readonly settings: ProcessSettings,
     private readonly connection: Connection,
   ) {}
 
   endDescendants(spared?: number): void {
-    endDescendants(this.settings.ancestorMark, spared);
+    endProcesses(() => descendants(this.settings.ancestorMark).keys(), spared);
   }
 
   kill(spared?: number): void {

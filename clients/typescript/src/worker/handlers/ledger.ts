@@ -1,5 +1,6 @@
 // Tracks each attempt from its offer until its completion is acknowledged.
 import type { Offer, Result, Stop } from "../../handlers/messages";
+import type { Parents } from "./descendants";
 
 /** Keeps a poll within the cluster's limit on a body, even if every result has a long description. */
 const COMPLETIONS_MAX = 256;
@@ -14,6 +15,8 @@ export interface Running extends Reference {
   stop?: Stop;
   graceEnds?: number;
   isStale?: boolean;
+  /** The processes that its stop may leave without a parent. */
+  atRisk?: Parents;
   declinesRetry?: boolean;
 }
 

@@ -22,6 +22,7 @@ import { until } from "../tasks";
 import { Admission, BLOCKED_MS } from "./admission";
 import type { ForcedExit } from "./forced-exit";
 import { keyOf, Ledger, type Reference, type Running } from "./ledger";
+import { Orphans } from "./orphans";
 import { type AttemptResult, type PollResponse, Polls } from "./polls";
 import { register, workerPath, type Warn } from "./registration";
 import { Unsettled } from "./unsettled";
@@ -50,9 +51,15 @@ export class WorkerLoop {
   readonly #ledger = new Ledger();
   readonly #admission = new Admission(this.#ledger, () => this.post(["probe", this.id]));
   readonly #unsettled = new Unsettled((call, result, cause) => {
-    this.#onEnd(call, result, cause);
-    this.#wake();
+    const end = () => {
+      this.#onEnd(call, result, cause);
+      this.#wake();
+    };
+    const atRisk = this.#calls.get(call)?.atRisk;
+    if (atRisk?.size && !this.#isExiting) this.#orphans.end(atRisk, end);
+    else end();
   });
+  readonly #orphans: Orphans;
   readonly #stopState: SharedStopState;
   readonly #calls = new Map<number, Running>();
   /** The calls that have a grace period. */
@@ -85,6 +92,7 @@ export class WorkerLoop {
     private readonly warn: Warn,
   ) {
     this.#stopState = new SharedStopState(memory);
+    this.#orphans = new Orphans(forcedExit.settings.ancestorMark);
   }
 
   receive(message: FromHandlers): void {
@@ -294,6 +302,7 @@ export class WorkerLoop {
   #notify(running: Running, stop: Stop): void {
     if (running.stop) return;
     running.stop = stop;
+    running.atRisk = this.#orphans.atRisk();
     this.#stopState.setStop(running.call, stop);
     this.post(["stop", this.id, running.call, stop]);
   }
@@ -357,9 +366,9 @@ export class WorkerLoop {
       return true;
     }
     if (this.#reportsEnd !== undefined) this.#tell(running, "shutdown");
-    const { event, params, tenant, scheduled_at } = offer;
+    const { event, params, tenant, scheduled_at, scheduled_at_local } = offer;
     // Cloning the other fields would cost as much again.
-    const fields = { job, attempt, event, params, tenant, scheduled_at };
+    const fields = { job, attempt, event, params, tenant, scheduled_at, scheduled_at_local };
     this.post(["run", this.id, running.call, fields, traceparent]);
     return true;
   }
