@@ -3,10 +3,11 @@
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use croner::{Cron, CronError};
 
+use crate::hints::too_many_fields;
 use crate::local_time::LocalTime;
 use crate::offsets::Offsets;
 
-const FORM: &str = "five fields (minute, hour, day of the month, month and day of the week) as in \
+pub(crate) const FORM: &str = "five fields (minute, hour, day of the month, month and day of the week) as in \
                     \"0 2 * * mon-fri\", or @hourly, @daily, @weekly, @monthly or @yearly";
 
 /// Why an expression was refused.
@@ -19,7 +20,7 @@ pub struct InvalidExpression {
     pub allowed: String,
 }
 
-fn invalid(cause: &str, allowed: impl Into<String>) -> InvalidExpression {
+pub(crate) fn invalid(cause: &str, allowed: impl Into<String>) -> InvalidExpression {
     InvalidExpression {
         cause: cause.to_owned(),
         allowed: allowed.into(),
@@ -72,12 +73,7 @@ impl Expression {
             );
             return Err(invalid(cause, allowed));
         }
-        if (fields.iter().zip([60, 24])).any(|(field, length)| has_step_above(field, length)) {
-            let cause = "whose step is longer than the hour or day in which it starts again";
-            let allowed = "a shorter step, or several expressions; for every 90 minutes, write \"0 */3 * * *\" \
-                           and \"30 1/3 * * *\"";
-            return Err(invalid(cause, allowed));
-        }
+        check_steps(&fields)?;
         let utc = Offsets::new(0);
         let first = LocalTime::new(&utc, 0).map(|epoch| cron.find_next_occurrence(&epoch, true));
         if !matches!(first, Some(Ok(_))) {
@@ -87,25 +83,75 @@ impl Expression {
         }
         Ok(Expression(cron))
     }
+
+    /// Parses an expression that some release has accepted, whether or not [`Expression::parse`] would.
+    ///
+    /// # Errors
+    /// It is malformed.
+    pub fn parse_stored(text: &str) -> Result<Expression, InvalidExpression> {
+        let fields = Vec::from_iter(text.split_whitespace());
+        let cron = parse_fields(&fields)
+            .map_err(|error| invalid(&format!("which is not valid ({error})"), FORM));
+        cron.map(Expression)
+    }
 }
 
 fn parse_fields(fields: &[&str]) -> Result<Cron, CronError> {
-    let parser = CronParser::builder()
-        .seconds(Seconds::Disallowed)
-        .year(Year::Disallowed)
-        // Allows `5/15`.
-        .sloppy_ranges(true)
-        // When clocks change, only an expression with a wildcard in its minute or hour follows real time.
-        .fixed_time_rule(FixedTimeRule::NoWildcard);
-    parser.build().parse(&fields.join(" "))
+    let parse = |rule| {
+        let parser = CronParser::builder()
+            .seconds(Seconds::Disallowed)
+            .year(Year::Disallowed)
+            // Allows `5/15`.
+            .sloppy_ranges(true)
+            .fixed_time_rule(rule);
+        parser.build().parse(&fields.join(" "))
+    };
+    // croner has no rule that says which expressions follow real time as S198 does, so this picks one that
+    // gives the right answer for this expression.
+    let fixed = parse(FixedTimeRule::All)?;
+    if fields.iter().take(2).any(|field| field.starts_with('*')) {
+        parse(FixedTimeRule::NoWildcard)
+    } else if (0..24).all(|hour| fixed.pattern.hour_match(hour).is_ok_and(|matches| matches)) {
+        parse(FixedTimeRule::SingleValue)
+    } else {
+        Ok(fixed)
+    }
 }
 
-/// Cron would run `*/90` every hour.
-fn has_step_above(field: &str, length: u32) -> bool {
-    let mut steps = field
-        .split(',')
-        .filter_map(|item| item.split_once('/')?.1.parse::<u32>().ok());
-    steps.any(|step| step > length)
+/// A step starts again in each hour, day, month, year or week, so cron would run `*/90` every hour.
+fn check_steps(fields: &[&str]) -> Result<(), InvalidExpression> {
+    let cycles = [
+        (
+            60,
+            "hour",
+            "for every 90 minutes, write \"0 */3 * * *\" and \"30 1/3 * * *\"",
+        ),
+        (
+            24,
+            "day",
+            "for every other day of a month, write \"0 0 */2 * *\"",
+        ),
+        (30, "month", "for every other month, write \"0 0 1 */2 *\""),
+        (12, "year", "for once a year, write \"0 0 1 1 *\""),
+        (
+            7,
+            "week",
+            "for the first and third Monday of a month, write \"0 0 * * mon#1,mon#3\"",
+        ),
+    ];
+    for (field, (length, cycle, example)) in fields.iter().zip(cycles) {
+        let mut steps = field
+            .split(',')
+            .filter_map(|item| item.split_once('/')?.1.parse::<u32>().ok());
+        if steps.any(|step| step > length) {
+            let cause = format!("whose step is longer than the {cycle} in which it starts again");
+            return Err(invalid(
+                &cause,
+                format!("a shorter step, or several expressions; {example}"),
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn is_restricted(field: &str) -> bool {
@@ -135,33 +181,5 @@ fn malformed(error: &CronError, fields: &[&str]) -> InvalidExpression {
             invalid(&format!("whose {name} is not valid"), allowed)
         }
         None => invalid(&format!("which is not valid ({error})"), FORM),
-    }
-}
-
-/// Tells a crontab line from an expression with seconds or a year.
-fn too_many_fields(fields: &[&str], needed: usize) -> InvalidExpression {
-    let works = |part: &&[&str]| parse_fields(part).is_ok();
-    let suggest =
-        |cause, part: &[&str], hint: &str| invalid(cause, format!("\"{}\"{hint}", part.join(" ")));
-    let (first, rest) = fields.split_at(needed);
-    let is_year = |field: &&str| {
-        let is_allowed = |c: char| c.is_ascii_digit() || "*,-/".contains(c);
-        field.chars().all(is_allowed)
-    };
-    let without_seconds = fields.get(1..6).filter(works);
-    match (without_seconds, Some(first).filter(works)) {
-        // In `0 2 * * ? *`, the question mark is the day of the week.
-        (Some(part), _) if fields[4] != "?" && rest.len() <= 2 && rest[1..].iter().all(is_year) => {
-            suggest("which has a field for seconds", part, ", without seconds")
-        }
-        (_, Some(part)) if needed == 5 && rest.len() == 1 && is_year(&rest[0]) => {
-            suggest("which has a field for years", part, ", without years")
-        }
-        (_, Some(part)) => {
-            let hint = " alone; give the command to a worker, as in `fermata worker --event ID -- COMMAND`";
-            suggest("which is a whole crontab line", part, hint)
-        }
-        _ if needed == 1 => invalid("which is not a known name", FORM),
-        _ => invalid("which has too many fields", FORM),
     }
 }

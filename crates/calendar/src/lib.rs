@@ -14,7 +14,6 @@
 //! # Limitations
 //!
 //! - A zone is read once, so updated zone files take effect after a restart.
-//! - Built-in zones keep their last offset after 2099. The rules in zone files have no end.
 //! - Offsets are whole seconds, so local seconds coincide with Unix seconds.
 
 #![forbid(unsafe_code)]
@@ -23,6 +22,7 @@ mod boundaries;
 mod built_in;
 mod cron;
 mod error;
+mod hints;
 mod local_time;
 mod offsets;
 mod schedule;
@@ -33,6 +33,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use boundaries::Boundaries;
+pub use built_in::canonical_name;
 pub use cron::{Expression, InvalidExpression};
 pub use error::CalendarError;
 pub use schedule::Schedule;
@@ -80,7 +81,7 @@ impl fmt::Display for TzdbSource {
 }
 
 impl Zone {
-    /// Opens a zone by IANA name, such as `Europe/Berlin`.
+    /// Opens a zone by IANA name in any letter case, such as `Europe/Berlin`.
     ///
     /// Prefers `/usr/share/zoneinfo`, unless it lacks the zone or is an older release than the
     /// built-in zones.

@@ -3,6 +3,9 @@
 //! The Gregorian calendar repeats every 400 years, weekdays included, and explicit transitions end
 //! well before 2100. Later instants are therefore mapped into the cycle from 2100 to 2500.
 
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
 /// The length of the calendar's cycle: 400 years, 146,097 days, 20,871 weeks.
 pub(crate) const CYCLE_S: i64 = 146_097 * 86_400;
 
@@ -10,7 +13,7 @@ pub(crate) const CYCLE_S: i64 = 146_097 * 86_400;
 const CYCLE_END_S: i64 = 16_725_225_600;
 
 /// One extra year, so that the last lookup still finds its next boundary.
-pub(crate) const LIST_END_S: i64 = CYCLE_END_S + 366 * 86_400;
+const LIST_END_S: i64 = CYCLE_END_S + 366 * 86_400;
 
 /// An interval with a constant offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,13 +48,23 @@ impl Offsets {
         }
     }
 
-    /// Appends a transition, in order. Skips one that changes only the name or the DST flag.
-    pub(crate) fn push(&mut self, at_s: i64, offset_s: i64) {
-        let last = self.changes.last();
-        debug_assert!(last.is_none_or(|last| last.at_s < at_s), "changes in order");
-        if last.map_or(self.first_offset_s, |last| last.offset_s) != offset_s {
-            self.changes.push(Change { at_s, offset_s });
+    /// Lists a zone's transitions after `from`, except those that change only the name or the DST flag.
+    pub(crate) fn of(zone: &TimeZone, from: Timestamp) -> Offsets {
+        let mut offset_s = i64::from(zone.to_offset(from).seconds());
+        let (mut offsets, mut last_s) = (Offsets::new(offset_s), i64::MIN);
+        for change in zone.following(from) {
+            let at_s = change.timestamp().as_second();
+            // If a zone file has no footer, jiff repeats its last transition for ever.
+            if at_s <= last_s || at_s >= LIST_END_S {
+                break;
+            }
+            let before_s = std::mem::replace(&mut offset_s, change.offset().seconds().into());
+            if offset_s != before_s {
+                offsets.changes.push(Change { at_s, offset_s });
+            }
+            last_s = at_s;
         }
+        offsets
     }
 
     /// Maps an instant into the list's range. Returns it and the number of seconds subtracted.

@@ -7,6 +7,9 @@ use crate::cron::Expression;
 use crate::local_time::LocalTime;
 
 const SECOND_US: i64 = 1_000_000;
+const MINUTE_US: i64 = 60 * SECOND_US;
+/// More than any update has changed a zone's offset, short of moving it across the date line.
+const CORRECTION_US_MAX: i64 = 180 * MINUTE_US;
 
 /// Cron expressions in a time zone. A time that several of them match is due once.
 #[derive(Clone, Debug)]
@@ -38,6 +41,26 @@ impl Schedule {
             cron.find_previous_occurrence(from, true).ok()
         });
         times.max()
+    }
+
+    /// Where to continue after a watermark, which is a due time or the instant of an edit.
+    ///
+    /// A whole minute that is not due was so by older zone rules. If the new ones have moved that run to a
+    /// later instant, it must not happen again.
+    pub fn resume_from(&self, watermark_us: i64) -> i64 {
+        let moved = || {
+            let (last_us, next_us) = (
+                self.last_until(watermark_us)?,
+                self.after(watermark_us).next()?,
+            );
+            let shift_us = next_us - watermark_us;
+            (shift_us < watermark_us - last_us && shift_us <= CORRECTION_US_MAX).then_some(next_us)
+        };
+        let is_whole_minute = watermark_us % MINUTE_US == 0;
+        is_whole_minute
+            .then(moved)
+            .flatten()
+            .unwrap_or(watermark_us)
     }
 
     /// Local time minus UTC at an instant, in seconds.

@@ -8,7 +8,7 @@ use std::path::Path;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use crate::offsets::{LIST_END_S, Offsets};
+use crate::offsets::Offsets;
 use crate::{CalendarError, TzdbSource, Zone, built_in};
 
 /// The longest real zone name has 32 bytes.
@@ -26,11 +26,13 @@ const ZONE_FILES: &str = "usr/share/zoneinfo";
 /// What libc assumes for a POSIX rule that has daylight saving time but no dates.
 const DST_DATES_DEFAULT: &str = "M3.2.0,M11.1.0";
 
-/// The years 2025 to 2036, in which two zones must agree to count as the same.
-const COMPARED_S: Range<i64> = 1_735_689_600..2_114_380_800;
+/// The years 2022 to 2024, in which two zones must agree to count as the same. A copy of a zone file may
+/// be too old to know later changes.
+const COMPARED_S: Range<i64> = 1_640_995_200..1_735_689_600;
 
 pub(crate) fn named(root: &Path, name: &str) -> Result<Zone, CalendarError> {
     check_name(name)?;
+    let name = built_in::canonical_name(name);
     let directory = root.join(ZONE_FILES);
     let version = version(&directory)?;
     // Release names are a year and a letter, so they sort chronologically.
@@ -109,7 +111,7 @@ fn from_rule(rule: &str) -> Option<Zone> {
         .ok()?;
     Some(unversioned(
         &format!(":{rule}"),
-        offsets(&zone, Timestamp::UNIX_EPOCH),
+        Offsets::of(&zone, Timestamp::UNIX_EPOCH),
     ))
 }
 
@@ -159,19 +161,7 @@ fn read_zone_file(path: &Path, name: &str) -> Result<Option<Offsets>, CalendarEr
         path: path.to_owned(),
         source,
     })?;
-    Ok(Some(offsets(&zone, Timestamp::MIN)))
-}
-
-fn offsets(zone: &TimeZone, from: Timestamp) -> Offsets {
-    let mut offsets = Offsets::new(i64::from(zone.to_offset(from).seconds()));
-    for change in zone.following(from) {
-        let at_s = change.timestamp().as_second();
-        if at_s >= LIST_END_S {
-            break;
-        }
-        offsets.push(at_s, i64::from(change.offset().seconds()));
-    }
-    offsets
+    Ok(Some(Offsets::of(&zone, Timestamp::MIN)))
 }
 
 /// The trimmed first line; `None` if it is empty or the file does not exist.

@@ -74,8 +74,13 @@ fn zone_files_match_brute_force() {
 fn built_in_zones_match_brute_force() {
     scan_zones(|name| {
         let rules: chrono_tz::Tz = name.parse().expect("a built-in zone");
-        let zone = Zone::built_in(name).expect("a zone");
-        (zone, move |second_s| {
+        // chrono-tz has the release of the zone files.
+        let zone = if super::CHANGED.contains(&name) {
+            Zone::named_under(&super::root(), name)
+        } else {
+            Zone::built_in(name)
+        };
+        (zone.expect("a zone"), move |second_s| {
             let at = DateTime::from_timestamp(second_s, 0).expect("an instant in range");
             let local = at.with_timezone(&rules);
             LocalTime {

@@ -1,7 +1,7 @@
 //! Tests of the calendar's public API.
 //!
-//! `data/boundaries_sample.csv` holds expected values. `data/root` has zone files of the same
-//! release as the built-in zones, so the tests do not depend on the host's.
+//! `data/boundaries_sample.csv` holds expected values. `data/root` has zone files of release 2025b,
+//! so the tests do not depend on the host's. They state no release, or the built-in zones would replace them.
 
 #![expect(clippy::expect_used, reason = "a panic fails the test")]
 
@@ -13,6 +13,9 @@ mod sources;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+
+/// The zones of the test data whose rules have changed since 2025b.
+const CHANGED: [&str; 2] = ["Africa/Casablanca", "Africa/El_Aaiun"];
 
 /// The root of a file system with the zone files.
 fn root() -> PathBuf {
@@ -32,7 +35,7 @@ fn zone_names() -> Vec<String> {
                 .expect("a path in the zone directory");
             if path.is_dir() {
                 pending.push(path);
-            } else if name != Path::new("tzdata.zi") {
+            } else {
                 names.push(name.to_str().expect("a name in UTF-8").to_owned());
             }
         }

@@ -7,7 +7,13 @@ const ROWS: usize = 150;
 
 #[test]
 fn built_in_zones_match_reference_values() {
-    check_sample(Zone::built_in);
+    check_sample(|name| {
+        if super::CHANGED.contains(&name) {
+            Zone::named_under(&super::root(), name)
+        } else {
+            Zone::built_in(name)
+        }
+    });
 }
 
 #[test]

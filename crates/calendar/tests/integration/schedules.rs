@@ -76,7 +76,23 @@ fn refusal_gives_the_cause_and_a_form_that_works() {
         ("@every 5m", "not a known name", "0 2 * * mon-fri"),
         ("0, 30 2 * * *", "missing item", "0,30 2 * * *"),
         ("*/90 * * * *", "step is longer", "30 1/3 * * *"),
-        ("0 */48 * * *", "step is longer", "0 */3 * * *"),
+        ("0 */48 * * *", "step is longer", "0 0 */2 * *"),
+        ("0 0 */45 * *", "longer than the month", "0 0 1 */2 *"),
+        ("0 0 1 */18 *", "longer than the year", "0 0 1 1 *"),
+        (
+            "0 0 * * */14",
+            "longer than the week",
+            "0 0 * * mon#1,mon#3",
+        ),
+        ("0 0 9 ? * 2", "for seconds", "0 9 ? * mon"),
+        ("0 0 9 ? * 2-6 *", "for seconds", "0 9 ? * mon-fri"),
+        ("0 0 9 ? * 1,7", "for seconds", "0 9 ? * sun,sat"),
+        ("0 0 9 ? * 6L", "for seconds", "0 9 ? * friL"),
+        ("0 0 9 ? * 2/2", "for seconds", "0 9 ? * mon-sat/2"),
+        ("0 0 9 ? * L", "for seconds", "0 9 ? * sat"),
+        ("0 0 9 * * 1", "for seconds", "0 9 * * 1"),
+        ("0 9 ? * 2#1 *", "for years", "0 9 ? * mon#1"),
+        ("0 9 ? * 2 *", "for years", "0 9 ? * mon"),
         ("0 2 * *", "too few", "0 2 * * mon-fri"),
         ("", "too few", "0 2 * * mon-fri"),
     ] {
@@ -195,5 +211,65 @@ fn a_year_has_one_daily_run_a_day_and_an_even_quarter_hour_everywhere() {
         let quarters = schedule(&["*/15 * * * *"], zone);
         let expected = (from..=until).step_by(900_000_000).skip(1);
         assert!(quarters.after(from).take(365 * 96).eq(expected), "{zone}");
+    }
+}
+
+#[test]
+fn only_a_leading_star_or_all_hours_make_an_interval() {
+    let runs = |expression, day: &str| {
+        let from = us(&format!("{day}T00:00")) - 3_600_000_001;
+        let berlin = schedule(&[expression], "Europe/Berlin");
+        berlin
+            .after(from)
+            .take_while(|at| *at < from + 4 * 3_600_000_000)
+            .count()
+    };
+    for (expression, in_spring, in_autumn) in [
+        ("15 2-23/24 * * *", 1, 1),
+        ("0/30 2 * * *", 1, 2),
+        ("*/30 2 * * *", 0, 4),
+        ("30 0/1 * * *", 4, 4),
+        ("30 0-23 * * *", 4, 4),
+        ("30 0-22 * * *", 5, 3),
+    ] {
+        let found = ["2027-03-28", "2027-10-31"].map(|day| runs(expression, day));
+        assert_eq!(found, [in_spring, in_autumn], "{expression}");
+    }
+}
+
+#[test]
+fn stored_expression_with_a_refused_step_still_runs() {
+    let stored = Expression::parse_stored("0 0 */45 * *").expect("an expression");
+    let monthly = Schedule::new(vec![stored], Zone::built_in("UTC").expect("a zone"));
+    assert_due(&monthly, "2027-01-02T00:00", &["2027-02-01T00:00"]);
+}
+
+/// Since November 2026, Vancouver stays on -07:00, and Casablanca is on UTC.
+#[test]
+fn built_in_rules_are_current() {
+    let offset_h = |zone| schedule(&[], zone).offset_s(us("2027-01-05T00:00")) / 3_600;
+    assert_eq!(
+        ["America/Vancouver", "Africa/Casablanca"].map(offset_h),
+        [-7, 0]
+    );
+}
+
+#[test]
+fn run_that_new_zone_rules_move_happens_once() {
+    let daily = schedule(&["0 2 * * *"], "UTC");
+    for (watermark, next) in [
+        // By the old rules, 02:00 was an hour earlier or later.
+        ("05T01:00", "06T02:00"),
+        ("05T03:00", "06T02:00"),
+        ("05T02:00", "06T02:00"),
+        // An edit.
+        ("05T01:00:00.25", "05T02:00"),
+    ] {
+        let from_us = daily.resume_from(us(&format!("2027-01-{watermark}")));
+        assert_eq!(
+            daily.after(from_us).next(),
+            Some(us(&format!("2027-01-{next}"))),
+            "{watermark}"
+        );
     }
 }

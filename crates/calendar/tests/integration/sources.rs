@@ -10,6 +10,7 @@ use tempfile::TempDir;
 const SECOND_US: i64 = 1_000_000;
 const HOUR_US: i64 = 3_600 * SECOND_US;
 const DAY_US: i64 = 86_400 * SECOND_US;
+const BUILT_IN: TzdbSource = TzdbSource::BuiltIn { version: "2026f" };
 const NEW_YORK: &str = "America/New_York";
 /// 2026-03-08T05:30:00Z in microseconds: half an hour into a day of 23 hours in New York.
 const SHORT_DAY_US: i64 = 1_772_947_800 * SECOND_US;
@@ -57,13 +58,7 @@ fn malformed_names_are_rejected() {
 #[test]
 fn unknown_name_error_lists_searched_locations() {
     let longest = "A".repeat(64);
-    for name in [
-        "Europe/Atlantis",
-        "Europe",
-        "europe/berlin",
-        "tzdata",
-        &longest,
-    ] {
+    for name in ["Europe/Atlantis", "Europe", "tzdata", &longest] {
         let error = Zone::named_under(&super::root(), name)
             .expect_err(name)
             .to_string();
@@ -80,6 +75,37 @@ fn unknown_name_error_lists_searched_locations() {
 }
 
 #[test]
+fn names_are_found_in_any_letter_case() {
+    for name in ["europe/berlin", "EUROPE/BERLIN"] {
+        let from_file = Zone::named_under(&super::root(), name).expect(name);
+        assert_eq!(from_file.source(), &TzdbSource::System { version: None });
+        assert_eq!(from_file.name(), "Europe/Berlin");
+        assert_eq!(Zone::built_in(name).expect(name).name(), "Europe/Berlin");
+    }
+}
+
+#[test]
+fn zone_file_without_a_footer_keeps_its_last_offset() {
+    let machine = Machine::new();
+    machine.add_zone(NEW_YORK);
+    let path = machine.zone_files().join(NEW_YORK);
+    let mut bytes = fs::read(&path).expect("a file");
+    bytes.pop();
+    let footer = bytes
+        .iter()
+        .rposition(|byte| *byte == b'\n')
+        .expect("a footer");
+    fs::write(&path, [&bytes[..footer], b"\n\n"].concat()).expect("a written file");
+    let zone = Zone::named_under(machine.root(), NEW_YORK).expect("a zone");
+    let later_us = 146_097 * DAY_US;
+    let end_us = zone.boundaries_after(SHORT_DAY_US + later_us).day_us;
+    assert_eq!(
+        end_us % DAY_US,
+        zone.boundaries_after(end_us + 150 * DAY_US).day_us % DAY_US
+    );
+}
+
+#[test]
 fn leap_second_zones_are_rejected() {
     let error = Zone::named("right/Europe/Berlin").expect_err("a zone below right/");
     assert!(
@@ -91,10 +117,13 @@ fn leap_second_zones_are_rejected() {
 #[test]
 fn zone_files_and_built_in_zones_agree() {
     for name in super::zone_names() {
+        if super::CHANGED.contains(&&*name) {
+            continue;
+        }
         let from_file = Zone::named_under(&super::root(), &name).expect("a zone file");
         let built_in = Zone::built_in(&name).expect("a built-in zone");
-        assert_eq!(from_file.source().to_string(), "system 2025b", "{name}");
-        assert_eq!(built_in.source().to_string(), "built-in 2025b", "{name}");
+        assert_eq!(from_file.source(), &TzdbSource::System { version: None });
+        assert_eq!(built_in.source(), &BUILT_IN);
         assert_eq!((from_file.name(), built_in.name()), (&*name, &*name));
         // A step of just over 12 hours samples both sides of every transition up to 2099.
         let step_us = DAY_US / 2 + 1_000_003;
@@ -123,13 +152,13 @@ fn every_built_in_name_opens_on_the_host() {
 fn zone_files_are_preferred_unless_outdated() {
     let cases = [
         (
-            Some(("tzdata.zi", "# version 2026c\n# and so on\n")),
-            "system 2026c",
+            Some(("tzdata.zi", "# version 2027c\n# and so on\n")),
+            "system 2027c",
         ),
-        (Some(("tzdata.zi", "# version 2025b\n")), "system 2025b"),
-        (Some(("tzdata.zi", "# version 2025a\n")), "built-in 2025b"),
-        (Some(("+VERSION", "2026a\n")), "system 2026a"),
-        (Some(("+VERSION", "2024b")), "built-in 2025b"),
+        (Some(("tzdata.zi", "# version 2026f\n")), "system 2026f"),
+        (Some(("tzdata.zi", "# version 2026e\n")), "built-in 2026f"),
+        (Some(("+VERSION", "2027a\n")), "system 2027a"),
+        (Some(("+VERSION", "2024b")), "built-in 2026f"),
         (Some(("tzdata.zi", "")), "system, unknown version"),
         (None, "system, unknown version"),
     ];
@@ -149,7 +178,7 @@ fn zone_files_are_preferred_unless_outdated() {
 fn missing_zone_file_falls_back_to_built_in() {
     let machine = Machine::new();
     let zone = Zone::named_under(machine.root(), NEW_YORK).expect("a built-in zone");
-    assert_eq!(zone.source(), &TzdbSource::BuiltIn { version: "2025b" });
+    assert_eq!(zone.source(), &BUILT_IN);
     assert_eq!(zone.boundaries_after(SHORT_DAY_US).day_us, SHORT_DAY_END_US);
 }
 

@@ -46,7 +46,8 @@ impl Zones {
             return Err(CalendarError::BadName { name });
         }
         let zone = Zone::named(name)?;
-        self.lock().insert(name.into(), zone.clone());
+        // Not under `name`, which has any number of spellings.
+        self.lock().insert(zone.name().into(), zone.clone());
         Ok(zone)
     }
 
