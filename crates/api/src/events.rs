@@ -336,6 +336,13 @@ pub struct NodeDefinition {
     /// The quota under which its jobs run (S79).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<String>,
+    /// Workers and groups that replace the targets of its steps' events (S237); at most [`TARGETS_MAX`].
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, TARGETS_MAX>"
+    )]
+    pub targets: Vec<String>,
     /// The nodes whose steps must succeed before this one's is submitted. Needs `run: cluster` (S206).
     #[serde(
         default,

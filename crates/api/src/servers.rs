@@ -343,6 +343,12 @@ pub struct JobOffer {
     /// The due time, if a schedule submitted this job or the one that it reruns (S199).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at: Option<Timestamp>,
+    /// The time zone of that schedule, unless it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// The due time in RFC 3339 with the offset of that zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduled_at_local: Option<String>,
 }
 
 /// The request body of a [`crate::events::StartAction`].

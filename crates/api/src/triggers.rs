@@ -19,9 +19,10 @@ pub struct ScheduleStatus {
     pub next_runs: Vec<String>,
     /// Runs whose job was admitted.
     pub submitted: u64,
-    /// Runs that were due while the cluster was down, or between a backup and its restore.
+    /// Runs that were due while the cluster was down, between a backup and its restore or just before an edit, and
+    /// those that had not begun by the next due time.
     pub missed: u64,
-    /// Runs that were due while the previous scheduled job was unfinished.
+    /// Runs that were due while the previous scheduled job had begun and was unfinished.
     pub skipped: u64,
     /// Runs that a limit or a full cluster turned away.
     pub rejected: u64,

@@ -81,7 +81,7 @@ pub use waiting::serve_waiting;
 pub mod normalize {
     pub use crate::convert::normalize::{
         BUDGET_BYTES_DEFAULT, FAILED_RETENTION_S_DEFAULT, PLANS_MAX, category_definition,
-        cluster_settings, cron_expression, event_definition, quota_definition,
+        cluster_settings, cron_expression, event_definition, quota_definition, without_escapes,
     };
 }
 

@@ -44,8 +44,7 @@ impl NumberIndex {
         let entries = self
             .shards
             .get(shard_of(hash))
-            .map(|shard| shard.iter_hash(spread(hash)))
-            .unwrap_or_default();
+            .map_or_default(|shard| shard.iter_hash(spread(hash)));
         entries
             .filter(move |entry| tag(**entry) == tag(hash))
             .map(|entry| entry >> TAG_BITS)

@@ -279,7 +279,7 @@ impl<W: Weight> Ranked<W> {
         while let Node::Inner(branches) = &mut self.root
             && branches.len() <= 1
         {
-            self.root = branches.pop().map(|only| only.node).unwrap_or_default();
+            self.root = branches.pop().map_or_default(|only| only.node);
         }
         removed
     }

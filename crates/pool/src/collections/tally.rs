@@ -23,6 +23,10 @@ impl<K: Ord + Clone> Tally<K> {
         }
     }
 
+    pub(crate) fn get(&self, key: &K) -> u64 {
+        self.totals.get(key).copied().unwrap_or(0)
+    }
+
     /// The greatest key wins a tie.
     pub(crate) fn largest(&self) -> Option<&K> {
         self.ranked.last().map(|(_, key)| key)

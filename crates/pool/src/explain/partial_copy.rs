@@ -113,7 +113,8 @@ impl<'a> DryRunner<'a> {
         let inheritable = events
             .iter()
             .filter_map(|stored| stored.event.params.as_deref());
-        state.jobs.adopt_sizes(&self.state.jobs, inheritable);
+        let ids = events.iter().map(|stored| (*stored.event.id).into());
+        state.jobs.adopt_sizes(&self.state.jobs, ids, inheritable);
         for (scope, gate) in gates {
             state.scheduler().set_gate(scope, gate);
         }

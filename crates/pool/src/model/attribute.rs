@@ -16,9 +16,10 @@ use crate::model::command::Command;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, BOUND_READS, CHOSEN_IDS, CLUSTER_WORKFLOWS,
     DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, IMMEDIATE_CONFIRMATIONS, INHERITED_PLACES,
-    KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK, PARENT_LIMITS,
-    QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS,
-    STEPS_IN_EVENT_POOLS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK, NODE_TARGETS,
+    PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS,
+    WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -168,6 +169,12 @@ pub enum Attribute {
     Inheritance(Vec<PlanInheritance>),
     /// A new key reads only its bindings and its owner's jobs (S230).
     ReadsBound,
+    /// A scheduled job's event was changed after its submission. Only stored jobs have it (S233).
+    Outdated,
+    /// A run's failure is that of a step, which counts for both. Only stored jobs have it (S235).
+    FailedInStep,
+    /// The targets of each node of a workflow, in their order. Each of its jobs keeps a copy (S237).
+    NodeTargets(Arc<[Vec<Box<str>>]>),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -288,6 +295,9 @@ impl Attribute {
             Self::OnlyImmediate => ("confirm_immediate", IMMEDIATE_CONFIRMATIONS, &[Submit]),
             Self::Inheritance(_) => ("plans", DECLARED_LIMITS, &[Quota]),
             Self::ReadsBound => ("read", BOUND_READS, &[NewKey]),
+            Self::Outdated => ("outdated", TRIGGER_SAFEGUARDS, &[]),
+            Self::FailedInStep => ("failed in a step", TRIGGER_SAFEGUARDS, &[]),
+            Self::NodeTargets(_) => ("targets of a node", NODE_TARGETS, &[Event]),
         }
     }
 

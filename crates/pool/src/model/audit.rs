@@ -184,6 +184,7 @@ pub enum Field {
     NodesParams,
     NodePools,
     Dedicated,
+    NodesTargets,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

@@ -200,7 +200,10 @@ pub(crate) fn options_bytes(job: &Job, options: &JobOptions) -> u64 {
 
 pub(crate) fn attributes_bytes(attributes: &[Attribute]) -> u64 {
     let costs = find_attribute!(attributes, CostsMax).map_or(0, |costs| 1 + costs.len());
-    ((attributes.iter().filter(|it| it.is_job_data()).count() + costs) * OPTION_BYTES) as u64
+    let lists = find_attribute!(attributes, NodeTargets).map_or(&[][..], |lists| lists);
+    let targets: usize = lists.iter().map(|list| 1 + list.len()).sum();
+    let count = attributes.iter().filter(|it| it.is_job_data()).count();
+    ((count + costs) * OPTION_BYTES + targets * TARGET_BYTES) as u64
 }
 
 pub(crate) fn run_bytes(graph: &Graph, run: &Run) -> u64 {

@@ -4,7 +4,6 @@ use crate::engine::ClusterState;
 use crate::model::job::State;
 use crate::model::time::Instant;
 use crate::model::triggers::{EventTriggers, NotificationState, RunTotals, ScheduleState};
-use crate::model::workflow::Run;
 
 /// How long after its first contact with a leader a worker has reported the results that it kept.
 const REPORT_DELAY_S: u64 = 3;
@@ -47,15 +46,13 @@ impl ClusterState {
             };
             self.fleet.get(attempt.worker?)
         };
-        let steps = self
-            .jobs
-            .run(job)
-            .into_iter()
-            .flat_map(Run::unfinished_jobs);
-        steps.chain([job]).filter_map(worker).any(|worker| {
-            worker.seen_under < self.header.takeovers
-                || now < worker.heard_at.plus_s(REPORT_DELAY_S)
-        })
+        self.jobs
+            .with_unfinished_steps(job)
+            .filter_map(worker)
+            .any(|worker| {
+                worker.seen_under < self.header.takeovers
+                    || now < worker.heard_at.plus_s(REPORT_DELAY_S)
+            })
     }
 
     /// The events that need a notification, by its earliest time.
@@ -72,20 +69,7 @@ impl ClusterState {
     /// The earliest due time of a scheduled job that waits for its first attempt.
     #[must_use]
     pub fn oldest_waiting_run(&self) -> Option<Instant> {
-        let has_begun = |number| {
-            let job = self.jobs.get(number);
-            job.is_none_or(|job| job.retries > 0 || matches!(job.state, State::Active(_)))
-        };
-        self.triggers.runs().find_map(|(due, number)| {
-            // A workflow is active at once, even if no worker takes its first step.
-            let has_run = self.jobs.run(number).map_or_else(
-                || has_begun(number),
-                |run| {
-                    run.steps.iter().any(|it| it.end().is_some())
-                        || run.unfinished_jobs().any(has_begun)
-                },
-            );
-            (!has_run).then_some(due)
-        })
+        let mut runs = self.triggers.runs();
+        runs.find_map(|(due, number)| self.jobs.is_yet_to_begin(number).then_some(due))
     }
 }

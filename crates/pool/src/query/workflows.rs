@@ -1,6 +1,8 @@
 //! The runs of workflows and their steps (S206–S210).
 
-use alloc::sync::Arc;
+use alloc::collections::BinaryHeap;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use crate::engine::ClusterState;
 use crate::model::attribute::find_attribute;
@@ -8,6 +10,7 @@ use crate::model::definitions::Node;
 use crate::model::job::JobNumber;
 use crate::model::pause::Pause;
 use crate::model::workflow::{Graph, Run, StepId};
+use crate::parts::jobs::StepNeed;
 
 impl ClusterState {
     /// `None` unless the event is a workflow with `run: cluster`.
@@ -42,24 +45,46 @@ impl ClusterState {
         self.gates().pause_of_run(run)
     }
 
-    /// The steps for which a [`crate::workflow::StepRequest`] would take effect.
+    /// The steps for which a [`crate::workflow::StepRequest`] would take effect. Higher priorities come first, and
+    /// the workflows of one priority take turns.
     pub fn due_steps(&self) -> impl Iterator<Item = StepId> {
-        let has_room = self.jobs.check_cluster_room(&self.header).is_ok();
-        let runs = (self.unpaused_workflows()).flat_map(|it| self.jobs.runs_with_due_steps(it));
-        let steps = runs.flat_map(|run| self.jobs.due_steps(run));
-        steps.filter(move |id| has_room || self.jobs.step(*id).is_some_and(|it| it.job.is_some()))
+        let mut lines = Vec::from_iter(self.lines_of_due_steps());
+        let rank = |(priority, id): (i8, StepId), turn: u64, line: usize| {
+            Reverse((Reverse(priority), turn, id.run, id.node, line))
+        };
+        let firsts = lines.iter_mut().enumerate();
+        let firsts = firsts.filter_map(|(line, steps)| Some(rank(steps.next()?, 0, line)));
+        let mut heads = BinaryHeap::from_iter(firsts);
+        core::iter::from_fn(move || {
+            let Reverse((_, turn, run, node, line)) = heads.pop()?;
+            heads.extend(lines[line].next().map(|step| rank(step, turn + 1, line)));
+            Some(StepId { run, node })
+        })
     }
 
-    /// Whether a step is due and the cluster has room for it. It is cheap enough to call after every entry.
+    /// Whether [`Self::due_steps`] has any. It is cheap enough to call after every entry.
     #[must_use]
     pub fn has_due_steps(&self) -> bool {
-        self.unpaused_workflows().next().is_some()
-            && self.jobs.check_cluster_room(&self.header).is_ok()
+        self.lines_of_due_steps()
+            .any(|mut steps| steps.next().is_some())
     }
 
-    fn unpaused_workflows(&self) -> impl Iterator<Item = &Arc<str>> {
+    /// The due steps of each workflow that is not paused, apart from those for which it has no room.
+    fn lines_of_due_steps(&self) -> impl Iterator<Item = impl Iterator<Item = (i8, StepId)>> {
         let events = self.jobs.events_with_due_steps();
-        events.filter(|event| self.gates().pause_of_event(event, self.now()).is_none())
+        let events =
+            events.filter(|event| self.gates().pause_of_event(event, self.now()).is_none());
+        events.flat_map(move |event| {
+            let needs = StepNeed::ALL.into_iter().filter(move |need| {
+                *need == StepNeed::Admission || self.jobs.has_room_for_step(event, &self.header)
+            });
+            needs.map(move |need| self.jobs.due_steps_of_event(event, need))
+        })
+    }
+
+    /// The jobs of a run's steps that have failed, and were neither rerun nor dismissed.
+    pub fn failed_steps(&self, run: JobNumber) -> impl Iterator<Item = JobNumber> {
+        self.jobs.failed_steps(run)
     }
 
     /// The parameters of a step's event, its run and its node.

@@ -90,8 +90,7 @@ impl Replica {
             .core
             .zones
             .calendar(period, self.now())
-            .map(|calendar| calendar.boundaries)
-            .unwrap_or_default()
+            .map_or_default(|calendar| calendar.boundaries)
     }
 
     /// When the next month begins after `at`, if months begin on this day. `None` if the zone cannot be opened.

@@ -211,7 +211,7 @@ impl Database {
             Ok(found) => {
                 let whole = self.manifests.contains_key(found.generation.to_be_bytes());
                 let whole = whole.map_err(|cause| self.failed(cause))?;
-                Some(found).filter(|_| !whole)
+                (!whole).then_some(found)
             }
             Err(error) => {
                 tracing::warn!(%error, "discarding partial snapshot");

@@ -8,9 +8,10 @@ use fermata_pool::command::{Event, EventKind};
 use fermata_pool::id::ScopeId;
 use fermata_pool::query::JobError;
 use fermata_pool::time::Instant;
+use fermata_pool::workflow::targets_of_node;
 
 use super::visibility::Visibility;
-use super::{event_status, full_queue, pools, reasons, status};
+use super::{event_status, full_queue, pools, reasons, status, steps};
 
 /// These bound the time for which the read lock is held.
 const STEP_EVENTS_MAX: usize = 32;
@@ -27,12 +28,14 @@ pub(crate) fn condition(
         visibility,
         at,
     };
-    let is_scheduled = event.enabled && state.schedule_state(&event.id).is_some();
-    let mut found = reader.obstacles(event, is_scheduled.then_some(&event.targets));
+    let is_triggered =
+        state.schedule_state(&event.id).is_some() || state.notification_state(&event.id).is_some();
+    let is_triggered = event.enabled && is_triggered;
+    let mut found = reader.obstacles(event, is_triggered.then_some(&event.targets));
     for reason in &mut found {
         reader.note_spared_steps(event, reason);
     }
-    found.extend(reader.of_steps(event, is_scheduled));
+    found.extend(reader.of_steps(event, is_triggered));
     found.extend(reader.last_failure(event));
     found.extend(reader.of_notify_target(event));
     if !event.enabled {
@@ -102,8 +105,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// What holds up the event's jobs. `scheduled_on` has the targets of its next scheduled job, if it has one.
-    fn obstacles(self, event: &Event, scheduled_on: Option<&Vec<Box<str>>>) -> Vec<Reason> {
+    /// What holds up the event's jobs. `triggered_on` has the targets of the next job that the cluster submits, if any.
+    fn obstacles(self, event: &Event, triggered_on: Option<&[Box<str>]>) -> Vec<Reason> {
         let Self {
             state, visibility, ..
         } = self;
@@ -122,8 +125,8 @@ impl Reader<'_> {
         }
         let own_pool = scopes.first();
         found.extend(own_pool.and_then(|(id, _)| full_queue::reason(state, id, visibility)));
-        // Without a schedule, an idle event may be meant for `exec`, which needs no worker.
-        if let Some(targets) = scheduled_on.filter(|_| event.kind == EventKind::Event)
+        // Otherwise an idle event may be meant for `exec`, which needs no worker.
+        if let Some(targets) = triggered_on.filter(|_| event.kind == EventKind::Event)
             && visibility.is_all()
             && !state.has_worker_for(&event.id, targets)
             && lacking.is_empty()
@@ -156,16 +159,24 @@ impl Reader<'_> {
     }
 
     /// What would stop the steps of a workflow that the cluster runs.
-    fn of_steps(self, workflow: &Event, is_scheduled: bool) -> Vec<Reason> {
+    fn of_steps(self, workflow: &Event, is_triggered: bool) -> Vec<Reason> {
         let state = self.state;
         let nodes = state.event_graph(&workflow.id).map(|_| &workflow.nodes);
         let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
-        let steps = nodes.into_iter().flatten().filter_map(|node| {
-            let id = node.event.as_deref().filter(|id| seen.insert(*id))?;
-            let is_visible = self.visibility.sees_event(state, id);
-            is_visible.then_some((node, id))
-        });
-        for (node, id) in steps.take(STEP_EVENTS_MAX) {
+        let steps = nodes
+            .into_iter()
+            .flatten()
+            .enumerate()
+            .filter_map(|(at, node)| {
+                let targets = targets_of_node(state.event_attributes(&workflow.id), at);
+                let id = node
+                    .event
+                    .as_deref()
+                    .filter(|id| seen.insert((*id, targets)))?;
+                let is_visible = self.visibility.sees_event(state, id);
+                is_visible.then_some((node, id, targets))
+            });
+        for (node, id, own_targets) in steps.take(STEP_EVENTS_MAX) {
             let event = match step_event(state, id) {
                 Ok(event) => event,
                 Err(problem) => {
@@ -175,9 +186,12 @@ impl Reader<'_> {
                     continue;
                 }
             };
-            let inherits_targets = event.targets.is_empty();
-            let targets = &if inherits_targets { workflow } else { event }.targets;
-            let mut holds = self.obstacles(event, is_scheduled.then_some(targets));
+            let lists = [own_targets, &event.targets, &workflow.targets];
+            let targets = lists
+                .into_iter()
+                .find(|it| !it.is_empty())
+                .unwrap_or_default();
+            let mut holds = self.obstacles(event, is_triggered.then_some(targets));
             holds.retain(|it| it.severity < Severity::Info);
             if !state.step_uses_event_pool(&workflow.id, node) {
                 holds.retain(|it| !is_of_own_pool(event, it));
@@ -195,10 +209,25 @@ impl Reader<'_> {
         if !self.visibility.sees_event(self.state, target) {
             return None;
         }
-        let message = why_cannot_notify(self.state, target)?;
+        let message = why_cannot_notify(self.state, target).or_else(|| self.why_unheard(target))?;
         let mut shown = reason("cannot_notify", State::Blocked, Severity::Warning);
         shown.message = message;
         Some(shown)
+    }
+
+    /// What keeps the notifications that the cluster submits to an event from arriving.
+    fn why_unheard(self, id: &str) -> Option<String> {
+        let target = self.state.event(id)?.definition;
+        let mut found = self.obstacles(target, Some(&target.targets));
+        found.extend(self.of_steps(target, true));
+        let has_cases = self.state.notification_state(id)?.unreported() > 0;
+        found.extend(self.last_failure(target).filter(|_| has_cases));
+        let is_stuck =
+            |it: &&Reason| matches!(it.state, State::Paused | State::Blocked | State::Failing);
+        let cause = &found.iter().find(is_stuck)?.message;
+        Some(format!(
+            "no notification arrives at event \"{id}\": {cause}"
+        ))
     }
 
     fn last_failure(self, event: &Event) -> Option<Reason> {
@@ -206,6 +235,9 @@ impl Reader<'_> {
         let error = JobError::of(view.job).filter(|_| self.state.is_open_failure(&view))?;
         let mut shown = reason("last_failed", State::Failing, Severity::Critical);
         shown.message = format!("its last job failed: {}", error.line);
+        if let Some(cause) = steps::cause_of_time_limit(self.state, &view) {
+            shown.message += &format!(": {cause}");
+        }
         shown.job = Some(view.job.id.to_string());
         Some(shown)
     }

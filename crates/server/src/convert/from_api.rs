@@ -3,7 +3,7 @@
 //! Invalid input is rejected here so that it never reaches the log (S6). Checks that depend on the
 //! state, such as a missing event or a configured limit, are left to the pool.
 
-use super::schedules::parse_expressions;
+use super::schedules::check_expressions;
 use fermata_api::events::{self, Algorithm, EventType};
 use fermata_api::headers::IDEMPOTENCY_KEY;
 use fermata_api::jobs::{self, JobState};
@@ -24,6 +24,7 @@ use fermata_pool::limits::{
 use fermata_pool::query::StateKind;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::EventTriggers;
+use fermata_pool::workflow::check_node_targets;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING};
 use http::uri::Scheme;
 use http::{HeaderName, HeaderValue, Uri};
@@ -98,11 +99,19 @@ pub(crate) fn event_attributes(
     let max = body.max.map(|max| number("max", max)).transpose()?;
     let graph = super::workflows::graph(body).map_err(invalid)?;
     let node_pools = super::workflows::node_pools(body).map_err(invalid)?;
-    Ok([rates, timeout, max.map(Attribute::Max), graph, node_pools]
-        .into_iter()
-        .flatten()
-        .chain(super::triggers::attributes(body))
-        .collect())
+    let node_targets = super::workflows::node_targets(body);
+    Ok([
+        rates,
+        timeout,
+        max.map(Attribute::Max),
+        graph,
+        node_pools,
+        node_targets,
+    ]
+    .into_iter()
+    .flatten()
+    .chain(super::triggers::attributes(body))
+    .collect())
 }
 
 /// Validates an event's graph and triggers, except its time zone, which only the leader can look up.
@@ -115,9 +124,8 @@ pub(crate) fn check_event_attributes(
     }
     let triggers = EventTriggers::of(attributes);
     triggers.check(event).map_err(invalid)?;
-    parse_expressions(triggers.schedule)
-        .map(drop)
-        .map_err(invalid)
+    check_node_targets(event, attributes).map_err(invalid)?;
+    check_expressions(triggers.schedule).map_err(invalid)
 }
 
 pub(crate) fn event(body: events::EventDefinition, id: &str) -> Result<Event, ProblemDetails> {

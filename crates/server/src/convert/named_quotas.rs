@@ -4,6 +4,7 @@ use fermata_api::named_quotas::{
     self as api, QuotaUsage, RateUsage, TIME_ZONE_DEFAULT, TenantUsage,
 };
 use fermata_api::problem::ProblemDetails;
+use fermata_calendar::canonical_name;
 use fermata_pool::ClusterState;
 use fermata_pool::id::QuotaWindow;
 use fermata_pool::limits::{InvalidField, Style};
@@ -72,7 +73,7 @@ fn length(rate: &api::QuotaRate) -> Result<Length, InvalidField> {
             "none unless the period is month",
         ));
     }
-    let zone = rate.time_zone.as_deref().unwrap_or(TIME_ZONE_DEFAULT);
+    let zone = canonical_name(rate.time_zone.as_deref().unwrap_or(TIME_ZONE_DEFAULT));
     if split_calendar_name(zone).0 != zone {
         return Err(InvalidField::new(
             "time_zone",

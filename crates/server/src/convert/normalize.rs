@@ -1,5 +1,8 @@
 //! The functions of [`crate::normalize`].
 
+use std::borrow::Cow;
+
+use anstream::adapter::strip_str;
 use fermata_api::events::{Category, EventDefinition};
 use fermata_api::named_quotas::Quota;
 use fermata_api::problem::ProblemDetails;
@@ -81,4 +84,16 @@ fn stored<T>(definition: &T) -> Stored<'_, T> {
         definition,
         revision: 0,
     }
+}
+
+/// Removes the terminal escape sequences from a job's output.
+#[must_use]
+pub fn without_escapes(output: &str) -> Cow<'_, str> {
+    const ESCAPE: char = '\u{1b}';
+    if !output.contains(ESCAPE) {
+        return Cow::Borrowed(output);
+    }
+    // Line by line, or a sequence that never ends would swallow the error after it.
+    let lines = output.split('\n').map(|line| strip_str(line).to_string());
+    Cow::Owned(Vec::from_iter(lines).join("\n"))
 }

@@ -1,16 +1,23 @@
 //! Opens the schedule of an event (S198).
 
-use fermata_calendar::{CalendarError, Expression, Schedule};
+use fermata_calendar::{CalendarError, Expression, InvalidExpression, Schedule};
 use fermata_pool::limits::InvalidField;
 use fermata_replica::Replica;
 
-/// Parses the cron expressions of an event.
+/// Validates the cron expressions of an edit.
 ///
 /// # Errors
 /// Names the first invalid one, and a form that works.
-pub(crate) fn parse_expressions(texts: &[Box<str>]) -> Result<Vec<Expression>, InvalidField> {
+pub(crate) fn check_expressions(texts: &[Box<str>]) -> Result<(), InvalidField> {
+    parse_with(Expression::parse, texts).map(drop)
+}
+
+fn parse_with(
+    parser: fn(&str) -> Result<Expression, InvalidExpression>,
+    texts: &[Box<str>],
+) -> Result<Vec<Expression>, InvalidField> {
     let parse = |(position, text): (usize, &str)| {
-        Expression::parse(text).map_err(|error| {
+        parser(text).map_err(|error| {
             let given = format!("{text:?}, {}", error.cause);
             InvalidField::new(format!("schedule[{position}]"), given, error.allowed)
         })
@@ -37,5 +44,8 @@ pub(crate) fn open(
         let allowed = "an IANA time zone such as Europe/Berlin or UTC";
         InvalidField::new("time_zone", format_args!("{name:?}"), allowed)
     })?;
-    Ok(Schedule::new(parse_expressions(expressions)?, zone))
+    Ok(Schedule::new(
+        parse_with(Expression::parse_stored, expressions)?,
+        zone,
+    ))
 }

@@ -8,7 +8,7 @@ use fermata_pool::ClusterState;
 use fermata_pool::attribute::find_attribute;
 use fermata_pool::command::{Event, Executor};
 use fermata_pool::job::{JobNumber, Note, State};
-use fermata_pool::outcome::Refusal;
+use fermata_pool::outcome::{Reason, Refusal};
 use fermata_pool::query::JobView;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::workflow;
@@ -16,7 +16,7 @@ use fermata_pool::workflow;
 use super::submission::NewJob;
 use super::to_api::{text, time};
 use super::visibility::Visibility;
-use super::{pauses, rejections, why};
+use super::{pauses, reasons, rejections, why};
 
 /// How many waiting steps of one run get an exact cause, since each costs as much as a `why`.
 const EXPLAINED_MAX: usize = 16;
@@ -148,11 +148,48 @@ fn of_record(state: &ClusterState, run: JobNumber, step: &workflow::Step) -> Ste
 
 /// A run's time limit cancels its waiting steps, and the reader then wants to know what held them up.
 fn cause_of_no_start(step: &JobView<'_>) -> Option<String> {
-    let reason = step.job.meta.iter().find_map(|line| match line.note {
-        Note::Queued(reason) => Some(format!(" (queued: {})", reason.code())),
-        _ => None,
+    for line in step.job.meta.iter().rev() {
+        let awaited = match line.note {
+            Note::Confirmed { .. } | Note::LinesLeftOut => return None,
+            Note::Queued(Reason::NoWorker) => {
+                let targets =
+                    Vec::from_iter(step.spec.named_targets().iter().map(ToString::to_string));
+                &format!("for a worker{}", reasons::in_targets(&targets))
+            }
+            Note::Queued(Reason::RateLimited) => "for a rate limit",
+            Note::Queued(_) => "for a free slot",
+            Note::QueuedBehind => "behind earlier jobs",
+            _ => continue,
+        };
+        return Some(format!("waited {awaited}"));
+    }
+    Some("never started".to_owned())
+}
+
+/// If a run has reached its time limit, the step that held it up, and any that had failed.
+pub(super) fn cause_of_time_limit(state: &ClusterState, view: &JobView<'_>) -> Option<String> {
+    if !matches!(&view.job.state, State::Ended(end) if end.result == Err(Reason::TimeLimit)) {
+        return None;
+    }
+    let steps = of_run(state, view, &Visibility::ALL);
+    let first = |wanted| steps.iter().find(|step| step.state == wanted);
+    let stopped = first(StepState::Cancelled).map(|step| {
+        let cause = match (&step.cause, step.started_at) {
+            (Some(cause), _) => cause,
+            (None, Some(_)) => "was still running",
+            (None, None) => "had not finished",
+        };
+        format!("step {} {cause}", step.node)
     });
-    (step.job.attempt == 0).then(|| format!("it never started{}", reason.unwrap_or_default()))
+    let stopped = stopped.or_else(|| {
+        Some(format!(
+            "step {} was not submitted",
+            first(StepState::Skipped)?.node
+        ))
+    });
+    let failed = first(StepState::Failed)
+        .and_then(|it| Some(format!("step {} failed: {}", it.node, it.error.as_ref()?)));
+    text(&Vec::from_iter(stopped.into_iter().chain(failed)).join("; "))
 }
 
 /// The state of a step without a job, and its cause.

@@ -104,6 +104,7 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>, detail: Deta
                 .unzip();
             if let Some(error) = &mut shown.error
                 && let Some(cause) = meta_log::pause_or_event_max(cluster_state, view)
+                    .or_else(|| super::steps::cause_of_time_limit(cluster_state, view))
             {
                 *error = format!("{error}: {cause}");
             }
@@ -188,6 +189,7 @@ pub(crate) fn offer(state: &ClusterState, view: &JobView<'_>, attempt: &Attempt)
     offer.tenant = options.tenant.as_deref().map(Into::into);
     let due = fermata_pool::find_attribute!(state.job_attributes(view.number), ScheduledAt);
     offer.scheduled_at = due.copied().map(time);
+    offer.time_zone = due.and_then(|_| super::triggers::zone_of_job(state, view));
     offer
 }
 

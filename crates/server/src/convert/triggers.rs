@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 
 use fermata_api::events::EventDefinition;
+use fermata_api::servers::JobOffer;
 use fermata_api::triggers::{Case, Notification, ScheduleStatus};
+use fermata_calendar::canonical_name;
 use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
+use fermata_pool::query::JobView;
 use fermata_pool::time::Instant;
 use fermata_pool::triggers::{self, Cause, EventTriggers, NotificationState};
 use fermata_replica::Replica;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::normalize::cron_expression;
+use super::steps;
 use super::to_api::time;
 use super::visibility::Visibility;
 
@@ -25,11 +29,13 @@ pub(super) fn attributes(body: &EventDefinition) -> Vec<Attribute> {
     let text = |field: &Option<Option<String>>| Some(field.as_ref()?.as_deref().map(Box::from));
     let expressions = body.expressions().iter();
     let schedule = Vec::from_iter(expressions.map(|text| cron_expression(text).into()));
+    let zone = body.time_zone.as_ref();
+    let zone = zone.map(|name| name.as_deref().map(|name| canonical_name(name).into()));
     let attributes = [
         body.schedule
             .is_some()
             .then_some(Attribute::Schedule(schedule)),
-        text(&body.time_zone).map(Attribute::TimeZone),
+        zone.map(Attribute::TimeZone),
         text(&body.notify).map(Attribute::Notify),
         text(&body.owner).map(Attribute::Owner),
         text(&body.tenant).map(Attribute::EventTenant),
@@ -69,6 +75,7 @@ pub(super) fn add_status(
         let visible = |stored: &triggers::Case| {
             let job = stored.job.as_deref();
             case(
+                cluster_state,
                 stored,
                 job.filter(|job| visibility.sees_job_id(cluster_state, job)),
             )
@@ -101,6 +108,25 @@ pub(crate) fn add_next_runs(replica: &Replica, shown: &mut EventDefinition) {
     }
 }
 
+/// The zone of the schedule that has submitted a job, or its run.
+pub(super) fn zone_of_job(state: &ClusterState, view: &JobView<'_>) -> Option<String> {
+    let run = state
+        .step_id(view.number)
+        .and_then(|step| state.job_by_number(step.run));
+    let event = run.as_ref().unwrap_or(view).spec.event.as_deref()?;
+    state.event_triggers(event).time_zone.map(str::to_owned)
+}
+
+/// Completes an offer. Like [`add_next_runs`], it must not run under the state's lock.
+pub(crate) fn add_local_due_time(replica: &Replica, offer: &mut JobOffer) {
+    if let (Some(due), Some(zone)) = (offer.scheduled_at, &offer.time_zone)
+        && let Ok(schedule) = super::schedules::open(replica, &[], Some(zone))
+    {
+        offer.scheduled_at_local =
+            Some(local_time(due.unix_us(), schedule.offset_s(due.unix_us())));
+    }
+}
+
 /// Formats a whole second as in `2027-03-28T03:00:00+02:00`.
 fn local_time(at_us: i64, offset_s: i64) -> String {
     let wall = time(Instant::from_us(at_us + offset_s * 1_000_000)).to_string();
@@ -110,7 +136,7 @@ fn local_time(at_us: i64, offset_s: i64) -> String {
 }
 
 /// `job` is the case's, if the reader may see it.
-fn case(stored: &triggers::Case, job: Option<&str>) -> Case {
+fn case(state: &ClusterState, stored: &triggers::Case, job: Option<&str>) -> Case {
     let mut shown = Case::default();
     shown.event = stored.event.to_string();
     shown.kind = stored.cause.kind().to_owned();
@@ -118,6 +144,11 @@ fn case(stored: &triggers::Case, job: Option<&str>) -> Case {
     shown.scheduled_at = stored.scheduled_at.map(time);
     shown.job = job.map(str::to_owned);
     shown.error = stored.cause.error();
+    if let (Cause::Failed { .. }, Some(error)) = (&stored.cause, &mut shown.error)
+        && let Some(cause) = job.and_then(|id| steps::cause_of_time_limit(state, &state.job(id)?))
+    {
+        *error = format!("{error}: {cause}");
+    }
     let (event, error) = (&shown.event, shown.error.as_deref().unwrap_or_default());
     let why = job.map(|id| format!("; see `fermata job why {id}`"));
     let job = job.map_or_else(|| "the previous job".to_owned(), |id| format!("job {id}"));
@@ -136,18 +167,25 @@ fn case(stored: &triggers::Case, job: Option<&str>) -> Case {
             "{run} was skipped, because {job} was unfinished{}",
             why.unwrap_or_default()
         ),
+        Cause::Superseded => format!(
+            "{run} was missed, because {job} had not started by the next due time{}",
+            why.unwrap_or_default()
+        ),
+        Cause::Edited => format!("{run} was missed, because the schedule was changed at that time"),
         Cause::Rejected(_) => format!("{run} was rejected: {error}"),
-        _ => format!("{job} of {event} failed: {error}"),
+        Cause::Failed { .. } => format!("{job} of {event} failed: {error}"),
     };
     shown
 }
 
-fn notification(state: &NotificationState) -> Notification {
+fn notification(cluster_state: &ClusterState, state: &NotificationState) -> Notification {
     let mut shown = Notification::default();
     shown.count = state.unreported();
     shown.events = state.events.keys().map(ToString::to_string).collect();
     let cases = state.cases.iter().rev();
-    shown.cases = cases.map(|it| case(it, it.job.as_deref())).collect();
+    shown.cases = cases
+        .map(|it| case(cluster_state, it, it.job.as_deref()))
+        .collect();
     shown.message = message(&shown);
     shown
 }
@@ -188,7 +226,7 @@ pub(crate) fn notification_params(state: &ClusterState, event: &str) -> Option<B
     let bytes_max = state.settings().params_bytes_max as usize;
     with_notification(
         own,
-        notification(state.notification_state(event)?),
+        notification(state, state.notification_state(event)?),
         bytes_max,
     )
 }

@@ -8,7 +8,7 @@ use fermata_api::workflows::Runner;
 use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::limits::InvalidField;
-use fermata_pool::workflow::{Graph, GraphNode, StepId};
+use fermata_pool::workflow::{Graph, GraphNode, StepId, targets_of_node};
 use serde_json::value::RawValue;
 
 use super::to_api;
@@ -37,6 +37,13 @@ pub(super) fn node_pools(body: &EventDefinition) -> Result<Option<Attribute>, In
     Ok(body.node_pools.then_some(Attribute::NodePools))
 }
 
+/// `None` unless a node has targets.
+pub(super) fn node_targets(body: &EventDefinition) -> Option<Attribute> {
+    let list = |node: &NodeDefinition| node.targets.iter().map(|it| Box::from(&**it)).collect();
+    let is_used = body.nodes.iter().any(|node| !node.targets.is_empty());
+    is_used.then(|| Attribute::NodeTargets(body.nodes.iter().map(list).collect()))
+}
+
 fn check_script_node(node: &NodeDefinition) -> Result<(), InvalidField> {
     let fields = [
         ("after", !node.after.is_empty()),
@@ -63,8 +70,12 @@ fn graph_node(node: &NodeDefinition, nodes: &[NodeDefinition]) -> Result<GraphNo
     Ok(converted)
 }
 
-/// Adds what the attributes of a workflow with `run: cluster` say.
+/// Adds what the attributes of a workflow say.
 pub(super) fn show(attributes: &[Attribute], shown: &mut EventDefinition) {
+    for (at, node) in shown.nodes.iter_mut().enumerate() {
+        let targets = targets_of_node(attributes, at);
+        node.targets = targets.iter().map(ToString::to_string).collect();
+    }
     let Some(graph) = find_attribute!(attributes, Graph) else {
         return;
     };

@@ -173,7 +173,7 @@ impl Operation {
                 tenant["name"] = json!("tenant");
                 parameters.push(tenant);
             }
-            let query = self.query.map(|query| query(schemas)).unwrap_or_default();
+            let query = self.query.map_or_default(|query| query(schemas));
             let fields = query["properties"].as_object().into_iter().flatten();
             let fields = fields.filter(|(name, _)| method == "GET" || *name != "consistency");
             parameters.extend(fields.map(|(name, schema)| query_parameter(name, schema)));

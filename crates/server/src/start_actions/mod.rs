@@ -38,6 +38,7 @@ use tokio::task::JoinSet;
 
 use self::sender::{Failure, Http, endpoint, send};
 use crate::convert::to_api;
+use crate::convert::triggers::add_local_due_time;
 use crate::state::AppState;
 use crate::state::applied_entries::{AppliedEntries, Change};
 use crate::state::start_actions::{Progress, Tracked};
@@ -252,6 +253,7 @@ impl Runner {
             });
             let Some(params) = params else { continue };
             notice.offer.params = params;
+            add_local_due_time(&app.replica, &mut notice.offer);
             let mut tracked = app.start_actions.lock();
             let Some(progress) = current_attempt(&mut tracked, &notice) else {
                 continue;

@@ -12,7 +12,7 @@ const COUNTED_MAX: usize = 100_000;
 
 /// Fills in the due times from the firing's watermark until `now`, and the next one.
 pub(super) fn add_due_times(firing: &mut Firing, schedule: &Schedule, now: Instant) {
-    let watermark_us = firing.watermark.us();
+    let watermark_us = schedule.resume_from(firing.watermark.us());
     let passed = schedule
         .after(watermark_us)
         .take_while(|it| *it <= now.us());

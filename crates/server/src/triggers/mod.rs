@@ -36,8 +36,6 @@ const STEPS_PER_ROUND_MAX: usize = 200;
 const PARAMS_BYTES_PER_ROUND_MAX: usize = 1 << 20;
 /// A round ends early once it has counted this many missed runs.
 const MISSED_PER_ROUND_MAX: u64 = 100_000;
-/// When a postponed schedule is tried again.
-const POSTPONEMENT_S: u64 = 2;
 /// When a schedule is tried again if this node cannot open its zone.
 const UNKNOWN_ZONE_RETRY_S: u64 = 60;
 
@@ -46,12 +44,10 @@ struct DueSchedule {
     firing: Firing,
     expressions: Vec<Box<str>>,
     time_zone: Option<Box<str>>,
-    /// Firing now could skip the run because of a job that ended during an outage.
-    is_postponed: bool,
 }
 
 impl DueSchedule {
-    fn read(state: &ClusterState, event: &str, now: Instant) -> Option<DueSchedule> {
+    fn read(state: &ClusterState, event: &str) -> Option<DueSchedule> {
         let (triggers, mut firing) = (state.event_triggers(event), Firing::default());
         firing.event = event.into();
         firing.revision = state.event(event)?.revision;
@@ -60,15 +56,13 @@ impl DueSchedule {
             firing,
             expressions: triggers.schedule.to_vec(),
             time_zone: triggers.time_zone.map(Box::from),
-            is_postponed: state.awaits_result_of_run(event, now),
         })
     }
 }
 
-/// The event and watermark of a firing.
-fn fired_event(command: &Command) -> Option<(Box<str>, Instant)> {
+fn fired_event(command: &Command) -> Option<Box<str>> {
     match command {
-        Command::Fire(firing) => Some((firing.event.clone(), firing.watermark)),
+        Command::Fire(firing) => Some(firing.event.clone()),
         _ => None,
     }
 }
@@ -83,12 +77,13 @@ pub async fn submit_triggered_jobs(replica: Replica) {
         commands.extend(notifications(&replica, now));
         commands.extend(steps(&replica, now));
         if commands.is_empty() {
-            let _ = tokio::time::timeout(time_until_due(&replica), replica.step_due()).await;
+            let wait = time_until_due(&replica, now);
+            let _ = tokio::time::timeout(wait, replica.step_due()).await;
             continue;
         }
         let fired = Vec::from_iter(commands.iter().filter_map(fired_event));
         let proposed = replica.propose_all(commands).await;
-        log_runs_not_run(&replica, &fired);
+        log_runs_not_run(&replica, &fired, now);
         let is_applied = |outcome: &Outcome| !matches!(outcome, Outcome::Refused(_));
         if !proposed.is_ok_and(|proposed| proposed.outcomes.iter().any(is_applied)) {
             tokio::time::sleep(RETRY_DELAY).await;
@@ -97,14 +92,12 @@ pub async fn submit_triggered_jobs(replica: Replica) {
 }
 
 /// Logs one line for each event whose firing left a record.
-fn log_runs_not_run(replica: &Replica, fired: &[(Box<str>, Instant)]) {
+fn log_runs_not_run(replica: &Replica, fired: &[Box<str>], since: Instant) {
     let cases = replica.read(|state| {
-        Vec::from_iter(fired.iter().filter_map(|(event, watermark)| {
-            let case = state.schedule_state(event)?.not_run.last()?;
-            Some((
-                case.clone(),
-                case.scheduled_at.filter(|due| due > watermark)?,
-            ))
+        Vec::from_iter(fired.iter().filter_map(|event| {
+            let case = state.schedule_state(event)?.not_run.last();
+            let case = case.filter(|case| case.at >= since)?;
+            Some((case.clone(), case.scheduled_at?))
         }))
     });
     for (case, due) in cases {
@@ -113,7 +106,8 @@ fn log_runs_not_run(replica: &Replica, fired: &[(Box<str>, Instant)]) {
     }
 }
 
-fn time_until_due(replica: &Replica) -> Duration {
+/// What was due at the `last_round` and is still there was postponed.
+fn time_until_due(replica: &Replica, last_round: Instant) -> Duration {
     let next = replica.read(|state| {
         let firsts = [
             state.schedules_by_time().next(),
@@ -121,22 +115,28 @@ fn time_until_due(replica: &Replica) -> Duration {
         ];
         firsts.into_iter().flatten().map(|(at, _)| at).min()
     });
-    next.map_or(POLL_INTERVAL, |at| {
-        Duration::from_micros(at.since_us(replica.now()).max(0).unsigned_abs()).min(POLL_INTERVAL)
-    })
+    match next {
+        None => POLL_INTERVAL,
+        Some(at) if at <= last_round => RETRY_DELAY,
+        Some(at) => {
+            let left_us = at.since_us(replica.now()).max(0);
+            Duration::from_micros(left_us.unsigned_abs()).min(POLL_INTERVAL)
+        }
+    }
 }
 
 async fn firings(replica: &Replica, now: Instant) -> Vec<Command> {
     let due_schedules = replica.read(|state| {
         let due = state.schedules_by_time().take_while(|(at, _)| *at <= now);
+        // Firing now could skip the run because of a job that ended during an outage.
+        let due = due.filter(|(_, event)| !state.awaits_result_of_run(event, now));
         let due = due.take(FIRINGS_PER_ROUND_MAX);
-        Vec::from_iter(due.filter_map(|(_, event)| DueSchedule::read(state, event, now)))
+        Vec::from_iter(due.filter_map(|(_, event)| DueSchedule::read(state, event)))
     });
     let (mut commands, mut missed) = (Vec::new(), 0);
     for due in due_schedules {
         let mut firing = due.firing;
         match schedules::open(replica, &due.expressions, due.time_zone.as_deref()) {
-            _ if due.is_postponed => firing.next = Some(now.plus_s(POSTPONEMENT_S)),
             Ok(schedule) => add_due_times(&mut firing, &schedule, now),
             Err(error) => {
                 tracing::error!(event = &*firing.event, %error, "cannot run a schedule");

@@ -5,7 +5,7 @@ use fermata_pool::command::{Command, TimeChange};
 use fermata_pool::time::{Instant, Stamp};
 use serde_json::{Value, json};
 
-use crate::event_controls::{finish, submit};
+use crate::event_controls::submit;
 use crate::harness::{self, Node};
 
 const DAY_S: u64 = 86_400;
@@ -49,7 +49,7 @@ async fn omitted_field_is_kept_and_null_removes_it() {
         let stored = node.call(200, "PUT /v1/events/stock", body).await;
         json!(fields.map(|field| stored.get(field)))
     };
-    let all = json!({"schedule": " 0  2 * * *", "time_zone": "Asia/Tokyo", "notify": "alert",
+    let all = json!({"schedule": " 0  2 * * *", "time_zone": "asia/tokyo", "notify": "alert",
         "owner": "sales", "tenant": "acme"});
     let expected = json!([["0 2 * * *"], "Asia/Tokyo", "alert", "sales", "acme"]);
     assert_eq!(put(all).await, expected);
@@ -140,16 +140,16 @@ async fn outage_makes_one_job_and_a_notification_of_the_missed_runs() {
 
     pass_next_run(&node, 0).await;
     let stock = node
-        .until(STATUS, |it| it["schedule_status"]["skipped"] == 1)
+        .until(STATUS, |it| it["schedule_status"]["missed"] == 3)
         .await;
     assert_eq!(stock["schedule_status"]["not_run"][0]["job"], jobs[0]["id"]);
     assert_eq!(stock["unreported"], 3);
     let metrics = String::from_utf8(node.get("/metrics").await.bytes.into()).unwrap();
     for line in [
-        "fermata_scheduled_runs_total{result=\"missed\"} 2\n",
-        "fermata_scheduled_runs_total{result=\"skipped\"} 1\n",
+        "fermata_scheduled_runs_total{result=\"missed\"} 3\n",
+        "fermata_scheduled_runs_total{result=\"submitted\"} 1\n",
         "fermata_scheduled_run_last_missed_timestamp_seconds 1",
-        "fermata_scheduled_job_overdue_seconds 864",
+        "fermata_scheduled_job_overdue_seconds ",
     ] {
         assert!(metrics.contains(line), "{line}");
     }
@@ -180,7 +180,10 @@ async fn failure_is_reported_with_its_error() {
     node.call(200, "PUT /v1/events/stock", json!({"notify": "alert"}))
         .await;
     submit(&node, "j", json!({"event": "stock"})).await;
-    finish(&node, "j", 3).await;
+    let coloured = "\u{1b}]never ended\n\u{1b}[1;31mError:\u{1b}[0m no stock\n\u{1b}[0m\n";
+    let result = json!({"attempt": 1, "code": 3, "description": coloured});
+    let job = node.call(200, "POST /v1/jobs/j/completed", result).await;
+    assert_eq!(job["state"], "complete");
     let alert = jobs_of(&node, "alert").await[0]["id"].clone();
     let alert = node
         .get(&format!("/v1/jobs/{}", alert.as_str().unwrap()))
@@ -188,7 +191,7 @@ async fn failure_is_reported_with_its_error() {
         .json();
     assert_eq!(
         alert["params"]["notification"]["message"],
-        "job j of stock failed: exit code 3"
+        "job j of stock failed: Error: no stock"
     );
 }
 
@@ -237,4 +240,21 @@ async fn saving_warns_of_settings_that_cannot_work() {
     ] {
         assert!(unused.contains(text), "{unused}");
     }
+}
+
+#[tokio::test]
+async fn step_is_offered_its_due_time_in_the_zone_of_its_workflow() {
+    let node = harness::single_node().await;
+    node.call(200, "PUT /v1/events/load", json!({})).await;
+    let stock = json!({"type": "workflow", "run": "cluster", "nodes": [{"id": "n", "event": "load"}],
+        "schedule": "0 0 1 7 *", "time_zone": "Europe/Berlin"});
+    node.call(200, "PUT /v1/events/stock", stock).await;
+    pass_next_run(&node, 0).await;
+    jobs_of(&node, "load").await;
+    node.call(200, "PUT /v1/servers/w", json!({})).await;
+    let poll = json!({"incarnation": 1, "number": 1, "holds": [], "wait_ms": 0});
+    let response = node.call(200, "POST /v1/servers/w/poll", poll).await;
+    let time = |field: &str| response["launches"][0][field].as_str().unwrap()[4..].to_owned();
+    assert_eq!(time("scheduled_at"), "-06-30T22:00:00.000Z");
+    assert_eq!(time("scheduled_at_local"), "-07-01T00:00:00+02:00");
 }

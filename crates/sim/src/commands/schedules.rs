@@ -35,6 +35,8 @@ pub(super) async fn run(client: Client) {
                 client.try_commit(Command::Fire(Box::new(firing))).await;
                 if client.one_in(2) {
                     work(&client, &worker, &[0, 1]).await;
+                } else if client.one_in(2) {
+                    client.commit(put_event(RAPID, &client.new_id())).await;
                 }
             }
         }
@@ -52,7 +54,7 @@ async fn define(client: &Client) {
     client
         .commit(put.with(vec![Attribute::EventFilters(Box::new(filters))]))
         .await;
-    client.commit(put_event(ALERT)).await;
+    client.commit(put_event(ALERT, "")).await;
     let schedules = MINUTELY.map(|id| (id, "* * * * *"));
     for (id, expression) in schedules.into_iter().chain([(RAPID, "0 0 29 2 *")]) {
         let attributes = vec![
@@ -62,13 +64,14 @@ async fn define(client: &Client) {
             Attribute::Owner(Some("team".into())),
             Attribute::EventTenant(Some(id.into())),
         ];
-        client.commit(put_event(id).with(attributes)).await;
+        client.commit(put_event(id, "").with(attributes)).await;
     }
 }
 
-fn put_event(id: &str) -> Command {
+fn put_event(id: &str, title: &str) -> Command {
     let event = Box::new(Event {
         id: id.into(),
+        title: title.into(),
         enabled: true,
         targets: vec![WORKER.into()],
         ..Event::default()

@@ -57,7 +57,7 @@ fn submit(id: &str) -> JobRequest {
     }
 }
 
-async fn define(client: &Client, has_node_pools: bool) {
+async fn define(client: &Client, is_imported: bool) {
     let put = put_worker(WORKER);
     client
         .commit(put.with(vec![Attribute::Events(vec![STEP.into()])]))
@@ -80,7 +80,10 @@ async fn define(client: &Client, has_node_pools: bool) {
     }
     let put = put_event(WORKFLOW, EventKind::Workflow, nodes);
     let mut attributes = vec![Attribute::Graph(Arc::new(graph))];
-    attributes.extend(has_node_pools.then_some(Attribute::NodePools));
+    if is_imported {
+        let targets = AFTER.map(|_| vec![WORKER.into()]);
+        attributes.extend([Attribute::NodePools, Attribute::NodeTargets(targets.into())]);
+    }
     client.commit(put.with(attributes)).await;
 }
 

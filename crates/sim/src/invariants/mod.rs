@@ -162,7 +162,7 @@ impl Observer {
     }
 
     pub(crate) fn replay<R: Default>(&self, read: impl FnOnce(&Replay) -> R) -> R {
-        self.lock().replay.as_ref().map(read).unwrap_or_default()
+        self.lock().replay.as_ref().map_or_default(read)
     }
 
     /// What those histories exercised. Set by [`Observer::check`].

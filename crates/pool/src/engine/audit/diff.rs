@@ -3,7 +3,6 @@
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -21,7 +20,7 @@ use crate::model::limits::{Limit, LimitKind};
 use crate::model::named_quota::{Quota, QuotaOptions, QuotaRate};
 use crate::model::pause::Pause;
 use crate::model::triggers::EventTriggers;
-use crate::model::workflow::{Graph, GraphNode};
+use crate::model::workflow::targets_of_node;
 
 /// Nominal size of a limit or workflow node without its strings. `size_of` would differ between
 /// platforms, and replicas must omit the same fields.
@@ -127,13 +126,10 @@ fn sides(change: &Change<'_>) -> (Option<Fields>, Option<Fields>) {
     }
 }
 
-/// `ID: TEXT` for each node of a graph that has a text, or `None` if none has.
-fn node_lines(
-    nodes: &[Node],
-    graph: Option<&Arc<Graph>>,
-    text_of: impl Fn(&GraphNode) -> String,
-) -> Option<Vec<Box<str>>> {
-    let texts = nodes.iter().zip(graph?.nodes.iter().map(text_of));
+/// `ID: TEXT` for each node whose position has a text, or `None` if none has.
+fn node_lines(nodes: &[Node], text_of: impl Fn(usize) -> Option<String>) -> Option<Vec<Box<str>>> {
+    let texts = nodes.iter().enumerate();
+    let texts = texts.filter_map(|(at, node)| Some((node, text_of(at)?)));
     let texts = texts.filter(|(_, text)| !text.is_empty());
     let lines = Vec::from_iter(texts.map(|(node, text)| format!("{}: {text}", node.id).into()));
     (!lines.is_empty()).then_some(lines)
@@ -151,12 +147,16 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
     let schedule = (!triggers.schedule.is_empty()).then(|| triggers.schedule.to_vec());
     let graph = find_attribute!(attributes, Graph);
     let node_pools = attributes.contains(&Attribute::NodePools).then_some(true);
-    let after = node_lines(&event.nodes, graph, |node| {
-        let ids = node.predecessors().filter_map(|at| event.nodes.get(at));
-        Vec::from_iter(ids.map(|it| &*it.id)).join(", ")
+    let after = node_lines(&event.nodes, |at| {
+        let predecessors = graph?.nodes.get(at)?.predecessors();
+        let ids = predecessors.filter_map(|at| event.nodes.get(at));
+        Some(Vec::from_iter(ids.map(|it| &*it.id)).join(", "))
     });
-    let params = node_lines(&event.nodes, graph, |node| {
-        String::from_utf8_lossy(node.params.as_deref().unwrap_or_default()).into()
+    let params = node_lines(&event.nodes, |at| {
+        Some(String::from_utf8_lossy(graph?.nodes.get(at)?.params.as_deref()?).into())
+    });
+    let targets = node_lines(&event.nodes, |at| {
+        Some(targets_of_node(attributes, at).join(", "))
     });
     vec![
         (Field::Title, text(&event.title)),
@@ -190,6 +190,7 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
         (Field::NodesAfter, optional(after, Value::Texts)),
         (Field::NodesParams, optional(params, Value::Texts)),
         (Field::NodePools, optional(node_pools, Value::Bool)),
+        (Field::NodesTargets, optional(targets, Value::Texts)),
     ]
 }
 

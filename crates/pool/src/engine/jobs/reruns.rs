@@ -75,7 +75,7 @@ impl ClusterState {
         }
     }
 
-    /// The submission that reruns a job as `id`. It has the job's own limits, and inherits today's.
+    /// The submission that reruns a job as `id`. It has the job's own limits and parameters, and inherits today's.
     ///
     /// # Errors
     /// The job cannot be rerun, or its event or workflow does not accept submissions.
@@ -126,7 +126,7 @@ impl ClusterState {
         let params = self
             .jobs
             .params_of(number)
-            .filter(|it| Some(*it) != inherited);
+            .filter(|it| Some(*it) != inherited && !self.jobs.has_inherited_params(number));
         request.priority = priority;
         request.targets = has_own_targets.then(|| spec.targets.clone());
         request.params = params.map(Box::from);

@@ -15,7 +15,7 @@ use crate::model::outcome::Refusal;
 use crate::model::queue_order::order;
 use crate::model::quota::JobOptions;
 use crate::model::submission::Submission;
-use crate::model::workflow::Graph;
+use crate::model::workflow::{Graph, targets_of_node};
 use crate::parts::gates::Applicant;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -31,11 +31,14 @@ pub(crate) type PendingSpecs = BTreeMap<Box<str>, Arc<JobSpec>>;
 pub(crate) struct Definition<'a> {
     pub(crate) event: Option<&'a Event>,
     pub(crate) node: Option<&'a Node>,
+    /// The targets of the node itself (S237).
+    node_targets: &'a [Box<str>],
     /// The targets of the node's workflow job, if steps inherit them (S109).
     workflow_targets: &'a [Box<str>],
     /// Set if the event is a workflow that the cluster runs.
     pub(crate) graph: Option<&'a Arc<Graph>>,
-    has_node_pools: bool,
+    /// The attributes of the event, if it is a workflow.
+    workflow_attributes: &'a [Attribute],
     /// Whether the node's workflow job is such a run.
     is_in_run: bool,
 }
@@ -56,25 +59,19 @@ impl Definition<'_> {
         self.is_late(request).then(|| {
             Box::new(Unresolved {
                 request: request.limits.clone(),
-                node: self
-                    .node
-                    .map(|node| node.limits.clone())
-                    .unwrap_or_default(),
+                node: self.node.map_or_default(|node| node.limits.clone()),
             })
         })
     }
 
-    /// What a run copies from its workflow. Empty for any other job.
+    /// What the job of a workflow copies from it. Empty for any other job.
     pub(crate) fn attributes_of_run(&self) -> Vec<Attribute> {
-        let Some(graph) = self.graph else {
-            return Vec::new();
-        };
-        let node_pools = self.has_node_pools.then_some(Attribute::NodePools);
-        Vec::from_iter(
-            [Attribute::Graph(Arc::clone(graph))]
-                .into_iter()
-                .chain(node_pools),
-        )
+        let graph = self.graph.map(|graph| Attribute::Graph(Arc::clone(graph)));
+        let has_node_pools = self.workflow_attributes.contains(&Attribute::NodePools);
+        let node_pools = (graph.is_some() && has_node_pools).then_some(Attribute::NodePools);
+        let targets = find_attribute!(self.workflow_attributes, NodeTargets);
+        let targets = targets.cloned().map(Attribute::NodeTargets);
+        [graph, node_pools, targets].into_iter().flatten().collect()
     }
 
     pub(crate) fn executor(&self, request: &JobRequest) -> Executor {
@@ -122,11 +119,16 @@ impl Definition<'_> {
         request.priority.or(inherited).unwrap_or(0)
     }
 
-    /// The targets of the submission, or else of its event, or else of its workflow.
+    /// The first targets of the submission, its node, its event and its workflow.
     pub(crate) fn targets<'a>(&'a self, request: &'a JobRequest) -> &'a [Box<str>] {
-        let lists = [request.targets.as_ref(), self.event.map(|it| &it.targets)];
+        let of_event = self.event.map(|it| &*it.targets);
+        let lists = [
+            request.targets.as_deref(),
+            Some(self.node_targets),
+            of_event,
+        ];
         let first = lists.into_iter().flatten().find(|it| !it.is_empty());
-        first.map_or(self.workflow_targets, Vec::as_slice)
+        first.unwrap_or(self.workflow_targets)
     }
 
     fn is_workflow(&self) -> bool {
@@ -201,14 +203,16 @@ impl<'a> Resolver<'a> {
         let (jobs, header) = (self.gates.jobs, self.gates.header);
         // A replacement adds no job, but may be larger than the one that it replaces.
         let is_full = jobs.check_cluster_room(header).is_err()
+            && !self.is_exempt_from_room(submission)
             && (jobs.is_memory_full(header.features()) || !self.replaces_waiting_job(submission));
         if is_full && !self.may_use_headroom(submission) {
             return Err(Refusal::ClusterFull);
         }
         let definition = self.definition_of(request, pending)?;
         (definition.check_workflow(submission)).map_err(Refusal::Invalid)?;
-        if definition.graph.is_some()
-            && !jobs.has_room_for_run(header)
+        if let Some(workflow) = definition.event.filter(|_| definition.graph.is_some())
+            && !jobs.has_room_for_run(&workflow.id, header)
+            && !self.is_exempt_from_room(submission)
             && !self.replaces_waiting_job(submission)
         {
             return Err(Refusal::ClusterFull);
@@ -240,6 +244,14 @@ impl<'a> Resolver<'a> {
             return Err(Refusal::ClusterFull);
         }
         Ok(definition)
+    }
+
+    /// A target has one notification at a time, which may have to say that the cluster is full (S234).
+    fn is_exempt_from_room(self, submission: &Submission<'_>) -> bool {
+        submission.attributes.contains(&Attribute::Notification)
+            && submission.request.parent.is_none()
+            && find_attribute!(submission.attributes, RetryOf).is_none()
+            && self.gates.features().protects_notifications()
     }
 
     fn may_use_headroom(self, submission: &Submission<'_>) -> bool {
@@ -373,6 +385,7 @@ impl<'a> Resolver<'a> {
         pending: Option<&'a PendingSpecs>,
     ) -> Result<Definition<'a>, Refusal> {
         let (mut node, mut workflow_targets, mut is_in_run) = (None, &[][..], false);
+        let mut node_targets = &[][..];
         if let Some(parent) = &request.parent {
             let spec = self.parent_spec(&parent.job, pending);
             let spec = spec.ok_or_else(|| Refusal::UnknownParent {
@@ -382,10 +395,12 @@ impl<'a> Resolver<'a> {
                 workflow_targets = &spec.targets;
             }
             is_in_run = spec.executor == Executor::Cluster;
-            let found = spec.nodes.iter().find(|node| node.id == parent.node);
-            node = Some(found.ok_or_else(|| Refusal::UnknownNode {
+            let found = spec.nodes.iter().position(|node| node.id == parent.node);
+            let position = found.ok_or_else(|| Refusal::UnknownNode {
                 node: parent.node.clone(),
-            })?);
+            })?;
+            node = spec.nodes.get(position);
+            node_targets = targets_of_node(self.parent_attributes(&parent.job, spec), position);
         }
         let event_id = request.event.as_ref().or_else(|| node?.event.as_ref());
         let event = match event_id {
@@ -404,11 +419,23 @@ impl<'a> Resolver<'a> {
         Ok(Definition {
             event,
             node,
+            node_targets,
             workflow_targets,
             graph: attributes.and_then(|it| find_attribute!(it, Graph)),
-            has_node_pools: attributes.is_some_and(|it| it.contains(&Attribute::NodePools)),
+            workflow_attributes: attributes.unwrap_or_default(),
             is_in_run,
         })
+    }
+
+    /// The attributes of an unfinished job, or those that a pending one will copy from its event.
+    fn parent_attributes(self, job: &str, spec: &JobSpec) -> &'a [Attribute] {
+        let jobs = self.gates.jobs;
+        match jobs.number_of_job(job).filter(|it| jobs.is_unfinished(*it)) {
+            Some(number) => jobs.attributes(number),
+            None => {
+                (self.gates.definitions).event_attributes(spec.event.as_deref().unwrap_or_default())
+            }
+        }
     }
 
     /// The spec of an unfinished or pending job.
@@ -454,9 +481,9 @@ impl<'a> Resolver<'a> {
             event: event.map(|event| event.id.clone()),
             limits,
             targets: definition.targets(request).to_vec(),
-            algo: event.map(|event| event.algo).unwrap_or_default(),
+            algo: event.map_or_default(|event| event.algo),
             executor: definition.executor(request),
-            nodes: event.map(|event| event.nodes.clone()).unwrap_or_default(),
+            nodes: event.map_or_default(|event| event.nodes.clone()),
             on_start: event.and_then(|event| event.on_start.clone()),
         })
     }

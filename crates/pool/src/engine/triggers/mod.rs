@@ -5,6 +5,7 @@ mod schedules;
 mod workflows;
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::engine::ClusterState;
 use crate::engine::access::Sender;
@@ -32,7 +33,24 @@ impl ClusterState {
             is_enabled(self),
             self.definitions.event_attributes(id).to_vec(),
         );
+        let has_job = self
+            .triggers
+            .schedule(id)
+            .is_some_and(|it| it.job.is_some());
+        let stored = self.definitions.event(id);
+        let old_event = stored
+            .filter(|_| has_job && self.features().supersedes_due_times())
+            .map(|it| it.event.clone());
         let outcome = edit(self)?;
+        if let Some((old_event, stored)) = old_event.zip(self.definitions.event(id)) {
+            // An edit that omits a trigger stores it in another position.
+            let new = self.definitions.event_attributes(id);
+            let has_same_attributes =
+                old.len() == new.len() && old.iter().all(|it| new.contains(it));
+            if old_event != stored.event || !has_same_attributes {
+                self.mark_scheduled_job_outdated(id);
+            }
+        }
         let is_enabled = is_enabled(self);
         let (old, new) = (EventTriggers::of(&old), self.definitions.event_triggers(id));
         if old.notify != new.notify {
@@ -47,8 +65,7 @@ impl ClusterState {
         if new.schedule.is_empty() {
             self.triggers.remove_schedule(&Arc::from(id));
         } else if !is_same || was_enabled != is_enabled {
-            let now = self.header.now();
-            (self.triggers).change_schedule(id, |state| state.restart(now, is_enabled));
+            self.restart_schedule(id, is_enabled);
         }
         Ok(outcome)
     }
@@ -58,6 +75,7 @@ impl ClusterState {
         self.end_scheduled_job(number, event);
         self.end_notification(number, event);
         self.report_failure(number, event);
+        self.mark_failure_of_step(number);
     }
 
     /// The leader draws the ID at random, so it draws another after this error.
@@ -73,7 +91,7 @@ impl ClusterState {
     fn submit_triggered(
         &mut self,
         mut request: JobRequest,
-        trigger: Attribute,
+        attributes: Vec<Attribute>,
         context: &mut ApplyContext,
     ) -> Result<JobNumber, Refusal> {
         // Nobody would hold the job of a workflow that needs a caller, so this makes its submission invalid.
@@ -82,7 +100,7 @@ impl ClusterState {
         let (owner, attributes) = self
             .definitions
             .event_triggers(event)
-            .for_submission(trigger);
+            .for_submission(attributes);
         let submission = Submission::new(&request, &attributes);
         let sender = Sender::for_owner(owner);
         self.create_job(&submission, fingerprint(&submission), sender, context)

@@ -3,20 +3,33 @@
 //! A case is stored by the command that causes it, and stays until a job that reports it has succeeded.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::JobRequest;
 use crate::model::job::{JobNumber, State};
-use crate::model::limits::InvalidField;
+use crate::model::limits::{InvalidField, Limit, LimitKind, TimeLimit};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::retention::JobResult;
+use crate::model::time::Instant;
 use crate::model::triggers::{
     Case, Cause, NOTIFICATION_INTERVAL_S, Notification, NotificationState,
 };
+use crate::model::validation::PRIORITY_MAX;
+
+/// A target has one notification at a time, so one that hangs or cannot start would block all later ones.
+const TIME_LIMIT_S_DEFAULT: u64 = 600;
+const QUEUE_TIMEOUT_S_DEFAULT: u64 = 3_600;
 
 impl ClusterState {
+    /// Whoever pauses an event knows that its scheduled runs do not happen (S235).
+    pub(super) fn is_held_on_purpose(&self, event: &str) -> bool {
+        self.features().reports_failures_once()
+            && self.gates().pause_of_event(event, self.now()).is_some()
+    }
+
     /// Adds `count` cases, of which `case` is the last, to the next notification of their event.
     pub(super) fn report(&mut self, case: Case, count: u64) {
         if let Some(target) = self.definitions.event_triggers(&case.event).notify {
@@ -26,23 +39,67 @@ impl ClusterState {
 
     pub(super) fn report_failure(&mut self, number: JobNumber, event: &Arc<str>) {
         let attributes = self.jobs.attributes(number);
-        if let Some(job) = self.jobs.get(number)
+        // Two events that notify each other would never stop.
+        if attributes.contains(&Attribute::Notification) {
+            return;
+        }
+        let scheduled_at = find_attribute!(attributes, ScheduledAt).copied();
+        let job = self.jobs.get(number);
+        if let Some(job) = job
             && let State::Ended(end) = &job.state
             && self.jobs.is_open_failure(number, job)
             && !self.jobs.is_replaced(number)
-            // Two events that notify each other would never stop.
-            && !attributes.contains(&Attribute::Notification)
             && !self.is_reported_by_run(number, event)
+            && !(scheduled_at.is_some() && !job.has_run() && self.is_held_on_purpose(event))
         {
             let case = Case {
                 event: Arc::clone(event),
                 at: end.at,
-                scheduled_at: find_attribute!(attributes, ScheduledAt).copied(),
+                scheduled_at,
                 job: Some(Arc::clone(&job.id)),
                 cause: Cause::failure(end),
             };
             self.report(case, 1);
+        } else if self.features().reports_failures_once() {
+            for case in self.cases_left_to_run(number, event, scheduled_at) {
+                self.report(case, 1);
+            }
         }
+    }
+
+    /// The failures of the steps that relied on their run to report them, which a cancelled one does not.
+    fn cases_left_to_run(
+        &self,
+        run: JobNumber,
+        workflow: &str,
+        scheduled_at: Option<Instant>,
+    ) -> Vec<Case> {
+        let (Some(record), Some(job)) = (self.jobs.run(run), self.jobs.get(run)) else {
+            return Vec::new();
+        };
+        let target = |event| self.definitions.event_triggers(event).notify;
+        let spec = &self.jobs.interned(job).spec;
+        let cases = record
+            .steps
+            .iter()
+            .zip(&spec.nodes)
+            .filter_map(|(step, node)| {
+                let end = step.end().filter(|end| !end.is_cancelled)?;
+                let event = node.event.as_deref()?;
+                let case = Case {
+                    event: event.into(),
+                    at: end.ended_at,
+                    scheduled_at,
+                    job: Some(Arc::clone(&step.job.as_ref()?.id)),
+                    // Only the line of its error is left, which is what a case shows.
+                    cause: Cause::Failed {
+                        result: Ok(1),
+                        output: end.error.clone()?,
+                    },
+                };
+                (self.definitions.event_triggers(event).notify == target(workflow)).then_some(case)
+            });
+        cases.collect()
     }
 
     /// Whether the job is a step whose run will report the failure to the same target.
@@ -69,13 +126,17 @@ impl ClusterState {
             return Err(Refusal::Invalid(InvalidField::new("last", last, allowed)));
         }
         self.check_unused_id(&notification.job)?;
-        let request = JobRequest {
+        let mut request = JobRequest {
             id: notification.job.clone(),
             event: Some(event.into()),
             params: notification.params.clone(),
             ..JobRequest::default()
         };
-        let job = self.submit_triggered(request, Attribute::Notification, context);
+        let mut attributes = Vec::from([Attribute::Notification]);
+        if self.features().protects_notifications() {
+            self.add_notification_defaults(event, &mut request, &mut attributes);
+        }
+        let job = self.submit_triggered(request, attributes, context);
         let job = job.ok();
         let unfinished = job.filter(|number| self.jobs.is_unfinished(*number));
         self.triggers.change_notifications(event, |state| {
@@ -83,6 +144,37 @@ impl ClusterState {
             state.job = unfinished.map(|number| (number, last));
         });
         Ok(job.map_or(PendingOutcome::Plain(Outcome::Done), PendingOutcome::first))
+    }
+
+    /// Supplies the priority, time limit and queue timeout that the event lacks (S234).
+    fn add_notification_defaults(
+        &self,
+        id: &str,
+        request: &mut JobRequest,
+        attributes: &mut Vec<Attribute>,
+    ) {
+        let Some(event) = self.definitions.event(id).map(|stored| &stored.event) else {
+            return;
+        };
+        request.priority = (event.priority == 0).then_some(PRIORITY_MAX);
+        let limits = self
+            .definitions
+            .resolve(&[], Some(event), &[], &self.header);
+        if !limits
+            .iter()
+            .any(|it| matches!(it.limit.kind, LimitKind::Time(_)))
+        {
+            let kind = LimitKind::Time(TimeLimit {
+                duration: TIME_LIMIT_S_DEFAULT,
+            });
+            request.limits.push(Limit {
+                enabled: true,
+                kind,
+            });
+        }
+        if find_attribute!(self.definitions.event_attributes(id), QueueTimeout).is_none() {
+            attributes.push(Attribute::QueueTimeout(QUEUE_TIMEOUT_S_DEFAULT));
+        }
     }
 
     pub(super) fn end_notification(&mut self, number: JobNumber, event: &str) {

@@ -1,9 +1,10 @@
-//! Turns each due time of a schedule into one job, or one record of why not (S199, S200).
+//! Turns each due time of a schedule into one job, or one record of why not (S199, S200, S233).
 //!
 //! The watermark moves in the same command as the submission. A firing that is repeated, or that a deposed
 //! leader computed, therefore no longer matches it.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
@@ -84,9 +85,28 @@ impl ClusterState {
         context: &mut ApplyContext,
     ) -> Option<JobNumber> {
         let event = &*firing.event;
-        if let Some((_, previous)) = self.triggers.schedule(event)?.job {
-            self.record_not_run(self.case(event, due, Some(previous), Cause::Skipped), 1);
-            return None;
+        if let Some((earlier, previous)) = self.triggers.schedule(event)?.job {
+            if !self.features().supersedes_due_times() || !self.jobs.is_yet_to_begin(previous) {
+                self.record_not_run(self.case(event, due, Some(previous), Cause::Skipped), 1);
+                return None;
+            }
+            self.record_not_run(
+                self.case(event, earlier, Some(previous), Cause::Superseded),
+                1,
+            );
+            if !self
+                .jobs
+                .attributes(previous)
+                .contains(&Attribute::Outdated)
+            {
+                self.move_due_time(event, previous, due);
+                return Some(previous);
+            }
+            self.triggers.change_schedule(event, |state| {
+                state.counts.submitted = state.counts.submitted.saturating_sub(1);
+            });
+            let _ = self.cancel_job(previous, false, context);
+            self.advance_runs(context);
         }
         let submitted = (firing.job.clone().ok_or(Refusal::ClusterFull)).and_then(|id| {
             let request = JobRequest {
@@ -94,7 +114,7 @@ impl ClusterState {
                 event: Some(event.into()),
                 ..JobRequest::default()
             };
-            self.submit_triggered(request, Attribute::ScheduledAt(due), context)
+            self.submit_triggered(request, Vec::from([Attribute::ScheduledAt(due)]), context)
         });
         let rejection = match &submitted {
             Err(refusal) => Some(refusal.code()),
@@ -116,6 +136,50 @@ impl ClusterState {
         job
     }
 
+    /// A new job would go to the back of its queues, so one that waits longer than the period would never run.
+    fn move_due_time(&mut self, event: &str, number: JobNumber, due: Instant) {
+        for job in Vec::from_iter(self.jobs.with_unfinished_steps(number)) {
+            self.jobs
+                .replace_attribute(job, &Attribute::ScheduledAt(due));
+        }
+        if let Some(timeout_s) = find_attribute!(self.jobs.attributes(number), QueueTimeout) {
+            let deadline = Attribute::QueueDeadline(self.now().plus_s(*timeout_s));
+            let pool = self.jobs.get(number).and_then(|job| job.pool);
+            // The queue indexes the deadline.
+            let queued_in = pool.filter(|_| self.jobs.is_queued(number));
+            if let Some(pool) = queued_in {
+                self.scopes().dequeue(number, pool);
+            }
+            self.jobs.replace_attribute(number, &deadline);
+            if let Some(pool) = queued_in {
+                self.scopes().enqueue(number, pool);
+            }
+        }
+        (self.triggers).change_schedule(event, |state| state.job = Some((due, number)));
+    }
+
+    /// Keeps the next due time from taking over a job that has the event's old definition.
+    pub(super) fn mark_scheduled_job_outdated(&mut self, event: &str) {
+        if let Some((_, number)) = self.triggers.schedule(event).and_then(|state| state.job)
+            && !self.jobs.attributes(number).contains(&Attribute::Outdated)
+        {
+            self.jobs.add_attribute(number, Attribute::Outdated);
+        }
+    }
+
+    /// Lets a schedule start from now.
+    pub(super) fn restart_schedule(&mut self, event: &str, is_enabled: bool) {
+        let now = self.now();
+        let pending = self
+            .triggers
+            .schedule(event)
+            .and_then(|it| it.pending_due(now));
+        if let Some(due) = pending.filter(|_| self.features().supersedes_due_times()) {
+            self.record_not_run(self.case(event, due, None, Cause::Edited), 1);
+        }
+        (self.triggers).change_schedule(event, |state| state.restart(now, is_enabled));
+    }
+
     fn case(&self, event: &str, due: Instant, job: Option<JobNumber>, cause: Cause) -> Case {
         Case {
             event: event.into(),
@@ -130,7 +194,9 @@ impl ClusterState {
     fn record_not_run(&mut self, case: Case, runs: u64) {
         self.triggers.add_to_totals(Some(&case), runs);
         (self.triggers).change_schedule(&case.event, |state| state.record(case.clone(), runs));
-        self.report(case, runs);
+        if !self.is_held_on_purpose(&case.event) {
+            self.report(case, runs);
+        }
     }
 
     pub(super) fn end_scheduled_job(&mut self, number: JobNumber, event: &str) {

@@ -46,6 +46,12 @@ impl ClusterState {
             return Ok(PendingOutcome::first(paused));
         }
         self.check_unused_id(&request.job)?;
+        let workflow = self.jobs.event_of(id.run);
+        if self.features().bounds_workflows()
+            && workflow.is_some_and(|it| !self.jobs.has_room_for_step(it, &self.header))
+        {
+            return Err(Refusal::ClusterFull);
+        }
         let found = self.request_of_step(request).required();
         let (job_request, attributes) = found.ok_or(Refusal::UnknownJob)?;
         let submission = Submission::new(&job_request, &attributes);
@@ -155,6 +161,19 @@ impl ClusterState {
                 self.jobs.add_attribute(number, Attribute::NoRetry);
             }
             self.end(number, result, description, context);
+        }
+    }
+
+    /// Marks a run that has ended because of a step which is itself an open failure (S235).
+    pub(super) fn mark_failure_of_step(&mut self, number: JobNumber) {
+        let state = self.jobs.get(number).map(|job| &job.state);
+        let has_failed =
+            matches!(state, Some(State::Ended(end)) if end.result == Ok(CODE_STEP_FAILED));
+        if has_failed
+            && self.features().reports_failures_once()
+            && self.jobs.failed_steps(number).next().is_some()
+        {
+            self.jobs.add_attribute(number, Attribute::FailedInStep);
         }
     }
 

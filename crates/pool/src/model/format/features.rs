@@ -13,8 +13,8 @@ use crate::model::format::{
     CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DECLARED_LIMITS, DEDICATED_EVENTS,
     EVENT_CONTROLS, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS,
     LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
-    SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, SUSPECTS, TENANT_MONTHS, WAITING_BY_DEFAULT,
-    WORKER_SAFEGUARDS,
+    SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, SUSPECTS, TENANT_MONTHS, TRIGGER_SAFEGUARDS,
+    WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
 };
 
 /// The rules of one format.
@@ -460,5 +460,25 @@ impl Features {
     /// The retries of jobs that were lost with their worker run apart (S231).
     pub(crate) fn separates_suspects(self) -> bool {
         self.format >= SUSPECTS
+    }
+
+    /// A due time takes over a job that has not begun, and one that an edit overtakes is recorded (S233).
+    pub(crate) fn supersedes_due_times(self) -> bool {
+        self.format >= TRIGGER_SAFEGUARDS
+    }
+
+    /// A notification has default limits and the highest priority, and a full cluster accepts it (S234).
+    pub(crate) fn protects_notifications(self) -> bool {
+        self.format >= TRIGGER_SAFEGUARDS
+    }
+
+    /// A pause is not notified, and a run's failed steps are notified and counted once (S235).
+    pub(crate) fn reports_failures_once(self) -> bool {
+        self.format >= TRIGGER_SAFEGUARDS
+    }
+
+    /// A workflow's runs and steps leave room for other work (S236).
+    pub(crate) fn bounds_workflows(self) -> bool {
+        self.format >= TRIGGER_SAFEGUARDS
     }
 }

@@ -230,6 +230,12 @@ pub(crate) const SUSPECTS: u32 = 8;
 /// From this format on, a worker can say that it cannot begin jobs for now (S232).
 pub const BUSY_WORKERS: u32 = 8;
 
+/// From this format on, no due time, notification or step is held up or lost at the edges (S233–S236).
+pub(crate) const TRIGGER_SAFEGUARDS: u32 = 8;
+
+/// From this format on, a workflow's node can have targets (S237).
+pub(crate) const NODE_TARGETS: u32 = 8;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

@@ -28,7 +28,7 @@ pub struct Case {
     pub at: Instant,
     /// The due time, if it concerns a scheduled run.
     pub scheduled_at: Option<Instant>,
-    /// The job that failed or was aborted, or the unfinished one for which a run was skipped.
+    /// The job that failed or was aborted, or the unfinished one for which a run was skipped or missed.
     pub job: Option<Arc<str>>,
     /// What happened.
     pub cause: Cause,
@@ -52,6 +52,10 @@ pub enum Cause {
     Skipped,
     /// The submission was rejected, or admission aborted the job. This is the stable code of the error.
     Rejected(Box<str>),
+    /// Its job had not begun by the next due time, which took its place.
+    Superseded,
+    /// The schedule was changed before the leader had submitted the run.
+    Edited,
 }
 
 impl Cause {
@@ -67,7 +71,7 @@ impl Cause {
     pub const fn kind(&self) -> &'static str {
         match self {
             Cause::Failed { .. } => "failed",
-            Cause::Missed | Cause::Restored => "missed",
+            Cause::Missed | Cause::Restored | Cause::Superseded | Cause::Edited => "missed",
             Cause::Skipped => "skipped",
             Cause::Rejected(_) => "rejected",
         }
@@ -79,7 +83,11 @@ impl Cause {
         match self {
             Cause::Failed { result, output } => Some(error_line(*result, output)),
             Cause::Rejected(code) => Some(String::from(&**code)),
-            Cause::Missed | Cause::Restored | Cause::Skipped => None,
+            Cause::Missed
+            | Cause::Restored
+            | Cause::Skipped
+            | Cause::Superseded
+            | Cause::Edited => None,
         }
     }
 }

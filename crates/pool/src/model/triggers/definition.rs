@@ -93,10 +93,10 @@ impl<'a> EventTriggers<'a> {
         Ok(())
     }
 
-    /// The owner of a triggered job, and the attributes of its submission besides its `trigger`.
-    pub(crate) fn for_submission(&self, trigger: Attribute) -> (Option<Arc<str>>, Vec<Attribute>) {
+    /// The owner of a triggered job, and the attributes of its submission, which end with its `own`.
+    pub(crate) fn for_submission(&self, own: Vec<Attribute>) -> (Option<Arc<str>>, Vec<Attribute>) {
         let tenant = self.tenant.map(|name| Attribute::Tenant(name.into()));
-        let attributes = tenant.into_iter().chain([trigger]).collect();
+        let attributes = tenant.into_iter().chain(own).collect();
         (self.owner.map(Arc::from), attributes)
     }
 }

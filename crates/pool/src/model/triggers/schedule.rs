@@ -22,7 +22,7 @@ const STEP_BACK_US_MAX: i64 = 3 * 3_600 * 1_000_000;
 pub struct RunCounts {
     /// Their jobs were admitted.
     pub submitted: u64,
-    /// The cluster was down or was restored.
+    /// The cluster was down or was restored, or a later due time or an edit came first.
     pub missed: u64,
     /// The previous job was unfinished.
     pub skipped: u64,
@@ -35,7 +35,9 @@ impl RunCounts {
     pub(crate) fn add(&mut self, cause: Option<&Cause>, runs: u64) {
         let count = match cause {
             None | Some(Cause::Failed { .. }) => &mut self.submitted,
-            Some(Cause::Missed | Cause::Restored) => &mut self.missed,
+            Some(Cause::Missed | Cause::Restored | Cause::Superseded | Cause::Edited) => {
+                &mut self.missed
+            }
             Some(Cause::Skipped) => &mut self.skipped,
             Some(Cause::Rejected(_)) => &mut self.rejected,
         };
@@ -71,6 +73,12 @@ pub struct ScheduleState {
 }
 
 impl ScheduleState {
+    /// The first due time that has passed without a firing.
+    pub(crate) fn pending_due(&self, now: Instant) -> Option<Instant> {
+        // An edit and a restore set `check_at` to their own time.
+        (self.check_at).filter(|at| self.watermark < *at && *at <= now && !self.is_restored)
+    }
+
     /// Forgets the due times up to `now`.
     pub(crate) fn restart(&mut self, now: Instant, is_enabled: bool) {
         // After a small step back in time, the watermark is ahead and prevents repeats.

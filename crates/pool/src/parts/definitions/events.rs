@@ -12,7 +12,7 @@ use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::{check_count, check_revision};
 use crate::model::triggers::{EventTriggers, with_kept_attributes};
-use crate::model::workflow::Graph;
+use crate::model::workflow::{Graph, check_node_targets};
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{Header, StoredCategory, StoredEvent};
 use alloc::boxed::Box;
@@ -153,6 +153,7 @@ impl Definitions {
             .check(header.settings.params_bytes_max)
             .and_then(|()| EventTriggers::of(attributes).check(event))
             .and_then(|()| self.check_graph(event, attributes, header))
+            .and_then(|()| check_node_targets(event, attributes))
             .map_err(Refusal::Invalid)?;
         if let Some(category) = &event.category
             && self.category(category).is_none()

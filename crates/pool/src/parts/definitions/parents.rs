@@ -114,7 +114,7 @@ impl Definitions {
                 format!("at most {ANCESTORS_MAX}"),
             ));
         }
-        let mut affected = pool.map(|pool| self.family(pool)).unwrap_or_default();
+        let mut affected = pool.map_or_default(|pool| self.family(pool));
         for name in self.find_ancestors(quota, quota) {
             let others = Vec::from_iter(
                 self.pool_of_quota(name)

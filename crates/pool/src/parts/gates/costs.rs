@@ -86,8 +86,7 @@ impl Gates<'_> {
         let ancestor = job
             .level(need.pool)
             .filter(|_| need.pool != job.pool)
-            .map(|level| format!(" of quota {:?}", level.stored.quota.name))
-            .unwrap_or_default();
+            .map_or_default(|level| format!(" of quota {:?}", level.stored.quota.name));
         let [cost, most] = [need.cost, most].map(|count| match &*need.rate.unit {
             MONEY => format!("{count} ({})", number(MONEY, count)),
             _ => count.to_string(),

@@ -220,8 +220,7 @@ impl<'a> Gates<'a> {
 
     pub(crate) fn override_of(self, need: &Need<'_>) -> RateOverride {
         need.scope
-            .map(|scope| self.windows.rate_override_at(scope))
-            .unwrap_or_default()
+            .map_or_default(|scope| self.windows.rate_override_at(scope))
     }
 
     /// The open window of the need's rate.

@@ -23,6 +23,8 @@ struct Listed {
     open_failure: Option<Option<Box<str>>>,
     /// Whether it is a permit without an event, whose caller has seen how it ended.
     is_plain_permit: bool,
+    /// Whether it is a run whose failure the total already has, as that of a step.
+    has_failed_in_step: bool,
 }
 
 /// The time by which a job is filtered: its end, or its submission while it is unfinished.
@@ -57,6 +59,16 @@ impl Jobs {
             .any(|attribute| matches!(attribute, Attribute::RetriedAs(_) | Attribute::Dismissed));
         !is_handled
             && (self.interned(job).spec.executor != Executor::Caller || !end.is_unused_permit())
+    }
+
+    /// The jobs of a run's steps that are open failures.
+    pub(crate) fn failed_steps(&self, run: JobNumber) -> impl Iterator<Item = JobNumber> {
+        let steps = self.run(run).into_iter().flat_map(|run| &run.steps);
+        let jobs = steps.filter_map(|step| Some(step.job.as_ref()?.number));
+        jobs.filter(|number| {
+            self.get(*number)
+                .is_some_and(|job| self.is_open_failure(*number, job))
+        })
     }
 
     fn listed(&self, number: JobNumber) -> Option<Listed> {
@@ -97,6 +109,7 @@ impl Jobs {
             },
             open_failure: is_open.then(|| pool.map(Box::from)),
             is_plain_permit: interned.spec.executor == Executor::Caller && interned.event.is_none(),
+            has_failed_in_step: is_open && attributes.contains(&Attribute::FailedInStep),
         })
     }
 
@@ -108,11 +121,12 @@ impl Jobs {
         self.listing
             .insert(number, &listed.labels, listed.class, &listed.summary);
         if let Some(pool) = listed.open_failure {
+            let (at, is_in_total) = (listed.summary.latest, !listed.has_failed_in_step);
             self.open_failures
-                .insert(pool.as_deref(), listed.summary.latest, number);
+                .insert(pool.as_deref(), at, number, is_in_total);
             if !listed.is_plain_permit {
                 self.reported_failures
-                    .insert(pool.as_deref(), listed.summary.latest, number);
+                    .insert(pool.as_deref(), at, number, is_in_total);
             }
         }
     }
@@ -138,7 +152,8 @@ impl Jobs {
         for (number, _) in self.tables.jobs.iter() {
             if let Some(listed) = self.listed(number) {
                 listing.insert(number, &listed.labels, listed.class, &listed.summary);
-                failures += usize::from(listed.open_failure.is_some());
+                failures +=
+                    usize::from(listed.open_failure.is_some() && !listed.has_failed_in_step);
             }
         }
         if listing.sizes() != self.listing.sizes() || failures != self.open_failures.all.len() {

@@ -11,11 +11,12 @@ use crate::model::memory::{
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::parts::jobs::Jobs;
-use crate::parts::jobs::index::sizes::{Footprint, SharedRow, Sizes};
+use crate::parts::jobs::index::sizes::{Footprint, SharedRow, Shares, Sizes};
 use crate::parts::jobs::params::params_key;
 use crate::schema::header::Header;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Jobs {
@@ -100,11 +101,44 @@ impl Jobs {
         }
     }
 
-    /// Runs may take only half of the cluster's room. If they filled it, none could submit a step or end.
-    pub(crate) fn has_room_for_run(&self, header: &Header) -> bool {
-        let budget = self.budget_for_jobs(header.features());
-        2 * self.sizes.run_count < u64::from(header.settings.unfinished_max)
-            && budget.is_none_or(|budget| 2 * self.sizes.runs.bytes < budget)
+    /// Runs may take only a part of the cluster's room. If they filled it, none could submit a step or end.
+    pub(crate) fn has_room_for_run(&self, workflow: &str, header: &Header) -> bool {
+        let features = header.features();
+        let is_bounded = features.bounds_workflows();
+        let quarters = if is_bounded { 3 } else { 2 };
+        let fits = |used: u64, room: u64| 4 * used < quarters * room;
+        let budget = self.budget_for_jobs(features);
+        fits(self.sizes.run_count, header.settings.unfinished_max.into())
+            && budget.is_none_or(|budget| fits(self.sizes.runs.bytes, budget))
+            && (!is_bounded
+                || self.leaves_room(&self.sizes.workflow_runs, &workflow.into(), 1, header))
+    }
+
+    /// A step can wait to be submitted, and a run cannot, so steps get the smaller share.
+    pub(crate) fn has_room_for_step(&self, workflow: &Arc<str>, header: &Header) -> bool {
+        if header.features().bounds_workflows() {
+            self.leaves_room(&self.sizes.workflow_steps, workflow, 4, header)
+        } else {
+            self.check_cluster_room(header).is_ok()
+        }
+    }
+
+    /// Whether the free room is over `factor` times a workflow's share. However many workflows are stuck,
+    /// some room then remains for other work (S236).
+    fn leaves_room(
+        &self,
+        shares: &Shares,
+        workflow: &Arc<str>,
+        factor: u64,
+        header: &Header,
+    ) -> bool {
+        let features = header.features();
+        let jobs = header.unfinished + factor * shares.jobs.get(workflow);
+        let bytes = self.unfinished_bytes(features) + factor * shares.bytes.get(workflow);
+        jobs < u64::from(header.settings.unfinished_max)
+            && self
+                .budget_for_jobs(features)
+                .is_none_or(|budget| bytes < budget)
     }
 
     /// Whether there is room for a permit, which may exceed the budget a little.
@@ -146,6 +180,7 @@ impl Jobs {
     pub(crate) fn adopt_sizes<'a>(
         &mut self,
         whole: &Jobs,
+        events: impl Iterator<Item = Arc<str>>,
         inheritable: impl Iterator<Item = &'a [u8]>,
     ) {
         let mut rows = Vec::from_iter(inheritable.map(params_key).map(SharedRow::Params));
@@ -175,6 +210,7 @@ impl Jobs {
             lanes: whole.sizes.lanes.partial(&rows),
             runs: whole.sizes.runs.partial(&rows),
             run_count: whole.sizes.run_count,
+            workflow_runs: whole.sizes.workflow_runs.partial(events),
             ..Sizes::default()
         };
         if let Some(bytes) = whole.tables.memory_budget.get(&()) {
@@ -235,6 +271,13 @@ impl Jobs {
             .run(number)
             .and_then(|run| Some(run_bytes(self.graph(number)?, run)));
         let is_finished = matches!(job.state, State::Ended(_));
+        let of_run = match run {
+            Some(_) => Some(number),
+            None => job
+                .parent
+                .as_ref()
+                .and_then(|_| Some(self.step_id(number)?.run)),
+        };
         let awaited = awaited_bytes(&interned.spec, &interned.rules);
         Some(Footprint {
             own_bytes: job_bytes(job, &interned.spec, &interned.rules)
@@ -242,6 +285,10 @@ impl Jobs {
                 + options
                 + run.unwrap_or(0),
             is_run: run.is_some(),
+            workflow: of_run
+                .filter(|_| !is_finished)
+                .and_then(|run| self.event_of(run))
+                .cloned(),
             shared: [
                 Some((SharedRow::Spec(job.spec), interned.bytes)),
                 shared_params,

@@ -66,6 +66,7 @@ pub(crate) use insertion::NewJob;
 pub(crate) use params::NewParams;
 #[cfg(test)]
 pub(crate) use params::params_key;
+pub(crate) use runs::StepNeed;
 pub(crate) use transitions::Released;
 
 /// Invariants:

@@ -48,6 +48,10 @@ impl Jobs {
         }
     }
 
+    pub(crate) fn has_inherited_params(&self, number: JobNumber) -> bool {
+        self.tables.params_keys.get(&number).is_some()
+    }
+
     pub(crate) fn params_of(&self, number: JobNumber) -> Option<&[u8]> {
         let shared = || {
             self.tables

@@ -1,6 +1,7 @@
 //! What earlier attempts mean for a job's next ones, and the link from a job to its rerun.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::model::attribute::Attribute;
 use crate::model::format::Features;
@@ -107,6 +108,16 @@ impl Jobs {
             self.add_attribute(original, Attribute::RetriedAs(link));
             self.inherit_steps(original, rerun);
         }
+    }
+
+    /// Gives the job's attribute of the same variant a new value of the same size.
+    pub(crate) fn replace_attribute(&mut self, number: JobNumber, new: &Attribute) {
+        let is_same =
+            |old: &Attribute| core::mem::discriminant(old) == core::mem::discriminant(new);
+        let attributes = self.attributes(number).iter();
+        let attributes = attributes.map(|old| if is_same(old) { new } else { old });
+        let attributes = Vec::from_iter(attributes.cloned());
+        self.tables.job_attributes.insert(number, attributes.into());
     }
 
     pub(crate) fn add_attribute(&mut self, number: JobNumber, attribute: Attribute) {

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use crate::collections::sorted::SortedSet;
 use crate::model::attribute::{Attribute, find_attribute};
@@ -11,10 +12,25 @@ use crate::model::job::{JobNumber, State};
 use crate::model::workflow::{Graph, Run, Step, StepEnd, StepId, StepState};
 use crate::parts::jobs::Jobs;
 
+/// Why a step is due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum StepNeed {
+    /// A pause has delayed its job, which needs no further room.
+    Admission,
+    /// It has no job yet.
+    Submission,
+}
+
+impl StepNeed {
+    pub(crate) const ALL: [Self; 2] = [Self::Admission, Self::Submission];
+}
+
+/// A run with due steps. Its event comes first, so that those of a paused or full one can be skipped.
+type DueRun = (Arc<str>, StepNeed, Reverse<i8>, JobNumber);
+
 #[derive(Debug, Default)]
 pub(super) struct RunIndex {
-    /// The runs with a step that is due, by their event, so that those of a paused one can be skipped.
-    due: SortedSet<(Arc<str>, JobNumber)>,
+    due: SortedSet<DueRun>,
     /// The runs that the engine has yet to look at. Empty between commands.
     changed: Vec<JobNumber>,
 }
@@ -53,19 +69,63 @@ impl Jobs {
             })
     }
 
+    fn due_steps_with(&self, run: JobNumber, need: StepNeed) -> impl Iterator<Item = StepId> {
+        let has_job = |id| self.step(id).is_some_and(|step| step.job.is_some());
+        (self.due_steps(run)).filter(move |id| has_job(*id) == (need == StepNeed::Admission))
+    }
+
     /// The events that have a run with a due step.
     pub(crate) fn events_with_due_steps(&self) -> impl Iterator<Item = &Arc<str>> {
         let next = |event: &&Arc<str>| {
-            let after = (Arc::clone(event), JobNumber(u64::MAX));
+            let last = JobNumber(u64::MAX);
+            let after = (
+                Arc::clone(event),
+                StepNeed::Submission,
+                Reverse(i8::MIN),
+                last,
+            );
             Some(&self.runs.due.range(after..).next()?.0)
         };
-        core::iter::successors(self.runs.due.first().map(|(event, _)| event), next)
+        core::iter::successors(self.runs.due.first().map(|run| &run.0), next)
     }
 
-    /// Those runs of one event, oldest first.
-    pub(crate) fn runs_with_due_steps(&self, event: &Arc<str>) -> impl Iterator<Item = JobNumber> {
-        let runs = self.runs.due.range((Arc::clone(event), JobNumber(0))..);
-        runs.map_while(move |(of, run)| (of == event).then_some(*run))
+    /// The due steps of one event's runs with their priority, by that priority and then oldest first.
+    pub(crate) fn due_steps_of_event<'a>(
+        &'a self,
+        event: &'a Arc<str>,
+        need: StepNeed,
+    ) -> impl Iterator<Item = (i8, StepId)> {
+        let first = (Arc::clone(event), need, Reverse(i8::MAX), JobNumber(0));
+        let runs = self.runs.due.range(first..);
+        let runs = runs.take_while(move |run| run.0 == *event && run.1 == need);
+        runs.flat_map(move |(_, _, Reverse(priority), run)| {
+            self.due_steps_with(*run, need).map(|id| (*priority, id))
+        })
+    }
+
+    /// The job, and if it is a run the jobs of its steps that have not ended.
+    pub(crate) fn with_unfinished_steps(
+        &self,
+        number: JobNumber,
+    ) -> impl Iterator<Item = JobNumber> {
+        let steps = self.run(number).into_iter().flat_map(Run::unfinished_jobs);
+        core::iter::once(number).chain(steps)
+    }
+
+    /// Whether a job waits for its first attempt. A run is active at once, so its steps decide.
+    pub(crate) fn is_yet_to_begin(&self, number: JobNumber) -> bool {
+        let is_untouched = |number| {
+            let job = self.get(number).filter(|_| self.is_waiting(number));
+            job.is_some_and(|job| job.retries == 0 && !job.has_run())
+        };
+        match self.run(number).zip(self.get(number)) {
+            Some((run, job)) if job.current().is_some_and(|it| it.stop.is_none()) => {
+                job.retries == 0
+                    && run.steps.iter().all(|step| step.end().is_none())
+                    && run.unfinished_jobs().all(is_untouched)
+            }
+            _ => is_untouched(number),
+        }
     }
 
     pub(crate) fn has_changed_runs(&self) -> bool {
@@ -75,15 +135,19 @@ impl Jobs {
     /// A run that has begun, was told to stop, or has a step in a new state. This also indexes it.
     pub(crate) fn next_changed_run(&mut self) -> Option<JobNumber> {
         let number = self.runs.changed.pop()?;
-        if let Some((key, is_due)) = self.due_entry(number) {
-            self.runs.due.toggle(key, is_due);
+        for need in StepNeed::ALL {
+            if let Some((key, is_due)) = self.due_entry(number, need) {
+                self.runs.due.toggle(key, is_due);
+            }
         }
         Some(number)
     }
 
-    fn due_entry(&self, run: JobNumber) -> Option<((Arc<str>, JobNumber), bool)> {
-        let event = Arc::clone(self.event_of(run)?);
-        Some(((event, run), self.due_steps(run).next().is_some()))
+    /// A run's priority changes only while it waits, when it has no entry.
+    fn due_entry(&self, run: JobNumber, need: StepNeed) -> Option<(DueRun, bool)> {
+        let (event, priority) = (Arc::clone(self.event_of(run)?), self.get(run)?.priority);
+        let is_due = self.due_steps_with(run, need).next().is_some();
+        Some(((event, need, Reverse(priority), run), is_due))
     }
 
     pub(super) fn mark_run_changed(&mut self, number: JobNumber) {
@@ -202,7 +266,8 @@ impl Jobs {
             .tables
             .runs
             .iter()
-            .filter_map(|(run, _)| self.due_entry(*run));
+            .flat_map(|(run, _)| StepNeed::ALL.map(|need| self.due_entry(*run, need)))
+            .flatten();
         (index.due).extend(entries.filter_map(|(key, is_due)| is_due.then_some(key)));
         index
     }

@@ -177,9 +177,8 @@ impl Windows {
             }
         };
         let ended_at = self.first_override_end(number);
-        let (r#override, large_count, author) = new
-            .map(|new| (Some(new.r#override), new.large_count, new.author))
-            .unwrap_or_default();
+        let (r#override, large_count, author) =
+            new.map_or_default(|new| (Some(new.r#override), new.large_count, new.author));
         let stamp = header.stamp;
         let Some(scope) = self.scope(number).required() else {
             return;
@@ -209,8 +208,7 @@ impl Windows {
         }
         let name = self
             .scope(number)
-            .map(|scope| scope.name.clone())
-            .unwrap_or_default();
+            .map_or_default(|scope| scope.name.clone());
         if r#override.is_some() {
             self.override_names.insert(name, number);
         } else {

@@ -88,7 +88,7 @@ fn jobs_ahead_without_the_rate_do_not_count() {
     let mut run = Run::with_limits(slots(JobLimit::default()));
     for number in 0..20 {
         let limit = bucket("k", 1, 100, Style::Sliding);
-        let limits = Some(limit).filter(|_| [0, 1, 19].contains(&number));
+        let limits = [0, 1, 19].contains(&number).then_some(limit);
         run.at_ms(0, run.job(&format!("j{number}"), 1).with(limits));
     }
     run.until_s(5);

@@ -19,6 +19,7 @@ mod promotion;
 mod replacement;
 mod results;
 mod schedules;
+mod step_order;
 mod step_pools;
 mod suspects;
 mod workers;

@@ -1,12 +1,14 @@
-//! Failures reach a job of the `notify` target, a few jobs for any number of them (S202, S203).
+//! Failures reach a job of the `notify` target, a few jobs for any number of them (S202, S203, S234, S235).
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::Command;
+use fermata_pool::command::{Command, Settings};
+use fermata_pool::limits::{LimitKind, TimeLimit};
 use fermata_pool::outcome::{JobStatus, Outcome};
 use fermata_pool::triggers::{Notification, NotificationState};
 
 use super::schedules::{hourly, put};
-use super::{invalid_field, put_event, submit, vendor, with_retries, worker};
+use super::workflows::{JOIN, cancel, limit, put_workflow};
+use super::{invalid_field, pause, put_event, submit, vendor, with_retries, worker};
 use crate::quotas::harness::{Cluster, LATEST};
 
 fn notifies(target: &str) -> Attribute {
@@ -126,8 +128,105 @@ fn runs_that_did_not_happen_are_cases_until_no_event_names_the_target() {
     cluster.fire_after(30 * 3_600, "j1");
     cluster.fire_after(3_600, "j2");
     let kinds = cluster.cases().cases[8..].iter().map(|it| it.cause.kind());
-    assert!(kinds.eq(["missed", "skipped"]));
+    assert!(kinds.eq(["missed", "missed"]));
     assert_eq!(cluster.cases().unreported(), 30);
     cluster.apply(put("a", Vec::new(), vec![Attribute::Notify(None)]));
     assert!(cluster.state.notification_state("n").is_none() && !cluster.needs_notification());
+}
+
+#[test]
+fn notification_that_hangs_or_cannot_start_is_tried_again() {
+    let own = vec![limit(LimitKind::Time(TimeLimit { duration: 900 }))];
+    for (limits, has_worker, ends_s) in [
+        (Vec::new(), true, 600),
+        (own, true, 900),
+        (Vec::new(), false, 3_600),
+    ] {
+        let mut cluster = cluster();
+        cluster.apply(put("n", limits, Vec::new()));
+        cluster.fail("a1");
+        cluster.send_notification("n1");
+        if has_worker {
+            cluster.apply_all(worker("mailer", &["n"]));
+            let (job, attempt, from) = ("n1".into(), 1, None);
+            cluster.apply(Command::Started { job, attempt, from });
+        }
+        let is_stopped = |cluster: &Cluster| {
+            let job = cluster.state.job("n1").unwrap().job;
+            job.current()
+                .map_or(cluster.status("n1").is_final(), |it| it.stop.is_some())
+        };
+        cluster.wait(ends_s - 1);
+        assert!(!is_stopped(&cluster));
+        cluster.wait(1);
+        assert!(is_stopped(&cluster));
+        if has_worker {
+            cluster.exit_with("n1", 143, Vec::new());
+        }
+        assert!(cluster.needs_notification() && cluster.cases().unreported() == 1);
+    }
+}
+
+#[test]
+fn notification_takes_the_next_free_place_even_in_a_full_cluster() {
+    let mut cluster = cluster();
+    let mut only = worker("w", &[]);
+    if let Command::PutWorker { worker, .. } = &mut only[0] {
+        worker.max_jobs = Some(1);
+    }
+    cluster.apply_all(only);
+    cluster.apply(Command::ReleaseEvent { event: "a".into() });
+    cluster.submit_all(&["a1", "a2", "a3", "a4"]);
+    let settings = Box::new(Settings {
+        unfinished_max: 2,
+        ..cluster.state.settings().clone()
+    });
+    let if_revision = None;
+    cluster.apply(Command::PutSettings {
+        settings,
+        if_revision,
+    });
+    cluster.exit_with("a1", 1, Vec::new());
+    cluster.send_notification("n1");
+    cluster.finish_ok("a2");
+    assert_eq!(cluster.starts, ["a1", "a2", "n1"]);
+}
+
+#[test]
+fn paused_event_records_its_due_times_and_notifies_nobody() {
+    for timeout_s in [None, Some(0), Some(60)] {
+        let mut cluster = cluster();
+        let attributes = [hourly()]
+            .into_iter()
+            .chain(timeout_s.map(Attribute::QueueTimeout));
+        cluster.apply(put("a", Vec::new(), attributes.collect()));
+        cluster.apply(pause("event:a", None));
+        for job in ["j1", "j2", "j3"] {
+            cluster.fire_after(3_600, job);
+        }
+        let counts = cluster.state.schedule_state("a").unwrap().counts;
+        assert_eq!(counts.submitted + counts.missed + counts.rejected, 3);
+        assert_eq!(cluster.cases().last, 0, "{timeout_s:?}");
+    }
+}
+
+#[test]
+fn failed_step_is_one_case_and_one_failure_however_its_run_ends() {
+    for (is_cancelled, job) in [(false, "w1"), (true, "w1.0")] {
+        let mut cluster = cluster();
+        cluster.apply(put_workflow("w", &JOIN, Vec::new(), vec![notifies("n")]));
+        cluster.apply(submit("w1"));
+        cluster.submit_steps();
+        cluster.exit_with("w1.0", 3, Vec::new());
+        if is_cancelled {
+            cluster.apply(cancel("w1"));
+        } else {
+            cluster.finish_ok("w1.1");
+        }
+        cluster.restart();
+        let cases = &cluster.cases().cases;
+        assert_eq!((cases.len(), cases[0].job.as_deref()), (1, Some(job)));
+        assert!(cases[0].cause.error().unwrap().ends_with("exit code 3"));
+        assert_eq!(cluster.state.recent_failures_total(cluster.now), 1);
+    }
 }

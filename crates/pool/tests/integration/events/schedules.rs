@@ -1,4 +1,4 @@
-//! Each due time becomes one job or one record of why not (S198–S201).
+//! Each due time becomes one job or one record of why not (S198–S201, S233).
 
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, EventKind, Settings, TimeChange};
@@ -7,7 +7,8 @@ use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::triggers::{Cause, Firing};
 
-use super::{invalid_field, pause, put_event, submit, worker};
+use super::workflows::put_workflow;
+use super::{invalid_field, pause, put_event, submit, with_retries, worker};
 use crate::quotas::harness::{Cluster, Formats, LATEST, event, rate, slots};
 
 const HOUR_S: u64 = 3_600;
@@ -160,16 +161,89 @@ fn job_waits_for_a_worker_or_a_pause_and_nothing_piles_up() {
             cluster.apply_all([worker("w", &[]), vec![pause("event:a", None)]].concat());
         }
         cluster.fire_after(HOUR_S, "j1");
-        let due = cluster.now;
+        cluster.apply(put("a", Vec::new(), Vec::new()));
+        cluster.apply(submit("a-later"));
         cluster.fire_after(HOUR_S, "j2");
-        assert_eq!(cluster.status("j1"), JobStatus::Queued);
-        assert_eq!(cluster.last_not_run(), (Cause::Skipped, Some("j1")));
+        let due = cluster.now;
+        assert_eq!(cluster.scheduled_at("j1"), Some(due));
+        assert_eq!(cluster.last_not_run(), (Cause::Superseded, Some("j1")));
         assert_eq!(cluster.state.oldest_waiting_run(), Some(due));
         cluster.apply_all([worker("w", &[]), vec![super::resume("event:a")]].concat());
-        assert_eq!(cluster.drain_jobs(), ["j1"]);
+        assert_eq!(cluster.drain_jobs(), ["j1", "a-later"]);
         assert_eq!(cluster.state.oldest_waiting_run(), None);
         cluster.fire_after(HOUR_S, "j3");
-        assert_eq!(cluster.runs(), [2, 0, 1, 0]);
+        assert_eq!(cluster.runs(), [2, 1, 0, 0]);
+    }
+}
+
+#[test]
+fn only_a_job_that_has_begun_or_a_held_format_skips_the_next_run() {
+    let mut retried = scheduled(with_retries()[1..].to_vec(), &[]);
+    retried.apply_all(worker("w", &[]));
+    retried.fire_after(HOUR_S, "j1");
+    retried.wait(HOUR_S - 1);
+    retried.exit_with("j1", 1, Vec::new());
+    let mut held = Cluster::new(Formats::of(7));
+    held.apply(put("a", Vec::new(), vec![hourly()]));
+    held.fire_after(HOUR_S, "j1");
+    held.wait(HOUR_S - 1);
+    for mut cluster in [retried, held] {
+        cluster.fire_after(1, "j2");
+        assert_eq!(cluster.last_not_run(), (Cause::Skipped, Some("j1")));
+    }
+}
+
+#[test]
+fn next_due_time_has_the_current_definition_and_its_own_queue_timeout() {
+    let timeout = || Attribute::QueueTimeout(HOUR_S + 60);
+    let mut cluster = scheduled(Vec::new(), &[timeout()]);
+    cluster.fire_after(HOUR_S, "j1");
+    cluster.fire_after(HOUR_S, "j2");
+    cluster.wait(HOUR_S - 1);
+    assert_eq!(cluster.status("j1"), JobStatus::Queued);
+    cluster.apply(put("a", Vec::new(), vec![timeout(), Attribute::Max(1)]));
+    cluster.fire_after(1, "j3");
+    let reason = Reason::Cancelled;
+    assert_eq!(cluster.status("j1"), JobStatus::Aborted { reason });
+    assert_eq!(
+        (cluster.scheduled_at("j3"), cluster.runs()),
+        (Some(cluster.now), [1, 2, 0, 0])
+    );
+}
+
+#[test]
+fn next_due_time_takes_over_a_run_until_one_of_its_steps_has_begun() {
+    let mut cluster = Cluster::new(LATEST);
+    cluster.apply(put_event("b", Vec::new(), None));
+    let put = |nodes| put_workflow("a", nodes, Vec::new(), vec![hourly()]);
+    cluster.apply(put(&[("b", &[])]));
+    cluster.fire_after(HOUR_S, "j1");
+    cluster.submit_steps();
+    cluster.fire_after(HOUR_S, "j2");
+    assert_eq!(cluster.scheduled_at("j1.0"), Some(cluster.now));
+    cluster.apply(put(&[("b", &[]), ("b", &[0])]));
+    cluster.fire_after(HOUR_S, "j3");
+    assert!(cluster.status("j1.0").is_final() && cluster.status("j1").is_final());
+    cluster.apply_all(worker("w", &[]));
+    cluster.submit_steps();
+    cluster.finish_ok("j3.0");
+    cluster.fire_after(HOUR_S, "j4");
+    assert_eq!(cluster.runs(), [1, 2, 1, 0]);
+}
+
+#[test]
+fn edit_between_a_due_time_and_its_firing_leaves_a_record() {
+    for (after_us, missed) in [(-1, 0), (0, 1), (20_000, 1)] {
+        let mut cluster = scheduled(Vec::new(), &[]);
+        cluster.fire_after(1, "j");
+        cluster.now = cluster.now.plus_s(HOUR_S - 1).plus_us(after_us);
+        cluster.apply(put(
+            "a",
+            Vec::new(),
+            vec![Attribute::TimeZone(Some("UTC".into()))],
+        ));
+        cluster.fire_after(1, "j");
+        assert_eq!(cluster.runs(), [1 - missed, missed, 0, 0]);
     }
 }
 

@@ -232,7 +232,7 @@ impl Run {
                 .iter()
                 .filter(|(key, _)| key.0 == quota);
             let own = days.filter_map(|(key, it)| Some((Some(key.1), calendar_name(zone, it.1?))));
-            for (tenant, name) in own.chain([(None, calendar.clone())]) {
+            for (tenant, name) in own.chain([(None, Box::from(&*calendar))]) {
                 let month = period_at((&name, Period::Month), self.cluster.now);
                 if month.end <= until {
                     self.invoices.push((quota, tenant, month));

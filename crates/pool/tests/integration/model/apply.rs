@@ -126,6 +126,7 @@ impl Model {
         let head = || self.first_blocked(*self.ahead_of(&self.job(number)).first()?);
         let blocked = self.first_blocked(number).or_else(head);
         self.facts.push(Fact::TimedOut(number));
+        self.mute_end_of_paused_run(number);
         self.push(Fact::Ended {
             job: number,
             result: Err(blocked.map_or(Reason::ConcurrencyLimited, |it| it.reason())),
@@ -202,11 +203,14 @@ impl Model {
                 self.push(Fact::Lost(number, is_lost));
                 self.push(Fact::Retried { job: number, due });
             }
-            None => self.push(Fact::Ended {
-                job: number,
-                result,
-                code,
-            }),
+            None => {
+                self.mute_end_of_paused_run(number);
+                self.push(Fact::Ended {
+                    job: number,
+                    result,
+                    code,
+                });
+            }
         }
     }
 

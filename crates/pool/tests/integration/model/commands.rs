@@ -189,7 +189,8 @@ impl Model {
             return Ok((joined, false));
         }
         let is_full = self.unfinished().len() >= self.settings().unfinished_max as usize;
-        if is_full && wait.is_none() {
+        let is_exempt = self.has_format(8) && attributes.contains(&Attribute::Notification);
+        if is_full && wait.is_none() && !is_exempt {
             return Err("cluster_full");
         }
         let mut plan = plan?;

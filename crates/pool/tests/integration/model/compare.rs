@@ -176,9 +176,10 @@ fn jobs(model: &Model, state: &ClusterState) -> Check {
             same(
                 format!("limits of {id}"),
                 job.limits.map(<[_]>::to_vec),
-                Some(&view.spec.limits)
-                    .filter(|_| view.job.unresolved.is_none())
-                    .map(|limits| limits.iter().map(|it| it.limit.clone()).collect()),
+                view.job
+                    .unresolved
+                    .is_none()
+                    .then(|| view.spec.limits.iter().map(|it| it.limit.clone()).collect()),
             )?;
             let name = job.limits.map(|_| job_spec::pool_of(job).to_string());
             same(format!("pool of {id}"), name, state.pool_name(&view))?;

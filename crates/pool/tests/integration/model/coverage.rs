@@ -60,6 +60,8 @@ pub(crate) enum Case {
     EventsMigrated,
     /// What became of a due time (S199, S200).
     Run(&'static str),
+    /// A due time came before the last one's job had begun. The flag says whether its event was changed.
+    Superseded(bool),
     StaleFiring,
     /// Whether a notification was due (S203).
     Notified(bool),
@@ -67,11 +69,12 @@ pub(crate) enum Case {
     AvoidedSuspects,
 }
 
-pub(crate) const TRIGGER_CASES: [Case; 7] = [
+pub(crate) const TRIGGER_CASES: [Case; 8] = [
     Case::Run("submitted"),
     Case::Run("missed"),
     Case::Run("skipped"),
     Case::Run("rejected"),
+    Case::Superseded(false),
     Case::StaleFiring,
     Case::Notified(true),
     Case::Notified(false),

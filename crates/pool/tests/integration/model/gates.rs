@@ -88,7 +88,7 @@ fn members<'a>(jobs: &'a [Job<'a>], pool: &'a str) -> impl Iterator<Item = &'a J
 /// Whether a fact wakes the head even if its gate stays closed (S32, S33).
 pub(crate) fn wakes(fact: &Fact, gate: &Gate) -> bool {
     let changed = match fact {
-        Fact::Reset(scope) => Some(&**scope).filter(|_| !matches!(gate, Gate::Slot(_))),
+        Fact::Reset(scope) => (!matches!(gate, Gate::Slot(_))).then_some(&**scope),
         other => override_change(other).map(|(scope, _)| scope),
     };
     changed.is_some_and(|scope| match gate {

@@ -906,6 +906,9 @@ fn note_change<'a>(jobs: &mut [Job<'a>], fact: &'a Fact, now: Instant) {
             jobs[*new].in_queue = std::mem::take(&mut jobs[*old].in_queue);
         }
         Fact::Dequeued(job) => jobs[*job].in_queue = false,
+        Fact::Trigger(TriggerFact::Moved(job, _)) => {
+            jobs[*job].queue_deadline = jobs[*job].plan.queue_timeout_s.map(|it| now.plus_s(it));
+        }
         Fact::Reordered(job, priority, promotion) => {
             (jobs[*job].priority, jobs[*job].promotion) = (*priority, *promotion);
         }

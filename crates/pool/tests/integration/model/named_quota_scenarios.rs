@@ -154,7 +154,7 @@ impl Usage {
             return completed;
         };
         let job = model.job_named(job);
-        let rates = job.as_ref().map(governed_rates).unwrap_or_default();
+        let rates = job.as_ref().map_or_default(governed_rates);
         let named = rates.last().filter(|_| self.tenant == Some("b"));
         let report = Report {
             costs: self.costs(job.and_then(|job| job.quota)),

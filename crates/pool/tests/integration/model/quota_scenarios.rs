@@ -52,7 +52,7 @@ impl Additions {
     }
 
     fn costs(&self, job: &Job<'_>, cost: impl Fn(u64, u64) -> u64) -> Vec<Cost> {
-        let rates = job.limits.map(|_| job_spec::rates(job)).unwrap_or_default();
+        let rates = job.limits.map_or_default(|_| job_spec::rates(job));
         let of_window = |((window, rate, _), eighths): ((Scope, Rate, _), &Option<u64>)| {
             Some(Cost {
                 window: Box::from(&*window),

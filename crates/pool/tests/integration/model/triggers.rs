@@ -1,10 +1,12 @@
-//! The model's schedules and notifications (S198–S203). Their records are derived from the history.
+//! The model's schedules and notifications (S198–S203, S233–S235). Their records are derived from the history.
 
 use std::collections::BTreeMap;
 
 use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
-use fermata_pool::command::{Command, Executor, JobRequest};
+use fermata_pool::command::{Command, Event, Executor, JobRequest};
+use fermata_pool::limits::{Limit, LimitKind, TimeLimit};
+use fermata_pool::outcome::Reason;
 use fermata_pool::query::JobResult;
 use fermata_pool::quota::JobOptions;
 use fermata_pool::time::Instant;
@@ -20,8 +22,14 @@ type Record = (Box<str>, &'static str, Option<Instant>);
 
 #[derive(Clone, Debug)]
 pub(crate) enum TriggerFact {
-    /// An event was stored, enabled or not, with these attributes. `None` if it was deleted.
-    Edited(Box<str>, Option<(bool, Vec<Attribute>)>),
+    /// An event was stored with these attributes. `None` if it was deleted.
+    Edited(Box<str>, Option<(Box<Event>, Vec<Attribute>)>),
+    /// The due time of this job was missed, because the next has come.
+    Superseded(Box<str>, Number),
+    /// The next due time has taken over this job.
+    Moved(Number, Instant),
+    /// The case that follows is one of a paused event.
+    Muted,
     /// A due time was `submitted` as this job, or else `missed`, `skipped` or `rejected`.
     Run(Box<str>, Instant, &'static str, Option<Number>),
     /// A notification was attempted for the cases up to this number.
@@ -30,7 +38,11 @@ pub(crate) enum TriggerFact {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Source {
-    is_enabled: bool,
+    event: Event,
+    /// Those that an edit does not keep.
+    attributes: Vec<Attribute>,
+    /// Whether it was changed since its last job was submitted.
+    is_changed: bool,
     expressions: Vec<Box<str>>,
     notify: Option<Box<str>>,
     tenant: Option<Box<str>>,
@@ -50,23 +62,38 @@ pub(crate) struct Target {
 pub(crate) struct Records {
     pub(crate) sources: BTreeMap<Box<str>, Source>,
     pub(crate) targets: BTreeMap<Box<str>, Target>,
+    moved: BTreeMap<Number, Instant>,
+    is_muted: bool,
 }
 
 impl Records {
-    fn edit(&mut self, id: &str, edit: Option<&(bool, Vec<Attribute>)>, now: Instant) {
+    fn edit(&mut self, id: &str, edit: Option<&(Box<Event>, Vec<Attribute>)>, now: Instant) {
         let old = self.sources.remove(id).unwrap_or_default();
-        if let Some((is_enabled, attributes)) = edit {
+        if let Some((event, attributes)) = edit {
             let mut new = old.clone();
-            new.is_enabled = *is_enabled;
+            (new.event, new.attributes) = (Event::clone(event), Vec::new());
             for attribute in attributes {
                 match attribute.clone() {
                     Attribute::Schedule(list) => new.expressions = list,
                     Attribute::Notify(target) => new.notify = target,
                     Attribute::EventTenant(tenant) => new.tenant = tenant,
-                    _ => {}
+                    other => new.attributes.push(other),
                 }
             }
-            if (new.is_enabled, &new.expressions) != (old.is_enabled, &old.expressions) {
+            new.is_changed |= (
+                &new.event,
+                &new.attributes,
+                &new.expressions,
+                &new.notify,
+                &new.tenant,
+            ) != (
+                &old.event,
+                &old.attributes,
+                &old.expressions,
+                &old.notify,
+                &old.tenant,
+            );
+            if (new.event.enabled, &new.expressions) != (old.event.enabled, &old.expressions) {
                 new.watermark = now;
             }
             new.runs.retain(|_| !new.expressions.is_empty());
@@ -81,7 +108,9 @@ impl Records {
 
     fn report(&mut self, case: Record) {
         let target = self.sources.get(&case.0).and_then(|it| it.notify.as_ref());
-        if let Some(target) = target.and_then(|id| self.targets.get_mut(id)) {
+        if let Some(target) = target.and_then(|id| self.targets.get_mut(id))
+            && !self.is_muted
+        {
             target.cases.push(case);
         }
     }
@@ -100,7 +129,11 @@ impl Records {
         let is_exempt =
             job.is_replaced || is_unused_permit || attributes.contains(&Attribute::Notification);
         if result == Some(JobResult::Failed) && !is_exempt {
-            let due = find_attribute!(attributes, ScheduledAt).copied();
+            let due = self
+                .moved
+                .get(&job.number)
+                .or(find_attribute!(attributes, ScheduledAt))
+                .copied();
             self.report((event.clone(), "failed", due));
         }
     }
@@ -139,9 +172,23 @@ impl Model {
                     let source = records.sources.get_mut(id).expect("a schedule");
                     source.watermark = *due;
                     source.runs.push((*due, kind, *job));
+                    source.is_changed &= job.is_none();
                     if *kind != "submitted" {
                         records.report((id.clone(), kind, Some(*due)));
                     }
+                }
+                Fact::Trigger(TriggerFact::Superseded(id, job)) => {
+                    let runs = &mut records.sources.get_mut(id).expect("a schedule").runs;
+                    let run = runs
+                        .iter_mut()
+                        .find(|run| run.2 == Some(*job))
+                        .expect("a run");
+                    (run.1, run.2) = ("missed", None);
+                    let case = (id.clone(), "missed", Some(run.0));
+                    records.report(case);
+                }
+                Fact::Trigger(TriggerFact::Moved(job, due)) => {
+                    records.moved.insert(*job, *due);
                 }
                 Fact::Trigger(TriggerFact::Notified(id, last, job)) => {
                     let target = records.targets.get_mut(id).expect("a target");
@@ -149,14 +196,59 @@ impl Model {
                 }
                 _ => {}
             }
+            if matches!(fact, Fact::Trigger(_) | Fact::Ended { .. }) {
+                records.is_muted = matches!(fact, Fact::Trigger(TriggerFact::Muted));
+            }
         }
         records
+    }
+
+    fn has_run(&self, job: Number) -> bool {
+        (self.facts.iter()).any(|fact| matches!(fact, Fact::Confirmed(it) if *it == job))
+    }
+
+    fn mute_if_paused(&mut self, event: &str) {
+        if self.has_format(8) && self.pause(&format!("event:{event}")).is_some() {
+            self.facts.push(Fact::Trigger(TriggerFact::Muted));
+        }
+    }
+
+    /// Precedes the fact that a job has ended.
+    pub(crate) fn mute_end_of_paused_run(&mut self, number: Number) {
+        let plan = self.job(number).plan;
+        if find_attribute!(plan.attributes, ScheduledAt).is_some()
+            && !self.has_run(number)
+            && let Some(event) = plan.event.clone()
+        {
+            self.mute_if_paused(&event);
+        }
+    }
+
+    /// Records the due time of a job that has not begun as missed. Returns whether the job stays for `due`.
+    fn supersede(&mut self, (id, source): (&str, &Source), number: Number, due: Instant) -> bool {
+        self.mute_if_paused(id);
+        (self.facts).push(Fact::Trigger(TriggerFact::Superseded(id.into(), number)));
+        self.reach_if(true, Case::Superseded(source.is_changed));
+        if source.is_changed {
+            self.end(number, Err(Reason::Cancelled));
+            return false;
+        }
+        let job = self.job(number);
+        let is_requeued = job.in_queue && job.plan.queue_timeout_s.is_some();
+        if is_requeued {
+            self.push(Fact::Dequeued(number));
+        }
+        (self.facts).push(Fact::Trigger(TriggerFact::Moved(number, due)));
+        if is_requeued {
+            self.push(Fact::Queued(number));
+        }
+        true
     }
 
     pub(crate) fn store_triggers(&mut self, command: &Command, attributes: &[Attribute]) {
         let (id, edit) = match command {
             Command::PutEvent { event, .. } => {
-                (&event.id, Some((event.enabled, attributes.to_vec())))
+                (&event.id, Some((event.clone(), attributes.to_vec())))
             }
             Command::DeleteEvent { event, .. } => (event, None),
             _ => return,
@@ -167,7 +259,7 @@ impl Model {
     pub(crate) fn fire(&mut self, firing: &Firing) -> Response {
         let id = &firing.event;
         let source = self.trigger_records().sources.remove(id).filter(|it| {
-            it.is_enabled
+            it.event.enabled
                 && !it.expressions.is_empty()
                 && it.watermark == firing.watermark
                 && self
@@ -179,15 +271,24 @@ impl Model {
             return self.respond(Err("revision_conflict"));
         };
         let (mut response, timeout_s) = (None, self.queue_timeout_of(id));
-        let is_busy =
-            (source.runs.iter()).any(|run| run.2.is_some_and(|job| !self.job(job).is_final()));
+        let mut jobs = source.runs.iter().filter_map(|run| run.2);
+        let previous = jobs.find(|job| !self.job(*job).is_final());
+        let unbegun = previous.filter(|number| {
+            let job = self.job(*number);
+            self.has_format(8) && !job.is_running() && job.retries == 0 && !self.has_run(*number)
+        });
         for due in &firing.due {
             let late_us = self.now().since_us(*due);
             let is_late = timeout_s.is_some_and(|it| late_us > it.max(60) as i64 * 1_000_000);
             let (kind, job) = if Some(due) != firing.due.last() || is_late {
                 ("missed", None)
-            } else if is_busy {
+            } else if previous != unbegun {
                 ("skipped", None)
+            } else if let Some(job) =
+                unbegun.filter(|job| self.supersede((id, &source), *job, *due))
+            {
+                response = Some((job, false));
+                ("submitted", Some(job))
             } else {
                 response = firing.job.as_deref().and_then(|job| {
                     let due = Attribute::ScheduledAt(*due);
@@ -199,6 +300,7 @@ impl Model {
                 (admitted.map_or("rejected", |_| "submitted"), admitted)
             };
             self.reach_if(true, Case::Run(kind));
+            self.mute_if_paused(id);
             (self.facts).push(Fact::Trigger(TriggerFact::Run(id.clone(), *due, kind, job)));
         }
         self.respond_if_submitted(response)
@@ -226,7 +328,7 @@ impl Model {
     }
 
     fn submit_triggered(&mut self, (id, event): (&str, &str), trigger: Attribute) -> Submitted {
-        let request = JobRequest {
+        let mut request = JobRequest {
             id: id.into(),
             event: Some(event.into()),
             executor: Some(Executor::Worker),
@@ -237,7 +339,27 @@ impl Model {
             tenant: source.and_then(|it| it.tenant).map(Into::into),
             ..JobOptions::NONE
         };
-        self.submit(&request, &options, &[trigger])
+        let mut attributes = vec![trigger];
+        if attributes == [Attribute::Notification]
+            && self.has_format(8)
+            && let Ok(plan) = self.plan(&request, &options)
+        {
+            request.priority = (plan.priority == 0).then_some(100);
+            let limits = self.resolve(&request, &plan);
+            if !limits
+                .iter()
+                .any(|it| it.enabled && matches!(it.kind, LimitKind::Time(_)))
+            {
+                let (enabled, kind) = (true, LimitKind::Time(TimeLimit { duration: 600 }));
+                request.limits.push(Limit { enabled, kind });
+            }
+            attributes.extend(
+                plan.queue_timeout_s
+                    .is_none()
+                    .then_some(Attribute::QueueTimeout(3_600)),
+            );
+        }
+        self.submit(&request, &options, &attributes)
     }
 
     fn respond_if_submitted(&mut self, submitted: Option<(Number, bool)>) -> Response {

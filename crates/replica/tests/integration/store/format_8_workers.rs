@@ -1,4 +1,4 @@
-//! Pins the commands, attributes and rows of format 8 for workers, steps and chosen IDs (S217–S220, S231, S232).
+//! Pins the commands, attributes and rows of format 8 for workers, steps and chosen IDs (S217–S220, S231–S237).
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use fermata_pool::job::JobNumber;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, RetryLimit};
 use fermata_pool::named_quota::{Quota, QuotaUse};
 use fermata_pool::time::{Instant, Stamp};
-use fermata_pool::workflow::{Graph, GraphNode, StepRequest};
+use fermata_pool::triggers::Cause;
+use fermata_pool::workflow::{Graph, GraphNode, StepId, StepRequest};
 use fermata_replica::format::{decode_entry, encode_entry};
 
 use super::encoding::{fixture_of, restored_fixture};
@@ -145,6 +146,45 @@ fn suspects_and_busy_worker_are_restored() {
     let state = pinned("suspects", commands);
     assert!(state.waits_as_suspect("j") && state.waits_as_suspect("k"));
     assert_eq!(state.worker("w").unwrap().room(), 0);
+}
+
+#[test]
+fn node_targets_and_marks_of_runs_are_restored() {
+    let workflow = Event {
+        kind: EventKind::Workflow,
+        nodes: vec![Node {
+            id: "n".into(),
+            event: Some("e".into()),
+            ..Node::default()
+        }],
+        ..Event::default()
+    };
+    let nodes = vec![GraphNode::default()];
+    let attributes = vec![
+        Attribute::Graph(Arc::new(Graph { nodes })),
+        Attribute::NodeTargets([vec!["eu".into()]].into()),
+    ];
+    let step = StepRequest {
+        step: StepId {
+            run: JobNumber(1),
+            node: 0,
+        },
+        job: "s".into(),
+        params: None,
+    };
+    let commands = vec![
+        put("e", Event::default()).with(vec![Attribute::QueueTimeout(0)]),
+        put("w", workflow).with(attributes),
+        submit("r", "w"),
+        Command::Step(Box::new(step)),
+    ];
+    let state = pinned("node-targets", commands);
+    assert_eq!(state.job("s").unwrap().spec.targets, ["eu".into()]);
+    let marks = (
+        [Attribute::Outdated, Attribute::FailedInStep],
+        [Cause::Superseded, Cause::Edited],
+    );
+    fixture_of(8, "marks-of-runs", &bincode::serialize(&marks).unwrap());
 }
 
 #[test]

@@ -3534,6 +3534,8 @@ export interface components {
             params?: components["schemas"]["Params"] | null;
             /** @description The quota under which its jobs run (S79). */
             quota?: string | null;
+            /** @description Workers and groups that replace the targets of its steps' events (S237); at most 32. */
+            targets?: string[];
             /** @description A display name. */
             title?: string | null;
         };
@@ -3610,6 +3612,8 @@ export interface components {
             /** @description The priority. */
             priority: components["schemas"]["Priority"];
             scheduled_at?: components["schemas"]["Timestamp"] | null;
+            /** @description The due time in RFC 3339 with the offset of that zone. */
+            scheduled_at_local?: string | null;
             /** @description The committed start time. */
             start_at: components["schemas"]["Timestamp"];
             /**
@@ -3621,6 +3625,8 @@ export interface components {
             start_index: components["schemas"]["LogPlace"];
             /** @description The tenant (S69). */
             tenant?: string | null;
+            /** @description The time zone of that schedule, unless it has none. */
+            time_zone?: string | null;
         };
         /**
          * @description What happens to a job whose start action fails.
@@ -4640,7 +4646,8 @@ export interface components {
         ScheduleStatus: {
             /**
              * Format: int64
-             * @description Runs that were due while the cluster was down, or between a backup and its restore.
+             * @description Runs that were due while the cluster was down, between a backup and its restore or just before an edit, and
+             *     those that had not begun by the next due time.
              */
             missed: number;
             /**
@@ -4657,7 +4664,7 @@ export interface components {
             rejected: number;
             /**
              * Format: int64
-             * @description Runs that were due while the previous scheduled job was unfinished.
+             * @description Runs that were due while the previous scheduled job had begun and was unfinished.
              */
             skipped: number;
             /**

@@ -22,6 +22,7 @@ use fermata_replica::Leadership;
 use tokio::time::timeout_at;
 
 use crate::convert::from_api::invalid;
+use crate::convert::normalize::without_escapes;
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::reports;
 use crate::convert::to_api::{self, Detail};
@@ -383,7 +384,7 @@ fn start_action_pending() -> ApiError {
     ProblemDetails::new(ErrorCode::StartActionPending, detail).into()
 }
 
-/// Checks the length of a description (S11).
+/// Checks the length of a description (S11), and removes its colour codes, which no reader renders.
 pub(crate) fn description(field: &str, given: Option<String>) -> Result<Box<str>, ProblemDetails> {
     let text = given.unwrap_or_default();
     if text.len() > DESCRIPTION_BYTES_MAX {
@@ -393,7 +394,7 @@ pub(crate) fn description(field: &str, given: Option<String>) -> Result<Box<str>
         );
         return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
     }
-    Ok(text.into())
+    Ok(without_escapes(&text).into())
 }
 
 fn attempt_status(view: &JobView<'_>) -> AttemptAnswer {

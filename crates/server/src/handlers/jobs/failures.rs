@@ -1,7 +1,7 @@
 //! Groups failed jobs by their error, and dismisses them in bounded steps (S127).
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Extension;
 use axum::extract::State;
@@ -13,6 +13,7 @@ use fermata_api::jobs::{JobResult, JobSearch};
 use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
 use fermata_pool::ClusterState;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor};
 use fermata_pool::job::{self, JobNumber};
 use fermata_pool::query::{JobError, JobSelector, JobView};
@@ -45,6 +46,35 @@ fn open_failures(
     Ok(filter)
 }
 
+/// A run that has failed in a step counts as that step, unless the filter selects the run without its steps.
+fn is_counted(state: &ClusterState, view: &JobView<'_>, filter: &JobSelector) -> bool {
+    let is_narrowed =
+        filter.event.is_some() || filter.pool.is_some() || filter.error_group.is_some();
+    is_narrowed || !has_failed_in_step(state, view.number)
+}
+
+fn has_failed_in_step(state: &ClusterState, run: JobNumber) -> bool {
+    state.job_attributes(run).contains(&Attribute::FailedInStep)
+}
+
+/// The other records of the same failures: the steps of a run, and a run whose failed steps are all selected.
+fn same_failures(state: &ClusterState, selected: &BTreeSet<JobNumber>) -> BTreeSet<JobNumber> {
+    let mut others = BTreeSet::new();
+    for &job in selected {
+        if has_failed_in_step(state, job) {
+            others.extend(state.failed_steps(job));
+        } else if let Some(step) = state.step_id(job)
+            && has_failed_in_step(state, step.run)
+            && state
+                .failed_steps(step.run)
+                .all(|it| selected.contains(&it))
+        {
+            others.insert(step.run);
+        }
+    }
+    &others - selected
+}
+
 pub(crate) async fn list(
     State(app): State<AppState>,
     visibility: Visibility,
@@ -58,8 +88,8 @@ pub(crate) async fn list(
     for _ in 0..PAGES_MAX {
         before = app.replica.read(|state| {
             let page = state.select_jobs_before(&filter, before, JOBS_MAX, JOBS_MAX);
-            page.jobs
-                .iter()
+            (page.jobs.iter())
+                .filter(|view| is_counted(state, view, &filter))
                 .for_each(|view| count(state, view, &mut groups));
             page.next
         });
@@ -116,16 +146,30 @@ pub(crate) async fn dismiss(
     // A step that finds nothing commits nothing, so a deposed leader would not notice.
     app.confirm(deadline).await?;
     let mut progress = DismissProgress::default();
-    let commands = app.replica.read(|state| {
+    let (selected, others) = app.replica.read(|state| {
         let page = state.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
         progress.before = page.next.map(|number| number.0);
-        Vec::from_iter(page.jobs.iter().map(|view| Command::Dismiss(view.number)))
+        let counted = page
+            .jobs
+            .iter()
+            .filter(|view| is_counted(state, view, &filter));
+        let selected = BTreeSet::from_iter(counted.map(|view| view.number));
+        let others = same_failures(state, &selected);
+        (selected, others)
     });
     progress.dismissed = if body.dry_run {
-        commands.len() as u64
+        selected.len() as u64
     } else {
-        let outcomes = app.propose_step(actor, deadline, step, commands).await?;
-        outcomes.into_iter().filter(bulk::took_effect).count() as u64
+        let commands = selected
+            .iter()
+            .chain(&others)
+            .copied()
+            .map(Command::Dismiss);
+        let outcomes = app
+            .propose_step(actor, deadline, step, commands.collect())
+            .await?;
+        let counted = outcomes.into_iter().take(selected.len());
+        counted.filter(bulk::took_effect).count() as u64
     };
     Ok(json(StatusCode::OK, &progress))
 }

@@ -117,7 +117,7 @@ fn options(
         options.midnights = app.replica.recent_boundaries((zone, Period::Day));
     }
     let current = Month::of(time(app.replica.now()));
-    options.month_starts = months.map(|it| it.starts(current)).unwrap_or_default();
+    options.month_starts = months.map_or_default(|it| it.starts(current));
     options
 }
 

@@ -147,7 +147,7 @@ async fn send_alone(node: &Node, key: &str, item: &Value) -> Value {
             .as_str()
             .map(|it| ("idempotency-key", it)),
     );
-    let body = item.get("body").map(Value::to_string).unwrap_or_default();
+    let body = item.get("body").map_or_default(Value::to_string);
     let path = item["path"].as_str().expect("a path");
     let response = node.send(Method::POST, path, &headers, body).await;
     json!({"status": response.status, "body": response.json()})

@@ -125,7 +125,14 @@ impl Replay {
         slots::check(&step, &self.state)?;
         events::check(&step, &self.state)?;
         spending::check(&step)?;
+        for moved in &step.applied.moves {
+            if let Some(view) = self.state.job(&moved.job) {
+                self.variants
+                    .add_stored(self.state.job_attributes(view.number));
+            }
+        }
         if index.is_multiple_of(CHECK_ENTRIES) {
+            // Some jobs get an attribute after their end.
             for number in 0..=self.state.last_job_number().0 {
                 let attributes = self.state.job_attributes(JobNumber(number));
                 self.variants.add_stored(attributes);

@@ -6,7 +6,7 @@ use fermata_audit::schedules::{ScheduleHistory, ScheduledJob};
 use fermata_pool::ClusterState;
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::Command;
-use fermata_pool::outcome::JobStatus;
+use fermata_pool::outcome::{JobStatus, Reason};
 use fermata_pool::time::Instant;
 
 use super::readings::Step;
@@ -69,6 +69,15 @@ impl Schedules {
                     submitted_us: at_us,
                     ended_us: None,
                 });
+            }
+            // Only the next due time cancels these jobs, and it records theirs as missed (S233).
+            if matches!(
+                moved.status,
+                JobStatus::Aborted {
+                    reason: Reason::Cancelled
+                }
+            ) {
+                history.jobs.retain(|job| *job.id != *moved.job);
             }
             let job = history.jobs.iter_mut().find(|job| *job.id == *moved.job);
             if let Some(job) = job.filter(|_| moved.status.is_final()) {

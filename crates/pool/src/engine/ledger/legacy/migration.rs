@@ -70,7 +70,7 @@ impl Bookkeeper<'_> {
             let book = self.ledger.ensure_book(&quota, now);
             let reader = self.usage.reader(&pool_of(&quota), Step::Hour);
             let point = reader.and_then(|it| it.point(Step::Hour.start_of(now)));
-            let counts = point.map(|it| it.counts.clone()).unwrap_or_default();
+            let counts = point.map_or_default(|it| it.counts.clone());
             self.add_old_segment(book, FIRST_SEQUENCE, &quota, Step::Hour.start_of(now), now);
             self.add_old_counts(
                 AccountKey::of(book, AccountKind::Other),
@@ -145,8 +145,7 @@ impl Bookkeeper<'_> {
             let quota = self
                 .ledger
                 .book(book)
-                .map(|it| Arc::clone(&it.quota))
-                .unwrap_or_default();
+                .map_or_default(|it| Arc::clone(&it.quota));
             let next = match step {
                 MigrationStep::Hours => {
                     rows += 1 + self.migrate_hours(book, &quota, raised_at).unwrap_or(0);

@@ -167,9 +167,17 @@ pub(crate) fn failures_since(failures: &Ranked, since: Instant) -> u64 {
 }
 
 impl OpenFailures {
-    pub(crate) fn insert(&mut self, pool: Option<&str>, at: Instant, job: JobNumber) {
+    pub(crate) fn insert(
+        &mut self,
+        pool: Option<&str>,
+        at: Instant,
+        job: JobNumber,
+        is_in_total: bool,
+    ) {
         let key = failure_key(at, job);
-        self.all.insert(key);
+        if is_in_total {
+            self.all.insert(key);
+        }
         if let Some(pool) = pool {
             self.pools.entry(pool.into()).or_default().insert(key);
         }

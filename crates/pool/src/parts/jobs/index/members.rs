@@ -87,7 +87,7 @@ impl Members {
         let all = (pool, SPEC_MIN)..=(pool, SPEC_MAX);
         let mut spec = self.jobs.range(all).map(|((_, spec), _)| *spec);
         let first = spec.next()?;
-        Some(Some(first).filter(|_| spec.next().is_none()))
+        Some(spec.next().is_none().then_some(first))
     }
 
     pub(crate) fn join(

@@ -124,7 +124,7 @@ fn insert_at<T>(items: &mut Vec<T>, at: usize, item: T) -> Option<Vec<T>> {
 }
 
 fn summary_of(children: &[Node]) -> Summary {
-    let mut summary = children.first().map(|it| it.summary).unwrap_or_default();
+    let mut summary = children.first().map_or_default(|it| it.summary);
     for child in children {
         summary.add(&child.summary);
     }

@@ -29,6 +29,8 @@ pub(crate) struct Footprint {
     pub(crate) group: Option<RetentionGroup>,
     pub(crate) owner: Option<Arc<str>>,
     pub(crate) is_run: bool,
+    /// The workflow, if it is an unfinished run or step.
+    pub(crate) workflow: Option<Arc<str>>,
 }
 
 /// The size of a set of jobs.
@@ -77,6 +79,27 @@ impl Total {
     }
 }
 
+/// The number and the own bytes of some jobs, by workflow.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Shares {
+    pub(crate) jobs: Tally<Arc<str>>,
+    pub(crate) bytes: Tally<Arc<str>>,
+}
+
+impl Shares {
+    /// Those of only these workflows, for a dry run.
+    pub(crate) fn partial(&self, workflows: impl Iterator<Item = Arc<str>>) -> Shares {
+        let mut copy = Shares::default();
+        for workflow in workflows {
+            copy.jobs
+                .add(&workflow, self.jobs.get(&workflow).cast_signed());
+            copy.bytes
+                .add(&workflow, self.bytes.get(&workflow).cast_signed());
+        }
+        copy
+    }
+}
+
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sizes {
     pub(crate) all: Total,
@@ -86,6 +109,9 @@ pub(crate) struct Sizes {
     /// The unfinished runs of workflows with their lanes, and their number.
     pub(crate) runs: Total,
     pub(crate) run_count: u64,
+    /// Each workflow's unfinished runs, and its unfinished steps (S236).
+    pub(crate) workflow_runs: Shares,
+    pub(crate) workflow_steps: Shares,
     /// The own bytes of the finished jobs.
     pub(crate) finished: Tally<RetentionGroup>,
     /// The number of unfinished jobs of each owner that has any (S106).
@@ -93,6 +119,20 @@ pub(crate) struct Sizes {
 }
 
 impl Sizes {
+    fn count_in_workflow(&mut self, job: &Footprint, sign: i64) {
+        if let Some(workflow) = &job.workflow {
+            let shares = if job.is_run {
+                &mut self.workflow_runs
+            } else {
+                &mut self.workflow_steps
+            };
+            shares.jobs.add(workflow, sign);
+            shares
+                .bytes
+                .add(workflow, sign * job.own_bytes.cast_signed());
+        }
+    }
+
     pub(crate) fn add(&mut self, job: &Footprint) {
         self.all.add(job.own_bytes, job.shared);
         if let Some(group) = &job.group {
@@ -105,6 +145,7 @@ impl Sizes {
                 self.runs.add(0, [job.lane[0], None]);
                 self.run_count += 1;
             }
+            self.count_in_workflow(job, 1);
             if let Some(owner) = &job.owner {
                 *self.owners.entry(Arc::clone(owner)).or_default() += 1;
             }
@@ -123,6 +164,7 @@ impl Sizes {
                 self.runs.remove(0, [job.lane[0], None]);
                 self.run_count = self.run_count.saturating_sub(1);
             }
+            self.count_in_workflow(job, -1);
             if let Some(owner) = &job.owner {
                 match self.owners.get_mut(owner) {
                     Some(count) if *count > 1 => *count -= 1,

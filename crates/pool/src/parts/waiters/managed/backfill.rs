@@ -141,7 +141,7 @@ impl<'a> WaitersView<'a> {
         scope: ScopeNumber,
         units: u64,
     ) -> Option<Instant> {
-        let job = Some(&holder.job).filter(|_| !holder.awaits_rate())?;
+        let job = (!holder.awaits_rate()).then_some(&holder.job)?;
         let needed = self.gates.cost_at(job, scope)?.saturating_add(units);
         let paced = self.gates.paced_need(job, scope, self.now());
         let paced = paced.and_then(|mut need| {

@@ -35,7 +35,7 @@ impl Scheduler<'_> {
             return;
         };
         let old = self.waiters.tables.queues.get(key).filter(|_| has_turns);
-        let mut turns = old.map(|queue| queue.turns.clone()).unwrap_or_default();
+        let mut turns = old.map_or_default(|queue| queue.turns.clone());
         turns.retain(|(priority, _)| self.waiters.has_priority(key, *priority));
         if key.owner.is_lane() {
             // A job submitted after the lane's last turn ranks by its own age, not by that earlier turn.

@@ -47,6 +47,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use self::reports::{Renewal, Reports};
 use crate::convert::from_api;
+use crate::convert::triggers::add_local_due_time;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::deferred::Deferred;
 use crate::protocol::extract::{Id, Json, Query};
@@ -253,9 +254,12 @@ impl AppState {
         let mut is_held = false;
         loop {
             let notified = listener.next();
-            let updates = self
+            let mut updates = self
                 .replica
                 .read(|state| poll.updates(state, &self.start_actions))?;
+            for offer in &mut updates.submissions {
+                add_local_due_time(&self.replica, offer);
+            }
             let now = Instant::now();
             let is_new = !updates.is_empty() && self.polls.is_new(poll, &updates, now);
             if is_new || self.is_offline(poll) || now >= until || *closing.borrow() {
