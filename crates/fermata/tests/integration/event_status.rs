@@ -94,26 +94,42 @@ fn status_shows_that_failures_cannot_be_reported() {
     cluster.apply_yaml(&format!("events: [{}]", workflow("")));
     assert_warns("\"alert\" is a workflow without");
     cluster.apply_yaml(&format!("events: [{}]", workflow("run: cluster, ")));
-    assert_eq!(labels(&cluster, "stock"), [""; 0]);
+    assert_warns("at event \"alert\": step \"a\": its next run needs a worker");
+    cluster.apply_yaml("id: alert");
+    assert_warns("at event \"alert\": its next run needs a worker");
+    assert_eq!(labels(&cluster, "alert"), ["no_worker"]);
+    let _worker = cluster.worker("w", &words("--event alert"), "true");
+    wait_for("the worker", || {
+        labels(&cluster, "stock").is_empty().then_some(())
+    });
+    ok(&cluster, "pause event:alert", "");
+    assert_warns("is paused");
     ok(&cluster, "event disable alert", "");
     assert_warns("\"alert\" is disabled");
 }
 
 #[test]
-fn step_that_never_started_says_what_held_it_up() {
+fn run_that_reaches_its_time_limit_names_what_held_it_up() {
     let cluster = Cluster::start();
     cluster.apply_yaml(
-        "events: [{id: a}, {id: run, type: workflow, run: cluster, nodes: [{id: a, event: a}]}]",
+        "events:
+  - {id: a}
+  - {id: alert}
+  - {id: run, type: workflow, run: cluster, notify: alert, limits: [{type: time, duration: 2}],
+     nodes: [{id: load, event: a, targets: [eu]}]}",
     );
     ok(&cluster, "job submit run --id night", "");
-    wait_for("the step", || {
-        let run = cluster.json(&words("job show night"));
-        run["steps"][0]["job"].is_string().then_some(())
+    let error = "time_limit: step load waited for a worker in \"eu\"";
+    assert_eq!(cluster.wait_for_state("night", "aborted")["error"], error);
+    ok(&cluster, "event show run", error);
+    let alert = wait_for("the notification", || {
+        let jobs = cluster.json(&words("job list --event alert"));
+        Some(cluster.json(&["job", "show", jobs["items"][0]["id"].as_str()?]))
     });
-    ok(&cluster, "job cancel night", "");
-    cluster.wait_for_state("night", "aborted");
-    let cause = "it never started (queued: no_server)";
-    ok(&cluster, "job show night", cause);
+    assert_eq!(
+        alert["params"]["notification"]["message"],
+        format!("job night of run failed: {error}")
+    );
 }
 
 #[test]

@@ -166,7 +166,7 @@ fn workflow(more: &[Value]) -> Value {
     let wires = [&wires.map(|(source, dest)| wire(source, dest)), more].concat();
     let job = json!({"label": "Load", "targets": ["db"], "category": "c", "params": {"n": 1}, "icon": "x"});
     json!([{"id": "c", "color": "plain"}, {"id": "w", "type": "workflow", "notes": "Ours", "tags": [],
-        "triggers": [{"type": "schedule", "enabled": true, "minutes": [0], "timezone": "UTC"}],
+        "triggers": [{"id": "t", "type": "schedule", "enabled": true, "minutes": [0], "timezone": "UTC"}],
         "workflow": {"connections": wires, "nodes": [
             {"id": "t", "type": "trigger"},
             {"id": "a", "type": "event", "data": {"event": "other", "params": {"p": 2}, "targets": []}},
@@ -195,7 +195,8 @@ fn job_node_keeps_its_limits_category_targets_and_params() {
 fn success_wires_and_joins_become_after() {
     let outcome = import_with(&workflow(&[]), &["--run", "cluster", "--schedules"]);
     let outcome = outcome.assert_exit(0, "other is not in the input");
-    assert_eq!(outcome.stderr.lines().count(), 1, "{outcome:?}");
+    let outcome = outcome.assert_exit(0, "a scheduled run is now skipped");
+    assert_eq!(outcome.stderr.lines().count(), 2, "{outcome:?}");
     let event = &outcome.json()["events"][0];
     assert_eq!(
         json!([event["run"], event["schedule"]]),
@@ -206,6 +207,47 @@ fn success_wires_and_joins_become_after() {
         json!([nodes[0]["params"], nodes[2]["after"]]),
         json!([{"p": 2}, ["a", "b"]])
     );
+}
+
+#[test]
+fn step_keeps_its_targets_and_params_and_an_unwired_trigger_is_dropped() {
+    let mut input = workflow(&[]);
+    input[1]["params"] = json!({"n": 9, "days": 1, "_xy_override_targets": ["x"]});
+    input[1]["triggers"][0]["id"] = json!("unwired");
+    input[1]["workflow"]["nodes"][1]["data"]["targets"] = json!(["staging"]);
+    let other =
+        json!({"id": "other", "targets": ["production"], "params": {"days": 365, "more": 0}});
+    input.as_array_mut().unwrap().push(other);
+    let result = import_with(&input, &["--run", "cluster", "--schedules"])
+        .assert_exit(0, "dropped triggers[0] (schedule): it has no wire")
+        .assert_exit(0, "params._xy_override_targets is now an ordinary param")
+        .assert_exit(0, "its params now also reach each step")
+        .json();
+    let mut events = result["events"].as_array().unwrap().iter();
+    let event = events.find(|it| it["id"] == "w").unwrap();
+    let nodes = &event["nodes"];
+    assert_eq!(
+        json!([
+            event["schedule"],
+            nodes[0]["targets"],
+            nodes[0]["params"],
+            nodes[1]["params"]
+        ]),
+        json!([null, ["staging"], {"days": 365, "p": 2}, {"n": 1}])
+    );
+}
+
+#[test]
+fn longest_wait_is_kept_and_a_retried_time_limit_is_named() {
+    let result = import(&json!({"id": "e", "limits": [
+        {"type": "job", "enabled": true, "amount": 1},
+        {"type": "queue", "enabled": true, "amount": 5, "duration": 90},
+        {"type": "time", "enabled": true, "duration": 60, "abort": true},
+        {"type": "retry", "enabled": true, "amount": 2}]}));
+    let result = result
+        .assert_exit(0, "its time limit is now retried")
+        .json();
+    assert_eq!(result["events"][0]["queue_timeout_s"], 90);
 }
 
 #[test]

@@ -408,12 +408,12 @@ fn pool_windows_lists_usage() {
 #[test]
 fn job_output_is_stripped_of_control_characters() {
     let cluster = Cluster::start();
-    let _worker = cluster.worker("w1", &[], r"printf '\033[2Jred\nline\n'");
+    let _worker = cluster.worker("w1", &[], r"printf '\033[2Jred\nline\342\200\256\n'");
     let submit = ["job", "submit", "--id", "j", "--wait", "end"];
     cluster.run(&submit).assert_exit(0, "code 0");
     let outcome = cluster
         .run(&["job", "show", "j"])
-        .assert_exit(0, "\u{fffd}[2Jred\n  line");
+        .assert_exit(0, "\n  red\n  line\u{fffd}");
     assert!(!outcome.stdout.contains('\u{1b}'), "{outcome:?}");
 }
 

@@ -177,7 +177,8 @@ fn import(triggers: &Value, flags: &[&str]) -> (Value, String) {
         (trigger.as_object_mut().expect("an object").entry("enabled")).or_insert(json!(true));
     }
     let file = tempfile::NamedTempFile::new().expect("a file");
-    let event = json!({"id": "e", "title": "E", "triggers": triggers});
+    let event = json!({"id": "e", "title": "E", "triggers": triggers,
+        "limits": [{"type": "job", "enabled": true, "amount": 1}]});
     fs::write(&file, event.to_string()).expect("a write");
     let path = file.path().to_str().expect("UTF-8");
     let command = [&["event", "import", "--from", "xyops", "-f", path], flags].concat();

@@ -93,6 +93,42 @@ fn failed_step_is_named_and_its_rerun_repeats_only_the_rest() {
 }
 
 #[test]
+fn failed_step_and_its_run_count_and_are_dismissed_as_one() {
+    let cluster = Cluster::start();
+    cluster.apply_yaml(NIGHTLY);
+    let _worker = cluster.worker("w", &[], "test $FERMATA_EVENT != stock");
+    let groups = |filter: &str| {
+        let failures = cluster.json(&words(&format!("job failures{filter}")));
+        Value::from_iter(
+            failures["groups"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| json!([it["error"], it["jobs"]])),
+        )
+    };
+    for event in ["stock", "nightly"] {
+        cluster
+            .run_line("job submit nightly --wait end")
+            .assert_exit(1, "");
+        assert_eq!(groups(""), json!([["exit code 1", 1]]));
+        assert_eq!(
+            groups(" --event nightly"),
+            json!([["step stock failed: exit code 1", 1]])
+        );
+        ok(
+            &cluster,
+            &format!("job dismiss --failed --event {event}"),
+            "1 ",
+        );
+        assert_eq!(
+            [groups(""), groups(" --event nightly")],
+            [json!([]), json!([])]
+        );
+    }
+}
+
+#[test]
 fn graph_survives_an_export_in_every_format() {
     let cluster = Cluster::start();
     cluster.apply_yaml(NIGHTLY);

@@ -202,8 +202,10 @@ fn details(event: &EventDefinition, quotas: &Quotas, printer: Printer) -> String
             .params
             .as_ref()
             .map(|it| format!("params {}", it.as_json()));
+        let targets = (!node.targets.is_empty()).then(|| format!("on {}", node.targets.join(", ")));
         let parts = after
             .into_iter()
+            .chain(targets)
             .chain(summary(quota, &node.limits))
             .chain(params);
         let text = format!(

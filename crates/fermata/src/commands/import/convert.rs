@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::input::{Input, Object, problem};
-use super::triggers;
+use super::{triggers, workflow};
 
 const DAY_S: u32 = 86_400;
 
@@ -73,12 +73,21 @@ impl Converter {
             &["id", "title", "targets", "priority", "params"],
         );
         let mut enabled = source.remove("enabled").is_none_or(|it| is_set(&it));
-        let mut limits = self.limits("", objects(&mut source, "limits")?);
+        self.warn_of_overrides("", &event);
+        let mut own = objects(&mut source, "limits")?;
+        let queue = own
+            .iter_mut()
+            .find(|it| is_enabled(it) && text(it, "type") == "queue");
+        let timeout_s = queue.and_then(|it| it.remove("duration")).filter(is_set);
+        event.extend(timeout_s.map(|it| ("queue_timeout_s".to_owned(), it)));
+        let mut in_effect = own.clone();
+        let mut limits = self.limits("", own);
         if let Some(id) = source.remove("category").filter(is_set) {
             if let Some(category) = id.as_str().and_then(|id| input.categories.get(id)) {
                 enabled &= category.fields.get("enabled").is_none_or(is_set);
                 event.insert("category".into(), id);
                 let inherited = objects(&mut category.fields.clone(), "limits")?;
+                in_effect.extend(inherited.iter().cloned());
                 let daily = inherited.into_iter().filter(is_daily);
                 limits.extend(daily.filter_map(|mut source| limit(&mut source).ok()));
             } else {
@@ -94,14 +103,21 @@ impl Converter {
         }
         let id = text(&event, "id").to_owned();
         event.insert("limits".into(), self.with_daily_rate(&id, limits)?);
+        self.warn_of_retried_time_limit(&in_effect);
+        let mut sources = objects(&mut source, "triggers")?;
         if source.remove("type").is_some_and(|kind| kind == "workflow") {
             event.insert("type".into(), "workflow".into());
             // Every workflow has this built-in plugin.
             source.remove("plugin");
             let graph = object(source.remove("workflow"), "workflow")?;
-            event.extend(self.workflow(&id, graph, input)?);
+            triggers::disable_unwired(
+                &mut sources,
+                &workflow::wired_nodes(&graph),
+                &mut self.warnings,
+            );
+            let params = event.get("params").and_then(Value::as_object).cloned();
+            event.extend(self.workflow(&id, graph, &params.unwrap_or_default(), input)?);
         }
-        let sources = objects(&mut source, "triggers")?;
         if self.has_schedules {
             let needs_script = event.contains_key("nodes") && !event.contains_key("run");
             event.extend(triggers::convert(
@@ -109,6 +125,11 @@ impl Converter {
                 needs_script,
                 &mut self.warnings,
             ));
+            if event.contains_key("schedule") && !aborts_overlapping_jobs(&in_effect) {
+                let warning = "a scheduled run is now skipped while the previous one runs, whereas xyOps \
+                               starts or queues it";
+                self.warnings.push(warning.to_owned());
+            }
         } else if triggers::has_schedule(&sources) {
             self.warnings
                 .push("it is not scheduled; add --schedules to convert its triggers".into());
@@ -118,6 +139,32 @@ impl Converter {
         self.drop_actions(&mut source)?;
         self.drop_rest("", &source);
         Ok(event)
+    }
+
+    /// xyOps lets such params replace a job's own fields, such as its targets.
+    pub(super) fn warn_of_overrides(&mut self, prefix: &str, owner: &Object) {
+        let params = owner.get("params").and_then(Value::as_object);
+        for (name, value) in params.into_iter().flatten() {
+            if name.starts_with("_xy_override_") && is_used(value) {
+                (self.warnings).push(format!(
+                    "{prefix}params.{} is now an ordinary param",
+                    excerpt(name)
+                ));
+            }
+        }
+    }
+
+    fn warn_of_retried_time_limit(&mut self, limits: &[Object]) {
+        let has = |limit: &Object, field| limit.get(field).is_some_and(is_set);
+        let mut time_limits = limits
+            .iter()
+            .filter(|it| is_enabled(it) && text(it, "type") == "time");
+        if time_limits.any(|it| has(it, "abort") && has(it, "duration"))
+            && first_limit(limits, "retry").is_some_and(|it| has(it, "amount") && !has(it, "force"))
+        {
+            let warning = "a job that reaches its time limit is now retried, whereas xyOps ends it";
+            self.warnings.push(warning.to_owned());
+        }
     }
 
     fn algorithm(&mut self, algo: Value) -> Value {
@@ -259,6 +306,22 @@ fn limit(source: &mut Object) -> Result<Object, &'static str> {
         limit.remove("window");
     }
     Ok(limit)
+}
+
+pub(super) fn is_enabled(item: &Object) -> bool {
+    item.get("enabled").is_some_and(is_set)
+}
+
+/// The one that xyOps enforces.
+fn first_limit<'a>(limits: &'a [Object], kind: &str) -> Option<&'a Object> {
+    limits
+        .iter()
+        .find(|it| is_enabled(it) && text(it, "type") == kind)
+}
+
+fn aborts_overlapping_jobs(limits: &[Object]) -> bool {
+    let amount = |kind| first_limit(limits, kind).and_then(|it| it.get("amount")?.as_u64());
+    amount("job") == Some(1) && amount("queue").unwrap_or(0) == 0
 }
 
 fn is_daily(limit: &Object) -> bool {

@@ -8,20 +8,16 @@ use fermata_api::events::EventDefinition;
 use fermata_api::excerpt::excerpt;
 use fermata_server::member::Zone;
 use fermata_server::normalize;
-use serde_json::Value;
 
-use super::convert::{is_set, text};
+use super::convert::{is_enabled, is_set, is_used, text};
 use super::input::Object;
 
 /// The types that submit jobs, or that change neither when nor whether a scheduled one runs. Any other
 /// counts as a modifier, so that one from a newer xyOps is not lost.
-const HARMLESS: [&str; 9] = [
-    "schedule", "interval", "single", "manual", "magic", "keyboard", "startup", "catchup", "quiet",
+const HARMLESS: [&str; 10] = [
+    "activity", "schedule", "interval", "single", "manual", "magic", "keyboard", "startup",
+    "catchup", "quiet",
 ];
-
-fn is_enabled(trigger: &Object) -> bool {
-    trigger.get("enabled").is_some_and(is_set)
-}
 
 fn is_recurring(trigger: &Object) -> bool {
     is_enabled(trigger) && matches!(text(trigger, "type"), "schedule" | "interval")
@@ -29,6 +25,23 @@ fn is_recurring(trigger: &Object) -> bool {
 
 pub(super) fn has_schedule(triggers: &[Object]) -> bool {
     triggers.iter().any(is_recurring)
+}
+
+/// A workflow's trigger starts only the steps that it is wired to.
+pub(super) fn disable_unwired(
+    triggers: &mut [Object],
+    wired: &[String],
+    warnings: &mut Vec<String>,
+) {
+    for (index, trigger) in triggers.iter_mut().enumerate() {
+        if is_recurring(trigger) && !wired.iter().any(|id| id == text(trigger, "id")) {
+            trigger.remove("enabled");
+            let kind = text(trigger, "type");
+            warnings.push(format!(
+                "dropped triggers[{index}] ({kind}): it has no wire, so it starts nothing"
+            ));
+        }
+    }
 }
 
 /// Names the enabled triggers, except the manual one, because any event can be submitted.
@@ -68,6 +81,9 @@ pub(super) fn convert(
             Ok((expression, own)) => {
                 expressions.push(expression);
                 zone = Some(own);
+                if trigger.get("tags").is_some_and(is_used) {
+                    warnings.push(format!("dropped triggers[{index}].tags"));
+                }
                 if kind == "schedule" && text(trigger, "timezone").is_empty() {
                     warnings.push(format!(
                         "triggers[{index}] has no time zone, so it now follows UTC; set `time_zone` if \
@@ -108,9 +124,11 @@ fn obstacle(triggers: &[Object], needs_script: bool) -> Option<String> {
 
 /// The cron expression of a trigger and its zone, or why it has none.
 fn expression(trigger: &Object) -> Result<(String, &str), &'static str> {
-    let params = trigger.get("params").and_then(Value::as_object);
-    if params.is_some_and(|params| !params.is_empty()) {
-        return Err("a schedule cannot have params of its own");
+    if ["params", "data"]
+        .iter()
+        .any(|field| trigger.get(*field).is_some_and(is_used))
+    {
+        return Err("a schedule cannot have input data or params of its own");
     }
     let (expression, zone) = match (text(trigger, "type"), text(trigger, "timezone")) {
         ("schedule", "") => (of_schedule(trigger)?, "UTC"),

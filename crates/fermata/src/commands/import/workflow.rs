@@ -18,6 +18,7 @@ impl Converter {
         &mut self,
         id: &str,
         mut graph: Object,
+        params: &Object,
         input: &Input,
     ) -> Result<Object, ProblemDetails> {
         let (all, links) = (
@@ -45,7 +46,11 @@ impl Converter {
             if is_step(node) {
                 let own = attached.iter().filter(|wire| wire.source == node);
                 let limits = own.map(|wire| data(wire.dest)).collect::<Result<_, _>>()?;
-                nodes.push(self.node(id, node, limits, order.as_ref(), input)?);
+                let mut converted = self.node(id, node, limits, order.as_ref(), input)?;
+                if order.is_some() {
+                    keep_event_params(&mut converted, params, input);
+                }
+                nodes.push(converted);
             } else if flow.iter().any(|wire| wire.dest == node)
                 && !(is_join(node) && order.is_some())
             {
@@ -58,6 +63,11 @@ impl Converter {
             fields.insert("run".into(), "cluster".into());
             // xyOps counts a step in its node, whatever limits its event has.
             fields.insert("node_pools".into(), true.into());
+            if !params.is_empty() {
+                let warning = "its params now also reach each step that has none of the same name, and \
+                               those of a submission override the params of a step's event";
+                self.warnings.push(warning.to_owned());
+            }
         }
         Ok(fields)
     }
@@ -106,8 +116,13 @@ impl Converter {
         let mut node = Object::from_iter([("id".to_owned(), id.into())]);
         let title = data.remove("label").filter(is_used);
         node.extend(title.clone().map(|title| ("title".to_owned(), title)));
+        // On the node, they override the workflow's, which xyOps keeps apart from a step's.
+        if order.is_some() {
+            node.extend(data.remove_entry("params").filter(|(_, it)| is_used(it)));
+            self.warn_of_overrides(&prefix, &node);
+        }
         if text(source, "type") == "job" {
-            // Only an event has a category and targets.
+            // Only an event has a category.
             let event = Value::from(format!("{workflow}.{id}"));
             node.insert("event".into(), event.clone());
             data.insert("id".into(), event);
@@ -121,9 +136,7 @@ impl Converter {
             {
                 (self.warnings).push(format!("{prefix}event {} is not in the input", name(event)));
             }
-            if order.is_some() {
-                node.extend(data.remove_entry("params").filter(|(_, it)| is_used(it)));
-            }
+            node.extend(data.remove_entry("targets").filter(|(_, it)| is_used(it)));
             self.drop_rest(&prefix, &data);
         }
         if let Some(after) = order.and_then(|order| order.get(id)) {
@@ -138,4 +151,27 @@ impl Converter {
 
 fn data(node: &Object) -> Result<Object, ProblemDetails> {
     object(node.get("data").cloned(), "workflow.nodes.data")
+}
+
+/// Copies to a node those params of its event that the workflow's would override.
+fn keep_event_params(node: &mut Object, of_workflow: &Object, input: &Input) {
+    let event = input.events.get(text(node, "event"));
+    let of_event = event.and_then(|it| it.fields.get("params")?.as_object());
+    for (name, value) in of_event.into_iter().flatten() {
+        if of_workflow.contains_key(name)
+            && let Value::Object(own) = node.entry("params").or_insert(Object::new().into())
+        {
+            own.entry(name).or_insert(value.clone());
+        }
+    }
+}
+
+/// The IDs of the nodes from which a wire leads.
+pub(super) fn wired_nodes(graph: &Object) -> Vec<String> {
+    let links = graph.get("connections").and_then(Value::as_array);
+    let sources = links
+        .into_iter()
+        .flatten()
+        .filter_map(|link| link.get("source")?.as_str());
+    sources.map(str::to_owned).collect()
 }

@@ -158,10 +158,7 @@ fn earliest(why: &Explanation) -> String {
         }
         (Some(at), _) => format!("not before {at}"),
         (None, Some(at)) => {
-            let reason = why
-                .reason
-                .map(|reason| json_name(&reason))
-                .unwrap_or_default();
+            let reason = why.reason.map_or_default(|reason| json_name(&reason));
             format!("never: it will be aborted at {at} ({reason})")
         }
         (None, None) if why.state == JobState::Aborted => "never: it would be aborted".to_owned(),

@@ -234,7 +234,7 @@ fn row(pool: &Pool) -> [Cell; 12] {
         cell(pool.delayed),
         maybe(Some(pool.recent_failures).filter(|it| *it > 0)),
         tenants(pool).unwrap_or_default(),
-        pool.window.as_ref().map(window_count).unwrap_or_default(),
+        pool.window.as_ref().map_or_default(window_count),
         arrivals,
         starts,
         drain,

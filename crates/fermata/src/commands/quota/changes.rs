@@ -34,7 +34,7 @@ pub(super) fn changes(old: Option<&Quota>, new: &Quota) -> Vec<String> {
         let units = quota.units.iter().map(|unit| ("unit", unit.clone()));
         Vec::from_iter(options(quota).into_iter().chain(units))
     };
-    let (before, after) = (old.map(listed).unwrap_or_default(), listed(new));
+    let (before, after) = (old.map_or_default(listed), listed(new));
     for (from, to, what) in [(&after, &before, "removed"), (&before, &after, "added")] {
         lines.extend(
             to.iter()

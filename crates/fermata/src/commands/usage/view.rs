@@ -214,7 +214,7 @@ fn periods(history: &UsageHistory, columns: &Columns, printer: Printer) -> Strin
         row.extend(columns.cells(&figures.counts));
         row.push(cell(figures.peak_queued));
         let peaks = rates().map(|rate| figures.peaks.iter().find(|it| it.rate == *rate));
-        row.extend(peaks.map(|peak| peak.map(percent).unwrap_or_default()));
+        row.extend(peaks.map(|peak| peak.map_or_default(percent)));
         row
     });
     let mut heading = columns.heading("TIME");

@@ -14,6 +14,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tracing::warn;
 
+use fermata_server::normalize::without_escapes;
+
 use crate::error::CommandError;
 use crate::text::printable_lines;
 
@@ -51,7 +53,13 @@ impl Chunk {
         let text = String::from_utf8_lossy(&self.bytes);
         let lines = text.lines();
         lines
-            .map(|line| format!("[{}] {}\n", self.job, printable_lines(line)))
+            .map(|line| {
+                format!(
+                    "[{}] {}\n",
+                    self.job,
+                    printable_lines(&without_escapes(line))
+                )
+            })
             .collect()
     }
 }
@@ -221,8 +229,8 @@ mod tests {
     #[test]
     fn lines_are_joined_across_reads_and_lose_their_controls() {
         assert_eq!(
-            echoed(&[b"a\r\n\nb\xc3", b"\xa9\n\x1b[2J"]),
-            "[j] a\n[j] \n[j] b\u{e9}\n[j] \u{fffd}[2J\n"
+            echoed(&[b"a\r\n\nb\xc3", b"\xa9\n\x1b[31mred\x1b[2J\n\x07"]),
+            "[j] a\n[j] \n[j] b\u{e9}\n[j] red\n[j] \u{fffd}\n"
         );
     }
 

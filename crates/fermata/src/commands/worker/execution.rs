@@ -204,7 +204,8 @@ fn request(worker: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
     let start_at_us = offer.start_at_us.to_string();
     let start_index = format!("{}.{}", place.index, place.ordinal);
     let enclosing = Enclosing::of_job(offer);
-    let scheduled_at = offer.scheduled_at.map(|at| at.to_string());
+    let in_utc = || offer.scheduled_at.map(|at| at.to_string());
+    let scheduled_at = offer.scheduled_at_local.clone().or_else(in_utc);
     for (name, value) in [
         ("FERMATA_JOB", Some(&*offer.job)),
         ("FERMATA_ATTEMPT", Some(&*attempt)),

@@ -55,7 +55,7 @@ Input:
   environment  FERMATA_JOB, FERMATA_ATTEMPT, FERMATA_EVENT, FERMATA_POOL, FERMATA_PRIORITY,
                FERMATA_PARAMS, FERMATA_SERVER, FERMATA_TENANT, FERMATA_START_AT, FERMATA_START_AT_US,
                FERMATA_START_INDEX (LOG.ORDINAL, a pair of integers that increases with each start).
-               FERMATA_SCHEDULED_AT is the due time of a scheduled job, in UTC.
+               FERMATA_SCHEDULED_AT is the due time of a scheduled job, in its time zone.
                FERMATA_ENCLOSING lets the command's permits borrow the job's slots.
                FERMATA_API_KEY and fermata's other credential variables are removed
 

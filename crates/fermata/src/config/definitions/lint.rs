@@ -126,7 +126,7 @@ pub(super) fn limits(definition: &Tree) -> Vec<(String, &Tree)> {
 
 /// The items of a list field, each with the prefix for the paths of its fields.
 fn items<'a>(path: &str, tree: &'a Tree, field: &str) -> Vec<(String, &'a Tree)> {
-    let items = tree.get(field).map(Tree::items).unwrap_or_default();
+    let items = tree.get(field).map_or_default(Tree::items);
     let prefixes = (0..items.len()).map(|index| format!("{path}{field}[{index}]."));
     // No valid list is longer.
     prefixes.zip(items).take(NODES_MAX).collect()

@@ -69,7 +69,7 @@ async fn send(
     let (parts, body) = client.request(request.map(Full::new)).await?.into_parts();
     let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
     // The status decides. Retrying after a broken body would duplicate accepted spans.
-    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+    let body = body.map_or_default(|body| body.to_bytes());
     Ok(Response::from_parts(parts, body))
 }
 

@@ -38,6 +38,7 @@ fn samples() -> Vec<(&'static str, Value, Value)> {
         ("nodes.limits", limits, scripted()),
         ("nodes.params", json!({"pages": 2}), run()),
         ("nodes.quota", json!("vendor"), scripted()),
+        ("nodes.targets", json!(["eu"]), scripted()),
         ("nodes.title", json!("Second"), scripted()),
         ("notify", json!("other"), plain()),
         ("on_start", json!({"url": "http://hook.invalid/a"}), plain()),
