@@ -10,7 +10,6 @@
 //! finds the binary under test.
 
 #![forbid(unsafe_code)]
-#![expect(clippy::expect_used, reason = "a harness fails its test by panicking")]
 
 mod api;
 mod chaos;

@@ -25,7 +25,9 @@ fn from_hex(text: &str) -> Vec<u8> {
         .filter_map(|digit| digit.to_digit(16))
         .collect();
     digits
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| (pair[0] * 16 + pair[1]) as u8)
         .collect()
 }

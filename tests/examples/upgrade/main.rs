@@ -1,7 +1,5 @@
 //! Rolling upgrade from the previous release to the current one. Run it with `scripts/upgrade-test`.
 
-#![expect(clippy::expect_used, reason = "a test fails by panicking")]
-
 mod load;
 mod named_quotas;
 mod nodes;

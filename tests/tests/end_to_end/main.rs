@@ -1,7 +1,5 @@
 //! End-to-end tests: clusters of real processes under kills, partitions and disk faults.
 
-#![expect(clippy::expect_used, reason = "tests fail by panicking")]
-
 mod attempts;
 mod chaos;
 mod clocks;

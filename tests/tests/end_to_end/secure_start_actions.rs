@@ -1,7 +1,5 @@
 //! Start actions over HTTPS, and the list of allowed hosts.
 
-#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 use std::fs;
 use std::path::Path;
 

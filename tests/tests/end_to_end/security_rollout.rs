@@ -1,7 +1,5 @@
 //! The steps of "Secure a running cluster" in `docs/reference/security.md`, under load.
 
-#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 use fermata_api::jobs::Wait;
 use fermata_client::Client;
 use fermata_e2e::http::Http;

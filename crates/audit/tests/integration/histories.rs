@@ -240,9 +240,8 @@ fn long_history_gives_a_bounded_report() {
 
     let mut invalid = history.clone();
     for number in 0..JOBS {
-        let job = format!("j{number}");
         let duplicate = Begin {
-            job: job.clone(),
+            job: format!("j{number}"),
             attempt: 2,
             pool: "q".to_owned(),
             worker: "w".to_owned(),

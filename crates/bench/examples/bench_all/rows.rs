@@ -266,7 +266,7 @@ impl Row {
                         PER_SECOND,
                         [2, 1].map(|at_once| library(Call::PythonComputing, at_once, 1)),
                         // Two jobs may take 1.3 times as long as one.
-                        &[AtLeast(2.0 / 1.3)],
+                        &[AtLeast(1.54)],
                     ),
                 ];
             }

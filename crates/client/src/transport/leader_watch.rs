@@ -127,7 +127,7 @@ impl LeaderWatch {
         };
         // `self` owns the sender, so the channel cannot close.
         let known = known.wait_for(is_newer).await;
-        known.map(|it| it.leader.url.clone()).unwrap_or_default()
+        known.map_or_default(|it| it.leader.url.clone())
     }
 
     fn start(&self, url: &str) {

@@ -107,8 +107,8 @@ impl Source {
     /// Offset after the bracket that matches the one at `open`.
     fn after_closing(&self, open: usize) -> Option<usize> {
         let mut depth = 0usize;
-        for at in open..self.code.len() {
-            match self.code[at] {
+        for (at, byte) in self.code.iter().enumerate().skip(open) {
+            match byte {
                 b'(' | b'[' | b'{' => depth += 1,
                 b')' | b']' | b'}' => {
                     depth = depth.saturating_sub(1);
