@@ -33,7 +33,7 @@ def test_workers_run_a_job_with_a_worker_key(cluster, shell):
     for command in setup + PAGE.commands["Use API keys"]:
         shell.run(command)
     key = (shell.directory / "worker.key").read_text()
-    for worker in ("python3 worker.py", "node worker.mjs"):
+    for worker in ("python3 worker.py", "python3 processes.py", "node worker.mjs"):
         with shell.start(worker, FERMATA_API_KEY=key) as log:
             assert "code 0" in shell.run(submit)
             assert "account 42" in log.read_text()

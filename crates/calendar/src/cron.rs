@@ -3,7 +3,7 @@
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use croner::{Cron, CronError};
 
-use crate::hints::too_many_fields;
+use crate::hints::{check_weekday_numbers, too_many_fields};
 use crate::local_time::LocalTime;
 use crate::offsets::Offsets;
 
@@ -74,6 +74,7 @@ impl Expression {
             return Err(invalid(cause, allowed));
         }
         check_steps(&fields)?;
+        check_weekday_numbers(&fields)?;
         let utc = Offsets::new(0);
         let first = LocalTime::new(&utc, 0).map(|epoch| cron.find_next_occurrence(&epoch, true));
         if !matches!(first, Some(Ok(_))) {

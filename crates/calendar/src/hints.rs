@@ -7,6 +7,12 @@ const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 /// Tells a crontab line from an expression with seconds or a year.
 pub(crate) fn too_many_fields(fields: &[&str], needed: usize) -> InvalidExpression {
+    // AWS writes `cron(…)`.
+    let fields = Vec::from_iter(
+        fields
+            .iter()
+            .map(|it| it.trim_start_matches("cron(").trim_end_matches(')')),
+    );
     let is_year = |field: &&str| {
         field
             .chars()
@@ -36,18 +42,30 @@ pub(crate) fn too_many_fields(fields: &[&str], needed: usize) -> InvalidExpressi
     }
 }
 
+/// A question mark suggests Quartz or AWS, but other schedulers allow it too, and number the days as cron does.
+pub(crate) fn check_weekday_numbers(fields: &[&str]) -> Result<(), InvalidExpression> {
+    with_named_weekday(fields).map_or(Ok(()), |text| {
+        let cause = "whose weekday has a number beside a question mark (schedulers disagree on whether 1 is Sunday)";
+        Err(invalid(cause, format!("the day's name; in Quartz and AWS this means \"{text}\"")))
+    })
+}
+
+/// `None` unless Quartz and AWS would read the five fields' weekday differently.
+fn with_named_weekday(fields: &[&str]) -> Option<String> {
+    let [minute, hour, "?", month, weekday] = fields else {
+        return None;
+    };
+    let named = of_quartz(weekday).filter(|it| it != weekday)?;
+    Some(format!("{minute} {hour} ? {month} {named}"))
+}
+
 /// `None` unless the five fields that remain without the `extra` one are valid.
 fn suggest(fields: &[&str], extra: &str) -> Option<InvalidExpression> {
-    let (weekday, others) = fields.split_last()?;
-    let renamed = (others[2] == "?").then(|| of_quartz(weekday)).flatten();
-    let renamed = renamed.filter(|it| !it.eq_ignore_ascii_case(weekday));
-    let text = format!(
-        "{} {}",
-        others.join(" "),
-        renamed.as_deref().unwrap_or(weekday)
-    );
+    let (text, note) = match with_named_weekday(fields) {
+        Some(text) => (text, ", if day 1 is Sunday as in Quartz and AWS"),
+        None => (fields.join(" "), ""),
+    };
     Expression::parse(&text).ok()?;
-    let note = renamed.map_or("", |_| ", if day 1 is Sunday as in Quartz and AWS");
     let cause = format!("which has a field for {extra}");
     Some(invalid(
         &cause,

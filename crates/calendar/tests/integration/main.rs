@@ -15,7 +15,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The zones of the test data whose rules have changed since 2025b.
-const CHANGED: [&str; 2] = ["Africa/Casablanca", "Africa/El_Aaiun"];
+const CHANGED: [&str; 4] = [
+    "Africa/Casablanca",
+    "Africa/El_Aaiun",
+    "America/Havana",
+    "Asia/Tehran",
+];
 
 /// The root of a file system with the zone files.
 fn root() -> PathBuf {

@@ -92,7 +92,8 @@ fn refusal_gives_the_cause_and_a_form_that_works() {
         ("0 0 9 ? * L", "for seconds", "0 9 ? * sat"),
         ("0 0 9 * * 1", "for seconds", "0 9 * * 1"),
         ("0 9 ? * 2#1 *", "for years", "0 9 ? * mon#1"),
-        ("0 9 ? * 2 *", "for years", "0 9 ? * mon"),
+        ("cron(0 9 ? * 2 *)", "for years", "0 9 ? * mon"),
+        ("0 9 ? * 2", "beside a question mark", "0 9 ? * mon"),
         ("0 2 * *", "too few", "0 2 * * mon-fri"),
         ("", "too few", "0 2 * * mon-fri"),
     ] {

@@ -1,5 +1,6 @@
 // Functions that need no browser.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { periodStart } from "../src/calendar.ts";
 import { isDollars, parseCount, parseDollars } from "../src/count.ts";

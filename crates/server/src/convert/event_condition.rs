@@ -193,6 +193,16 @@ impl Reader<'_> {
                 .unwrap_or_default();
             let mut holds = self.obstacles(event, is_triggered.then_some(targets));
             holds.retain(|it| it.severity < Severity::Info);
+            if !own_targets.is_empty() {
+                // The event's other jobs may wait for workers that this step does not need.
+                let is_own = |it: &Reason| {
+                    it.targets
+                        .iter()
+                        .map(|it| &**it)
+                        .eq(own_targets.iter().map(|it| &**it))
+                };
+                holds.retain(|it| it.code != reasons::NO_WORKER || is_own(it));
+            }
             if !state.step_uses_event_pool(&workflow.id, node) {
                 holds.retain(|it| !is_of_own_pool(event, it));
             }

@@ -187,9 +187,19 @@ pub(super) fn cause_of_time_limit(state: &ClusterState, view: &JobView<'_>) -> O
             first(StepState::Skipped)?.node
         ))
     });
-    let failed = first(StepState::Failed)
-        .and_then(|it| Some(format!("step {} failed: {}", it.node, it.error.as_ref()?)));
-    text(&Vec::from_iter(stopped.into_iter().chain(failed)).join("; "))
+    text(&Vec::from_iter(stopped.into_iter().chain(failure_of_step(state, view))).join("; "))
+}
+
+/// Names the first step of a run that has failed, also while the others go on.
+pub(super) fn failure_of_step(state: &ClusterState, view: &JobView<'_>) -> Option<String> {
+    let (_, run) = state.workflow_run(view.number)?;
+    run.steps
+        .iter()
+        .zip(&view.spec.nodes)
+        .find_map(|(step, node)| {
+            let error = step.end().filter(|end| !end.is_cancelled)?.error.as_ref()?;
+            Some(format!("step {} failed: {error}", node.id))
+        })
 }
 
 /// The state of a step without a job, and its cause.

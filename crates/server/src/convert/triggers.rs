@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fermata_api::events::EventDefinition;
 use fermata_api::servers::JobOffer;
 use fermata_api::triggers::{Case, Notification, ScheduleStatus};
-use fermata_calendar::canonical_name;
+use fermata_calendar::{Schedule, canonical_name};
 use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::query::JobView;
@@ -102,9 +102,22 @@ pub(crate) fn add_next_runs(replica: &Replica, shown: &mut EventDefinition) {
         && let Some(status) = &mut shown.schedule_status
     {
         let times = schedule.after(after.us()).take(NEXT_RUNS);
+        for case in &mut status.not_run {
+            tell_local_time(case, &schedule);
+        }
         status.next_runs = times
             .map(|us| local_time(us, schedule.offset_s(us)))
             .collect();
+    }
+}
+
+/// Gives the due time in a case's message the schedule's offset, since its date in UTC may be another.
+fn tell_local_time(case: &mut Case, schedule: &Schedule) {
+    if let Some(due) = case.scheduled_at {
+        let local = local_time(due.unix_us(), schedule.offset_s(due.unix_us()));
+        case.message =
+            case.message
+                .replacen(&format!("due at {due}"), &format!("due at {local}"), 1);
     }
 }
 
@@ -150,6 +163,7 @@ fn case(state: &ClusterState, stored: &triggers::Case, job: Option<&str>) -> Cas
         *error = format!("{error}: {cause}");
     }
     let (event, error) = (&shown.event, shown.error.as_deref().unwrap_or_default());
+    let failed_step = job.and_then(|id| steps::failure_of_step(state, &state.job(id)?));
     let why = job.map(|id| format!("; see `fermata job why {id}`"));
     let job = job.map_or_else(|| "the previous job".to_owned(), |id| format!("job {id}"));
     let run = format!(
@@ -164,7 +178,8 @@ fn case(state: &ClusterState, stored: &triggers::Case, job: Option<&str>) -> Cas
             "{run} was missed, because a backup was restored; the lost cluster may have run it"
         ),
         Cause::Skipped => format!(
-            "{run} was skipped, because {job} was unfinished{}",
+            "{run} was skipped, because {job} was unfinished{}{}",
+            failed_step.map_or_default(|failure| format!(", and its {failure}")),
             why.unwrap_or_default()
         ),
         Cause::Superseded => format!(
@@ -178,7 +193,11 @@ fn case(state: &ClusterState, stored: &triggers::Case, job: Option<&str>) -> Cas
     shown
 }
 
-fn notification(cluster_state: &ClusterState, state: &NotificationState) -> Notification {
+fn notification(
+    replica: &Replica,
+    cluster_state: &ClusterState,
+    state: &NotificationState,
+) -> Notification {
     let mut shown = Notification::default();
     shown.count = state.unreported();
     shown.events = state.events.keys().map(ToString::to_string).collect();
@@ -186,6 +205,13 @@ fn notification(cluster_state: &ClusterState, state: &NotificationState) -> Noti
     shown.cases = cases
         .map(|it| case(cluster_state, it, it.job.as_deref()))
         .collect();
+    for case in &mut shown.cases {
+        // The leader has opened this zone for the schedule, so no file is read under the lock.
+        let zone = cluster_state.event_triggers(&case.event).time_zone;
+        if let Ok(schedule) = super::schedules::open(replica, &[], zone) {
+            tell_local_time(case, &schedule);
+        }
+    }
     shown.message = message(&shown);
     shown
 }
@@ -221,12 +247,16 @@ fn shorten(notification: &mut Notification) -> bool {
 
 /// An event's params, with as much of its notification as `params_bytes_max` allows. `None` if nothing fits,
 /// so that the job still runs with the event's own.
-pub(crate) fn notification_params(state: &ClusterState, event: &str) -> Option<Box<[u8]>> {
+pub(crate) fn notification_params(
+    replica: &Replica,
+    state: &ClusterState,
+    event: &str,
+) -> Option<Box<[u8]>> {
     let own = state.event(event)?.definition.params.as_deref();
     let bytes_max = state.settings().params_bytes_max as usize;
     with_notification(
         own,
-        notification(state, state.notification_state(event)?),
+        notification(replica, state, state.notification_state(event)?),
         bytes_max,
     )
 }

@@ -189,7 +189,7 @@ fn notifications(replica: &Replica, now: Instant) -> Vec<Command> {
                     event: event.into(),
                     last: state.notification_state(event)?.last,
                     job: job_id::generate_at(now),
-                    params: notification_params(state, event),
+                    params: notification_params(replica, state, event),
                 };
                 Some(Command::Notify(Box::new(notification)))
             });

@@ -257,4 +257,9 @@ async fn step_is_offered_its_due_time_in_the_zone_of_its_workflow() {
     let time = |field: &str| response["launches"][0][field].as_str().unwrap()[4..].to_owned();
     assert_eq!(time("scheduled_at"), "-06-30T22:00:00.000Z");
     assert_eq!(time("scheduled_at_local"), "-07-01T00:00:00+02:00");
+
+    pass_next_run(&node, 0).await;
+    let not_run = |event: &Value| event["schedule_status"]["not_run"][0]["message"].clone();
+    let message = not_run(&node.until(STATUS, |it| not_run(it).is_string()).await).to_string();
+    assert!(message.contains("-07-01T00:00:00+02:00 was"), "{message}");
 }

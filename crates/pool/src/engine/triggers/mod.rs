@@ -37,9 +37,10 @@ impl ClusterState {
             .triggers
             .schedule(id)
             .is_some_and(|it| it.job.is_some());
+        let has_queued = self.waiters.queued_of_event(&id.into(), |_| true) > 0;
         let stored = self.definitions.event(id);
         let old_event = stored
-            .filter(|_| has_job && self.features().supersedes_due_times())
+            .filter(|_| (has_job || has_queued) && self.features().supersedes_due_times())
             .map(|it| it.event.clone());
         let outcome = edit(self)?;
         if let Some((old_event, stored)) = old_event.zip(self.definitions.event(id)) {
@@ -48,7 +49,7 @@ impl ClusterState {
             let has_same_attributes =
                 old.len() == new.len() && old.iter().all(|it| new.contains(it));
             if old_event != stored.event || !has_same_attributes {
-                self.mark_scheduled_job_outdated(id);
+                self.mark_scheduled_jobs_outdated(id, has_queued);
             }
         }
         let is_enabled = is_enabled(self);

@@ -2,9 +2,12 @@
 //!
 //! A case is stored by the command that causes it, and stays until a job that reports it has succeeded.
 
+use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use super::workflows::CODE_STEP_FAILED;
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, find_attribute};
@@ -13,7 +16,6 @@ use crate::model::job::{JobNumber, State};
 use crate::model::limits::{InvalidField, Limit, LimitKind, TimeLimit};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::retention::JobResult;
-use crate::model::time::Instant;
 use crate::model::triggers::{
     Case, Cause, NOTIFICATION_INTERVAL_S, Notification, NotificationState,
 };
@@ -60,46 +62,34 @@ impl ClusterState {
                 cause: Cause::failure(end),
             };
             self.report(case, 1);
-        } else if self.features().reports_failures_once() {
-            for case in self.cases_left_to_run(number, event, scheduled_at) {
-                self.report(case, 1);
-            }
+        } else if self.features().reports_failures_once()
+            && let Some(output) = self.unreported_failure_of_step(number, event)
+        {
+            let case = Case {
+                event: Arc::clone(event),
+                at: self.now(),
+                scheduled_at,
+                job: job.map(|job| Arc::clone(&job.id)),
+                cause: Cause::Failed {
+                    result: Ok(CODE_STEP_FAILED),
+                    output: output.into(),
+                },
+            };
+            self.report(case, 1);
         }
     }
 
-    /// The failures of the steps that relied on their run to report them, which a cancelled one does not.
-    fn cases_left_to_run(
-        &self,
-        run: JobNumber,
-        workflow: &str,
-        scheduled_at: Option<Instant>,
-    ) -> Vec<Case> {
-        let (Some(record), Some(job)) = (self.jobs.run(run), self.jobs.get(run)) else {
-            return Vec::new();
-        };
+    /// The first failure of a step that only its run would have reported, had it not been cancelled.
+    fn unreported_failure_of_step(&self, run: JobNumber, workflow: &str) -> Option<String> {
         let target = |event| self.definitions.event_triggers(event).notify;
-        let spec = &self.jobs.interned(job).spec;
-        let cases = record
-            .steps
-            .iter()
-            .zip(&spec.nodes)
-            .filter_map(|(step, node)| {
-                let end = step.end().filter(|end| !end.is_cancelled)?;
-                let event = node.event.as_deref()?;
-                let case = Case {
-                    event: event.into(),
-                    at: end.ended_at,
-                    scheduled_at,
-                    job: Some(Arc::clone(&step.job.as_ref()?.id)),
-                    // Only the line of its error is left, which is what a case shows.
-                    cause: Cause::Failed {
-                        result: Ok(1),
-                        output: end.error.clone()?,
-                    },
-                };
-                (self.definitions.event_triggers(event).notify == target(workflow)).then_some(case)
-            });
-        cases.collect()
+        let spec = self.jobs.spec(self.jobs.get(run)?.spec)?;
+        let mut steps = self.jobs.run(run)?.steps.iter().zip(&spec.nodes);
+        steps.find_map(|(step, node)| {
+            let error = step.end().filter(|end| !end.is_cancelled)?.error.as_ref()?;
+            let own = target(node.event.as_deref()?);
+            (own.is_none() || own == target(workflow))
+                .then(|| format!("step {} failed: {error}", node.id))
+        })
     }
 
     /// Whether the job is a step whose run will report the failure to the same target.

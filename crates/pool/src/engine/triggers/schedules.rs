@@ -142,6 +142,7 @@ impl ClusterState {
             self.jobs
                 .replace_attribute(job, &Attribute::ScheduledAt(due));
         }
+        self.jobs.restart_time_limit(number, self.now());
         if let Some(timeout_s) = find_attribute!(self.jobs.attributes(number), QueueTimeout) {
             let deadline = Attribute::QueueDeadline(self.now().plus_s(*timeout_s));
             let pool = self.jobs.get(number).and_then(|job| job.pool);
@@ -158,12 +159,22 @@ impl ClusterState {
         (self.triggers).change_schedule(event, |state| state.job = Some((due, number)));
     }
 
-    /// Keeps the next due time from taking over a job that has the event's old definition.
-    pub(super) fn mark_scheduled_job_outdated(&mut self, event: &str) {
-        if let Some((_, number)) = self.triggers.schedule(event).and_then(|state| state.job)
-            && !self.jobs.attributes(number).contains(&Attribute::Outdated)
-        {
-            self.jobs.add_attribute(number, Attribute::Outdated);
+    /// Keeps the next due time from taking over a job that has the event's old definition, or a run with such
+    /// a step. Only an event that `has_queued` jobs is worth the search for those.
+    pub(super) fn mark_scheduled_jobs_outdated(&mut self, event: &str, has_queued: bool) {
+        let is_of_event = |job| self.jobs.event_of(job).is_some_and(|it| **it == *event);
+        let own = self.triggers.schedule(event).and_then(|state| state.job);
+        let scheduled = has_queued
+            .then(|| self.triggers.runs())
+            .into_iter()
+            .flatten();
+        let outdated = scheduled.chain(own).map(|(_, number)| number);
+        let outdated =
+            outdated.filter(|number| self.jobs.with_unfinished_steps(*number).any(is_of_event));
+        for number in Vec::from_iter(outdated) {
+            if !self.jobs.attributes(number).contains(&Attribute::Outdated) {
+                self.jobs.add_attribute(number, Attribute::Outdated);
+            }
         }
     }
 

@@ -22,7 +22,7 @@ use crate::model::workflow::{Run, StepEnd, StepRequest, StepState};
 use crate::parts::jobs::fingerprint;
 
 /// The exit code of a run with a step that did not succeed.
-const CODE_STEP_FAILED: i32 = 1;
+pub(super) const CODE_STEP_FAILED: i32 = 1;
 
 /// A delay needs an end, so a step is delayed again after this long if its workflow is still paused.
 const PAUSE_DELAY_S_MAX: u64 = 7 * 86_400;

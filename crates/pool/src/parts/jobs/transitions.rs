@@ -215,6 +215,20 @@ impl Jobs {
         self.begin_attempt_of_run(number);
     }
 
+    /// Does nothing unless the job is active and has a time limit.
+    pub(crate) fn restart_time_limit(&mut self, number: JobNumber, now: Instant) {
+        let active = self
+            .get(number)
+            .filter(|job| matches!(job.state, State::Active(_)));
+        if let Some(time_s) = active.and_then(|job| self.interner.get(job.spec)?.rules.time_s) {
+            self.transition(number, |job| {
+                if let State::Active(attempt) = &mut job.state {
+                    attempt.deadline = Some(now.plus_s(time_s.into()));
+                }
+            });
+        }
+    }
+
     /// Notes why an active job must stop, and clears its time limit.
     pub(crate) fn request_stop(&mut self, number: JobNumber, reason: Reason, now: Instant) {
         self.transition(number, |job| {

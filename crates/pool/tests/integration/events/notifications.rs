@@ -212,8 +212,10 @@ fn paused_event_records_its_due_times_and_notifies_nobody() {
 
 #[test]
 fn failed_step_is_one_case_and_one_failure_however_its_run_ends() {
-    for (is_cancelled, job) in [(false, "w1"), (true, "w1.0")] {
+    for (is_cancelled, step_notifies) in [(false, true), (true, true), (true, false)] {
         let mut cluster = cluster();
+        let target = step_notifies.then(|| "n".into());
+        cluster.apply(put("a", Vec::new(), vec![Attribute::Notify(target)]));
         cluster.apply(put_workflow("w", &JOIN, Vec::new(), vec![notifies("n")]));
         cluster.apply(submit("w1"));
         cluster.submit_steps();
@@ -225,7 +227,7 @@ fn failed_step_is_one_case_and_one_failure_however_its_run_ends() {
         }
         cluster.restart();
         let cases = &cluster.cases().cases;
-        assert_eq!((cases.len(), cases[0].job.as_deref()), (1, Some(job)));
+        assert_eq!((cases.len(), cases[0].job.as_deref()), (1, Some("w1")));
         assert!(cases[0].cause.error().unwrap().ends_with("exit code 3"));
         assert_eq!(cluster.state.recent_failures_total(cluster.now), 1);
     }

@@ -2,12 +2,12 @@
 
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::command::{Command, EventKind, Settings, TimeChange};
-use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, Style};
+use fermata_pool::limits::{JobLimit, Limit, LimitKind, Mode, QueueLimit, Style, TimeLimit};
 use fermata_pool::outcome::{JobStatus, Outcome, Reason, Refusal};
 use fermata_pool::time::{Instant, Stamp};
 use fermata_pool::triggers::{Cause, Firing};
 
-use super::workflows::put_workflow;
+use super::workflows::{limit, put_workflow};
 use super::{invalid_field, pause, put_event, submit, with_retries, worker};
 use crate::quotas::harness::{Cluster, Formats, LATEST, event, rate, slots};
 
@@ -215,14 +215,24 @@ fn next_due_time_has_the_current_definition_and_its_own_queue_timeout() {
 fn next_due_time_takes_over_a_run_until_one_of_its_steps_has_begun() {
     let mut cluster = Cluster::new(LATEST);
     cluster.apply(put_event("b", Vec::new(), None));
-    let put = |nodes| put_workflow("a", nodes, Vec::new(), vec![hourly()]);
-    cluster.apply(put(&[("b", &[])]));
+    let time = limit(LimitKind::Time(TimeLimit {
+        duration: HOUR_S + 60,
+    }));
+    cluster.apply(put_workflow(
+        "a",
+        &[("b", &[]), ("b", &[0])],
+        vec![time],
+        vec![hourly()],
+    ));
     cluster.fire_after(HOUR_S, "j1");
     cluster.submit_steps();
     cluster.fire_after(HOUR_S, "j2");
     assert_eq!(cluster.scheduled_at("j1.0"), Some(cluster.now));
-    cluster.apply(put(&[("b", &[]), ("b", &[0])]));
-    cluster.fire_after(HOUR_S, "j3");
+    cluster.wait(HOUR_S - 1);
+    cluster.restart();
+    assert_eq!(cluster.status("j1.0"), JobStatus::Queued);
+    cluster.apply(put_event("b", Vec::new(), Some(5)));
+    cluster.fire_after(1, "j3");
     assert!(cluster.status("j1.0").is_final() && cluster.status("j1").is_final());
     cluster.apply_all(worker("w", &[]));
     cluster.submit_steps();
@@ -268,10 +278,6 @@ fn new_leader_awaits_the_result_of_a_job_that_ran_during_the_outage() {
 
 #[test]
 fn skip_mode_a_full_queue_and_a_full_cluster_reject_the_run() {
-    let limit = |kind| Limit {
-        enabled: true,
-        kind,
-    };
     let mut skipping = rate("r", 1, 604_800, Style::Sliding);
     skipping.mode = Mode::Skip.into();
     let mut one_queued = slots(JobLimit {
