@@ -30,6 +30,9 @@ pub(crate) type JobResult = Result<(Number, bool), &'static str>;
 
 impl Model {
     pub(crate) fn command(&mut self, command: &Command) -> Response {
+        if matches!(command, Command::WorkerBusy { .. }) && !self.has_format(8) {
+            return self.respond(Err("invalid_request"));
+        }
         let result = match command {
             Command::Submit(job_request) => self.submit(job_request, &JobOptions::NONE, &[]),
             Command::SubmitWithOptions {

@@ -317,8 +317,10 @@ fn alone(mut simulation: Simulation<'_>, id: &str, waiting: &[Box<str>]) -> Chec
         return Ok(());
     }
     let predicted = predict(&simulation, id).ok_or("no prediction for a waiting job")?;
+    // Another suspect may be on its worker by then, so its start is only a bound (S231).
+    let is_bound = simulation.state.waits_as_suspect(id) && !predicted.is_exact;
     let actual = simulation.follow(id, &predicted);
-    let is_correct = if predicted.is_fixed {
+    let is_correct = if predicted.is_fixed && !is_bound {
         came_true(&predicted, actual.as_ref())
             && (predicted.is_exact || predicted.earliest.is_none())
     } else {

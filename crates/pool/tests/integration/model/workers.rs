@@ -160,11 +160,31 @@ impl Model {
                 let mut ids = ids.chain(self.failed_on(job));
                 ids.any(|id| self.avoids(job, id))
             };
-            job.worker_wait.is_some()
-                && matches!(job.phase, Phase::Delayed(_))
-                && (self.unreserved(job).iter().any(is_suitable) || !avoids_any())
+            self.unreserved(job).iter().any(is_suitable) || !avoids_any()
         };
-        self.jobs().iter().find(is_over).map(|job| job.number)
+        // A later job of a group whose wait has run out is admitted in the order of due times instead.
+        let mut groups = BTreeSet::new();
+        let is_first_of_group = |job: &&Job<'_>| {
+            let retry = job.limits.and_then(job_spec::retry);
+            groups.insert((
+                (
+                    job.plan.event.clone(),
+                    job.plan.targets.clone(),
+                    job.weight(),
+                ),
+                BTreeSet::from_iter(self.failed_on(job).into_iter().map(str::to_owned)),
+                retry.is_some_and(|retry| u64::from(job.retries) < retry.amount),
+                job.waits_as_suspect,
+            ))
+        };
+        let jobs = self.jobs();
+        let waiting = jobs
+            .iter()
+            .filter(|job| job.worker_wait.is_some() && matches!(job.phase, Phase::Delayed(_)));
+        waiting
+            .filter(is_first_of_group)
+            .find(is_over)
+            .map(|job| job.number)
     }
 
     /// The eligible workers that `algo` chooses from (S76, S231).

@@ -1,0 +1,2 @@
+// esbuild bundles the stylesheets that `main.tsx` imports.
+declare module "*.css";
