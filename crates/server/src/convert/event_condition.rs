@@ -219,14 +219,15 @@ impl Reader<'_> {
         if !self.visibility.sees_event(self.state, target) {
             return None;
         }
-        let message = why_cannot_notify(self.state, target).or_else(|| self.why_unheard(target))?;
+        let message =
+            why_cannot_notify(self.state, target).or_else(|| self.why_undelivered(target))?;
         let mut shown = reason("cannot_notify", State::Blocked, Severity::Warning);
         shown.message = message;
         Some(shown)
     }
 
     /// What keeps the notifications that the cluster submits to an event from arriving.
-    fn why_unheard(self, id: &str) -> Option<String> {
+    fn why_undelivered(self, id: &str) -> Option<String> {
         let target = self.state.event(id)?.definition;
         let mut found = self.obstacles(target, Some(&target.targets));
         found.extend(self.of_steps(target, true));

@@ -163,7 +163,7 @@ fn case(state: &ClusterState, stored: &triggers::Case, job: Option<&str>) -> Cas
         *error = format!("{error}: {cause}");
     }
     let (event, error) = (&shown.event, shown.error.as_deref().unwrap_or_default());
-    let failed_step = job.and_then(|id| steps::failure_of_step(state, &state.job(id)?));
+    let failed_step = move || steps::failure_of_step(state, &state.job(job?)?);
     let why = job.map(|id| format!("; see `fermata job why {id}`"));
     let job = job.map_or_else(|| "the previous job".to_owned(), |id| format!("job {id}"));
     let run = format!(
@@ -179,7 +179,7 @@ fn case(state: &ClusterState, stored: &triggers::Case, job: Option<&str>) -> Cas
         ),
         Cause::Skipped => format!(
             "{run} was skipped, because {job} was unfinished{}{}",
-            failed_step.map_or_default(|failure| format!(", and its {failure}")),
+            failed_step().map_or_default(|failure| format!(", and its {failure}")),
             why.unwrap_or_default()
         ),
         Cause::Superseded => format!(
@@ -206,7 +206,7 @@ fn notification(
         .map(|it| case(cluster_state, it, it.job.as_deref()))
         .collect();
     for case in &mut shown.cases {
-        // The leader has opened this zone for the schedule, so no file is read under the lock.
+        // Zones are cached, so a node reads each one's file under the lock at most once.
         let zone = cluster_state.event_triggers(&case.event).time_zone;
         if let Ok(schedule) = super::schedules::open(replica, &[], zone) {
             tell_local_time(case, &schedule);

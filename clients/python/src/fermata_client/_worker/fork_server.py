@@ -109,7 +109,7 @@ class _Server:
             atexit._clear()
             multiprocessing.current_process().daemon = False
             self._control.setblocking(True)
-            inherited.disconnect()
+            inherited.reset_after_fork()
             with signals.listening(lambda: None), contextlib.suppress(ConnectionError):
                 self._work()
         except BaseException:

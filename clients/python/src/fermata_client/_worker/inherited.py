@@ -18,7 +18,7 @@ _LOCAL_QUEUES = (queue.Queue, queue.SimpleQueue)
 _listeners: list[Any] = []
 
 
-def disconnect() -> None:
+def reset_after_fork() -> None:
     """Runs once, in the fork server. None of these libraries keeps a list of its objects."""
     _disconnect_sockets()
     engine = getattr(sys.modules.get("sqlalchemy.engine"), "Engine", ())
