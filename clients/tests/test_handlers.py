@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from datetime import datetime
 
 import pytest
@@ -156,6 +157,18 @@ def test_handler_that_ignores_a_stop_ends_the_process_after_the_other_jobs(each:
         assert "did not stop" in cluster.job(deaf)["description"]
 
 
+def last_seen_alive(pid: int) -> float:
+    """Waits for the end of a process. A delay of this thread only makes the result earlier."""
+    times = [0.0]
+
+    def has_ended() -> bool:
+        times.append(time.time())
+        return not is_alive(pid)
+
+    wait_for(has_ended, "the end of the handler's process")
+    return times[-2]
+
+
 @pytest.mark.parametrize("block_s", [0, 600], ids=["deaf", "blocking"])
 def test_process_exits_before_its_lease_ends(each: Each, cluster, block_s):
     @each
@@ -166,15 +179,16 @@ def test_process_exits_before_its_lease_ends(each: Each, cluster, block_s):
         deaf = event.running(worker, on_stop="deaf", block_s=block_s)
         pid = worker.wait_for("begin", deaf)["pid"]
         with relay.partitioned():
-            wait_for(lambda: not is_alive(pid), "the end of the handler's process")
-            assert cluster.job(deaf)["state"] == "active"
+            alive_at = last_seen_alive(pid)
+            lost = event.wait_for(deaf)
+            assert lost["reason"] == "server_lost"
+            assert alive_at < datetime.fromisoformat(lost["ended_at"]).timestamp()
             if case.kind == "processes":
                 assert worker.process.poll() is None
                 return
             assert worker.exit_code() in (1, -signal.SIGKILL)
         assert block_s or "lease" in worker.wait_for("told", told)["why"]
         assert deaf in worker.log()
-        assert event.wait_for(deaf)["reason"] == "server_lost"
 
 
 def test_blocked_event_loop_keeps_the_lease(each: Each, cluster):
@@ -211,7 +225,7 @@ def test_handler_that_a_drain_stops_has_not_succeeded(each: Each, cluster, reque
     @each
     def _(case: Case):
         event = Event(case)
-        worker = event.worker(drain_timeout=0.2, grace=0.5, requeue_interrupted=requeue)
+        worker = event.worker(drain_timeout=0.2, grace=3, requeue_interrupted=requeue)
         jobs = [event.running(worker, on_stop=how) for how in ("raise", "return", "deaf")]
         worker.process.terminate()
         # Only a worker with processes can end a handler without ending itself.

@@ -7,9 +7,12 @@ import { basename } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ProcessSettings } from "../../handlers/messages";
 import type { ApiRequest, Connection } from "../../protocol";
+import { now } from "../../time";
 import { descendants, endProcesses } from "./descendants";
 
 const HANDOVER_MS = 5000;
+/** A process that was suspended past its deadline must still end its commands. */
+const SEARCH_MS_MIN = 100;
 
 /** Its input ends when this process has. It then sends each request through a worker thread of its own. */
 const REPORTER = `
@@ -28,16 +31,18 @@ export class ForcedExit {
     private readonly connection: Connection,
   ) {}
 
-  endDescendants(spared?: number): void {
-    endProcesses(() => descendants(this.settings.ancestorMark).keys(), spared);
+  /** The search ends at `deadline`, because this process's handlers run on during it. */
+  endDescendants(deadline: number, spared?: number): void {
+    const endsAt = Math.max(deadline, now() + SEARCH_MS_MIN);
+    endProcesses(() => descendants(this.settings.ancestorMark, endsAt).keys(), spared);
   }
 
-  kill(spared?: number): void {
-    this.endDescendants(spared);
+  kill(deadline: number, spared?: number): void {
+    this.endDescendants(deadline, spared);
     process.kill(process.pid, "SIGKILL");
   }
 
-  async killAndReport(requests: ApiRequest[]): Promise<void> {
+  async killAndReport(requests: ApiRequest[], deadline: number): Promise<void> {
     let reporter: number | undefined;
     try {
       // In a packaged program, the executable is not an interpreter.
@@ -53,7 +58,7 @@ export class ForcedExit {
       });
       await Promise.race([handedOver, sleep(HANDOVER_MS)]);
     } finally {
-      this.kill(reporter);
+      this.kill(deadline, reporter);
     }
   }
 }

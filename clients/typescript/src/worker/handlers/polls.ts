@@ -59,9 +59,10 @@ export class Polls {
   readonly incarnation = Date.now() * 1000 + Math.floor(Math.random() * 1000);
   /** When handlers are told that the lease is ending. */
   usableUntil = Infinity;
-  /** When the process is asked to exit, and when it is killed, if a handler still runs. */
+  /** If a handler still runs: when the process is asked to exit, and when its kill begins and must be done. */
   exitAt = Infinity;
   killAt = Infinity;
+  killedBy = Infinity;
   isDraining = false;
   isBusy = false;
   /** Set if the process ends for an unknown reason, so that its jobs count as lost. */
@@ -186,8 +187,9 @@ export class Polls {
     if (sentAt > this.#renewedAt) {
       const marginMs = Math.min(EXIT_MARGIN_MS, leaseMs / 24);
       [this.#renewedAt, this.usableUntil] = [sentAt, usableUntil];
-      this.killAt = sentAt + leaseMs - marginMs;
-      this.exitAt = this.killAt - marginMs;
+      this.killedBy = sentAt + leaseMs - marginMs;
+      this.killAt = this.killedBy - marginMs / 2;
+      this.exitAt = this.killedBy - marginMs;
       this.#workerTimeoutMs = server_timeout_ms;
     }
     return true;

@@ -225,9 +225,10 @@ export class WorkerLoop {
     this.#drain();
     this.#unsettled.settle();
     if (this.#calls.size > 0) {
-      this.forcedExit.endDescendants();
+      this.forcedExit.endDescendants(this.#polls.killedBy);
       // Their pending I/O goes on while the process waits for reports and releases.
-      setTimeout(() => this.forcedExit.kill(), Math.min(this.#polls.killAt - now(), REPORT_MS));
+      const kill = () => this.forcedExit.kill(this.#polls.killedBy);
+      setTimeout(kill, Math.max(0, Math.min(this.#polls.killAt - now(), REPORT_MS)));
       if (now() >= this.#polls.exitAt) this.#polls.error = new FermataError(STOP_REASONS.lease);
     }
     if (this.#crash?.culprit) this.#onEnd(...this.#crash.culprit, undefined);
@@ -256,22 +257,24 @@ export class WorkerLoop {
     const body = JSON.stringify({ ...polls.body(), completed, wait_ms: 0 });
     const report = { method: "POST", path: `${workerPath(polls.workerId)}/poll`, body } as const;
     this.#killAt = Infinity;
-    void this.forcedExit.killAndReport([report, this.#leaveRequest()]);
+    void this.forcedExit.killAndReport([report, this.#leaveRequest()], polls.killedBy);
   }
 
   /** Returns the next one. */
   #enforceDeadlines(): number {
-    const { usableUntil, exitAt, killAt } = this.#polls;
+    const { usableUntil, exitAt, killAt, killedBy } = this.#polls;
+    // Read once, or a deadline that passes during this call would be neither due nor awaited.
+    const time = now();
     const jobs = (calls: Iterable<Running>) => [...calls].map(({ job }) => job).join(", ");
-    if (this.#calls.size > 0 && now() >= exitAt) {
+    if (this.#calls.size > 0 && time >= exitAt) {
       this.#halt(`${STOP_REASONS.lease}, and these jobs still run: ${jobs(this.#calls.values())}`);
     }
-    if (this.#calls.size > 0 && now() >= killAt) this.forcedExit.kill();
-    if (this.#calls.size > 0 && now() >= (this.#killAt ?? Infinity)) this.#killAndReport();
+    if (this.#calls.size > 0 && time >= killAt) this.forcedExit.kill(killedBy);
+    if (this.#calls.size > 0 && time >= (this.#killAt ?? Infinity)) this.#killAndReport();
     // No grace applies, because a handler may go on if the lease is renewed after all.
-    if (now() >= usableUntil) this.#calls.forEach((running) => this.#notify(running, "lease"));
-    if (now() >= (this.#drainEnds ?? Infinity)) this.#stop("the drain timeout has expired");
-    const overdue = [...this.#told].filter((running) => now() >= running.graceEnds!);
+    if (time >= usableUntil) this.#calls.forEach((running) => this.#notify(running, "lease"));
+    if (time >= (this.#drainEnds ?? Infinity)) this.#stop("the drain timeout has expired");
+    const overdue = [...this.#told].filter((running) => time >= running.graceEnds!);
     if (overdue.length > 0) {
       const why = `these jobs did not stop within the grace period: ${jobs(overdue)}`;
       if (!this.#failure) this.warn(`${why}; draining`);
@@ -283,8 +286,8 @@ export class WorkerLoop {
     }
     const times = [usableUntil, exitAt, killAt, this.#killAt ?? 0, this.#drainEnds ?? 0];
     for (const running of this.#told) times.push(running.graceEnds!);
-    const soonest = (next: number, time: number) => (time > now() ? Math.min(next, time) : next);
-    return times.reduce(soonest, now() + SLEEP_MS_MAX);
+    const soonest = (next: number, due: number) => (due > time ? Math.min(next, due) : next);
+    return times.reduce(soonest, time + SLEEP_MS_MAX);
   }
 
   #halt(why: string): void {
