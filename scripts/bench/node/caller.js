@@ -1,40 +1,82 @@
-// A caller of scripts/bench/lone. Usage: caller.js take|http PORT
+// The Node.js caller of scripts/bench/everyday. Usage: caller.js SYSTEM WORKLOAD URL
 //
-// For each line that it reads, it makes one call at a time for a second. It then prints the calls a
-// second and its CPU time for each, in microseconds.
+// Each line of its input is a JSON object with the jobs' `params`, and either `seconds` or `calls`. It
+// makes one call at a time for those seconds, or all those calls at once to fill a queue. It then prints
+// the calls, the time and its CPU time as JSON.
 
 import assert from 'node:assert';
-import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
-import { request } from 'node:http';
 import { createRequire } from 'node:module';
 import { createInterface } from 'node:readline';
+import { connectFermata, connectQueue, redisOptions, workloads } from './workloads.js';
 
-const [workload, port] = process.argv.slice(2);
+const NAME = 'drain';
 
-function take() {
-  const { Fermata } = createRequire(import.meta.url)(process.env.FERMATA_NODE_CLIENT);
-  const quota = new Fermata(`127.0.0.1:${port}`).quota('bench');
-  return async () => (await quota.tryTake()).ok;
-}
+const require = createRequire(import.meta.url);
+const [system, workload, url] = process.argv.slice(2);
 
-function http() {
-  const target = { host: '127.0.0.1', port, method: 'POST', path: '/v1/quotas/bench/take' };
-  return async () => {
-    const headers = { 'content-type': 'application/json', 'idempotency-key': randomUUID() };
-    const [response] = await once(request({ ...target, headers }).end('{}'), 'response');
-    let body = '';
-    await once(response.on('data', (chunk) => (body += chunk)), 'end');
-    return JSON.parse(body).quota;
+const fromLoad = (name) => async () => (await workloads[name]({ url })).call;
+
+function submitAndWait(event) {
+  const fermata = connectFermata(url);
+  return async (params) => {
+    const job = await fermata.submit(event, { params });
+    assert((await job.wait()).succeeded);
   };
 }
 
-const call = { take, http }[workload]();
-const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
-while (!(await lines.next()).done) {
+async function connectEvents() {
+  const { QueueEvents } = require('bullmq');
+  const events = new QueueEvents(NAME, { connection: redisOptions({ url }) });
+  await events.waitUntilReady();
+  return events;
+}
+
+// Each returns its call.
+const callers = {
+  node: {
+    submit() {
+      const fermata = connectFermata(url);
+      return (params) => fermata.submit(NAME, { params });
+    },
+    wait: () => submitAndWait(NAME),
+    chain: () => submitAndWait('chain'),
+    take: fromLoad('take'),
+    permit: fromLoad('permit'),
+  },
+  bullmq: {
+    async submit() {
+      const queue = await connectQueue({ url }, NAME);
+      return (data) => queue.add(NAME, data);
+    },
+    async wait() {
+      const [add, events] = [await this.submit(), await connectEvents()];
+      return async (data) => (await add(data)).waitUntilFinished(events);
+    },
+    async chain() {
+      const { FlowProducer } = require('bullmq');
+      const flows = new FlowProducer({ connection: redisOptions({ url }) });
+      const events = await connectEvents();
+      // A parent runs after its child.
+      const flow = (data, steps) => ({
+        name: NAME,
+        queueName: NAME,
+        data,
+        children: steps > 1 ? [flow(data, steps - 1)] : undefined,
+      });
+      return async (data) => (await flows.add(flow(data, data.steps))).job.waitUntilFinished(events);
+    },
+  },
+  'rate-limiter-flexible': { take: fromLoad('consume') },
+  'redis-semaphore': { permit: fromLoad('semaphore') },
+};
+
+const call = await callers[system][workload]();
+for await (const line of createInterface({ input: process.stdin })) {
+  let { params, seconds = 0, calls = 0 } = JSON.parse(line);
   const [began, cpuBegan] = [performance.now(), process.cpuUsage()];
-  let calls = 0;
-  for (; performance.now() - began < 1000; calls++) assert(await call());
-  const { user, system } = process.cpuUsage(cpuBegan);
-  console.log(JSON.stringify([(calls * 1000) / (performance.now() - began), (user + system) / calls]));
+  const elapsed = () => (performance.now() - began) / 1000;
+  await Promise.all(Array.from({ length: calls }, () => call(params)));
+  for (; elapsed() < seconds; calls++) await call(params);
+  const cpu = process.cpuUsage(cpuBegan);
+  console.log(JSON.stringify({ calls, seconds: elapsed(), cpu_seconds: (cpu.user + cpu.system) / 1e6 }));
 }

@@ -1,6 +1,10 @@
-// The Node.js workers of scripts/bench/python/drain.py: `drain-workers.js ROLE URL COUNT [DATA]`.
+// The Node.js workers of scripts/bench/python/drain.py and scripts/bench/everyday.
+// Usage: drain-workers.js ROLE URL COUNT [DATA]
 
+import { once } from 'node:events';
 import { createRequire } from 'node:module';
+import { connect } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
 import { connectFermata, redisOptions } from './workloads.js';
 
 const NAME = 'drain';
@@ -8,13 +12,18 @@ const BATCH_JOBS = 1000;
 
 const require = createRequire(import.meta.url);
 const [role, url, count, data] = process.argv.slice(2);
-const empty = async () => {};
+
+// The same as `handle` in ../python/drain_workers.py.
+async function handle(params) {
+  if (params?.sleep_ms) await delay(params.sleep_ms);
+  else if (params?.barrier_port) await once(connect(params.barrier_port, '127.0.0.1').resume(), 'close');
+}
 
 if (role === 'node') {
-  await connectFermata(url).worker({ [NAME]: empty }, { maxJobs: Number(count) }).run();
+  await connectFermata(url).worker({ [NAME]: (job) => handle(job.params) }, { maxJobs: Number(count) }).run();
 } else if (role === 'bullmq') {
   const { Worker } = require('bullmq');
-  new Worker(NAME, empty, { connection: redisOptions({ url }), concurrency: Number(count) });
+  new Worker(NAME, (job) => handle(job.data), { connection: redisOptions({ url }), concurrency: Number(count) });
 } else {
   const { Queue } = require('bullmq');
   const queue = new Queue(NAME, { connection: redisOptions({ url }) });

@@ -43,9 +43,9 @@ export function redisOptions({ url, autoPipelining }) {
   return { host: hostname, port: Number(port || 6379), enableAutoPipelining: autoPipelining };
 }
 
-async function connectQueue(options) {
+export async function connectQueue(options, name = NAME) {
   const { Queue } = require('bullmq');
-  const queue = new Queue(NAME, { connection: redisOptions(options) });
+  const queue = new Queue(name, { connection: redisOptions(options) });
   await queue.waitUntilReady();
   return queue;
 }

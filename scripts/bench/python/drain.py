@@ -27,6 +27,7 @@ SAMPLE_S = 0.1
 # Each outlasts a default measurement.
 FERMATA_JOBS = {"python": 60_000, "processes": 60_000, "computing": 2_000, "node": 80_000}
 JOBS = FERMATA_JOBS | {"bullmq": 60_000, "dramatiq": 20_000, "celery": 5_000}
+QUEUE_KEYS = {"bullmq": f"bull:{NAME}:wait", "celery": "celery", "dramatiq": "dramatiq:default"}
 
 
 def request(url: str, method: str = "GET", body: object = None) -> Any:
@@ -36,11 +37,19 @@ def request(url: str, method: str = "GET", body: object = None) -> Any:
         return json.load(response)
 
 
-def fill_fermata(url: str, jobs: int) -> Callable[[], int]:
-    request(f"{url}/v1/events/{NAME}", "PUT", {"limits": [{"type": "queue", "amount": jobs}]})
-    launch = {"path": "/v1/jobs", "body": {"event": NAME, "params": PARAMS}}
+def define_event(url: str, queued_max: int) -> None:
+    request(f"{url}/v1/events/{NAME}", "PUT", {"limits": [{"type": "queue", "amount": queued_max}]})
+
+
+def submit_batches(url: str, params: object, jobs: int) -> None:
+    launch = {"path": "/v1/jobs", "body": {"event": NAME, "params": params}}
     for sent in range(0, jobs, BATCH_JOBS):
         request(f"{url}/v1/batch", "POST", {"requests": [launch] * min(BATCH_JOBS, jobs - sent)})
+
+
+def fill_fermata(url: str, jobs: int) -> Callable[[], int]:
+    define_event(url, jobs)
+    submit_batches(url, PARAMS, jobs)
     return lambda: int(request(f"{url}/v1/events/{NAME}?status=true")["queued"])
 
 
@@ -54,9 +63,8 @@ def fill_redis(system: str, url: str, jobs: int) -> Callable[[], int]:
 
         for _ in range(jobs):
             drain_workers.submit(PARAMS)
-    key = {"bullmq": f"bull:{NAME}:wait", "celery": "celery", "dramatiq": "dramatiq:default"}[system]
     store: Any = redis.Redis.from_url(url)
-    return lambda: int(store.llen(key))
+    return lambda: int(store.llen(QUEUE_KEYS[system]))
 
 
 def node(role: str, url: str, count: int) -> list[str]:

@@ -1,14 +1,24 @@
-"""The Python workers of drain.py, which names one in DRAIN_SYSTEM. Each loads only its own library."""
+"""The Python workers of drain.py and scripts/bench/everyday. DRAIN_SYSTEM names one, which loads only its library."""
 
 import os
+import socket
 import sys
+import time
 from pathlib import Path
+from typing import Any
 
 SYSTEM, URL = os.environ["DRAIN_SYSTEM"], os.environ["DRAIN_URL"]
 
 
-def empty(_: object) -> None:
-    pass
+def handle(params: dict[str, Any] | None) -> None:
+    """Does nothing, sleeps, or blocks until the benchmark closes its connection to a barrier."""
+    if not params:
+        return
+    if "sleep_ms" in params:
+        time.sleep(params["sleep_ms"] / 1000)
+    elif "barrier_port" in params:
+        with socket.create_connection(("127.0.0.1", params["barrier_port"])) as barrier:
+            barrier.recv(1)
 
 
 def compute(_: object) -> None:
@@ -18,20 +28,25 @@ def compute(_: object) -> None:
 if SYSTEM == "celery":
     from celery import Celery
 
-    app = Celery(broker=URL)
+    app = Celery(broker=URL, backend=URL)
     # Like the others, it then acknowledges a job only after running it.
-    app.conf.update(task_acks_late=True, task_ignore_result=True)
-    submit = app.task(empty, name="empty").delay
+    app.conf.update(task_acks_late=True)
+    task = app.task(handle, name="handle", ignore_result=True)
+    awaited_task = app.task(handle, name="awaited")
+    submit = task.delay
 elif SYSTEM == "dramatiq":
     import dramatiq
     from dramatiq.brokers.redis import RedisBroker
 
     dramatiq.set_broker(RedisBroker(url=URL))
-    submit = dramatiq.actor(empty).send
+    submit = dramatiq.actor(handle).send
 else:
     checkout = Path(__file__).resolve().parents[3] / "clients/python/src"
     sys.path.insert(0, os.environ.get("FERMATA_PYTHON_CLIENT") or str(checkout))
     from fermata_client import Fermata
 
-    handlers = {"drain": compute if SYSTEM == "computing" else empty}
+    def handle_job(job: Any) -> None:
+        handle(job.params)
+
+    handlers = {"drain": compute if SYSTEM == "computing" else handle_job}
     Fermata(URL).worker(handlers, max_jobs=int(sys.argv[1]), processes=SYSTEM != "python").run()

@@ -1,0 +1,143 @@
+"""The measurements. Each is a generator that sets up a side, and then yields a sample for each turn."""
+
+import socket
+import statistics
+import time
+from collections.abc import Iterator
+from itertools import count
+from typing import NamedTuple
+
+import drain
+
+from .processes import TIMEOUT_S, Failure, cpu_seconds
+from .servers import Cluster
+from .sides import JOBS_AT_ONCE, Side, call
+
+TURN_S = 0.5
+CHAIN_STEPS = 20
+LARGE_PARAMS = {"text": "x" * 50_000}
+IDS = 1000
+
+
+class Sample(NamedTuple):
+    value: float
+    caller_cpu_us: float | None = None
+    """For each call."""
+
+
+def calls(
+    side: Side, workload: str, counter: str, params: object = drain.PARAMS, processes: int = 1, counts_each: int = 1
+) -> Iterator[Sample]:
+    """Calls a second, one at a time in each process. Each must add `counts_each` to the server's counter."""
+    callers = [side.start_caller(workload) for _ in range(processes)]
+    # Loads the libraries and connects, which can take longer than a turn.
+    expected = side.count(counter) + processes * counts_each
+    call(callers, params=params, calls=1)
+    side.wait_for_count(counter, expected)
+    while True:
+        before = side.count(counter)
+        reports = call(callers, params=params, seconds=TURN_S)
+        made = sum(report["calls"] for report in reports)
+        side.wait_for_count(counter, before + made * counts_each)
+        per_second = sum(report["calls"] / report["seconds"] for report in reports)
+        yield Sample(per_second, sum(report["cpu_seconds"] for report in reports) * 1e6 / made)
+
+
+def submit_and_wait(side: Side) -> Iterator[Sample]:
+    side.start_worker()
+    yield from calls(side, "wait", "finished")
+
+
+def chain(side: Side) -> Iterator[Sample]:
+    """Steps a second."""
+    jobs = CHAIN_STEPS
+    if isinstance(side.server, Cluster):
+        steps = [{"id": str(at), "event": drain.NAME, "after": [str(at - 1)] if at else []} for at in range(CHAIN_STEPS)]
+        side.server.request("events/chain", "PUT", {"type": "workflow", "run": "cluster", "nodes": steps})
+        # The run itself is a job too.
+        jobs += 1
+    side.start_worker()
+    for sample in calls(side, "chain", "finished", {"steps": CHAIN_STEPS}, counts_each=jobs):
+        yield Sample(sample.value * CHAIN_STEPS)
+
+
+def large_params(side: Side) -> Iterator[Sample]:
+    """Jobs a second, from the first submission until the server has the last result."""
+    side.start_worker()
+    callers = [side.start_caller("submit")]
+    while True:
+        before, began = side.count("finished"), time.perf_counter()
+        (report,) = call(callers, params=LARGE_PARAMS, seconds=TURN_S)
+        side.wait_for_count("finished", before + report["calls"])
+        yield Sample(report["calls"] / (time.perf_counter() - began), report["cpu_seconds"] * 1e6 / report["calls"])
+
+
+def backlog(side: Side, params: object) -> Iterator[Sample]:
+    """Jobs a second of one worker.
+
+    Between turns, a barrier job blocks each of the worker's slots, so that the worker stays warm while the queue
+    fills. The next barrier jobs follow the backlog, which has therefore run once all of them have connected.
+    """
+    listener = side.stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+    listener.settimeout(TIMEOUT_S)
+    barrier = {"barrier_port": listener.getsockname()[1]}
+    callers = [] if isinstance(side.server, Cluster) else [side.start_caller("submit")]
+
+    def submit(params: object, jobs: int) -> None:
+        if callers:
+            call(callers, params=params, calls=jobs)
+        else:
+            drain.submit_batches(side.server.url, params, jobs)
+
+    def wait_at_barrier() -> list[socket.socket]:
+        try:
+            return [side.stack.enter_context(listener.accept()[0]) for _ in range(JOBS_AT_ONCE)]
+        except TimeoutError:
+            raise Failure(f"the worker of {side.system} did not run {JOBS_AT_ONCE} jobs at once") from None
+
+    side.start_worker()
+    submit(barrier, JOBS_AT_ONCE)
+    blocked, jobs = wait_at_barrier(), 200
+    while True:
+        submit(params, jobs)
+        submit(barrier, JOBS_AT_ONCE)
+        before, began = side.count("finished"), time.perf_counter()
+        for connection in blocked:
+            connection.close()
+        blocked = wait_at_barrier()
+        per_second = jobs / (time.perf_counter() - began)
+        side.wait_for_count("finished", before + JOBS_AT_ONCE + jobs)
+        yield Sample(per_second)
+        jobs = JOBS_AT_ONCE * max(1, round(per_second * TURN_S / JOBS_AT_ONCE))
+
+
+def by_id(side: Side, command: str) -> Iterator[Sample]:
+    """IDs a second of `fermata job cancel` or `rerun`, with the start of the process."""
+    cluster, counter = side.cluster, {"cancel": "cancelled", "rerun": "submitted"}[command]
+    for turn in count():
+        ids = [f"job-{turn}-{at}" for at in range(IDS)]
+        cluster.request("jobs", "POST", {"jobs": [{"id": id, "event": drain.NAME, "params": drain.PARAMS} for id in ids]})
+        if command == "rerun":
+            cluster.cli("job", "cancel", "--event", drain.NAME).check_returncode()
+        before, began = side.count(counter), time.perf_counter()
+        result = cluster.cli("job", command, *ids)
+        seconds = time.perf_counter() - began
+        if result.returncode:
+            raise Failure(f"job {command} exited with {result.returncode}: {result.stderr}")
+        side.wait_for_count(counter, before + IDS)
+        yield Sample(IDS / seconds)
+
+
+def idle_cpu(side: Side) -> Iterator[Sample]:
+    """Percent of one core, for all nodes together."""
+    while True:
+        before, began = cpu_seconds(side.server.processes), time.perf_counter()
+        # Long enough to include the timers that fire once a second.
+        time.sleep(1)
+        yield Sample(100 * (cpu_seconds(side.server.processes) - before) / (time.perf_counter() - began))
+
+
+def idle_memory(side: Side) -> Iterator[Sample]:
+    """Resident MiB of the average node."""
+    while True:
+        yield Sample(statistics.mean(drain.resident_mib(node.pid) for node in side.server.processes))

@@ -1,0 +1,91 @@
+"""The command line and its help."""
+
+import argparse
+import os
+import shutil
+from pathlib import Path
+
+from .rows import ROWS, matching
+
+ROW_LIST = "\n".join(f"  {name:18}{row.title}" for name, row in ROWS.items())
+DESCRIPTION = f"""\
+Compares NEW with release 0.7.0 (OLD) and with the peers, and prints a Markdown table. Build both binaries
+with the same profile. A default run takes under 10 minutes on two idle cores. The exit code is 1 if a
+measurement fails, and does not depend on whether the targets are met.
+
+Rows, in jobs, calls, steps or IDs a second unless they name a unit. Half of a name, such as "submit" or
+"python", selects all rows that have it.
+{ROW_LIST}
+"""
+METHOD = """\
+Method:
+  - Each row starts fresh servers on free loopback ports: OLD and NEW with each number of nodes, and one
+    Redis with "appendfsync always", which is as durable as one node. Requests go to the leader.
+  - OLD gets the released clients in clients/tests/released, and NEW those of the checkout.
+  - The sides take turns of about half a second, in reverse order every other round, which cancels most
+    changes in the machine's speed. Two rounds warm up. A ratio is the median of the rounds' ratios, with
+    their range. The targets are for three nodes.
+  - A turn begins once all servers are quiet, so that one side's snapshot does not slow the next side. The
+    waiting clusters still send heartbeats, which cost what idle-cpu shows.
+  - After each turn, the server's count of submissions, results or takes must equal the client's.
+  - Params have 200 bytes, except in the chains and the rows of 50 KB. The submit rows have no worker.
+  - For the empty and 10ms rows, the queue is filled while ten jobs block the worker. The time runs from
+    their release until ten more, at the end of the queue, have started.
+  - For the 50kb rows, one caller submits in a plain loop while a worker runs the jobs. The time runs until
+    the server has the last result.
+  - A chain is a workflow with "run: cluster", a Celery chain or a BullMQ flow. The caller submits one and
+    waits for it, and a worker runs the steps.
+
+Peers:
+  - Celery has late acknowledgement and no gossip, and stores only the results that a caller waits for.
+  - Dramatiq prefetches 100 jobs and polls at least every 10 ms, which is faster than its defaults. It is
+    suspended between its turns. It has no row in which a caller waits, because that would time its polling.
+  - BullMQ keeps its finished jobs, as fermata does. Celery and Dramatiq keep none.
+  - limits and rate-limiter-flexible use a fixed window. sorted-set is redis-semaphore's method in redis-py.
+
+Needs Linux, redis-server, node, npm, and Python 3.11 or later with venv. Builds clients/typescript, and
+installs the pinned peers in scripts/bench/node/node_modules and target/bench/python.
+
+Environment:
+  FERMATA_NODE_CLIENT    a built Node.js client for NEW (default: clients/typescript)
+  FERMATA_PYTHON_CLIENT  the directory that contains fermata_client for NEW (default: clients/python/src)
+  TMPDIR                 where the servers store their data. On a tmpfs, a sync costs nothing.
+"""
+
+
+def executable(text: str) -> Path:
+    if not (os.path.isfile(text) and os.access(text, os.X_OK)):
+        raise argparse.ArgumentTypeError(f"got '{text}', expected an executable file")
+    return Path(text).resolve()
+
+
+def row_names(word: str) -> list[str]:
+    if not (names := matching(word)):
+        raise argparse.ArgumentTypeError(f"unknown row '{word}', expected one of: {' '.join(ROWS)}")
+    return names
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        "scripts/bench/everyday",
+        description=DESCRIPTION,
+        epilog=METHOD,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    add = parser.add_argument
+    add("old", metavar="OLD", type=executable, help="the binary of 0.7.0")
+    add("new", metavar="NEW", type=executable, help="the binary to compare with it")
+    add("rows", metavar="ROW", type=row_names, nargs="*", default=[], help="default: all")
+    add("--rounds", type=int, choices=range(1, 41), default=5, metavar="1..40", help="default: 5")
+    add("--nodes", type=int, choices=(1, 3), help="measure only this cluster size (default: both)")
+    add("--no-peers", action="store_true", help="compare only with OLD")
+    options = parser.parse_intermixed_args()
+    options.rows = list(dict.fromkeys(name for names in options.rows for name in names) or ROWS)
+    options.nodes = [options.nodes] if options.nodes else [3, 1]
+    for variable in ("FERMATA_NODE_CLIENT", "FERMATA_PYTHON_CLIENT"):
+        if (value := os.environ.get(variable)) and not os.path.isdir(value):
+            parser.error(f"{variable}: got '{value}', expected a directory")
+    for program in ("node", "npm", *([] if options.no_peers else ["redis-server"])):
+        if not shutil.which(program):
+            parser.error(f"{program} is missing")
+    return options
