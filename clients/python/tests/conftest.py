@@ -12,9 +12,10 @@ import httpx2
 import pytest
 
 from fermata_client import AsyncFermata, Fermata, _aliases
-from fermata_client._connections import Connections, RawResponse
+from fermata_client._connections import Connections
 from fermata_client._direct import Direct
 from fermata_client._runtime import loop
+from fermata_client._wire import RawResponse
 
 SOCKET_EXCHANGE = Connections.exchange
 SOCKET_CONNECT = Direct._connect

@@ -2,15 +2,17 @@
 
 import asyncio
 import http.server
+import itertools
 import json
 import signal
+import socket
 import threading
 
 import httpx2
 import pytest
 from conftest import SOCKET_CONNECT, SOCKET_EXCHANGE, wait_for
 
-from fermata_client import ApiError, AsyncFermata, Fermata, _direct, _direct_lease, _renewals
+from fermata_client import ApiError, AsyncFermata, Fermata, Unavailable, _direct, _direct_lease, _renewals
 from fermata_client._connections import Connections
 from fermata_client._direct import Direct, Exchange
 from fermata_client._runtime import loop
@@ -25,7 +27,8 @@ def server(node, monkeypatch):
 
         def do_POST(self):
             content = self.rfile.read(int(self.headers["content-length"]))
-            request = httpx2.Request("POST", f"http://node{self.path}", content=content)
+            prefer = {"prefer": self.headers.get("prefer", "")}
+            request = httpx2.Request("POST", f"http://node{self.path}", headers=prefer, content=content)
             try:
                 response = asyncio.run(node.handle(request))
             except ConnectionError:
@@ -40,9 +43,9 @@ def server(node, monkeypatch):
         def log_message(self, *_):
             pass
 
-    def send(exchange, body, send=Exchange.send):
+    def send(exchange, body, preferences, send=Exchange.send):
         server.direct.append(json.loads(body)["requests"][0]["path"].rpartition("/")[2])
-        send(exchange, body)
+        send(exchange, body, preferences)
 
     monkeypatch.setattr(Connections, "exchange", SOCKET_EXCHANGE)
     monkeypatch.setattr(Direct, "_connect", SOCKET_CONNECT)
@@ -66,6 +69,16 @@ def quota(server, node):
         server.direct.clear()
         node.requests.clear()
         yield quota
+
+
+def fail_once(node, failure):
+    def fail(*_):
+        node.intercept = lambda *_: None
+        if isinstance(failure, Exception):
+            raise failure
+        return failure
+
+    node.intercept = fail
 
 
 def keys(node):
@@ -100,13 +113,7 @@ def test_late_response_is_awaited_without_a_repeat(quota, server, node, monkeypa
 
 @pytest.mark.parametrize("failure", [ConnectionError(), httpx2.Response(503, json={"code": "no_leader"})])
 def test_failure_is_retried_with_the_same_key(failure, quota, server, node):
-    def fail_once(*_):
-        node.intercept = lambda *_: None
-        if isinstance(failure, Exception):
-            raise failure
-        return failure
-
-    node.intercept = fail_once
+    fail_once(node, failure)
     assert quota.try_take()
     first, second = keys(node)
     assert (server.direct, first) == (["take"], second)
@@ -169,3 +176,78 @@ def test_concurrent_takes_stay_with_the_loop(server):
 
     assert all(asyncio.run(asyncio.wait_for(main(), 20)))
     assert server.direct == ["take", "take"]
+
+
+@pytest.fixture(params=[Fermata, AsyncFermata])
+def fermata(request, server, node):
+    """A client with a direct connection."""
+    fermata = request.param(server.url, unavailable_timeout=5)
+    wait_for(lambda: submit(fermata) and server.direct)
+    server.direct.clear()
+    node.requests.clear()
+    yield fermata
+    finish(fermata.close())
+
+
+def finish(result):
+    return asyncio.run(result) if asyncio.iscoroutine(result) else result
+
+
+def submit(fermata, **options):
+    return finish(fermata.submit("e", **options))
+
+
+def test_lone_submission_has_its_context_and_preferences(fermata, server, node):
+    with fermata.context(tenant="acme", priority=3):
+        generated = submit(fermata, delay=1.5)
+    assert submit(fermata, id="chosen").id == "chosen"
+    assert server.direct == ["jobs", "jobs"]
+    expected = {"id": generated.id, "event": "e", "tenant": "acme", "priority": 3, "delay_s": 2}
+    assert node.bodies("jobs")[0] == expected
+    preferences = [request.headers["prefer"] for request, _ in node.requests]
+    assert preferences == ["return=minimal, generated-ids", "return=minimal"]
+
+
+@pytest.mark.parametrize("failure", [ConnectionError(), httpx2.Response(503, json={"code": "no_leader"})])
+def test_failed_submission_is_repeated_with_its_id(failure, fermata, server, node):
+    fail_once(node, failure)
+    job = submit(fermata)
+    assert (server.direct, node.bodies("jobs")) == (["jobs"], [{"id": job.id, "event": "e"}] * 2)
+
+
+def test_submission_logs_its_warnings_and_raises_its_errors(fermata, server, node, caplog):
+    node.intercept = lambda _, body: httpx2.Response(200, json=body | {"warnings": ["other params"]})
+    assert submit(fermata).warnings == ["other params"] and caplog.text.count("other params") == 1
+    node.intercept = lambda *_: httpx2.Response(404, json={"code": "unknown_event"})
+    with pytest.raises(ApiError, match="unknown_event"):
+        submit(fermata)
+    with pytest.raises(ValueError, match="JSON"):
+        submit(fermata, params={"x": float("nan")})
+    assert (len(server.direct), len(node.requests)) == (2, 2)
+    fermata._cluster.config.unavailable_timeout = 0.05
+    node.intercept = lambda *_: httpx2.Response(503, json={"code": "no_leader"})
+    with pytest.raises(Unavailable) as caught:
+        submit(fermata)
+    assert caught.value.job_id == node.bodies("jobs")[2]["id"]
+
+
+@pytest.mark.parametrize("handover_s", [20, 0], ids=["by_caller", "by_loop"])
+def test_params_beyond_the_sockets_buffer_are_sent_once(handover_s, fermata, server, node, monkeypatch):
+    def send_some(connection, data, send=socket.socket.send):
+        if connection is not direct:
+            return send(connection, data)
+        if next(is_full):
+            raise BlockingIOError
+        return send(connection, data[:5000])
+
+    direct, params = fermata._cluster.sender.direct._idle[0].socket, {"text": "x" * 50_000}
+    is_full = itertools.chain([False, True], itertools.cycle([handover_s == 0, False]))
+    monkeypatch.setattr(socket.socket, "send", send_some)
+    monkeypatch.setattr(_direct, "HANDOVER_S", handover_s)
+    submit(fermata, params=params)
+    assert (server.direct, [body["params"] for body in node.bodies("jobs")]) == (["jobs"], [params])
+
+
+def test_submission_too_large_for_a_batch_has_its_own_request(fermata, server, node):
+    submit(fermata, params={"text": "x" * 70_000})
+    assert (server.direct, len(node.bodies("jobs"))) == ([], 1)

@@ -5,11 +5,12 @@ from ._client import AsyncFermata, Fermata
 from ._errors import ApiError, FermataError, JobStopped, LeaseLost, QueueFull, QuotaTimeout, Unavailable
 from ._fencing import FencingToken
 from ._inline_limits import InlineLimit, JobLimit, QueueLimit, RateLimit, RetryLimit, TimeLimit
-from ._job import AsyncJob, Job, WorkflowStep
+from ._job import AsyncJob, Job
 from ._options import NO_TENANT
 from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
 from ._running_job import RunningJob
+from ._submission import WorkflowStep
 from ._takes import TakeResult
 from ._tally import ModelUsage
 from ._tenants import Limit, QuotaCounts, Reason, Spending, TenantStatus, UsageCounts

@@ -24,6 +24,10 @@ GENERATED_IDS = "generated-ids"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
+def encode(body: Json) -> bytes:
+    return _encode(body).encode()
+
+
 def segment(name: str) -> str:
     if not isinstance(name, str) or not name:
         raise ValueError(f"expected a name or ID, got {name!r}")
@@ -91,7 +95,7 @@ class Call:
 
     def content(self) -> bytes:
         if isinstance(self.body, dict):
-            return _encode(self.body).encode() if self.body else b"{}"
+            return encode(self.body) if self.body else b"{}"
         return self.body or b""
 
     def batch_item(self) -> bytes:
@@ -103,8 +107,12 @@ class Call:
 
 
 def batch_call(items: bytes, timeout: float = RESPONSE_TIMEOUT_S, has_chosen_id: bool = False) -> Call:
-    prefer = "return=minimal" if has_chosen_id else f"return=minimal, {GENERATED_IDS}"
+    prefer = batch_preferences(has_chosen_id)
     return Call("POST", "/v1/batch", batch_body(items), response_timeout=timeout, prefer=prefer)
+
+
+def batch_preferences(has_chosen_id: bool) -> str:
+    return "return=minimal" if has_chosen_id else f"return=minimal, {GENERATED_IDS}"
 
 
 def batch_body(items: bytes) -> bytes:

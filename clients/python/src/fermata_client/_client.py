@@ -12,12 +12,13 @@ from . import _declared, _job, _options, _sdk_clients, _testing
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._config import Config, FilePath
-from ._job import AsyncJob, Job, SubmitOptions
+from ._job import AsyncJob, Job
 from ._limiter import Limiter, QuotaChoice
 from ._options import HttpOptions, Tenant, boolean, integer
 from ._quota import AsyncQuota, Quota
 from ._rates import Rates, lifted_rate, listed, parse_rates
 from ._strict import check_names, strict
+from ._submission import Submission, SubmitOptions
 from ._transport import AsyncTransport, Transport
 from ._worker import AsyncHandler, AsyncWorker, Handler, Worker
 from ._worker.options import WorkerOptions, checked
@@ -194,7 +195,7 @@ class Fermata(_Client):
 
     def submit(self, event: str | None = None, **options: Unpack[SubmitOptions]) -> Job:
         """Submits a job for a worker."""
-        return Job(self._cluster, self._cluster.run(_job.submit(self._cluster, event, options)))
+        return Job(self._cluster, Submission(self._cluster, event, options).run())
 
     def job(self, id: str) -> Job:
         """Reads a job."""
@@ -249,7 +250,7 @@ class AsyncFermata(_Client):
 
     async def submit(self, event: str | None = None, **options: Unpack[SubmitOptions]) -> AsyncJob:
         """Submits a job for a worker."""
-        return AsyncJob(self._cluster, await self._cluster.arun(_job.submit(self._cluster, event, options)))
+        return AsyncJob(self._cluster, await Submission(self._cluster, event, options).arun())
 
     async def job(self, id: str) -> AsyncJob:
         """Reads a job."""

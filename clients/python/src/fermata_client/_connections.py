@@ -1,60 +1,20 @@
-"""Keep-alive HTTP/1.1 connections to the nodes.
-
-They use h11 directly, because the layers that httpx2 puts on it cost several times as much as it does.
-"""
+"""The background loop's keep-alive connections to the nodes."""
 
 import asyncio
-import functools
-import json
 import ssl
-from decimal import Decimal
-from typing import Any, NamedTuple, cast
+from typing import cast
 
-import h11
 import httpx2
 
 from ._runtime import loop, now
 from ._trust import Trust
+from ._wire import RawResponse, Request, ResponseParser, parse_url
 
 # Nodes close a connection after 30 idle seconds.
 IDLE_S = 15
 IDLE_PER_NODE_MAX = 8
 # How long one of a host's addresses is tried before the next joins in.
 NEXT_ADDRESS_S = 0.25
-
-parse_url = functools.lru_cache(maxsize=128)(httpx2.URL)
-
-
-class Request(NamedTuple):
-    method: str
-    node: str
-    path: str
-    headers: dict[str, str]
-    content: bytes
-
-
-class RawResponse(NamedTuple):
-    status: int
-    headers: dict[str, str]
-    content: bytes
-
-    def json(self) -> dict[str, Any] | None:
-        try:
-            try:
-                body = json.loads(self.content)
-            except ValueError:
-                # Python limits an int's digits, and one job's params must not spoil a whole response.
-                body = json.loads(self.content, parse_int=_integer)
-        except ValueError:
-            return None
-        return body if isinstance(body, dict) else None
-
-
-def _integer(digits: str) -> int | Decimal:
-    try:
-        return int(digits)
-    except ValueError:
-        return Decimal(digits)
 
 
 class ConnectError(OSError):
@@ -96,7 +56,7 @@ class Connections:
         is_tls, context = url.scheme == "https", self._trust.context
         try:
             _, connection = await loop().create_connection(
-                lambda: _Connection(url, self._open),
+                lambda: _Connection(self._open),
                 url.raw_host.decode(),
                 url.port or (443 if is_tls else 80),
                 ssl=context if is_tls else None,
@@ -112,17 +72,15 @@ class Connections:
 
 
 class _Connection(asyncio.Protocol):
-    def __init__(self, url: httpx2.URL, open: set["_Connection"]) -> None:
-        self._host, self._prefix = url.netloc.decode(), url.raw_path.rstrip(b"/")
+    def __init__(self, open: set["_Connection"]) -> None:
         self._open = open
-        self._http = h11.Connection(h11.CLIENT)
+        self._parser = ResponseParser()
         self._response: asyncio.Future[RawResponse] | None = None
-        self._head: h11.Response | None = None
-        self._chunks: list[bytes] = []
+        """Set until the response is complete, also if its request is cancelled."""
         self._used_at = now()
 
     def is_reusable(self) -> bool:
-        return self in self._open and self._http.our_state is h11.IDLE and now() < self._used_at + IDLE_S
+        return self in self._open and self._response is None and now() < self._used_at + IDLE_S
 
     def close(self) -> None:
         self._open.discard(self)
@@ -131,15 +89,8 @@ class _Connection(asyncio.Protocol):
     async def send(self, request: Request) -> RawResponse:
         if self not in self._open:
             raise ConnectError("the node closed the connection")
-        headers = [("host", self._host), *request.headers.items()]
-        if request.method != "GET":
-            headers.append(("content-length", str(len(request.content))))
-        head = h11.Request(
-            method=request.method, target=self._prefix + request.path.encode(), headers=headers
-        )
-        events = (head, h11.Data(request.content), h11.EndOfMessage())
+        self._transport.write(request.encode())
         self._response = loop().create_future()
-        self._transport.write(b"".join([self._http.send(event) for event in events]))
         return await self._response
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -152,29 +103,21 @@ class _Connection(asyncio.Protocol):
     def eof_received(self) -> None:
         self._open.discard(self)
         # The end of the stream can be the end of a proxy's response.
-        if self._head:
-            self.data_received(b"")
+        self.data_received(b"")
 
     def data_received(self, data: bytes) -> None:
         if self._response is None or self._response.done():
             return self.close()
-        self._http.receive_data(data)
         try:
-            while not isinstance(event := self._http.next_event(), h11.EndOfMessage):
-                if isinstance(event, h11.Response):
-                    self._head = event
-                elif isinstance(event, h11.Data):
-                    self._chunks.append(event.data)
-                elif not isinstance(event, h11.InformationalResponse):
-                    return
-        except h11.RemoteProtocolError as error:
-            return self._fail(f"invalid response: {error}")
-        assert self._head
-        headers = {name.decode(): value.decode("latin-1") for name, value in self._head.headers}
-        self._response.set_result(RawResponse(self._head.status_code, headers, b"".join(self._chunks)))
-        self._response, self._head, self._chunks, self._used_at = None, None, [], now()
-        if self._http.our_state is self._http.their_state is h11.DONE and not self._http.trailing_data[0]:
-            self._http.start_next_cycle()
+            response = self._parser.feed(data)
+        except ConnectionError as error:
+            return self._fail(str(error))
+        if response:
+            self._response.set_result(response)
+            self._response, self._parser, self._used_at = None, ResponseParser(), now()
+            # After an early response, the rest of the request would precede the next one.
+            if not response.keeps_connection or self._transport.get_write_buffer_size():
+                self.close()
 
     def _fail(self, cause: str) -> None:
         self.close()

@@ -6,17 +6,18 @@ is late or needs any decision, the loop takes over the open exchange as the call
 
 import asyncio
 import contextlib
-import json
 import math
 import socket
 import ssl
+import sys
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from . import _green
-from ._connections import IDLE_S, RawResponse, Request, parse_url
+from ._connections import IDLE_S
 from ._runtime import now, resolve
 from ._trust import Trust
+from ._wire import RawResponse, Request, ResponseParser, parse_url, with_content
 
 # How long a caller waits for a response before the loop takes over.
 HANDOVER_S = 0.05
@@ -24,14 +25,18 @@ HANDOVER_S = 0.05
 OVERLAP_COOLDOWN_S = 0.25
 CONNECT_S = 2
 CONNECT_INTERVAL_S = 1
-# It fits the buffer of any idle socket, so sending never waits.
-BODY_BYTES_MAX = 4096
-RESPONSE_BYTES_MAX = 1 << 20
+# The default event loop of Windows cannot watch a socket.
+CAN_AWAIT = sys.platform != "win32"
 
 # An item of a batch's response.
 Result = dict[str, Any]
 
 _WOULD_BLOCK = (BlockingIOError, TimeoutError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+
+
+def _would_block(error: OSError) -> bool:
+    # The system's own timeout has an `errno`, and is final.
+    return isinstance(error, _WOULD_BLOCK) and not (isinstance(error, TimeoutError) and error.errno)
 
 
 def cluster_view(headers: Mapping[str, str]) -> tuple[str | None, ...]:
@@ -44,24 +49,20 @@ class Route(NamedTuple):
     """How the loop last reached the leader."""
 
     request: Request
-    """Has the headers of a batch."""
+    """Has the headers of a batch, except `Prefer`."""
     view: tuple[str | None, ...]
     epoch: int
 
 
 class _Connection:
     def __init__(self, route: Route, tls: ssl.SSLContext) -> None:
-        url, request = parse_url(route.request.node), route.request
+        url = parse_url(route.request.node)
         is_tls, host = url.scheme == "https", url.raw_host.decode()
         self.socket = socket.create_connection((host, url.port or (443 if is_tls else 80)), CONNECT_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if is_tls:
             self.socket = tls.wrap_socket(self.socket, server_hostname=host)
-        fields = {"host": url.netloc.decode(), **request.headers}
-        lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
-        target = url.raw_path.rstrip(b"/") + request.path.encode()
-        self.head = b"POST %b HTTP/1.1\r\n%bcontent-length: " % (target, lines.encode())
-        self.route, self.used_at = route, now()
+        self.head, self.route, self.used_at = route.request.head(), route, now()
 
     def __del__(self) -> None:
         # It changes threads, and an interrupt may leave it with none.
@@ -74,7 +75,7 @@ class _Connection:
         try:
             self.socket.recv(1)
         except OSError as error:
-            return isinstance(error, _WOULD_BLOCK)
+            return _would_block(error)
         return False
 
 
@@ -84,49 +85,61 @@ class Exchange:
     def __init__(self, connection: _Connection, idle: list[_Connection]) -> None:
         self.route, self.sent_at = connection.route, now()
         self._connection: _Connection | None = connection
-        self._idle, self._received = idle, b""
+        self._idle, self._parser, self._unsent = idle, ResponseParser(), b""
         self._outcome: RawResponse | OSError | None = None
 
-    def send(self, body: bytes) -> None:
+    def send(self, body: bytes, preferences: str) -> None:
+        """Never blocks. What the socket does not take at once is sent during the wait."""
         connection = self._connection
         assert connection
+        self._unsent = with_content(b"%b\r\nprefer: %b" % (connection.head, preferences.encode()), body)
         try:
-            connection.socket.sendall(b"%b%d\r\n\r\n%b" % (connection.head, len(body), body))
+            self._write(connection)
         except OSError as error:
             self._outcome, self._connection = error, None
 
     def wait(self) -> Result | None:
         """Returns the batch's only result, or None if the loop must take over."""
-        self._read(HANDOVER_S)
+        self._advance(HANDOVER_S)
         return self._result()
 
     async def await_result(self) -> Result | None:
-        await self._read_later(HANDOVER_S)
+        await self._advance_later(HANDOVER_S)
         return self._result()
 
     async def response(self) -> RawResponse:
         """For the loop. Raises `OSError` if there is no valid response."""
         try:
-            await self._read_later(None)
+            await self._advance_later(None)
         finally:
             self._connection = None
         if isinstance(self._outcome, RawResponse):
             return self._outcome
         raise self._outcome or ConnectionError()
 
-    async def _read_later(self, seconds: float | None) -> None:
+    async def _advance_later(self, seconds: float | None) -> None:
         if not self._connection:
             return
         running, connection = asyncio.get_running_loop(), self._connection
         ended, descriptor = running.create_future(), connection.socket.fileno()
+        is_writing = bool(self._unsent)
 
-        def on_readable() -> None:
-            if self._read(0):
+        def stop_watching() -> None:
+            running.remove_reader(descriptor)
+            if is_writing:
+                running.remove_writer(descriptor)
+
+        def on_ready() -> None:
+            if self._advance(0):
                 # At once, because another thread may have the connection by the time that this task resumes.
-                running.remove_reader(descriptor)
+                stop_watching()
                 resolve(ended)
+            elif is_writing and not self._unsent:
+                running.remove_writer(descriptor)
 
-        running.add_reader(descriptor, on_readable)
+        running.add_reader(descriptor, on_ready)
+        if is_writing:
+            running.add_writer(descriptor, on_ready)
         timer = None if seconds is None else running.call_later(seconds, resolve, ended)
         try:
             await ended
@@ -134,26 +147,36 @@ class Exchange:
             if timer:
                 timer.cancel()
             if self._connection:
-                running.remove_reader(descriptor)
+                stop_watching()
 
-    def _read(self, seconds: float) -> bool:
-        """Returns whether the exchange has ended."""
+    def _write(self, connection: _Connection) -> None:
+        while unsent := self._unsent:
+            # Cleared first, so that no bytes are sent twice after an interrupt.
+            self._unsent = b""
+            try:
+                self._unsent = unsent[connection.socket.send(unsent) :]
+            except OSError as error:
+                if not _would_block(error):
+                    raise
+                self._unsent = unsent
+                return
+
+    def _advance(self, seconds: float) -> bool:
+        """Sends the rest of the request and reads the response. Returns whether the exchange has ended."""
         if not (connection := self._connection):
             return True
         try:
             connection.socket.settimeout(seconds)
-            while not (response := _parse(self._received)):
-                if not (data := connection.socket.recv(65536)):
-                    raise ConnectionError("the node closed the connection without a response")
-                self._received += data
+            self._write(connection)
+            while not (response := self._parser.feed(connection.socket.recv(65536))):
+                pass
         except OSError as error:
-            # The system's own timeout has an `errno`, and is final.
-            if isinstance(error, _WOULD_BLOCK) and not (isinstance(error, TimeoutError) and error.errno):
+            if _would_block(error):
                 return False
             self._outcome, self._connection = error, None
             return True
         self._outcome, self._connection, connection.used_at = response, None, now()
-        is_kept = response.headers.get("connection") != "close"
+        is_kept = response.keeps_connection and not self._unsent
         if is_kept and cluster_view(response.headers) == self.route.view and not self._idle:
             self._idle.append(connection)
         return True
@@ -163,28 +186,10 @@ class Exchange:
         if not isinstance(response, RawResponse) or response.status != 200:
             return None
         if cluster_view(response.headers) == self.route.view:
-            with contextlib.suppress(ValueError, LookupError, TypeError):
-                result: Result = json.loads(response.content.decode())["responses"][0]
+            with contextlib.suppress(LookupError, TypeError):
+                result: Result = (response.json() or {})["responses"][0]
                 return result
         return None
-
-
-def _parse(data: bytes) -> RawResponse | None:
-    """Reads the one form of response that a route is known to give. h11 takes ten times as long."""
-    head, separator, body = data.partition(b"\r\n\r\n")
-    if len(data) > RESPONSE_BYTES_MAX:
-        raise ConnectionError("invalid response: it is too large")
-    if not separator:
-        return None
-    first, *lines = head.decode("latin-1").split("\r\n")
-    headers = {}
-    for line in lines:
-        name, _, value = line.partition(":")
-        headers[name.lower()] = value.strip()
-    status, length = first[9:12], headers.get("content-length", "")
-    if not (status.isdecimal() and length.isdecimal()) or len(body) > int(length):
-        raise ConnectionError(f"invalid response: {first[:40]!r} without a matching content-length")
-    return RawResponse(int(status), headers, body) if len(body) == int(length) else None
 
 
 class Direct:
@@ -234,7 +239,7 @@ class Direct:
 
     def _connect(self, route: Route) -> None:
         # The loop's own requests report a node that cannot be reached.
-        with contextlib.suppress(OSError, UnicodeError):
+        with contextlib.suppress(OSError, ValueError):
             connection = _Connection(route, self._trust.context)
             if self.route == route and not self._idle:
                 self._idle.append(connection)

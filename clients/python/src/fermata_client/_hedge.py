@@ -10,9 +10,10 @@ import asyncio
 import json
 
 from ._call import Json, is_transient
-from ._connections import Connections, RawResponse, Request
+from ._connections import Connections
 from ._nodes import Nodes
 from ._runtime import Timeout, now, spawn
+from ._wire import RawResponse, Request
 
 # Between the copies of a request.
 PAUSE_S = 0.25

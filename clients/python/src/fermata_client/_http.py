@@ -6,13 +6,14 @@ import ssl
 
 from ._call import REPLACED, Call, Failure, Response, batch_call, error_of, is_transient
 from ._config import Config
-from ._connections import ConnectError, Connections, RawResponse, Request
+from ._connections import ConnectError, Connections
 from ._direct import Direct, Route, cluster_view
 from ._errors import ApiError, FermataError, Unavailable
 from ._hedge import response_of, send_copies, wait_for_any
 from ._nodes import Nodes
 from ._outage import Outage
 from ._runtime import Timeout, log, loop, now, spawn
+from ._wire import RawResponse, Request
 
 # A frozen node keeps its connections open, so a node with slow requests is checked. A request that
 # is only a little slow causes no extra traffic.
@@ -238,12 +239,12 @@ class Http:
             exchange.cancel()
 
     def _update_route(self, url: str, response: RawResponse) -> None:
-        """Lets callers reach a leader directly, if its responses have a length and keep the connection."""
+        """Lets callers reach a leader directly, if its responses keep the connection."""
         headers, view = response.headers, cluster_view(response.headers)
-        is_plain = "content-length" in headers and headers.get("connection") != "close"
         is_leader = "fermata-members" in headers and "fermata-leader" not in headers
-        if is_plain and is_leader and url == self.nodes.current:
+        if response.keeps_connection and is_leader and url == self.nodes.current:
             request = self._request(batch_call(b""), url, self.config.unavailable_timeout)
+            del request.headers["prefer"]
             self.direct.route = Route(request, view, self.nodes.epoch)
         else:
             self.direct.route = None

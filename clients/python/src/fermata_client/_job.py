@@ -2,87 +2,16 @@
 
 import asyncio
 import math
-from collections.abc import Mapping, Sequence
-from typing import Any, TypedDict
 
-from . import _declared
-from ._call import Call, Json, path, present
+from ._call import Call, Json, path
 from ._cluster import Cluster
-from ._errors import ApiError, Unavailable
-from ._inherited_tenant import resolved
-from ._inline_limits import InlineLimit, encode_limits
-from ._options import Options, Tenant, boolean, integer
-from ._runtime import log, loop, now, wait_until
+from ._errors import ApiError
+from ._options import integer
+from ._runtime import now, wait_until
 from ._strict import strict
 
 # A shorter wait may end before the watch can report a job that has ended already.
 WATCH_MIN_S = 0.95
-
-
-class WorkflowStep(TypedDict):
-    job: str
-    """The ID of the workflow's job, which must not have ended."""
-    node: str
-
-
-class SubmitOptions(TypedDict, total=False):
-    id: str
-    """Makes it safe to repeat the submission. The default is a random one."""
-    dedup_key: str | None
-    """Returns the tenant's waiting job with this event and key, if any. Its ID then differs from `id`."""
-    replace: bool
-    """Cancels the tenant's waiting job with this `dedup_key` instead. A running one is not retried."""
-    params: Mapping[str, Any]
-    limits: Sequence[InlineLimit] | None
-    """Each replaces the event's limit of the same type, and for `rate` of the same key."""
-    workflow: WorkflowStep | None
-    """Submits the job as a step of a running workflow."""
-    quota: str
-    cost: Mapping[str, float]
-    tenant: Tenant
-    priority: int
-    targets: Sequence[str]
-    delay: float
-    """Seconds before the job becomes due."""
-    delay_max: float
-    """Shortens `delay`, so that the job is due at most this many seconds after the first submission that
-    `replace` has kept from running."""
-    queue_timeout: float
-    """Aborts the job if it has not started this many seconds after it is due."""
-
-
-def _encode_step(step: object) -> Json:
-    if not isinstance(step, Mapping):
-        raise TypeError(f'workflow: expected a mapping with "job" and "node", got {step!r}')
-    return dict(step)
-
-
-async def submit(cluster: Cluster, event: str | None, options: SubmitOptions) -> Json:
-    body: Json = {"id": loop().new_id()} | present(event=event, **options)
-    given = Options(body.get("quota", ""), body.get("cost"), body.pop("tenant", None), body.get("priority"))
-    checked = resolved(cluster, given)
-    body |= present(cost=checked.cost if "cost" in body else None, priority=checked.priority)
-    body |= checked.tenant_fields(is_submission=True)
-    boolean("replace", body.get("replace", False))
-    if "limits" in body:
-        body["limits"] = encode_limits(body["limits"])
-    if "workflow" in body:
-        body["workflow"] = _encode_step(body["workflow"])
-    for name in ("delay", "delay_max", "queue_timeout"):
-        if name in body:
-            body[f"{name}_s"] = math.ceil(body.pop(name))
-    try:
-        submission = Call(
-            "POST", "/v1/jobs", body, is_batched=True, has_chosen_id=options.get("id") is not None
-        )
-        job = await _declared.with_quota(cluster, checked.quota, lambda: cluster.send(submission))
-    except Unavailable as error:
-        error.job_id = body["id"]
-        raise
-    for warning in job.get("warnings", ()):
-        # Not `warn_once`, whose memory the warnings of many jobs could fill.
-        log.warning("event %r: %s", event, warning)
-    return job
 
 
 async def read_job(cluster: Cluster, id: str) -> Json:

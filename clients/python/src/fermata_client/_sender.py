@@ -4,10 +4,10 @@ import asyncio
 import math
 from collections import defaultdict
 
-from ._batch import Batcher, Outcome
-from ._call import Call, CallerTimeout, Failure, Json, Response, batch_body, error_of, path
+from ._batch import ITEM_BYTES_MAX, Batcher, Outcome
+from ._call import Call, CallerTimeout, Failure, Json, Response, batch_body, batch_preferences, error_of, path
 from ._config import Config
-from ._direct import BODY_BYTES_MAX, Direct, Exchange
+from ._direct import Direct, Exchange
 from ._errors import FermataError, Unavailable
 from ._http import Http
 from ._outage import Outage
@@ -64,14 +64,14 @@ class Sender:
         route = self.direct.route
         if route is None or route.request.node != self._http.nodes.current or self.outage.is_suspected():
             return None
-        if self.is_orphan(call) or not (exchange := self.direct.begin()):
+        if self.is_orphan(call) or len(item := call.batch_item()) > ITEM_BYTES_MAX:
             return None
-        if len(body := batch_body(call.batch_item())) > BODY_BYTES_MAX:
+        if not (exchange := self.direct.begin()):
             return None
         # Set first, so that an interrupt is followed by a withdrawal.
         call.may_be_applied, call.epoch, call.sent_at = True, exchange.route.epoch, exchange.sent_at
         call.exchange = exchange
-        exchange.send(body)
+        exchange.send(batch_body(item), batch_preferences(call.has_chosen_id))
         return exchange
 
     async def send(self, call: Call) -> Json:

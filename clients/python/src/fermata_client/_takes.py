@@ -3,7 +3,6 @@
 import asyncio
 import functools
 import math
-import sys
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine
 from dataclasses import dataclass, field
@@ -12,7 +11,7 @@ from typing import Any, Generic, TypeVar
 from ._call import Call, Json, error_of, keyed_call, path, retry_after
 from ._cluster import Cluster
 from ._declared import with_quota
-from ._direct import Exchange
+from ._direct import CAN_AWAIT, Exchange
 from ._errors import ApiError, Unavailable
 from ._inherited_tenant import resolved
 from ._options import Options
@@ -102,8 +101,7 @@ class Use(ABC, Generic[T]):
         return (self._cluster.wait if self._may_wait else self._cluster.run)(self._on_loop())
 
     async def arun(self) -> T:
-        # The default event loop of Windows cannot watch a socket.
-        exchange = None if sys.platform == "win32" else self._send_directly()
+        exchange = self._send_directly() if CAN_AWAIT else None
         result = await exchange.await_result() if exchange else None
         if result and result.get("status") in self._direct_statuses:
             return self._direct_result(result)

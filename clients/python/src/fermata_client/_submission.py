@@ -1,0 +1,114 @@
+"""Submits a job. Its ID makes the submission safe to repeat."""
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any, TypedDict
+
+from ._call import Call, Json, encode, present
+from ._cluster import Cluster
+from ._declared import with_quota
+from ._direct import CAN_AWAIT, Exchange, Result
+from ._errors import Unavailable
+from ._inherited_tenant import resolved
+from ._inline_limits import InlineLimit, encode_limits
+from ._options import Options, Tenant, boolean
+from ._runtime import log, loop
+
+
+class WorkflowStep(TypedDict):
+    job: str
+    """The ID of the workflow's job, which must not have ended."""
+    node: str
+
+
+class SubmitOptions(TypedDict, total=False):
+    id: str
+    """Makes it safe to repeat the submission. The default is a random one."""
+    dedup_key: str | None
+    """Returns the tenant's waiting job with this event and key, if any. Its ID then differs from `id`."""
+    replace: bool
+    """Cancels the tenant's waiting job with this `dedup_key` instead. A running one is not retried."""
+    params: Mapping[str, Any]
+    limits: Sequence[InlineLimit] | None
+    """Each replaces the event's limit of the same type, and for `rate` of the same key."""
+    workflow: WorkflowStep | None
+    """Submits the job as a step of a running workflow."""
+    quota: str
+    cost: Mapping[str, float]
+    tenant: Tenant
+    priority: int
+    targets: Sequence[str]
+    delay: float
+    """Seconds before the job becomes due."""
+    delay_max: float
+    """Shortens `delay`, so that the job is due at most this many seconds after the first submission that
+    `replace` has kept from running."""
+    queue_timeout: float
+    """Aborts the job if it has not started this many seconds after it is due."""
+
+
+def _encode_step(step: object) -> Json:
+    if not isinstance(step, Mapping):
+        raise TypeError(f'workflow: expected a mapping with "job" and "node", got {step!r}')
+    return dict(step)
+
+
+class Submission:
+    """A lone one is sent from the caller's thread, and the loop goes on with it if that is not enough."""
+
+    def __init__(self, cluster: Cluster, event: str | None, options: SubmitOptions) -> None:
+        self._cluster, self._event, self._options = cluster, event, options
+        self._quota = options.get("quota") or ""
+        self._call: Call | None = None
+
+    def run(self) -> Json:
+        result = exchange.wait() if (exchange := self._send_directly()) else None
+        return self._logged(_job_of(result) or self._cluster.run(self._on_loop()))
+
+    async def arun(self) -> Json:
+        exchange = self._send_directly() if CAN_AWAIT else None
+        result = await exchange.await_result() if exchange else None
+        return self._logged(_job_of(result) or await self._cluster.arun(self._on_loop()))
+
+    def _send_directly(self) -> Exchange | None:
+        if not self._cluster.may_bypass_loop(self._quota):
+            return None
+        self._call = self._new_call()
+        return self._cluster.sender.send_directly(self._call)
+
+    async def _on_loop(self) -> Json:
+        cluster, call = self._cluster, self._call or self._new_call()
+        try:
+            return await with_quota(cluster, self._quota, lambda: cluster.send(call))
+        except Unavailable as error:
+            error.job_id = self._id
+            raise
+
+    def _new_call(self) -> Call:
+        body: Json = {"id": loop().new_id()} | present(event=self._event, **self._options)
+        self._id: str = body["id"]
+        given = Options(self._quota, body.get("cost"), body.pop("tenant", None), body.get("priority"))
+        checked = resolved(self._cluster, given)
+        body |= present(cost=checked.cost if "cost" in body else None, priority=checked.priority)
+        body |= checked.tenant_fields(is_submission=True)
+        boolean("replace", body.get("replace", False))
+        if "limits" in body:
+            body["limits"] = encode_limits(body["limits"])
+        if "workflow" in body:
+            body["workflow"] = _encode_step(body["workflow"])
+        for name in ("delay", "delay_max", "queue_timeout"):
+            if name in body:
+                body[f"{name}_s"] = math.ceil(body.pop(name))
+        has_chosen_id = self._options.get("id") is not None
+        # Encoded once, because params may be large.
+        return Call("POST", "/v1/jobs", encode(body), is_batched=True, has_chosen_id=has_chosen_id)
+
+    def _logged(self, job: Json) -> Json:
+        for warning in job.get("warnings", ()):
+            # Not `warn_once`, whose memory the warnings of many jobs could fill.
+            log.warning("event %r: %s", self._event, warning)
+        return job
+
+
+def _job_of(result: Result | None) -> Json | None:
+    return result.get("body") if result and result.get("status") in (200, 201, 202) else None
