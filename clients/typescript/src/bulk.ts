@@ -1,17 +1,25 @@
 // Passes the submissions, releases and immediate takes of one tick to the worker as one operation each,
 // since an operation costs several times as much as a call in it.
-import { postOf, sendDirectly } from "./lone-take";
-import type { Demand, ErrorData, Outcomes, PackedReport, RateLeft, TakeList } from "./protocol";
+import { sendIfAlone, SUBMISSION, TAKE } from "./lone-call";
+import {
+  type Demand,
+  type ErrorData,
+  type Outcomes,
+  type PackedReport,
+  type RateLeft,
+  takeBody,
+  type TakeList,
+} from "./protocol";
 import {
   begin,
   beginGuarded,
   endGuarded,
   flushIfAlone,
   idleConnection,
-  ifAlone,
   type Reply,
   unposted,
 } from "./thread";
+import { keyed, submission } from "./worker/post";
 
 type Waiter<K extends keyof Outcomes> = (outcome: Outcomes[K]) => void;
 
@@ -33,7 +41,10 @@ export function submit(
   body: string,
   hasChosenId: boolean,
 ): Promise<Outcomes["submit"]> {
-  return joinable(settings, "/v1/jobs", Submissions).add(body, hasChosenId);
+  const viaWorker = () => joinable(settings, "/v1/jobs", Submissions).add(body, hasChosenId);
+  const direct = idleConnection(settings);
+  if (!direct) return viaWorker();
+  return sendIfAlone(settings, direct, SUBMISSION, submission(body, hasChosenId), viaWorker);
 }
 
 /** `done` is called once. */
@@ -51,14 +62,10 @@ export function release(
 export function takeNow(settings: string, path: string, demand: Demand, signal?: AbortSignal) {
   // An abort ends the whole operation, so such a call has its own.
   if (signal) return new Takes(settings, path, signal).add(demand);
+  const viaWorker = () => joinable(settings, path, Takes).add(demand);
   const direct = idleConnection(settings);
-  if (!direct) return joinable(settings, path, Takes).add(demand);
-  return new Promise<Outcomes["tryTake"]>((resolve) => {
-    const join = () => void joinable(settings, path, Takes).add(demand).then(resolve);
-    const post = postOf(path, demand);
-    if (post) ifAlone(() => sendDirectly(settings, direct, post, resolve), join);
-    else join();
-  });
+  if (!direct) return viaWorker();
+  return sendIfAlone(settings, direct, TAKE, keyed(path, takeBody(demand)), viaWorker);
 }
 
 /** Returns the client's operation for `path` that is not posted yet, or starts one. */
@@ -82,7 +89,7 @@ class Submissions {
 
   constructor(settings: string) {
     begin(settings, "submit", [this.#bodies, this.#chosen], undefined, (reply) =>
-      settle(this.#waiters, reply, (error) => ({ error })),
+      settle(this.#waiters, reply, SUBMISSION.failed),
     );
   }
 
@@ -136,7 +143,7 @@ class Takes {
         for (const group of this.#groups.values())
           for (const waiter of group.waiters) waiters.push(waiter);
       }
-      if (reply[0] !== "granted") return settle(waiters, reply, (error) => [error]);
+      if (reply[0] !== "granted") return settle(waiters, reply, TAKE.failed);
       const values = reply[2];
       for (let at = 0; at < values.length; at += 5) {
         const rate = values[at + 1] ? (values.slice(at + 1, at + 5) as RateLeft) : undefined;

@@ -17,6 +17,7 @@ import type {
   ToHandlers,
   WorkerSettings,
 } from "./handlers/messages";
+import type { RawResponse } from "./http/response";
 
 /** Amounts by unit, such as `{ tokens: 1200 }`. */
 export type Cost = Record<string, number>;
@@ -104,6 +105,19 @@ export interface ApiRequest {
   idempotencyKey?: string;
   prefer?: string;
   traceparent?: string;
+}
+
+/** A POST that is safe to repeat. Its path and key need no escaping in JSON. */
+export interface Post {
+  path: string;
+  /** JSON text. */
+  body?: string;
+  idempotencyKey?: string;
+  /** Whether the application chose its job's ID. Every other ID or key is generated. */
+  hasChosenId?: boolean;
+  traceparent?: string;
+  /** How many items it counts as, if it is a list of takes. */
+  weight?: number;
 }
 
 export interface TenantChoice {
@@ -228,8 +242,8 @@ export type PackedReport = Report | string;
 /** How the worker last reached the leader. */
 export interface LeaderRoute {
   url: string;
-  /** Those of a batch. */
-  headers: Record<string, string | undefined>;
+  /** The header lines of a batch, without its preferences. */
+  headers: string;
   caCert?: string;
   view: string;
   epoch: number;
@@ -246,12 +260,6 @@ export interface Sent {
   sentAt: number;
 }
 
-export interface RawResponse {
-  status: number;
-  headers: Map<string, string>;
-  text: string;
-}
-
 /** The arguments and the result of each operation. `lease` is the application's ID for a permit. */
 export interface Operations {
   /** Sends a request on its own route. */
@@ -264,11 +272,9 @@ export interface Operations {
   charge: [[path: string, body: string], void];
   /** The calls are numbered list by list. */
   tryTake: [[path: string, lists: TakeList[]], void];
-  /** Goes on with a take that the application's thread has sent. A `response` message follows. */
-  resumeTake: [
-    [{ path: string; body?: string; idempotencyKey?: string }, Sent],
-    Outcomes["tryTake"],
-  ];
+  /** These go on with a request that the application's thread has sent. A `response` message follows. */
+  resumeTake: [[Post, Sent], Outcomes["tryTake"]];
+  resumeSubmit: [[Post, Sent], Outcomes["submit"]];
   take: [[Demand], void];
   /** With a report, it first reports a throttle of the held permit. */
   acquire: [[lease: number, report: Report | undefined, ...PermitRow], Grant];

@@ -1,21 +1,14 @@
 // The application's side of the worker thread, which all clients of a process share.
 //
-// The worker sends every request. Leases are therefore renewed while the event loop is blocked, and
+// The worker sends all but lone calls. Leases are therefore renewed while the event loop is blocked, and
 // an `exit` listener, which cannot await anything, can block until the worker has released them.
 import { Worker } from "node:worker_threads";
 import { onAbort } from "./abort";
-import { type Connection as DirectConnection, Direct } from "./direct";
+import { Direct, type LeaderConnection } from "./direct";
 import { FermataError, messageOf } from "./errors";
+import type { RawResponse } from "./http/response";
 import { decodeError } from "./protocol";
-import type {
-  Call,
-  Connection,
-  FromWorker,
-  Operations,
-  RawResponse,
-  Report,
-  ToWorker,
-} from "./protocol";
+import type { Call, Connection, FromWorker, Operations, Report, ToWorker } from "./protocol";
 import { SignalGuard } from "./signals";
 import { Table } from "./table";
 import { clockLeadMs } from "./time";
@@ -50,13 +43,15 @@ const pending = new Table<(reply: Reply) => void>();
 const clients = new Map<string, number>();
 const directs = new Map<number, Direct>();
 const identities = new Map<string, object>();
-/** Passes a take to the worker if another call follows it in the same tick. */
+/** Passes a call to the worker if another call follows it in the same tick. */
 let onNextCall: (() => void) | undefined;
 const outbox: ToWorker[] = [];
 /** The operations in `outbox` that further calls can join, by settings and path. */
 export let unposted = new Map<string, Map<string, unknown>>();
 let worker: Worker | undefined;
 let lastId = 0;
+/** Those of `pending` that only poll, and so have no request that a batch could share. */
+let pollingCalls = 0;
 let guardedCalls = 0;
 let isGuardChecked = false;
 const needsGuard = () => guardedCalls + holders.size > 0;
@@ -78,15 +73,15 @@ function noteReplacement(replaced: number): void {
 }
 
 /**
- * The client's connection to its leader, if no other call is open.
+ * The client's connection to its leader, if no other call could share a batch.
  * @internal
  */
-export function idleConnection(settings: string): DirectConnection | undefined {
+export function idleConnection(settings: string): LeaderConnection | undefined {
   onNextCall?.();
   // The further calls of a tick skip the lookup.
   if (outbox.length > 0) return undefined;
   const direct = directs.get(clients.get(settings) ?? 0);
-  if (pending.size === 0) return direct?.connection();
+  if (pending.size === pollingCalls) return direct?.connection();
   direct?.noteOverlap();
   return undefined;
 }
@@ -123,13 +118,18 @@ export function begin<K extends keyof Operations>(
   post([type, id, clients.get(settings) ?? connect(settings), ...args] as unknown as Call);
   // Only a call in progress keeps the process alive.
   if (pending.size === 0) worker.ref();
-  if (!signal) {
+  const isPolling = type === "work" || type === "wait";
+  if (!signal && !isPolling) {
     pending.set(id, onReply);
     return id;
   }
-  const unsubscribe = onAbort(signal, () => post(["abort", id]));
+  if (isPolling) pollingCalls++;
+  const unsubscribe = signal && onAbort(signal, () => post(["abort", id]));
   pending.set(id, (reply) => {
-    if (isLast(reply)) unsubscribe();
+    if (isLast(reply)) {
+      if (isPolling) pollingCalls--;
+      unsubscribe?.();
+    }
     onReply(reply);
   });
   return id;
@@ -245,6 +245,9 @@ function start(): Worker {
 /** Blocks until every permit is released and every queue left, or for `EXIT_WAIT_MS`. */
 function releaseAll(): void {
   if (!worker) return;
+  // This thread reads no more responses, so the worker must finish a lone submission.
+  onNextCall?.();
+  for (const direct of directs.values()) direct.close();
   const reports = new Map(holders.entries().map(([lease, holder]) => [lease, holder.report()]));
   const done = new Int32Array(new SharedArrayBuffer(4));
   post(["exit", reports, done]);

@@ -8,8 +8,7 @@ import { eventually, problem, serve } from "./stand-in.mjs";
 const RATE = { unit: "tökens", limit: 9, remaining: 8 };
 const GRANT = { status: 200, body: {}, rate: RATE };
 
-/** Only node:http, and thus the worker, sends this header. */
-const isDirect = (request) => !request.headers.connection;
+const isDirect = (request) => request.isDirect;
 const keyOf = (request) => request.body.requests[0].idempotency_key;
 
 /** A leader that grants each take, unless `replies` has a function for the next batch. */

@@ -1,4 +1,5 @@
 // Local servers for the unit tests. The scenarios in clients/tests use real nodes.
+import { subscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
@@ -6,6 +7,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 // The tests may themselves run under `fermata exec` or a worker.
 delete process.env.FERMATA_ENCLOSING;
+
+/** The client sockets of this thread, as opposed to those of the package's worker thread. */
+const ownSockets = new Set();
+subscribe("net.client.socket", ({ socket }) => {
+  ownSockets.add(socket.on("close", () => ownSockets.delete(socket)));
+});
 
 /** Repeats `check` until it returns something. */
 export async function eventually(check) {
@@ -29,6 +36,9 @@ export async function serve(t, respond, common = {}) {
     const body = await text(incoming).catch(() => "");
     const { method, url, headers } = incoming;
     const request = { method, url, path: url.split("?")[0], headers, text: body };
+    request.isDirect = ownSockets
+      .values()
+      .some((it) => it.localPort === incoming.socket.remotePort);
     if (/json/.test(headers["content-type"]) && body) request.body = JSON.parse(body);
     requests.push(request);
     const [status, json, extra] = (await respond(request, response)) ?? [];

@@ -3,6 +3,7 @@ import { pick } from "../json";
 import {
   decodeError,
   type ErrorData,
+  type JobView,
   type Outcomes,
   type RateLeft,
   type TightestRate,
@@ -56,6 +57,14 @@ export function rejection(status: number, body: unknown): ErrorData {
 
 export function rateOf({ rate }: Answer): RateLeft | undefined {
   return rate && [rate.unit, rate.limit, rate.remaining, rate.resets_in_ms];
+}
+
+/** A new job's state is much cheaper to pass on than the job. */
+export function submitOutcome(answer: Answer): Outcomes["submit"] {
+  if (!isSuccess(answer)) return { error: rejection(answer.status, answer.body) };
+  const job = answer.body as JobView;
+  const hasHistory = job.ended_at ?? job.retry_of ?? job.replaced_by ?? job.description ?? job.code;
+  return job.deduplicated || job.warnings || hasHistory !== undefined ? job : (job.state ?? job);
 }
 
 /** The outcome of a single take that does not wait. */

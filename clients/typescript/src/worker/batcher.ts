@@ -1,15 +1,9 @@
 // Combines concurrent requests into `POST /v1/batch`. Each keeps its own result, retries and signal.
 import { pick } from "../json";
+import type { Post } from "../protocol";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
-import {
-  batchBody,
-  batchPreferences,
-  GENERATED_IDS,
-  ITEM_LENGTH_MAX,
-  needsOwnRoute,
-  type Post,
-} from "./post";
+import { batchBody, batchPreferences, GENERATED_IDS, ITEM_LENGTH_MAX, needsOwnRoute } from "./post";
 import type { Sender, SentRequest } from "./sender";
 import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import type { Signal } from "./signal";

@@ -5,6 +5,7 @@ import {
   type Cost,
   jobPath,
   type JobView,
+  type Post,
   quotaPath,
   type Report,
   type TenantChoice,
@@ -13,7 +14,6 @@ import {
 import { bodyOf } from "./answer";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
-import type { Post } from "./post";
 import { hasEnded } from "./renewal";
 import { counted, isCostError, refunded } from "./units";
 

@@ -2,7 +2,7 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { FermataError } from "../errors";
 import { FROM_HANDLERS, type FromHandlers } from "../handlers/messages";
-import { parseJson } from "../json";
+import type { RawResponse } from "../http/response";
 import { encodeError, jobPath, quotaPath } from "../protocol";
 import type {
   Call,
@@ -11,17 +11,17 @@ import type {
   Grant,
   JobView,
   RateLeft,
-  RawResponse,
   Sent,
   Report,
   ToWorker,
 } from "../protocol";
 import { Table } from "../table";
 import { alignClock } from "../time";
-import { bodyOf, takeOutcome } from "./answer";
+import { bodyOf, submitOutcome, takeOutcome } from "./answer";
 import { Cluster } from "./cluster";
 import { ForcedExit } from "./handlers/forced-exit";
 import { WorkerLoop } from "./handlers/worker-loop";
+import { decodeResponse } from "./http";
 import { Lease } from "./lease";
 import { LongWaits, type Wait } from "./long-waits";
 import { release } from "./release";
@@ -44,7 +44,7 @@ interface Client {
 /** Clients with the same settings share connections and the known leader. */
 const clients = new Map<number, Client>();
 const calls = new Table<Signal>();
-/** The takes that await the response to a request of the application's thread. */
+/** The calls that await the response to a request of the application's thread. */
 const responses = new Table<(response: RawResponse | string) => void>();
 /** The leases that the application holds. */
 const leases = new Table<Lease>();
@@ -151,6 +151,10 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
         cluster.calls.resume(call[3], sent, signal).then(takeOutcome),
       );
     }
+    case "resumeSubmit": {
+      const sent = awaitResponse(call[1], call[4]);
+      return cluster.calls.resume(call[3], sent, new Signal()).then(submitOutcome);
+    }
     case "take":
       return cluster.unlessDown(quotaPath(call[3].quota), signal, () =>
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
@@ -209,9 +213,8 @@ function awaitResponse(id: number, sent: Sent): SentRequest {
     new Promise((resolve, reject) => {
       signal.onAbort(reject);
       void relayed.then((it) => {
-        if (typeof it === "string") return reject(new Error(it));
-        const header = (name: string) => it.headers.get(name);
-        resolve({ status: it.status, header, body: parseJson(it.text) });
+        if (typeof it === "string") reject(new Error(it));
+        else resolve(decodeResponse(it));
       });
     });
   return { ...sent, response };

@@ -1,22 +1,10 @@
 // A request that can be an item of `POST /v1/batch`.
 import { randomUUID } from "node:crypto";
+import type { Post } from "../protocol";
 
 export const ITEM_LENGTH_MAX = 64 * 1024;
 /** Four hexadecimal digits. */
 const IDS_PER_PREFIX = 0x10000;
-
-/** A POST that is safe to repeat. Its path and key need no escaping in JSON. */
-export interface Post {
-  path: string;
-  /** JSON text. */
-  body?: string;
-  idempotencyKey?: string;
-  /** Whether the application chose its job's ID. Every other ID or key is generated. */
-  hasChosenId?: boolean;
-  traceparent?: string;
-  /** How many items it counts as, if it is a list of takes. */
-  weight?: number;
-}
 
 let keyPrefix: string | undefined;
 let keys = 0;
@@ -25,6 +13,12 @@ export const keyed = (path: string, body: string | undefined): Post => ({
   path,
   body,
   idempotencyKey: (keyPrefix ??= `${randomUUID()}-`) + (keys++).toString(36),
+});
+
+export const submission = (body: string, hasChosenId: boolean): Post => ({
+  path: "/v1/jobs",
+  body,
+  hasChosenId,
 });
 
 let idPrefix = "";

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { readKey } from "../config";
 import { FermataError, messageOf, QuotaTimeout, Unavailable } from "../errors";
+import { HandshakeError, headerLines } from "../http/connection";
 import { pick } from "../json";
 import {
   type ApiRequest,
@@ -14,10 +15,9 @@ import { Table } from "../table";
 import { now } from "../time";
 import { type Answer, isFinal, rejection } from "./answer";
 import { hedged } from "./hedge";
-import { HandshakeError, Http, type HttpResponse } from "./http";
+import { Http, type HttpResponse } from "./http";
 import { Nodes } from "./nodes";
 import { Outage, unavailable } from "./outage";
-import { batchPreferences } from "./post";
 import { ATTEMPT_MS_MIN, ELECTION_MS, FAILOVER_MS, Failure, PAUSE_MS_MAX, pauseMs } from "./retry";
 import { REPLACED, RESPONSE_MS, type Retry } from "./retry";
 import { Semaphore } from "./semaphore";
@@ -268,7 +268,7 @@ export class Sender {
       } else this.#nodes.learn(response.url, header);
       if (!isFinal(status, body)) throw new Error(rejection(status, body).message);
       this.#responded();
-      this.#updateRoute(response.url, header);
+      this.#updateRoute(response.url, response);
       if (status === 401 && this.#rereadKey() !== key) throw new Error("the API key was replaced");
       return { status, body, sentAt, epoch, url: response.url };
     } catch (error) {
@@ -290,12 +290,12 @@ export class Sender {
   ) {
     const { method, path, body } = request;
     const headers = this.#headers(request, timeoutMs);
-    const response = this.#http.exchange(url, { method, path, body, headers, signal, onSent });
+    const response = this.#http.exchange(url, { method, path, body, headers }, signal, onSent);
     return within(timeoutMs, signal, response);
   }
 
   #headers({ body, idempotencyKey, prefer, traceparent }: Partial<ApiRequest>, timeoutMs: number) {
-    return {
+    return headerLines({
       authorization: this.#apiKey && `Bearer ${this.#apiKey}`,
       "content-type": body && "application/json",
       "idempotency-key": idempotencyKey,
@@ -304,18 +304,17 @@ export class Sender {
       "fermata-cluster": this.#nodes.clusterId,
       // A little shorter, so that a follower of a frozen leader responds before we give up on it.
       "fermata-timeout-ms": String(Math.round(timeoutMs - 100)),
-    };
+    });
   }
 
-  /** Lets the application reach a leader directly, if its responses have a length and keep the connection. */
-  #updateRoute(url: string, header: HttpResponse["header"]): void {
-    const isPlain = header("content-length") && header("connection") !== "close";
+  /** Lets the application reach a leader directly, if its responses keep the connection. */
+  #updateRoute(url: string, { header, keepsAlive }: HttpResponse): void {
     const isLeader = header("fermata-members") && !header("fermata-leader");
-    if (!isPlain || !isLeader || url !== this.#nodes.current || this.outage?.isSuspected)
+    if (!keepsAlive || !isLeader || url !== this.#nodes.current || this.outage?.isSuspected)
       return this.#setRoute(undefined);
     const view = clusterView(header);
     if (this.#route?.url === url && this.#route.view === view) return;
-    const headers = this.#headers({ body: "{}", prefer: batchPreferences(false) }, this.hedgedMs);
+    const headers = this.#headers({ body: "{}" }, this.hedgedMs);
     this.#setRoute({
       url,
       headers,
