@@ -1,4 +1,4 @@
-"""Confirms only the offers that a worker can begin. One handler can block the event loop that all need."""
+"""Asks only for the jobs that a worker can begin. One handler can block the event loop that all need."""
 
 import asyncio
 import contextlib
@@ -22,6 +22,7 @@ class Admission:
     ) -> None:
         self._ledger, self._event_loop, self._wake = ledger, event_loop, wake
         self._probed_at: float | None = None
+        self._probes = 0
         self._responded_at = -math.inf
         self._admitted = 0
         """Since the event loop was last blocked."""
@@ -32,30 +33,54 @@ class Admission:
     def is_busy(self) -> bool:
         return self.blocked_s() >= BLOCKED_S
 
+    def is_probing(self) -> bool:
+        return self._probed_at is not None
+
+    def next_jobs_width(self) -> float:
+        """How many jobs may be on their way to a handler if completions ask for the next ones."""
+        if self._event_loop is None:
+            return math.inf
+        return 0 if self.is_probing() else self._width()
+
+    def note_start(self, unadmitted: int) -> None:
+        """Follows the start of handlers, of which `unadmitted` came confirmed. Any of them may block."""
+        self._admitted += unadmitted
+        self._probe()
+
     def update(self, may_return_offers: bool, is_watching: bool) -> float:
         """Returns when to call it again. With `is_watching`, `blocked_s` stays current without offers."""
         if self._event_loop is None or (self.is_busy() and not may_return_offers):
             self._ledger.admit(math.inf)
-        elif self.is_busy():
+            return math.inf
+        if self.is_busy():
             self._admitted = 0
             self._ledger.drop_offers()
-        elif self._probed_at is not None:
-            return self._probed_at + BLOCKED_S
-        elif self._ledger.admissible(self._width()) or (
-            is_watching and now() > self._responded_at + BLOCKED_S
-        ):
-            self._probed_at = now()
-            # The second step lets the handlers that were started before it begin first.
-            with contextlib.suppress(RuntimeError):
-                later = self._event_loop.call_soon
-                self._event_loop.call_soon_threadsafe(later, loop().post, self._on_response)
-            return self._probed_at + BLOCKED_S
-        return math.inf
+            return math.inf
+        must_refresh = is_watching and now() > self._responded_at + BLOCKED_S
+        if not self.is_probing() and (must_refresh or self._ledger.admissible(self._width())):
+            self._probe()
+        return math.inf if self._probed_at is None else self._probed_at + BLOCKED_S
+
+    def _probe(self) -> None:
+        if self._event_loop is None:
+            return
+        self._probed_at = self._probed_at or now()
+        self._probes += 1
+        # The second step lets the handlers that were started before it begin first.
+        with contextlib.suppress(RuntimeError):
+            later = self._event_loop.call_soon
+            self._event_loop.call_soon_threadsafe(later, loop().post, self._on_response)
 
     def _width(self) -> int:
         return max(1, self._admitted // JOBS_PER_WIDENING)
 
     def _on_response(self) -> None:
-        self._probed_at, self._responded_at = None, now()
-        self._admitted += self._ledger.admit(self._width())
+        self._probes -= 1
+        self._responded_at = now()
+        # Only the last probe follows every handler that was started.
+        if self._probes:
+            self._probed_at = now()
+        else:
+            self._probed_at = None
+            self._admitted += self._ledger.admit(self._width())
         self._wake()

@@ -34,6 +34,8 @@ class Ledger:
         """The offers to confirm, in order."""
         self._confirming: set[Key] = set()
         """Those whose confirmation was sent."""
+        self._taking_next: set[Key] = set()
+        """The completions that have asked for the next job. Each may bring one that is confirmed already."""
 
     def holds(self) -> list[Key]:
         running = [(job, execution.job.attempt) for job, execution in self.running.items()]
@@ -46,15 +48,17 @@ class Ledger:
         execution = self.running.get(key[0])
         return execution if execution and execution.job.attempt == key[1] else None
 
-    def add_offer(self, offer: Json) -> None:
-        key = key_of(offer)
-        if key not in self.ended and not self.execution(key):
-            self.offers.setdefault(key, offer)
+    def has_begun(self, key: Key) -> bool:
+        return key in self.ended or self.execution(key) is not None
+
+    def _room(self, width: float) -> float:
+        """How many more jobs may be on their way to a handler."""
+        return max(0, width - len(self._admitted) - len(self._taking_next))
 
     def admissible(self, width: float) -> list[Key]:
-        """The next offers, up to `width` with those that were admitted and have not begun."""
+        """The next offers, up to `width` with the jobs that are on their way already."""
         waiting = (key for key in self.offers if key not in self._admitted and key[0] not in self.running)
-        return list(islice(waiting, int(max(0, min(width - len(self._admitted), len(self.offers))))))
+        return list(islice(waiting, int(min(self._room(width), len(self.offers)))))
 
     def admit(self, width: float) -> int:
         keys = self.admissible(width)
@@ -67,12 +71,23 @@ class Ledger:
     def _confirmable(self) -> list[Key]:
         return [key for key in self._admitted if key[0] not in self.running]
 
-    def reports(self) -> Json:
-        """The confirmations and completions for the next poll."""
+    def reports(self, width: float) -> Json:
+        """The confirmations and completions for the next poll.
+
+        Completions ask for the next job, up to `width` with the jobs that are on their way already.
+        """
         started = self._confirmable()
         self._confirming.update(started)
-        completed = (result for key, result in self.ended.items() if key not in self.withheld)
-        return {"started": references(started), "completed": list(islice(completed, COMPLETIONS_MAX))}
+        ended = list(islice((key for key in self.ended if key not in self.withheld), COMPLETIONS_MAX))
+        # Offers that wait for room go first.
+        room = self._room(width) - len(self.admissible(width))
+        new = [key for key in ended if key not in self._taking_next]
+        self._taking_next.update(new[: int(min(room, len(new)))])
+        completed = [
+            self.ended[key] | {"take_next": True} if width and key in self._taking_next else self.ended[key]
+            for key in ended
+        ]
+        return {"started": references(started), "completed": completed}
 
     def release_withheld(self, time: float) -> float:
         """Returns when the next one is due."""
@@ -100,9 +115,21 @@ class Ledger:
         self.take_offer(key)
         self.ended.pop(key, None)
         self.withheld.pop(key, None)
+        self._taking_next.discard(key)
         for forgotten in self.watchers:
             forgotten.add(key)
 
     def drop_cost(self, key: Key) -> bool:
         """Lets a completion pass whose cost the cluster rejects. Returns false if it has none."""
         return self.ended.get(key, {}).pop("cost", None) is not None
+
+    def drop_details(self, key: Key) -> bool:
+        """Reduces a rejected completion to its outcome. Returns false if there is nothing to drop."""
+        result = self.ended.get(key, {})
+        if not result.keys() & {"throttled", "description"}:
+            return False
+        result.pop("description", None)
+        # The vendor has refused the work, so it has not succeeded.
+        if result.pop("throttled", None) is not None:
+            result["code"] = result["code"] or 1
+        return True

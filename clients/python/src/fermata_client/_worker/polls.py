@@ -12,6 +12,7 @@ from .._errors import ApiError, FermataError
 from .._lease import USABLE_SHARE
 from .._runtime import log, now, spawn
 from .._sender import Sender
+from .admission import Admission
 from .ledger import Key, Ledger, key_of, references
 from .options import Settings
 from .registration import register
@@ -21,12 +22,12 @@ PAUSE_MIN_S = 0.01
 PAUSE_MAX_S = 1
 WARN_AFTER_S = 5
 EXIT_MARGIN_S = 1
-# A report's response has the same updates, so a busy worker needs no long poll.
+# A report's response has the same updates, so a worker that gets jobs from it needs no long poll.
 QUIET_S = 0.005
 SLOW_REPORT_S = 0.25
 # Another node may accept a key that is being replaced.
 DENIALS_MAX = 5
-# The first whose polls may have `busy`, `requeue` and `no_retry`.
+# The first whose polls may have `busy`, `requeue`, `no_retry` and `take_next`, and whose `leave` has `holds`.
 STATUS_FORMAT = 8
 
 # Applies a response, except for the attempts given. Returns whether it changed anything.
@@ -47,6 +48,7 @@ class Polls:
         settings: Settings,
         worker_id: str,
         ledger: Ledger,
+        admission: Admission,
         on_response: OnResponse,
         wake: Callable[[], None],
     ) -> None:
@@ -63,7 +65,7 @@ class Polls:
         self.error: Exception | None = None
         """Why the worker cannot go on."""
         self._sender, self._settings, self._ledger = sender, settings, ledger
-        self._on_response, self._wake = on_response, wake
+        self._admission, self._on_response, self._wake = admission, on_response, wake
         self._epoch = sender.epoch
         self._tasks: dict[PollKind, asyncio.Task[None]] = {}
         self._pauses = dict.fromkeys(PollKind, 0.0)
@@ -75,9 +77,9 @@ class Polls:
         self._has_warned = False
         self._denials = 0
 
-    def send(self) -> float:
+    def send(self, may_report: bool) -> float:
         """Starts the polls that are due. Returns when to call it again, unless it wakes the worker first."""
-        must_report = self._ledger.has_reports() or self._status() != self._reported_status
+        must_report = (may_report and self._ledger.has_reports()) or self._status() != self._reported_status
         if must_report and PollKind.REPORT not in self._tasks:
             self._tasks[PollKind.REPORT] = spawn(self._poll(PollKind.REPORT))
             self._long_poll_at = now() + SLOW_REPORT_S
@@ -106,6 +108,11 @@ class Polls:
         no_retry = references(self._ledger.declining_retry())
         return {"draining": True, "requeue": self._settings.requeue_interrupted, "no_retry": no_retry}
 
+    def _reports(self) -> Json:
+        can_begin = not (self.is_draining or self.is_busy) and now() < self.usable_until
+        takes_next = can_begin and self.accepts_status()
+        return self._ledger.reports(self._admission.next_jobs_width() if takes_next else 0)
+
     async def _poll(self, kind: PollKind) -> None:
         if pause := self._pauses[kind]:
             await asyncio.sleep(pause * random.uniform(0.5, 1))
@@ -120,8 +127,6 @@ class Polls:
         has_waited = self._worker_timeout > 0 and now() - began >= min(PAUSE_MAX_S, self._worker_timeout / 6)
         longer = min(max(pause * 2, PAUSE_MIN_S), PAUSE_MAX_S)
         self._pauses[kind] = 0 if made_progress or has_waited else longer
-        if kind is PollKind.REPORT and made_progress:
-            self._long_poll_at = now() + QUIET_S
         del self._tasks[kind]
         self._wake()
 
@@ -132,7 +137,7 @@ class Polls:
         # After a failure, the lease needs a quick renewal.
         wait = 0 if is_report or self._failing_since < math.inf else interval
         status_sent = self._status()
-        body = self.body() | {"wait_ms": round(wait * 1000)} | (self._ledger.reports() if is_report else {})
+        body = self.body() | {"wait_ms": round(wait * 1000)} | (self._reports() if is_report else {})
         call = Call("POST", path("servers", self.worker_id, "poll"), body, hold=wait)
         # The worker's jobs belong to this cluster, and not to one that replaces it.
         call.epoch, call.may_be_applied = self._epoch, True
@@ -157,7 +162,11 @@ class Polls:
             self._reported_status = status_sent
         self._failing_since, self._has_warned, self._denials = math.inf, False, 0
         has_changes = self._on_response(response, forgotten)
-        return has_changes or is_first_response or has_recovered or is_status_report
+        made_progress = has_changes or is_first_response or has_recovered or is_status_report
+        if is_report and made_progress:
+            has_jobs = response["launches"] or response["started"]
+            self._long_poll_at = now() + (QUIET_S if has_jobs else 0)
+        return made_progress
 
     def _renew(self, response: Json, sent_at: float) -> bool:
         """Returns false if the response is so late, as in a paused process, that no job may start."""

@@ -20,9 +20,6 @@ from .handlers import Execution, Executor, Handlers
 from .job_process import Ended, JobProcess, Reported, SharedLease, Start, Stop
 from .options import Settings
 
-# How long a result waits for those of the jobs that began with it, so that they share a commit.
-LINGER_S = 0.005
-
 
 @dataclass
 class _Child:
@@ -41,9 +38,6 @@ class Processes(Executor):
         self._children: dict[int, _Child] = {}
         self._idle: dict[int, _Child] = {}
         self._busy: dict[Execution, _Child] = {}
-        self._last_started: set[Execution] = set()
-        self._started_at = now()
-        self._ended: list[Execution] = []
         self._all_ended: asyncio.Future[None] | None = None
 
     def open(self) -> None:
@@ -52,7 +46,6 @@ class Processes(Executor):
             self._add_child()
 
     def start(self, executions: list[Execution], running: int) -> None:
-        self._last_started, self._started_at = set(executions), now()
         for execution in executions:
             if not self._idle:
                 self._add_child()
@@ -123,20 +116,7 @@ class Processes(Executor):
         else:
             child.execution = None
             self._idle[child.number] = self._busy.pop(execution)
-            self._end_soon(execution)
-
-    def _end_soon(self, execution: Execution) -> None:
-        self._ended.append(execution)
-        self._last_started.discard(execution)
-        linger = self._started_at + LINGER_S - now()
-        if not self._last_started or linger <= 0:
-            self._end_all()
-        elif len(self._ended) == 1:
-            loop().call_later(linger, self._end_all)
-
-    def _end_all(self) -> None:
-        while self._ended:
-            self._ended.pop(0).end()
+            execution.end()
 
     def _on_exit(self) -> None:
         ended = self._server.read_exit()

@@ -20,15 +20,23 @@ from .._errors import FermataError
 from .._runtime import Blocked, log, loop, spawn
 from .._sender import Sender
 from . import descendants
+from .polls import STATUS_FORMAT
 
 FLUSH_TIME_S = 0.02
 LEAVE_TIME_S = 3
 REPORT_TIME_S = 10
 
 
-async def leave(sender: Sender, worker_id: str, incarnation: int) -> None:
-    """Tells the cluster that it need not wait for the lease to end."""
-    call = Call("POST", path("servers", worker_id, "leave"), {"incarnation": incarnation})
+async def leave(sender: Sender, worker_id: str, incarnation: int, holds: list[Json]) -> None:
+    """Tells the cluster that it need not wait for the lease to end.
+
+    The cluster refunds the attempts that came confirmed and that `holds` omits.
+    """
+    body = {
+        "incarnation": incarnation,
+        **({"holds": holds} if sender.cluster_format >= STATUS_FORMAT else {}),
+    }
+    call = Call("POST", path("servers", worker_id, "leave"), body)
     try:
         await asyncio.wait_for(sender.send(call), LEAVE_TIME_S)
     except (FermataError, asyncio.TimeoutError) as error:
@@ -96,7 +104,7 @@ def report() -> NoReturn:
     async def send() -> None:
         sender = Sender(settings.load())
         await sender.send(Call("POST", path("servers", worker_id, "poll"), poll | {"wait_ms": 0}))
-        await leave(sender, worker_id, poll["incarnation"])
+        await leave(sender, worker_id, poll["incarnation"], poll["holds"])
 
     loop().post(lambda: spawn(send()).add_done_callback(lambda _: done.complete(None, None)))
     done.result(REPORT_TIME_S)

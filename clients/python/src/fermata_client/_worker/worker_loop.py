@@ -18,7 +18,7 @@ from . import shutdown
 from .admission import BLOCKED_S, Admission
 from .children import WINDOW_S, Children
 from .handlers import CODE_INTERRUPTED, Execution, Executor
-from .ledger import Key, Ledger, key_of
+from .ledger import Key, Ledger, key_of, references
 from .options import Settings
 from .orphans import Orphans
 from .polls import Polls
@@ -30,6 +30,8 @@ REPORT_TIME_S = 10
 SLEEP_MAX_S = 1
 # A wrapper such as `timeout` can deliver one signal twice.
 DEBOUNCE_S = 0.2
+# For how long after their start the results of jobs that began together wait, so that they share a commit.
+LINGER_S = 0.005
 
 STALE = "the attempt is no longer current"
 _STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": "it exceeded its time limit", "stale": STALE}
@@ -48,6 +50,9 @@ class WorkerLoop:
         """Set once the worker stops its jobs."""
         self._grace_ends: dict[Execution, float] = {}
         self._stale: set[Execution] = set()
+        self._last_started: set[Execution] = set()
+        """Those of the last start that still run."""
+        self._linger_ends = -math.inf
         self._failure: str | None = None
         self._children = Children()
         self._orphans = Orphans()
@@ -118,7 +123,7 @@ class WorkerLoop:
             worker_id = self._registering.result()
             log.info("worker %s takes the jobs of %s", worker_id, ", ".join(self._settings.events))
             polls = self._polls = Polls(
-                sender, self._settings, worker_id, self._ledger, self._apply, self._wake
+                sender, self._settings, worker_id, self._ledger, self._admission, self._apply, self._wake
             )
             try:
                 await self._work()
@@ -127,7 +132,7 @@ class WorkerLoop:
             if polls.error:
                 raise polls.error
             if not polls.is_on_standby:
-                await shutdown.leave(sender, worker_id, polls.incarnation)
+                await shutdown.leave(sender, worker_id, polls.incarnation, references(self._ledger.holds()))
         finally:
             sender.close()
         unreported = len(self._ledger.ended)
@@ -150,9 +155,15 @@ class WorkerLoop:
             if polls.is_draining and (ledger.is_empty() or (gives_up and not ledger.running)):
                 return
             if not polls.error:
-                next_at = min(next_at, polls.send())
+                lingers = self._is_lingering()
+                next_at = min(next_at, polls.send(not lingers), self._linger_ends if lingers else math.inf)
             self._wakeup = loop().create_future()
             await wait_until(self._wakeup, next_at)
+
+    def _is_lingering(self) -> bool:
+        """A report also waits for the event loop's response, without which it cannot ask for more jobs."""
+        is_awaited = self._last_started or self._admission.is_probing()
+        return bool(self._ledger.ended and is_awaited) and now() < self._linger_ends
 
     def _wake(self) -> None:
         if self._wakeup:
@@ -218,35 +229,56 @@ class WorkerLoop:
         changes += [
             self._on_stop_order(order) for order in response["stop"] if key_of(order) not in forgotten
         ]
-        if started:
-            self._executor.start(started, len(self._ledger.running))
         if response.get("drain"):
             self.drain()
+        admitted = len(started)
         for offer in response["launches"]:
-            if offer.get("event") not in self._settings.events and self._drain_ends is None:
-                # Only a drain returns an offer without a failure or a timeout.
-                self._failure = (
-                    f"job {offer['job']} is of an event without a handler; check the worker's filter"
-                )
-                self.drain()
-            if self._drain_ends is None and key_of(offer) not in forgotten:
-                self._ledger.add_offer(offer)
+            if key_of(offer) not in forgotten:
+                self._on_offer(offer, traces.get(offer["job"]), started)
+        if started:
+            self._last_started, self._linger_ends = set(started), now() + LINGER_S
+            self._executor.start(started, len(self._ledger.running))
+            self._admission.note_start(len(started) - admitted)
         # The cluster holds a long poll back while it has only the same offers.
         return any(changes) or bool(response["launches"])
 
     def _on_completed(self, result: Json) -> bool:
         error, key = result.get("error"), key_of(result)
-        if error == "invalid_request" and self._ledger.drop_cost(key):
-            log.warning("the cluster rejected the cost of job %s; reporting its result without it", key[0])
-        elif error is None or error in (*ENDED_CODES, "not_active", "invalid_request"):
+        if error == "invalid_request":
+            return self._on_invalid(key)
+        if error is None or error in (*ENDED_CODES, "not_active"):
             # A repeated completion is stale if the first one has requeued the job.
             has_ended = error != "stale_attempt" and result.get("state") in ("complete", "aborted")
             if has_ended and self._ledger.awaits_requeue(key):
                 self._note_not_requeued()
             self._ledger.forget(key)
+            return True
+        return False
+
+    def _on_invalid(self, key: Key) -> bool:
+        """The attempt stays listed, or the cluster could deliver it again as one that has not begun."""
+        if self._ledger.drop_cost(key):
+            log.warning("the cluster rejected the cost of job %s; reporting its result without it", key[0])
+        elif self._ledger.drop_details(key):
+            log.warning("the cluster rejected the result of job %s; reporting only its code", key[0])
         else:
             return False
         return True
+
+    def _on_offer(self, offer: Json, traceparent: str | None, started: list[Execution]) -> None:
+        """A confirmed offer may come more than once, and only this worker can prevent a second run."""
+        key = key_of(offer)
+        if self._drain_ends is not None or self._ledger.has_begun(key):
+            return
+        if offer.get("event") not in self._settings.events:
+            # Only a drain returns an offer without a failure or a timeout.
+            self._failure = f"job {offer['job']} is of an event without a handler; check the worker's filter"
+            self.drain()
+        elif offer.get("confirmed") and offer["job"] not in self._ledger.running:
+            self._ledger.take_offer(key)
+            started.append(self._begin(offer, traceparent))
+        else:
+            self._ledger.offers.setdefault(key, offer)
 
     def _on_confirmed(self, result: Json, traceparent: str | None, started: list[Execution]) -> bool:
         error, key = result.get("error"), key_of(result)
@@ -255,14 +287,14 @@ class WorkerLoop:
             return True
         offer = self._ledger.take_offer(key) if error is None and result.get("state") == "active" else None
         if offer:
-            execution = self._ledger.running[key[0]] = self._execution_of(offer, traceparent)
+            execution = self._begin(offer, traceparent)
             started.append(execution)
             if self._reports_end is not None:
                 self._tell(execution, SHUTDOWN)
         return offer is not None
 
-    def _execution_of(self, offer: Json, traceparent: str | None) -> Execution:
-        execution = Execution.of(
+    def _begin(self, offer: Json, traceparent: str | None) -> Execution:
+        execution = self._ledger.running[offer["job"]] = Execution.of(
             offer | {"traceparent": traceparent},
             self._config,
             lambda: self._polls.usable_until,
@@ -293,6 +325,7 @@ class WorkerLoop:
     def _on_end(self, execution: Execution) -> None:
         job, attempt, result = execution.job, execution.attempt, execution.result
         del self._ledger.running[job.id]
+        self._last_started.discard(execution)
         self._grace_ends.pop(execution, None)
         if attempt.is_interrupted and result["code"] == 0:
             result = {
