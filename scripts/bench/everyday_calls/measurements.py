@@ -52,7 +52,9 @@ def chain(side: Side) -> Iterator[Sample]:
     """Steps a second."""
     jobs = CHAIN_STEPS
     if isinstance(side.server, Cluster):
-        steps = [{"id": str(at), "event": drain.NAME, "after": [str(at - 1)] if at else []} for at in range(CHAIN_STEPS)]
+        steps = [
+            {"id": str(at), "event": drain.NAME, "after": [str(at - 1)] if at else []} for at in range(CHAIN_STEPS)
+        ]
         side.server.request("events/chain", "PUT", {"type": "workflow", "run": "cluster", "nodes": steps})
         # The run itself is a job too.
         jobs += 1
@@ -116,7 +118,9 @@ def by_id(side: Side, command: str) -> Iterator[Sample]:
     cluster, counter = side.cluster, {"cancel": "cancelled", "rerun": "submitted"}[command]
     for turn in count():
         ids = [f"job-{turn}-{at}" for at in range(IDS)]
-        cluster.request("jobs", "POST", {"jobs": [{"id": id, "event": drain.NAME, "params": drain.PARAMS} for id in ids]})
+        cluster.request(
+            "jobs", "POST", {"jobs": [{"id": id, "event": drain.NAME, "params": drain.PARAMS} for id in ids]}
+        )
         if command == "rerun":
             cluster.cli("job", "cancel", "--event", drain.NAME).check_returncode()
         before, began = side.count(counter), time.perf_counter()

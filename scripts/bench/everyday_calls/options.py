@@ -40,6 +40,7 @@ Peers:
   - Celery has late acknowledgement and no gossip, and stores only the results that a caller waits for.
   - Dramatiq prefetches 100 jobs and polls at least every 10 ms, which is faster than its defaults. It is
     suspended between its turns. It has no row in which a caller waits, because that would time its polling.
+  - Both prefetch the first jobs of a backlog before its time begins, which favours them slightly.
   - BullMQ keeps its finished jobs, as fermata does. Celery and Dramatiq keep none.
   - limits and rate-limiter-flexible use a fixed window. sorted-set is redis-semaphore's method in redis-py.
 

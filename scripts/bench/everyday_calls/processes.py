@@ -25,8 +25,8 @@ class Failure(Exception):
 
 def spawn(stack: ExitStack, *command: object, **options: Any) -> Process:
     """The stack ends the process and its children."""
-    options = {"env": ENVIRONMENT, "stdin": subprocess.DEVNULL, "start_new_session": True} | options
-    process = stack.enter_context(subprocess.Popen(list(map(str, command)), **options))
+    arguments: Any = {"env": ENVIRONMENT, "stdin": subprocess.DEVNULL, "start_new_session": True} | options
+    process = stack.enter_context(subprocess.Popen(list(map(str, command)), **arguments))
     stack.callback(signal_group, process, signal.SIGKILL)
     return process
 

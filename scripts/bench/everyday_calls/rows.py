@@ -45,7 +45,9 @@ sleeping = partial(measurements.backlog, params={"sleep_ms": 10})
 
 ROWS = {
     **in_both_languages("submit", "`submit` in a plain loop", submit, "≥ 2"),
-    **in_both_languages("chain", f"steps in a chain of {measurements.CHAIN_STEPS}", measurements.chain, "≥ 2", ("celery",)),
+    **in_both_languages(
+        "chain", f"steps in a chain of {measurements.CHAIN_STEPS}", measurements.chain, "≥ 2", ("celery",)
+    ),
     **in_both_languages("wait", "submit and wait, back to back", measurements.submit_and_wait, "≥ 1.6", ("celery",)),
     **in_both_languages("empty", "empty jobs, ten at once", empty, "≥ 1.5", node_target="≥ 2"),
     **in_both_languages("10ms", "handlers of 10 ms, ten at once", sleeping, "≥ 1.15"),
@@ -57,7 +59,9 @@ ROWS = {
     **in_both_languages("take", "takes, one at a time", take, "≥ 1", ("limits",), "rate-limiter-flexible"),
     "asyncio-take": Row("Python asyncio: takes, one at a time", partial(take, workload="async-take"), "≥ 1", "python"),
     **in_both_languages("permit", "permits, one at a time", permit, "≥ 1", ("sorted-set",), "redis-semaphore"),
-    "processes-permit": Row("Python: permits in 16 processes", partial(permit, processes=16), "≥ 1", "python", ("sorted-set",)),
+    "processes-permit": Row(
+        "Python: permits in 16 processes", partial(permit, processes=16), "≥ 1", "python", ("sorted-set",)
+    ),
 }
 
 

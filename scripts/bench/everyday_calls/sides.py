@@ -36,6 +36,8 @@ class Side:
 
     def _spawn(self, *command: object, **options: Any) -> Process:
         environment = ENVIRONMENT | self.clients | {"DRAIN_SYSTEM": self.system, "DRAIN_URL": self.server.url}
+        # Celery warns about running as root.
+        environment["PYTHONWARNINGS"] = "ignore:::celery.platforms"
         environment["PYTHONPATH"] = self.clients.get("FERMATA_PYTHON_CLIENT", "")
         return spawn(self.stack, *command, env=environment, cwd=drain.HERE, **options)
 

@@ -26,7 +26,7 @@ BATCH_JOBS = 1000
 SAMPLE_S = 0.1
 # Each outlasts a default measurement.
 FERMATA_JOBS = {"python": 60_000, "processes": 60_000, "computing": 2_000, "node": 80_000}
-JOBS = FERMATA_JOBS | {"bullmq": 60_000, "dramatiq": 20_000, "celery": 5_000}
+JOBS = FERMATA_JOBS | {"bullmq": 60_000, "dramatiq": 40_000, "celery": 5_000}
 QUEUE_KEYS = {"bullmq": f"bull:{NAME}:wait", "celery": "celery", "dramatiq": "dramatiq:default"}
 
 
@@ -79,7 +79,10 @@ def worker_command(system: str, url: str, clients: int) -> list[str]:
         " --without-gossip --without-mingle --without-heartbeat",
         "dramatiq": f"dramatiq drain_workers --processes 1 --threads {clients}",
     }
-    return [sys.executable, "-m", *arguments.get(system, f"drain_workers {clients}").split()]
+    # By default, Dramatiq prefetches two jobs a thread, and then sleeps for up to a second while the threads idle.
+    tuning = ["env", f"dramatiq_queue_prefetch={10 * clients}", "dramatiq_worker_timeout=10"]
+    command = [sys.executable, "-m", *arguments.get(system, f"drain_workers {clients}").split()]
+    return tuning + command if system == "dramatiq" else command
 
 
 def resident_mib(pid: int) -> int:
