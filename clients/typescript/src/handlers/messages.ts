@@ -26,6 +26,8 @@ export interface Offer {
   tenant?: string;
   scheduled_at?: string;
   scheduled_at_local?: string;
+  /** A completion with `take_next` has confirmed it. */
+  confirmed?: boolean;
 }
 
 /** What `report()` has recorded, in the form of the HTTP API. */
@@ -62,14 +64,16 @@ export type ToHandlers =
   | [type: "halt" | "probe", id: number];
 
 /**
- * `settled` follows `ended` and `probe` in the next turn of the event loop. Until then, `failed` can
- * replace a result. `crashed` says that a job, which may have ended, is ending the process.
+ * `settled` follows `ended` and `probe` in the next turn of the event loop, and names the last call
+ * that has begun. Until then, `failed` can replace a result.
+ *
+ * `crashed` says that a job, which may have ended, is ending the process.
  */
 export type FromHandlers =
   | [type: "ended", id: number, call: number, Result, cause: Cause | undefined]
   | [type: "retry", id: number, call: number, retry: boolean]
   | [type: "failed", id: number, call: number, description: string]
-  | [type: "settled", id: number, isProbed: boolean]
+  | [type: "settled", id: number, lastCall: number]
   | [type: "crashed", id: number, culprit: [call: number, Result] | undefined]
   | [type: "drain" | "signal", id: number];
 

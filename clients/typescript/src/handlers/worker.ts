@@ -2,6 +2,7 @@
 import { AsyncResource } from "node:async_hooks";
 import { randomBytes } from "node:crypto";
 import { inspect, types } from "node:util";
+import { MessageChannel } from "node:worker_threads";
 import { JobLender } from "../borrowing";
 import { ApiError, FermataError, JobStopped, shown } from "../errors";
 import { Job } from "../job";
@@ -9,7 +10,7 @@ import { pick } from "../json";
 import { checkNoOptions } from "../options";
 import { decodeError, jobPath } from "../protocol";
 import type { Session } from "../session";
-import { nextPoll, SIGNALS } from "../signals";
+import { SIGNALS } from "../signals";
 import { flush, post, type Reply, workerSource } from "../thread";
 import { now } from "../time";
 import { Attempt, currentAttempt } from "./attempt";
@@ -44,8 +45,11 @@ export class Worker {
   /** The ID of its operation on the worker thread, once it runs. */
   #id: number | undefined;
   #isDrained = false;
-  /** Set while a `settled` message is due. */
-  #settling: { isProbed: boolean } | undefined;
+  #lastCall = 0;
+  /** Its message arrives in a later turn of the event loop, even under fake timers. */
+  #turns: MessageChannel | undefined;
+  /** Whether a `settled` message is due. */
+  #isSettling = false;
 
   /** @internal */
   constructor(session: Session, handlers: Record<string, Handler>, options: WorkerOptions) {
@@ -103,6 +107,11 @@ export class Worker {
     const ended = new AbortController();
     let waitError: Error | undefined;
     const endMonitor = monitorStrayErrors();
+    const { port1 } = (this.#turns = new MessageChannel());
+    port1.on("message", () => {
+      this.#isSettling = false;
+      post(["settled", this.#id!, this.#lastCall]);
+    });
     try {
       await new Promise<void>((resolve, reject) => {
         const own = { ancestorMark: markDescendants(), workerSource };
@@ -124,6 +133,7 @@ export class Worker {
       if (waitError) throw waitError;
     } finally {
       ended.abort();
+      port1.close();
       for (const signal of SIGNALS) process.off(signal, onSignal);
       endMonitor();
       process.off("exit", this.#onExit);
@@ -141,24 +151,21 @@ export class Worker {
 
   #onReply(reply: Reply): void {
     if (reply[0] === "run") {
+      this.#lastCall = reply[2];
       // `AsyncLocalStorage.enterWith` changes the current resource, so each job gets its own.
       const scope = new AsyncResource("FermataJob");
       void scope.runInAsyncScope(() => this.#call(reply[2], reply[3], reply[4]));
     } else if (reply[0] === "stop") this.#calls.get(reply[2])?.attempt.stop(reply[3]);
-    else if (reply[0] === "probe") this.#settle(true);
+    else if (reply[0] === "probe") this.#settle();
     else if (reply[0] === "warning") this.#session.warn(reply[2]);
     // The exit listener then blocks every handler, while the worker thread reports their jobs.
     else if (reply[0] === "halt") process.exit(1);
   }
 
   /** Node.js reports an unhandled rejection only after all microtasks. */
-  #settle(isProbed: boolean): void {
-    if (this.#settling) return void (this.#settling.isProbed ||= isProbed);
-    const settling = (this.#settling = { isProbed });
-    void nextPoll().then(() => {
-      this.#settling = undefined;
-      post(["settled", this.#id!, settling.isProbed]);
-    });
+  #settle(): void {
+    if (!this.#isSettling) this.#turns!.port2.postMessage(0);
+    this.#isSettling = true;
   }
 
   /** An exit listener runs in the context of the code that has ended the process. */
@@ -242,7 +249,7 @@ export class Worker {
       [result.code, result.description] = [1, running.strayError];
     }
     post(["ended", this.#id!, call, { ...job.reported, ...result }, cause]);
-    this.#settle(false);
+    this.#settle();
   }
 }
 

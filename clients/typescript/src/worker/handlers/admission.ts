@@ -1,4 +1,4 @@
-// Confirms only the offers that a worker can begin. One handler can block the event loop that all need.
+// Takes only the jobs that a worker can begin. One handler can block the event loop that all need.
 import { now } from "../../time";
 import type { Ledger } from "./ledger";
 
@@ -30,6 +30,7 @@ export class Admission {
   update(mayReturnOffers: boolean, isWatching: boolean): number {
     if (this.isBusy) {
       this.#admitted = 0;
+      this.ledger.cancelTakeNext();
       if (mayReturnOffers) this.ledger.dropOffers();
       else this.ledger.admit(Infinity);
       return Infinity;
@@ -45,9 +46,18 @@ export class Admission {
     return (this.#probedAt ?? Infinity) + BLOCKED_MS;
   }
 
-  onResponse(): void {
+  /** The event loop has had a turn. `inTransit` calls had not reached it then, and may block it. */
+  onResponse(inTransit: number): void {
     [this.#probedAt, this.#respondedAt] = [undefined, now()];
-    this.#admitted += this.ledger.admit(this.#width);
+    const width = this.#width - inTransit;
+    // Offers come first, because they already hold slots.
+    this.#admitted += this.ledger.admit(width);
+    this.ledger.allowTakeNext(width);
+  }
+
+  /** Counts a job that `take_next` has brought. */
+  onTaken(): void {
+    this.#admitted++;
   }
 
   get #width(): number {

@@ -34,8 +34,12 @@ export class Ledger {
   readonly watchers = new Set<Set<string>>();
   /** The offers to confirm. */
   readonly #admitted = new Map<string, Offer>();
-  /** Those whose confirmation was sent. */
-  readonly #confirming = new Set<string>();
+  /** The results that may take another job. Each counts as an admitted offer. */
+  readonly #takingNext = new Set<string>();
+  /** The offers whose confirmation was sent, and the results that were. */
+  readonly #sent = new Set<string>();
+  /** Attempts that began and will get no result. The cluster might refund one that is not listed. */
+  readonly #abandoned: Reference[] = [];
 
   get isEmpty(): boolean {
     return this.offers.size + this.running.size + this.ended.size === 0;
@@ -46,8 +50,16 @@ export class Ledger {
   }
 
   holds(): Reference[] {
-    const all = [...this.offers.values(), ...this.running.values(), ...this.ended.values()];
-    return all.map(referenceTo);
+    return [...this.offers.values().map(referenceTo), ...this.begun()];
+  }
+
+  /** The attempts that have begun, and whose end the cluster has not acknowledged. */
+  begun(): Reference[] {
+    return [...this.running.values(), ...this.ended.values(), ...this.#abandoned].map(referenceTo);
+  }
+
+  abandon(attempt: Reference): void {
+    this.#abandoned.push(attempt);
   }
 
   runningOf({ job, attempt }: Reference): Running | undefined {
@@ -61,11 +73,16 @@ export class Ledger {
     this.offers.set(key, offer);
   }
 
+  /** Whether a confirmed offer is new, and no handler of its job still runs. */
+  canBegin(offer: Offer): boolean {
+    return !this.running.has(offer.job) && !this.ended.has(keyOf(offer));
+  }
+
   /** The next offers, up to `width` with those that were admitted and have not begun. */
   admissible(width: number): [string, Offer][] {
     const next: [string, Offer][] = [];
     for (const [key, offer] of this.offers) {
-      if (this.#admitted.size + next.length >= width) break;
+      if (next.length >= this.#room(width)) break;
       if (!this.#admitted.has(key) && !this.running.has(offer.job)) next.push([key, offer]);
     }
     return next;
@@ -77,12 +94,31 @@ export class Ledger {
     return next.length;
   }
 
+  /** Lets the results that are about to be sent take other jobs, as far as `width` has room. */
+  allowTakeNext(width: number): void {
+    for (const key of this.ended.keys()) {
+      if (this.#room(width) <= 0) break;
+      if (!this.#sent.has(key) && !this.withheld.has(key)) this.#takingNext.add(key);
+    }
+  }
+
+  cancelTakeNext(): void {
+    this.#takingNext.clear();
+  }
+
   /** The confirmations and completions for the next poll. */
-  reports() {
+  reports(mayTakeNext: boolean) {
     const started = this.#confirmable().map(referenceTo);
-    for (const reference of started) this.#confirming.add(keyOf(reference));
-    const due = [...this.ended].filter(([key]) => !this.withheld.has(key));
-    return { started, completed: due.slice(0, COMPLETIONS_MAX).map(([, result]) => result) };
+    for (const reference of started) this.#sent.add(keyOf(reference));
+    const completed = [];
+    for (const [key, result] of this.ended) {
+      if (completed.length === COMPLETIONS_MAX) break;
+      if (this.withheld.has(key)) continue;
+      this.#sent.add(key);
+      const takesNext = mayTakeNext && this.#takingNext.has(key);
+      completed.push(takesNext ? { ...result, take_next: true } : result);
+    }
+    return { started, completed };
   }
 
   /** Returns when the next one is due. */
@@ -105,20 +141,23 @@ export class Ledger {
 
   takeOffer(key: string): Offer | undefined {
     const offer = this.offers.get(key);
+    if (!offer) return undefined;
     this.offers.delete(key);
     this.#admitted.delete(key);
-    this.#confirming.delete(key);
+    this.#sent.delete(key);
     return offer;
   }
 
   /** Keeps those whose confirmation was sent, because the cluster may have accepted it. */
   dropOffers(): void {
-    for (const key of this.offers.keys()) if (!this.#confirming.has(key)) this.takeOffer(key);
+    for (const key of this.offers.keys()) if (!this.#sent.has(key)) this.takeOffer(key);
   }
 
   forget(key: string): void {
     this.takeOffer(key);
     this.ended.delete(key);
+    this.#sent.delete(key);
+    this.#takingNext.delete(key);
     this.withheld.delete(key);
     for (const forgotten of this.watchers) forgotten.add(key);
   }
@@ -127,6 +166,25 @@ export class Ledger {
   dropCost(key: string): boolean {
     const result = this.ended.get(key);
     return result?.cost !== undefined && delete result.cost;
+  }
+
+  /** Removes a part of a result that the cluster rejects. Returns its name, if one was left. */
+  simplify(key: string): string | undefined {
+    if (this.dropCost(key)) return "cost";
+    const result = this.ended.get(key);
+    if (result?.throttled) {
+      delete result.throttled;
+      // The vendor has refused the work, so the job must not succeed.
+      result.code ||= 1;
+      return "backoff";
+    }
+    if (result?.description === undefined) return undefined;
+    delete result.description;
+    return "description";
+  }
+
+  #room(width: number): number {
+    return width - this.#admitted.size - this.#takingNext.size;
   }
 
   #confirmable(): Offer[] {

@@ -16,12 +16,12 @@ const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 1000;
 const WARN_AFTER_MS = 5000;
 const EXIT_MARGIN_MS = 1000;
-/** A report's response has the same updates, so a busy worker needs no long poll. */
+/** A response that brings jobs is soon followed by a report, which gets the same updates as a long poll. */
 const QUIET_MS = 5;
 const SLOW_REPORT_MS = 250;
 /** Another node may accept a key that is being replaced. */
 const DENIALS_MAX = 5;
-/** The first whose polls may have `busy`, `requeue` and `no_retry`. */
+/** The first whose polls may have `busy`, `requeue`, `no_retry` and `take_next`. */
 const STATUS_FORMAT = 8;
 
 export interface AttemptResult extends Reference {
@@ -140,7 +140,6 @@ export class Polls {
       now() - began >= Math.min(PAUSE_MS_MAX, this.#workerTimeoutMs / 6 || Infinity);
     const longerMs = Math.min(Math.max(slot.pauseMs * 2, PAUSE_MS_MIN), PAUSE_MS_MAX);
     slot.pauseMs = madeProgress || hasWaited ? 0 : longerMs;
-    if (slot === this.#report && madeProgress) this.#longPollAt = now() + QUIET_MS;
     slot.signal = undefined;
     this.listener.wake();
   }
@@ -154,7 +153,8 @@ export class Polls {
     // After a failure, the lease needs a quick renewal.
     const waitMs = isReport || wasFailing ? 0 : intervalMs;
     const status = JSON.stringify(this.#status());
-    const reports = isReport ? this.ledger.reports() : undefined;
+    const canBegin = !this.isDraining && !this.isBusy && now() < this.usableUntil;
+    const reports = isReport ? this.ledger.reports(canBegin && this.acceptsStatus) : undefined;
     const body = JSON.stringify({ ...this.body(), ...reports, wait_ms: waitMs });
     // A report waits for a commit.
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
@@ -177,6 +177,9 @@ export class Polls {
     if (isStatusReport) this.#reportedStatus = status;
     [this.#failingSince, this.#hasWarned, this.#denials] = [Infinity, false, 0];
     const hasChanges = this.listener.apply(response, forgotten);
+    const bringsJobs = response.launches.length + response.started.length > 0;
+    const quietUntil = bringsJobs ? now() + QUIET_MS : -Infinity;
+    this.#longPollAt = isReport ? quietUntil : Math.max(this.#longPollAt, quietUntil);
     return hasChanges || isFirstResponse || wasFailing || isStatusReport;
   }
 

@@ -6,6 +6,7 @@ import { FermataError, messageOf } from "../../errors";
 import type {
   Cause,
   FromHandlers,
+  Offer,
   Result,
   Stop,
   ToHandlers,
@@ -106,7 +107,7 @@ export class WorkerLoop {
         return;
       case "settled":
         this.#unsettled.settle();
-        if (message[2]) this.#admission.onResponse();
+        this.#admission.onResponse(this.#lastCall - message[2]);
         break;
       case "retry":
         this.#onRetryReport(message[2], message[3]);
@@ -178,9 +179,11 @@ export class WorkerLoop {
   }
 
   #leaveRequest(): ApiRequest {
-    const { workerId, incarnation } = this.#polls;
-    const [path, body] = [`${workerPath(workerId)}/leave`, JSON.stringify({ incarnation })];
-    return { method: "POST", path, body };
+    const { workerId, incarnation, acceptsStatus } = this.#polls;
+    // The cluster refunds what `take_next` has confirmed beyond these. Older nodes reject the field.
+    const holds = acceptsStatus ? this.#ledger.begun() : undefined;
+    const body = JSON.stringify({ incarnation, holds });
+    return { method: "POST", path: `${workerPath(workerId)}/leave`, body };
   }
 
   #drain(): void {
@@ -241,6 +244,7 @@ export class WorkerLoop {
         // Any of them may be the cause. They count as lost, so the cluster keeps their retries apart.
         this.#polls.hasCrashed = true;
         this.#remove(running);
+        this.#ledger.abandon(running);
       }
     }
     this.#ledger.withheld.clear();
@@ -333,18 +337,21 @@ export class WorkerLoop {
         // Only a drain returns an offer without a failure or a timeout.
         this.#failure = `job ${offer.job} is of an event without a handler; check the worker's filter`;
         this.#drain();
-      } else if (!forgotten.has(keyOf(offer))) this.#ledger.addOffer(offer);
+      } else if (!forgotten.has(keyOf(offer))) this.#onOffer(offer, traces.get(offer.job));
     }
     // The cluster holds a long poll back while it has only the same offers.
     return changes.includes(true) || response.launches.length > 0;
   }
 
   #onCompleted({ error, ...result }: AttemptResult): boolean {
-    if (error === "invalid_request" && this.#ledger.dropCost(keyOf(result))) {
+    if (error === "invalid_request") {
+      // The attempt stays listed, or the cluster might offer it as confirmed again.
+      const part = this.#ledger.simplify(keyOf(result));
+      if (!part) return false;
       this.warn(
-        `the cluster rejected the cost of job ${result.job}; reporting its result without it`,
+        `the cluster rejected the result of job ${result.job}; reporting it without its ${part}`,
       );
-    } else if (!error || [...ENDED_CODES, "not_active", "invalid_request"].includes(error)) {
+    } else if (!error || error === "not_active" || ENDED_CODES.includes(error)) {
       // A repeated completion is stale if the first one has requeued the job.
       const hasEnded = error !== "stale_attempt" && ["complete", "aborted"].includes(result.state!);
       if (hasEnded && this.#ledger.awaitsRequeue(keyOf(result))) this.#noteNotRequeued();
@@ -353,27 +360,36 @@ export class WorkerLoop {
     return true;
   }
 
+  #onOffer(offer: Offer, traceparent: string | undefined): void {
+    if (!offer.confirmed || !this.#ledger.canBegin(offer)) return this.#ledger.addOffer(offer);
+    // It replaces an ordinary offer of the same attempt.
+    this.#ledger.takeOffer(keyOf(offer));
+    this.#admission.onTaken();
+    this.#begin(offer, traceparent);
+  }
+
   #onConfirmed(result: AttemptResult, traceparent: string | undefined): boolean {
-    const { job, attempt, error, state } = result;
+    const { error, state } = result;
     if (error && ENDED_CODES.includes(error)) {
       this.#ledger.forget(keyOf(result));
       return true;
     }
     const offer = !error && state === "active" && this.#ledger.takeOffer(keyOf(result));
-    if (!offer) return false;
+    if (offer) this.#begin(offer, traceparent);
+    return Boolean(offer);
+  }
+
+  #begin(offer: Offer, traceparent: string | undefined): void {
+    const { job, attempt } = offer;
     const running = { job, attempt, call: ++this.#lastCall };
     this.#ledger.running.set(job, running);
     this.#calls.set(running.call, running);
-    if (this.#isExiting) {
-      this.#onEnd(running.call, { code: 0 }, "shutdown");
-      return true;
-    }
+    if (this.#isExiting) return this.#onEnd(running.call, { code: 0 }, "shutdown");
     if (this.#reportsEnd !== undefined) this.#tell(running, "shutdown");
     const { event, params, tenant, scheduled_at, scheduled_at_local } = offer;
     // Cloning the other fields would cost as much again.
     const fields = { job, attempt, event, params, tenant, scheduled_at, scheduled_at_local };
     this.post(["run", this.id, running.call, fields, traceparent]);
-    return true;
   }
 
   #onStopOrder(order: Reference & { reason: string }): boolean {
