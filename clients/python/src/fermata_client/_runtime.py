@@ -55,26 +55,42 @@ class _Selector(selectors.SelectSelector):
     def __init__(self) -> None:
         super().__init__()
         self.idle_s = 0.0
-        self._new_poll = None if sys.platform == "win32" else _green.original("select", "poll")
+        self._poll: Any = None if sys.platform == "win32" else _green.original("select", "poll")()
+        self._keys: dict[int, selectors.SelectorKey] = {}
+
+    def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
+        key = super().register(fileobj, events, data)
+        if self._poll:
+            reads, writes = events & selectors.EVENT_READ, events & selectors.EVENT_WRITE
+            self._poll.register(key.fd, (reads and select.POLLIN) | (writes and select.POLLOUT))
+            self._keys[key.fd] = key
+        return key
+
+    def unregister(self, fileobj: Any) -> selectors.SelectorKey:
+        key = super().unregister(fileobj)
+        if self._keys.pop(key.fd, None):
+            self._poll.unregister(key.fd)
+        return key
+
+    def modify(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
+        self.unregister(fileobj)
+        return self.register(fileobj, events, data)
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         began = now()
-        events = self._poll(self._new_poll(), timeout) if self._new_poll else super().select(timeout)
+        events = self._ready(timeout) if self._poll else super().select(timeout)
         if timeout != 0:
             self.idle_s += now() - began
         return events
 
-    def _poll(self, poll: Any, timeout: float | None) -> list[tuple[selectors.SelectorKey, int]]:
-        keys = self.get_map()
-        for key in keys.values():
-            reads, writes = key.events & selectors.EVENT_READ, key.events & selectors.EVENT_WRITE
-            poll.register(key.fd, (reads and select.POLLIN) | (writes and select.POLLOUT))
+    def _ready(self, timeout: float | None) -> list[tuple[selectors.SelectorKey, int]]:
         ready = []
-        for fd, flags in poll.poll(None if timeout is None else math.ceil(timeout * 1000)):
+        for fd, flags in self._poll.poll(None if timeout is None else math.ceil(timeout * 1000)):
             # An error or a hangup wakes both the reader and the writer.
             reads, writes = flags & ~select.POLLOUT, flags & ~select.POLLIN
             events = (reads and selectors.EVENT_READ) | (writes and selectors.EVENT_WRITE)
-            ready.append((keys[fd], events & keys[fd].events))
+            if key := self._keys.get(fd):
+                ready.append((key, events & key.events))
         return ready
 
 

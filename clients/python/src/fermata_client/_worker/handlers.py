@@ -145,6 +145,8 @@ class Executor:
 
     event_loop: asyncio.AbstractEventLoop | None = None
     """The loop that all handlers share, if there is one."""
+    linger_s = 0.001
+    """For how long after their start the results of jobs that began together wait to share a commit."""
 
     def open(self) -> None:
         """Precedes the first job."""

@@ -31,6 +31,9 @@ class _Child:
 
 
 class Processes(Executor):
+    # Waking a process takes longer than waking a thread.
+    linger_s = 0.005
+
     def __init__(self, handlers: Handlers, config: Config, settings: Settings) -> None:
         self._settings = settings
         lease = self._lease = SharedLease()

@@ -30,8 +30,6 @@ REPORT_TIME_S = 10
 SLEEP_MAX_S = 1
 # A wrapper such as `timeout` can deliver one signal twice.
 DEBOUNCE_S = 0.2
-# For how long after their start the results of jobs that began together wait, so that they share a commit.
-LINGER_S = 0.005
 
 STALE = "the attempt is no longer current"
 _STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": "it exceeded its time limit", "stale": STALE}
@@ -236,7 +234,7 @@ class WorkerLoop:
             if key_of(offer) not in forgotten:
                 self._on_offer(offer, traces.get(offer["job"]), started)
         if started:
-            self._last_started, self._linger_ends = set(started), now() + LINGER_S
+            self._last_started, self._linger_ends = set(started), now() + self._executor.linger_s
             self._executor.start(started, len(self._ledger.running))
             self._admission.note_start(len(started) - admitted)
         # The cluster holds a long poll back while it has only the same offers.
