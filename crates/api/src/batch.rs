@@ -40,8 +40,8 @@ impl<'a> Requests<'a> {
 #[serde(deny_unknown_fields, expecting = "an object with `path`")]
 #[non_exhaustive]
 pub struct ItemRequest<'a> {
-    /// The percent-encoded path and query of a submission, take, charge, heartbeat, completion or
-    /// cancellation.
+    /// The percent-encoded path and query of a submission, take, charge, heartbeat, completion,
+    /// cancellation or rerun.
     #[serde(borrow)]
     #[schema(value_type = String)]
     pub path: Cow<'a, str>,

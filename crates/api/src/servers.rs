@@ -206,9 +206,27 @@ impl WorkerPoll {
 /// attempts are requeued, and its `active` ones end as `server_lost`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `incarnation`")]
+#[non_exhaustive]
 pub struct LeaveRequest {
     /// Identifies the worker process. It must differ from all earlier incarnations.
     pub incarnation: u64,
+    /// The attempts that the worker has begun and not reported. With this list, any other attempt that was
+    /// confirmed in advance is refunded and requeued (S238).
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "held_attempts"
+    )]
+    pub holds: Option<Vec<AttemptRef>>,
+}
+
+impl LeaveRequest {
+    /// Creates a request without `holds`.
+    #[must_use]
+    pub fn new(incarnation: u64) -> Self {
+        let holds = None;
+        Self { incarnation, holds }
+    }
 }
 
 /// One attempt of one job.
@@ -262,6 +280,11 @@ pub struct CompletedAttempt {
     /// False ends the job with this attempt: it is neither retried nor requeued (S188).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<bool>,
+    /// The worker can begin another job at once. If this completion lets one start there, it is confirmed in the
+    /// same commit and offered with `confirmed` (S238). Ignored until the cluster's upgrade is complete, in a poll
+    /// without `number`, and with `draining` or `busy`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub take_next: bool,
 }
 
 impl CompletedAttempt {
@@ -303,7 +326,7 @@ pub struct PollResponse {
     /// The previous worker with this ID is still draining. This one gets jobs once that has left.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
-    /// Attempts in `starting` that the worker does not hold.
+    /// Attempts that the worker does not hold, and that are `starting` or were confirmed in advance.
     #[serde(default)]
     pub launches: Vec<JobOffer>,
 }
@@ -349,6 +372,11 @@ pub struct JobOffer {
     /// The due time in RFC 3339 with the offset of that zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at_local: Option<String>,
+    /// The attempt is active after a completion with `take_next`, and needs no confirmation. It is offered until a poll
+    /// lists it, so the worker must not begin it twice, and must list it until its completion has a result. A worker that
+    /// has begun to drain must ignore it (S238).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirmed: bool,
 }
 
 /// The request body of a [`crate::events::StartAction`].
@@ -412,6 +440,10 @@ pub struct AttemptResult {
 
 fn enabled() -> bool {
     true
+}
+
+fn held_attempts<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<AttemptRef>>, D::Error> {
+    bounds::list::<_, _, POLL_ENTRIES_MAX>(from).map(Some)
 }
 
 fn event_filter<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {

@@ -12,8 +12,8 @@ use http::Method;
 
 use super::submit::log_warnings;
 use crate::error::ClientError;
-use crate::transport::Client;
 use crate::transport::request::ApiRequest;
+use crate::transport::{ApiResponse, Client};
 
 /// A request for a page of jobs, from [`Client::list_jobs`]. A job must match all filters.
 #[derive(Clone, Debug)]
@@ -56,8 +56,24 @@ impl Client {
     /// Codes include `unknown_job`, and `final` if an earlier rerun is no longer retained. After
     /// `queue_full`, `rate_limited` and the like, the job can be retried later.
     pub async fn retry_job(&self, id: &str) -> Result<Job, ClientError> {
-        let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_RETRY, id));
-        self.send(&call).await?.value().inspect(log_warnings)
+        rerun_in(&self.send(&rerun_request(id)).await?)
+    }
+
+    /// Like [`Self::retry_job`] for up to [`fermata_api::batch::REQUESTS_MAX`] jobs, in their order and in one request.
+    ///
+    /// # Errors
+    /// The cluster cannot be reached. Errors of individual jobs are in their results.
+    pub async fn retry_jobs(
+        &self,
+        ids: &[String],
+    ) -> Result<Vec<Result<Job, ClientError>>, ClientError> {
+        let calls = Vec::from_iter(ids.iter().map(|id| rerun_request(id)));
+        Ok(self
+            .send_in_order(&calls)
+            .await?
+            .iter()
+            .map(rerun_in)
+            .collect())
     }
 
     /// Moves a waiting job to the front of its queue, and ends its delay (S187). Without `priority`,
@@ -83,8 +99,7 @@ impl Client {
     /// # Errors
     /// Codes include `unknown_job`, and `final` if the job ended in another way.
     pub async fn cancel_job(&self, id: &str) -> Result<Job, ClientError> {
-        let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_CANCEL, id));
-        self.send_cancel(&call.combinable()).await
+        cancelled_in(&self.send(&cancel_request(id, false)?.combinable()).await?)
     }
 
     /// Like [`Self::cancel_job`], but ends an active job and frees its slot at once, although its
@@ -93,19 +108,53 @@ impl Client {
     /// # Errors
     /// As [`Self::cancel_job`].
     pub async fn force_cancel_job(&self, id: &str) -> Result<Job, ClientError> {
-        let mut options = CancelOptions::default();
-        options.force = true;
-        let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_CANCEL, id));
-        self.send_cancel(&call.json(&options)?).await
+        cancelled_in(&self.send(&cancel_request(id, true)?).await?)
     }
 
-    async fn send_cancel(&self, call: &ApiRequest) -> Result<Job, ClientError> {
-        let response = self.send(call).await?;
-        response.value().or_else(|error| match error.job() {
-            Some(job) if job.reason == Some(AbortReason::Cancelled) => Ok(job),
-            _ => Err(error),
-        })
+    /// Like [`Self::cancel_job`], or with `force` [`Self::force_cancel_job`], for up to
+    /// [`fermata_api::batch::REQUESTS_MAX`] jobs, in their order and in one request.
+    ///
+    /// # Errors
+    /// The cluster cannot be reached. Errors of individual jobs are in their results.
+    pub async fn cancel_jobs(
+        &self,
+        ids: &[String],
+        force: bool,
+    ) -> Result<Vec<Result<Job, ClientError>>, ClientError> {
+        let calls = ids.iter().map(|id| cancel_request(id, force));
+        let calls: Vec<_> = calls.collect::<Result<_, _>>()?;
+        Ok(self
+            .send_in_order(&calls)
+            .await?
+            .iter()
+            .map(cancelled_in)
+            .collect())
     }
+}
+
+fn rerun_request(id: &str) -> ApiRequest {
+    ApiRequest::new(Method::POST, routes::path(routes::JOB_RETRY, id))
+}
+
+fn rerun_in(response: &ApiResponse) -> Result<Job, ClientError> {
+    response.value().inspect(log_warnings)
+}
+
+fn cancel_request(id: &str, force: bool) -> Result<ApiRequest, ClientError> {
+    let call = ApiRequest::new(Method::POST, routes::path(routes::JOB_CANCEL, id));
+    if !force {
+        return Ok(call);
+    }
+    let mut options = CancelOptions::default();
+    options.force = true;
+    call.json(&options)
+}
+
+fn cancelled_in(response: &ApiResponse) -> Result<Job, ClientError> {
+    response.value().or_else(|error| match error.job() {
+        Some(job) if job.reason == Some(AbortReason::Cancelled) => Ok(job),
+        _ => Err(error),
+    })
 }
 
 impl ListJobsBuilder {

@@ -105,7 +105,7 @@ impl Client {
     /// # Errors
     /// Codes include `unknown_server` and `superseded`.
     pub async fn leave_server(&self, id: &str, incarnation: u64) -> Result<Server, ClientError> {
-        let leave = LeaveRequest { incarnation };
+        let leave = LeaveRequest::new(incarnation);
         self.post(routes::path(routes::SERVER_LEAVE, id), &leave)
             .await
     }

@@ -220,13 +220,22 @@ impl ClusterState {
                     code: *code,
                     description,
                 };
-                return self.complete_attempt(completion, attributes, context);
+                let outcome = self.complete_attempt(completion, attributes, context)?;
+                if let Some(holder) = from
+                    && attributes.contains(&Attribute::TakeNext)
+                {
+                    self.take_next(holder, context);
+                }
+                return Ok(outcome);
             }
             Command::Cancel { job } => {
                 return self.cancel(job, attributes.contains(&Attribute::Force), context);
             }
             Command::AttemptMissing { job, attempt, from } => {
                 return self.attempt_missing(job, *attempt, from, context);
+            }
+            Command::AttemptUnreceived { job, attempt, from } => {
+                return self.attempt_unreceived(job, *attempt, from, context);
             }
             Command::DeclineRetry { job, attempt, from } => {
                 return self.decline_retry(job, *attempt, from);

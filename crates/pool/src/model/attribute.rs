@@ -16,8 +16,8 @@ use crate::model::command::Command;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, BOUND_READS, CHOSEN_IDS, CLUSTER_WORKFLOWS,
     DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, IMMEDIATE_CONFIRMATIONS, INHERITED_PLACES,
-    KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK, NODE_TARGETS,
-    PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
+    KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK, NEXT_JOBS,
+    NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
     SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS,
     WORKER_CHURN, WORKER_SAFEGUARDS,
 };
@@ -175,6 +175,8 @@ pub enum Attribute {
     FailedInStep,
     /// The targets of each node of a workflow, in their order. Each of its jobs keeps a copy (S237).
     NodeTargets(Arc<[Vec<Box<str>>]>),
+    /// A completion confirms the next job that it lets start on its worker (S238).
+    TakeNext,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -298,6 +300,7 @@ impl Attribute {
             Self::Outdated => ("outdated", TRIGGER_SAFEGUARDS, &[]),
             Self::FailedInStep => ("failed in a step", TRIGGER_SAFEGUARDS, &[]),
             Self::NodeTargets(_) => ("targets of a node", NODE_TARGETS, &[Event]),
+            Self::TakeNext => ("take_next", NEXT_JOBS, &[Completion]),
         }
     }
 

@@ -424,6 +424,15 @@ pub enum Command {
         /// Whether it is busy.
         is_busy: bool,
     },
+    /// A worker drains without an attempt that was confirmed in advance (S238). Since format 8.
+    AttemptUnreceived {
+        /// The job id.
+        job: Box<str>,
+        /// The attempt number.
+        attempt: u32,
+        /// The worker.
+        from: Holder,
+    },
 }
 
 /// A change of membership or leadership.

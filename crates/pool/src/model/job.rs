@@ -159,7 +159,18 @@ impl Job {
     pub(crate) fn has_run(&self) -> bool {
         // The log drops lines only after many attempts.
         let mut lines = self.meta.iter();
-        lines.any(|it| matches!(it.note, Note::Confirmed { .. } | Note::LinesLeftOut))
+        lines.any(|it| it.note.is_confirmation() || it.note == Note::LinesLeftOut)
+    }
+
+    /// Whether the job is active without a confirmation from its worker, which may not know of it (S238).
+    #[must_use]
+    pub fn is_confirmed_in_advance(&self) -> bool {
+        self.attempt == 1
+            && matches!(self.state, State::Active(_))
+            && self
+                .meta
+                .iter()
+                .any(|it| it.note == Note::ConfirmedInAdvance)
     }
 
     /// The meta log without the lines that a user can cause between two steps of the job.
@@ -449,6 +460,16 @@ pub enum Note {
     WorkflowPaused,
     /// It waits for a worker that runs no other suspect (S231). Since format 8.
     AvoidsSuspects,
+    /// The completion of another job confirmed the first attempt for its worker (S238). Since format 8.
+    ConfirmedInAdvance,
+}
+
+impl Note {
+    /// Whether an attempt became active here.
+    #[must_use]
+    pub fn is_confirmation(&self) -> bool {
+        matches!(self, Note::Confirmed { .. } | Note::ConfirmedInAdvance)
+    }
 }
 
 /// A job whose last attempt was lost with its worker, which it may have brought down (S231).

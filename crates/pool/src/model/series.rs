@@ -104,6 +104,8 @@ pub(crate) fn round_down(at: Instant, seconds: u64) -> Instant {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Activity<'a> {
     pub(crate) starts: u64,
+    /// Starts that were counted, and then refunded (S238).
+    pub(crate) undone_starts: u64,
     pub(crate) failures: u64,
     pub(crate) throttles: u64,
     pub(crate) backoffs: u64,
@@ -179,7 +181,7 @@ impl Counts {
     }
 
     pub(crate) fn add(&mut self, activity: &Activity<'_>) {
-        self.starts += activity.starts;
+        self.starts = (self.starts + activity.starts).saturating_sub(activity.undone_starts);
         self.failures += activity.failures;
         self.throttles += activity.throttles;
         self.backoffs += activity.backoffs;
@@ -444,6 +446,7 @@ impl Totals {
     }
 
     pub(crate) fn add(&mut self, activity: &Activity<'_>) {
+        // An undone start stays, because a counter that falls reads as a reset.
         self.starts += activity.starts;
         self.failures += activity.failures;
         for (unit, change) in activity.units {

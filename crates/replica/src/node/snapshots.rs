@@ -52,7 +52,8 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
         {
             return;
         }
-        let is_due = needs_snapshot(growth, core.state.shrinkage())
+        let state_bytes = core.state.next_snapshot().known_bytes;
+        let is_due = needs_snapshot(growth, core.state.shrinkage(), state_bytes)
             || core.state.has_unserved_entries_after(snapshot)
             || space.is_some_and(|space| frees_scarce_space(growth, space));
         let lacking = space.filter(|space| is_due && !space.fits_snapshot());
@@ -126,9 +127,12 @@ fn frees_scarce_space(growth: Growth, space: DiskSpace) -> bool {
 
 /// Whether the log has outgrown the last snapshot, or most of the jobs on disk are gone. Both
 /// thresholds scale with the snapshot, which bounds the cost of writing it.
-fn needs_snapshot(growth: Growth, shrinkage: Shrinkage) -> bool {
+///
+/// Large params do not count as far as the state may still have them. A snapshot would only write them again,
+/// which saves neither space nor time at a restart.
+fn needs_snapshot(growth: Growth, shrinkage: Shrinkage, state_bytes: u64) -> bool {
     let half = growth.snapshot_bytes / 2;
-    growth.log_bytes > GROWTH_BYTES_MIN.max(half)
+    growth.log_bytes - growth.bulk_bytes.min(state_bytes) > GROWTH_BYTES_MIN.max(half)
         || shrinkage.freed_bytes > FREED_BYTES_MIN.max(half).max(shrinkage.used_bytes)
 }
 
@@ -146,6 +150,7 @@ mod tests {
     fn growth(log_mib: u64, snapshot_mib: u64) -> Growth {
         Growth {
             log_bytes: log_mib << 20,
+            bulk_bytes: 0,
             snapshot_bytes: snapshot_mib << 20,
         }
     }
@@ -168,8 +173,28 @@ mod tests {
                 used_bytes: used << 20,
                 freed_bytes: freed << 20,
             };
-            let needed = needs_snapshot(growth(log, snapshot), shrinkage);
+            let needed = needs_snapshot(growth(log, snapshot), shrinkage, used << 20);
             assert_eq!(needed, expected, "{log} {snapshot} {used} {freed}");
+        }
+    }
+
+    #[test]
+    fn large_params_count_only_once_the_state_has_dropped_them() {
+        for (log, snapshot, state, expected) in [
+            (500, 0, 500, false),
+            (500, 0, 430, true),
+            // Old jobs make room for new ones.
+            (740, 500, 500, false),
+            (760, 500, 500, true),
+        ] {
+            let mut growth = growth(log, snapshot);
+            growth.bulk_bytes = growth.log_bytes;
+            let shrinkage = Shrinkage {
+                used_bytes: state << 20,
+                freed_bytes: 0,
+            };
+            let needed = needs_snapshot(growth, shrinkage, state << 20);
+            assert_eq!(needed, expected, "{log} {snapshot} {state}");
         }
     }
 

@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn documented_disk_size_raises_no_warning() {
         for size in [1, 100, 2_000] {
-            let (disk, state, log) = (7 * size + 512, 4 * size, 200 + size);
+            let (disk, state, log) = (7 * size + 512, 4 * size, 200 + size * 3 / 2);
             assert!(!space(disk - state - log, state, [size, size]).is_almost_full());
         }
     }

@@ -109,6 +109,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
             format!("replaced by job {job}")
         }
         Note::Replaced(_) => "replaced by another job".to_owned(),
+        Note::ConfirmedInAdvance => "attempt 1 confirmed as its worker's next job".to_owned(),
         Note::AvoidsSuspects => AVOIDS_SUSPECTS.to_owned(),
         Note::AwaitsOtherWorker => AWAITS_OTHER_WORKER.to_owned(),
         Note::WorkflowPaused => "waits until its workflow is resumed".to_owned(),

@@ -150,7 +150,7 @@ fn of_record(state: &ClusterState, run: JobNumber, step: &workflow::Step) -> Ste
 fn cause_of_no_start(step: &JobView<'_>) -> Option<String> {
     for line in step.job.meta.iter().rev() {
         let awaited = match line.note {
-            Note::Confirmed { .. } | Note::LinesLeftOut => return None,
+            Note::Confirmed { .. } | Note::ConfirmedInAdvance | Note::LinesLeftOut => return None,
             Note::Queued(Reason::NoWorker) => {
                 let targets =
                     Vec::from_iter(step.spec.named_targets().iter().map(ToString::to_string));

@@ -46,6 +46,7 @@ pub(super) enum Operation {
     Heartbeat(Box<str>, Option<u32>),
     Complete(Box<str>, CompletionReport),
     Cancel(Box<str>, CancelOptions),
+    Rerun(Box<str>),
 }
 
 /// What an operation needs next.
@@ -80,12 +81,16 @@ pub(super) enum Pending {
     Confirm(Box<str>, u32),
     /// A cancellation of this job, or the completion of this attempt.
     End(Box<str>, Option<u32>),
+    /// The rerun of this job, with its warning.
+    Rerun(Box<str>, Option<String>),
 }
 
 /// The result of an operation, from which its response is built.
 pub(super) enum Reply {
     Submitted(Submitted),
     Job(Box<str>),
+    /// A new rerun, with its warning.
+    Rerun(Arc<str>, Option<String>),
     Attempt(AttemptAnswer),
     /// Has the number of takes granted, if there was a count (S114).
     Charged(Arc<SharedUse>, Option<u32>),
@@ -125,7 +130,7 @@ pub(super) struct Runner<'a> {
     /// Whether a command was applied or may still be.
     pub(super) has_effect: bool,
     pub(super) suggestions: Suggestions,
-    body_bytes: usize,
+    pub(super) body_bytes: usize,
     /// The cluster has at least this format.
     format: u32,
     missing_formats: Vec<(u32, ApiError)>,
@@ -222,6 +227,10 @@ impl<'a> Runner<'a> {
         Ok(match reply {
             Reply::Submitted(submitted) => app.respond_to_submission(&submitted, form, visibility),
             Reply::Job(id) => json(StatusCode::OK, &app.job(&id, visibility)?),
+            Reply::Rerun(id, warning) => json(
+                StatusCode::CREATED,
+                &app.new_rerun(&id, warning, visibility)?,
+            ),
             Reply::Attempt(answer) => json(StatusCode::OK, &answer),
             Reply::Charged(it, granted) => app.receipt_response(&it.request, granted),
             Reply::Denied(it, problem) => {
@@ -297,6 +306,7 @@ impl<'a> Runner<'a> {
             Operation::Heartbeat(job, attempt) => self.prepare_heartbeat(job, attempt).await?,
             Operation::Complete(job, report) => self.prepare_completion(job, report).await?,
             Operation::Cancel(job, options) => self.prepare_cancel(job, options).await?,
+            Operation::Rerun(job) => self.prepare_rerun(job).await?,
         };
         if let Step::Propose(command, pending) = &step {
             self.require_format(command.format()).await?;
@@ -326,6 +336,7 @@ impl<'a> Runner<'a> {
             Pending::TakeList(takes) => self.finish_take_list(takes, outcomes),
             Pending::TakeRate(take) => self.finish_rate_take(take, outcome()?),
             Pending::End(job, attempt) => self.finish_end(job, attempt, outcome()?),
+            Pending::Rerun(job, warning) => self.finish_rerun(&job, warning, outcome()?),
         }
     }
 

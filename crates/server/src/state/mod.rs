@@ -148,19 +148,9 @@ impl AppState {
         deadline: Deadline,
         command: Command,
     ) -> Result<Outcome, ApiError> {
-        self.propose_with(deadline, command, refusal).await
-    }
-
-    /// Like [`Self::propose`], with another explanation of a rejection.
-    pub(crate) async fn propose_with(
-        &self,
-        deadline: Deadline,
-        command: Command,
-        explain: impl FnOnce(Refusal) -> ProblemDetails,
-    ) -> Result<Outcome, ApiError> {
         let mut outcomes = self.propose_all(deadline, vec![command]).await?;
         match outcomes.pop().ok_or_else(ApiError::unknown)? {
-            Outcome::Refused(refusal) => Err(explain(refusal).into()),
+            Outcome::Refused(refused) => Err(refusal(refused).into()),
             outcome => Ok(outcome),
         }
     }

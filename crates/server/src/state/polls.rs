@@ -69,6 +69,8 @@ pub(crate) struct Poll {
     pub(crate) lease: Option<Duration>,
     /// Whether the worker has stopped accepting jobs.
     pub(crate) draining: bool,
+    /// Whether a completion may confirm the worker's next job (S238).
+    pub(crate) takes_next: bool,
     pub(crate) arrival: Arrival,
     pub(crate) hold: PollWait,
 }

@@ -28,16 +28,16 @@ pub(crate) struct TracedPoll {
 impl TracedPoll {
     pub(crate) fn new(app: &AppState, answer: PollResponse) -> Self {
         let mut traces = PollTraces::default();
-        if !answer.started.is_empty() {
-            let confirmed = answer
-                .started
-                .iter()
-                .filter(|result| result.error.is_none());
+        let started = answer.started.iter().filter(|it| it.error.is_none());
+        let offered = answer.launches.iter().filter(|it| it.confirmed);
+        let mut confirmed = (started.map(|it| &it.job).chain(offered.map(|it| &it.job))).peekable();
+        if confirmed.peek().is_some() {
             app.replica.read(|state| {
-                traces.traceparents.extend(confirmed.filter_map(|result| {
-                    let context = state.trace_context(&result.job)?;
-                    Some((result.job.clone(), context.to_string()))
-                }));
+                traces.traceparents.extend(
+                    confirmed.filter_map(|job| {
+                        Some((job.clone(), state.trace_context(job)?.to_string()))
+                    }),
+                );
             });
         }
         Self { answer, traces }

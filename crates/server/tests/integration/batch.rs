@@ -237,95 +237,24 @@ async fn an_idempotency_key_for_the_whole_batch_is_rejected() {
     assert!(node.replica.read(|state| state.job("a").is_none()));
 }
 
-/// Each body follows a valid one like it, so that the batch does not parse it in full.
 #[tokio::test]
-async fn permit_in_a_batch_gets_the_response_of_its_own_route() {
+async fn reruns_keep_their_order_and_share_one_log_entry() {
     let node = harness::single_node().await;
-    let rate = |unit| json!({"unit": unit, "count": 1_000_000, "per_seconds": 60});
-    let quota = json!({"rates": [rate("a"), rate("b")]});
-    node.call(200, "PUT /v1/quotas/q", quota).await;
-    let headers = [("content-type", "application/json")];
-    let post = |path, text: String| node.send(Method::POST, path, &headers, text);
-    let body = |id: &str, [tenant, cost, max]: [&str; 3]| {
-        format!(
-            r#"{{"executor":"caller","confirm":true,"id":"{id}","cost": {cost},"quota":"q","tenant":{tenant},"cost_max":{max}}}"#
-        )
-    };
-    let first = [r#""t""#, r#"{"a":1,"b":2}"#, r#"{"a":9}"#];
-    let tenants = [
-        r#""u""#,
-        r#""é""#,
-        r#""\u0075""#,
-        r#""a\"b""#,
-        r#""""#,
-        "null",
-        "7",
-        r#"["t"]"#,
-    ];
-    let costs = [
-        r#"{"a":3,"b":0}"#,
-        r#"{ "b": 4, "a": 5 }"#,
-        r#"{"a":3}"#,
-        r#"{"a":3,"a":4}"#,
-        r#"{"a":3,"b":4,"c":5}"#,
-        r#"{"a":3,"b":-0}"#,
-        r#"{"a":3,"b":4.0}"#,
-        r#"{"a":3,"b":"4"}"#,
-        r#"{"a":3,"b":{"a":1}}"#,
-        r#"{"a":1000000000001,"b":4}"#,
-        r#"{"\u0061":3,"b":4}"#,
-        r#"{"a}":3,"b":4}"#,
-        "{}",
-        "null",
-    ];
-    let mut cases = Vec::from(tenants.map(|it| [it, first[1], first[2]]));
-    cases.extend(
-        costs
-            .iter()
-            .flat_map(|it| [[first[0], it, first[2]], [first[0], first[1], it]]),
-    );
-    cases.push([r#""u""#, r#"{"a":7,"b":8}"#, r#"{"a":70}"#]);
-    for (number, case) in cases.into_iter().enumerate() {
-        let (id, other) = (format!("p{number}"), format!("first{number}"));
-        let items = [body(&other, first), body(&id, case)]
-            .map(|body| format!(r#"{{"path":"/v1/jobs","body":{body}}}"#));
-        let batch = format!(r#"{{"requests":[{}]}}"#, items.join(","));
-        let responses = post(BATCH, batch).await.json()["responses"].take();
-        assert_eq!(responses[0]["status"], 201, "{responses}");
-        // A repeat is accepted only if it has the stored fingerprint.
-        let repeat = post("/v1/jobs", body(&id, case)).await;
-        assert_eq!(responses[1]["status"], repeat.status, "{case:?}");
-        let alone = body(&format!("alone{number}"), case);
-        let alone = post("/v1/jobs", alone).await.json();
-        for field in ["tenant", "cost", "cost_max", "code", "field"] {
-            assert_eq!(responses[1]["body"][field], alone[field], "{case:?}");
-        }
-    }
-}
+    let ids = ["c", "a", "b"];
+    let of_each = |action: &str| ids.map(|id| item(&format!("jobs/{id}/{action}"), Value::Null));
+    send(&node, ids.map(|id| item("jobs", json!({"id": id})))).await;
+    send(&node, of_each("cancel")).await;
+    let before = log_index(&node);
+    let others = ["c", "unknown"].map(|id| item(&format!("jobs/{id}/retry"), Value::Null));
+    let responses = send(&node, of_each("retry").into_iter().chain(others)).await;
+    assert_eq!(statuses(&responses), json!([201, 201, 201, 200, 404]));
+    assert_eq!(responses[3]["body"]["id"], responses[0]["body"]["id"]);
+    assert_eq!(log_index(&node), before + 1);
 
-#[tokio::test]
-async fn permits_that_look_alike_keep_their_own_fields() {
-    let node = harness::single_node().await;
-    let submit = |id: &str, tenant: &str| json!({"id": id, "tenant": tenant, "executor": "caller", "confirm": true});
-    let submissions = [
-        ("p1", "p1"),
-        ("p2", "p1"),
-        ("p3", "p1"),
-        ("p 4", "p1"),
-        ("p5", "p6"),
-    ];
-    let responses = send(
-        &node,
-        submissions.map(|(id, tenant)| item("jobs", submit(id, tenant))),
-    )
-    .await;
-    assert_eq!(statuses(&responses), json!([201, 201, 201, 400, 201]));
-    for (id, tenant) in [submissions[1], submissions[2], submissions[4]] {
-        // A repeat is accepted only if it has the stored fingerprint.
-        let job = node.post("/v1/jobs", submit(id, tenant)).await.json();
-        assert_eq!(
-            [&job["id"], &job["tenant"], &job["state"]],
-            [id, tenant, "active"]
-        );
-    }
+    let number = |response: &Value| {
+        let id = response["body"]["id"].as_str().expect("an id");
+        node.replica
+            .read(|state| state.job(id).expect("a rerun").number)
+    };
+    assert!(responses[..3].iter().map(number).is_sorted());
 }

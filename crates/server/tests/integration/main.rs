@@ -29,6 +29,7 @@ mod memory;
 mod metrics;
 mod minimal;
 mod network;
+mod next_jobs;
 mod openapi;
 mod pauses;
 mod peer_tls;

@@ -1,9 +1,9 @@
 //! Short-lived workers whose jobs end in every way, and the handling of the jobs that failed
-//! (S42, S75, S77, S100, S101, S127, S217, S218, S220).
+//! (S42, S75, S77, S100, S101, S127, S217, S218, S220, S238).
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, JobRequest, WorkerDefinition};
-use fermata_pool::format::{BUSY_WORKERS, CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS};
+use fermata_pool::format::{BUSY_WORKERS, CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS, NEXT_JOBS};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::rerun::{BulkKind, BulkStep};
@@ -12,7 +12,7 @@ use super::admin::WORKER_KEY;
 use super::client::{Client, completed, started};
 use crate::protocol::Request;
 
-const ENDINGS: u64 = 7;
+const ENDINGS: u64 = 8;
 
 pub(super) async fn run(client: Client) {
     for ending in (0..).take_while(|_| client.continues()) {
@@ -128,6 +128,26 @@ async fn execute(client: &Client, holder: &Holder, (job, attempt): (&str, u32), 
             let drain =
                 Command::WorkerDraining(holder.clone()).with(vec![Attribute::RequeueIfLost]);
             Vec::from_iter([start].into_iter().chain(decline).chain([drain]))
+        }
+        // The worker takes its next job, and drains without having heard of it.
+        7 if client.has_format(NEXT_JOBS) => {
+            let next = JobRequest {
+                id: client.new_id().into(),
+                event: Some(holder.worker.clone()),
+                ..JobRequest::default()
+            };
+            let unreceived = Command::AttemptUnreceived {
+                job: next.id.clone(),
+                attempt: 1,
+                from: holder.clone(),
+            };
+            vec![
+                start,
+                Command::Submit(Box::new(next)).with(vec![Attribute::QueueTimeout(10)]),
+                failure.with(vec![Attribute::TakeNext]),
+                Command::WorkerDraining(holder.clone()),
+                unreceived,
+            ]
         }
         _ => vec![Command::StartActionFailed {
             job: job.into(),

@@ -8,6 +8,7 @@
 
 pub(crate) mod alignment;
 pub(super) mod encoding;
+mod ordered;
 mod take_lists;
 
 use std::collections::{BTreeMap, HashMap};

@@ -10,7 +10,7 @@ use fermata_ids::amount::plural;
 
 use super::filters::{CommonFilters, warn_of_unknown};
 use super::{PROGRESS_INTERVAL, StateFilter, view};
-use crate::commands::batch::for_each;
+use crate::commands::batch::for_each_job;
 use crate::commands::names::pool_filter;
 use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
@@ -68,12 +68,8 @@ pub(super) async fn run(
     if args.id.is_empty() {
         return cancel_matching(client, args, printer).await;
     }
-    for_each(&args.id, printer.format, async |id| {
-        let job = if args.force {
-            client.force_cancel_job(id).await
-        } else {
-            client.cancel_job(id).await
-        };
+    let send = async |ids: &[String]| client.cancel_jobs(ids, args.force).await;
+    for_each_job(&args.id, printer.format, send, |id, job| {
         let job = job.map_err(|error| CommandError::for_item("job", id, error))?;
         printer.show_next(&job, |printer| view::line(&job, printer))
     })

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::filters::{CommonFilters, ResultFilters, hint_at_rejected, warn_of_unknown};
 use super::{PROGRESS_INTERVAL, view};
-use crate::commands::batch::for_each;
+use crate::commands::batch::for_each_job;
 use crate::commands::names::pool_filter;
 use crate::config::arguments::{id, name_or_id};
 use crate::error::CommandError;
@@ -79,8 +79,8 @@ pub(super) async fn run(
     if args.id.is_empty() {
         return retry_matching(client, args, printer).await;
     }
-    for_each(&args.id, printer.format, async |id| {
-        let job = client.retry_job(id).await;
+    let send = async |ids: &[String]| client.retry_jobs(ids).await;
+    for_each_job(&args.id, printer.format, send, |id, job| {
         let job = job.map_err(|error| match error.code() {
             Some(ErrorCode::Final) => CommandError::RerunGone {
                 source: Box::new(error),

@@ -341,6 +341,7 @@ impl<'a> Auditor<'a> {
             | Command::LeaseExpired { .. }
             | Command::WorkerDraining(_)
             | Command::WorkerBusy { .. }
+            | Command::AttemptUnreceived { .. }
             | Command::WorkerTold { .. }
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }

@@ -34,7 +34,7 @@ impl ClusterState {
     }
 
     /// Looks up a job, and checks that the attempt is current and belongs to the sender (S14).
-    fn attempt_of(
+    pub(super) fn attempt_of(
         &self,
         job: &str,
         attempt: u32,

@@ -5,6 +5,7 @@ mod attempts;
 mod completion;
 mod creation;
 mod dedup;
+mod next_job;
 mod promotion;
 mod queue_timeouts;
 mod reached_limit;

@@ -21,7 +21,7 @@ pub(super) type Amount<'a> = &'a dyn Fn(u64, Option<u64>) -> i64;
 
 impl Recorder<'_> {
     /// Counts an attempt that is being confirmed. Counting no earlier leaves nothing to undo when
-    /// a start is refunded.
+    /// an unconfirmed start is refunded.
     pub(crate) fn record_confirmation(&mut self, number: JobNumber) {
         if self.records_history()
             && let Some(job) = self.jobs.get(number)
@@ -33,6 +33,36 @@ impl Recorder<'_> {
             let applicant = self.gates().applicant_in(pool, number, job);
             let units = applicant.quota.as_ref().map(|_| units_of(&applicant));
             self.record_start(&applicant, &units.unwrap_or_default(), wait_us);
+        }
+    }
+
+    /// Removes an active attempt's start and units from the periods that counted them. Its wait stays, because
+    /// the next attempt's counts from the requeue (S238).
+    pub(crate) fn undo_confirmation(&mut self, number: JobNumber) {
+        let attempt = self.jobs.get(number).and_then(|job| job.current());
+        if self.records_history()
+            && let Some(at) = attempt.and_then(|it| it.confirmed_at)
+            && let Some(job) = self.gates().applicant(number)
+        {
+            let undone = Activity {
+                undone_starts: 1,
+                ..Activity::default()
+            };
+            if job.quota.is_some() {
+                let units = units_of(&job).into_iter();
+                let units = &Vec::from_iter(units.map(|(unit, amount)| (unit, -amount)));
+                for pool in job.pools() {
+                    self.record(
+                        pool,
+                        at,
+                        job.queue.tenant.as_ref(),
+                        &Activity { units, ..undone },
+                    );
+                }
+            }
+            self.record_inline_costs(&job, at, undone, &[], &|estimate, _| {
+                -estimate.cast_signed()
+            });
         }
     }
 

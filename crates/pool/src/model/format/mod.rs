@@ -230,6 +230,9 @@ pub(crate) const SUSPECTS: u32 = 8;
 /// From this format on, a worker can say that it cannot begin jobs for now (S232).
 pub const BUSY_WORKERS: u32 = 8;
 
+/// From this format on, a completion can confirm its worker's next job (S238).
+pub const NEXT_JOBS: u32 = 8;
+
 /// From this format on, no due time, notification or step is held up or lost at the edges (S233–S236).
 pub(crate) const TRIGGER_SAFEGUARDS: u32 = 8;
 
@@ -315,6 +318,7 @@ impl Command {
             Command::ReleaseEvent { .. } => DEDICATED_EVENTS,
             Command::Declare(_) => DECLARED_LIMITS,
             Command::WorkerBusy { .. } => BUSY_WORKERS,
+            Command::AttemptUnreceived { .. } => NEXT_JOBS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

@@ -215,6 +215,26 @@ impl Jobs {
         self.begin_attempt_of_run(number);
     }
 
+    /// Notes that the confirmation just made did not come from the job's worker (S238).
+    pub(crate) fn mark_confirmed_in_advance(&mut self, number: JobNumber) {
+        self.tables.jobs.change(&number, |job| {
+            if let Some(line) = job.meta.last_mut().required() {
+                line.note = Note::ConfirmedInAdvance;
+            }
+        });
+    }
+
+    /// Makes a job that was confirmed in advance starting again, as if it had never run. The caller then releases it.
+    pub(crate) fn undo_confirmation(&mut self, number: JobNumber) {
+        self.transition(number, |job| {
+            if let Some(mut attempt) = take_attempt(job).required() {
+                (attempt.confirmed_at, attempt.deadline, attempt.stop) = (None, None, None);
+                job.state = State::Starting(attempt);
+                job.meta.retain(|line| !line.note.is_confirmation());
+            }
+        });
+    }
+
     /// Does nothing unless the job is active and has a time limit.
     pub(crate) fn restart_time_limit(&mut self, number: JobNumber, now: Instant) {
         let active = self

@@ -12,6 +12,7 @@ mod killed_drains;
 mod last_attempts;
 mod laws;
 mod nesting;
+mod next_jobs;
 mod notifications;
 mod pauses;
 mod progress;

@@ -6,12 +6,16 @@ use fermata_pool::command::Entry;
 
 /// Added to the growth for each further item of a batch, which is tiny but still takes time to replay.
 const BATCH_ITEM_BYTES: u64 = 16;
+/// Beyond this size, a command is mostly params, which a restart reads no faster from a snapshot than from the log.
+const ORDINARY_ITEM_BYTES_MAX: u64 = 1 << 10;
 
 /// Log growth since the last snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Growth {
     /// Entry bytes applied since the last snapshot began.
     pub log_bytes: u64,
+    /// The part of those by which commands exceeded the ordinary size.
+    pub bulk_bytes: u64,
     /// Size of the last snapshot, or 0 if there is none.
     pub snapshot_bytes: u64,
 }
@@ -48,9 +52,10 @@ impl Shared {
 impl Machine {
     /// Call this after applying an entry of this encoded size.
     pub(super) fn record_growth(&mut self, bytes: u64, entry: &Entry) {
-        let further_items = entry.commands.iter().map(|it| it.items() as u64 - 1);
-        let growth = bytes + further_items.sum::<u64>() * BATCH_ITEM_BYTES;
+        let items: u64 = entry.commands.iter().map(|it| it.items() as u64).sum();
+        let growth = bytes + (items - entry.commands.len() as u64) * BATCH_ITEM_BYTES;
         self.growth.log_bytes += growth;
+        self.growth.bulk_bytes += bytes.saturating_sub(items.max(1) * ORDINARY_ITEM_BYTES_MAX);
         self.applied_bytes += bytes;
         self.size.record_entry(growth, self.used_bytes());
     }

@@ -389,7 +389,7 @@ impl Machine {
             self.history.record(last.index, self.state.digest());
         }
         self.membership = meta.last_membership.clone();
-        self.growth.log_bytes = 0;
+        (self.growth.log_bytes, self.growth.bulk_bytes) = (0, 0);
         self.peak_bytes = self.used_bytes();
         self.size.record_entry(0, self.used_bytes());
         self.size.record_measurement(reader.bytes(), self.size.now);

@@ -1,7 +1,7 @@
 //! Builds or measures a snapshot incrementally, while entries continue to be applied.
 
 use super::size::Position;
-use super::{Machine, ROWS_PER_STEP, Shared, Snapshot, StateMachine, manifest};
+use super::{Growth, Machine, ROWS_PER_STEP, Shared, Snapshot, StateMachine, manifest};
 use crate::format::FormatError;
 use crate::format::raft::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::format::snapshot::encode_row;
@@ -33,7 +33,7 @@ pub struct SnapshotBuilder {
     recovery: Recovery,
     applied: Option<LogId>,
     membership: StoredMembership,
-    log_bytes: u64,
+    growth: Growth,
     position: Position,
     installed: u64,
 }
@@ -111,7 +111,7 @@ impl StateMachine {
             recovery: self.recovery.clone(),
             applied: machine.applied,
             membership: machine.membership.clone(),
-            log_bytes: machine.growth.log_bytes,
+            growth: machine.growth,
             position: machine.size.now,
             installed: machine.installed,
         }
@@ -209,7 +209,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 .await;
             let mut machine = self.shared.lock();
             if machine.installed == self.installed {
-                machine.growth.log_bytes -= self.log_bytes;
+                machine.growth.log_bytes -= self.growth.log_bytes;
+                machine.growth.bulk_bytes -= self.growth.bulk_bytes;
                 machine.size.record_measurement(bytes, self.position);
                 machine.keep(meta.clone(), reader.clone());
                 return Ok(Snapshot {

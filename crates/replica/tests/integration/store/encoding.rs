@@ -206,6 +206,7 @@ fn ordinal(command: &Command) -> usize {
         Command::ReleaseEvent { .. } => 69,
         Command::Declare(_) => 70,
         Command::WorkerBusy { .. } => 71,
+        Command::AttemptUnreceived { .. } => 72,
     }
 }
 

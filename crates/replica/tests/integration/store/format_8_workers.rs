@@ -1,4 +1,4 @@
-//! Pins the commands, attributes and rows of format 8 for workers, steps and chosen IDs (S217–S220, S231–S237).
+//! Pins the commands, attributes and rows of format 8 for workers, steps and chosen IDs (S217–S220, S231–S238).
 
 use std::sync::Arc;
 
@@ -185,6 +185,47 @@ fn node_targets_and_marks_of_runs_are_restored() {
         [Cause::Superseded, Cause::Edited],
     );
     fixture_of(8, "marks-of-runs", &bincode::serialize(&marks).unwrap());
+}
+
+#[test]
+fn jobs_confirmed_in_advance_are_restored() {
+    let worker = WorkerDefinition {
+        id: "w".into(),
+        enabled: true,
+        max_jobs: Some(2),
+        ..WorkerDefinition::default()
+    };
+    let from = Holder {
+        worker: "w".into(),
+        incarnation: "1".into(),
+    };
+    let (attempt, if_revision) = (1, None);
+    let mut commands = vec![
+        put("a", Event::default()),
+        Command::PutWorker {
+            worker,
+            if_revision,
+        },
+        Command::WorkerSeen(from.clone()),
+    ];
+    commands.extend(["j", "k", "l", "m"].map(|job| submit(job, "a")));
+    for job in ["j", "k"] {
+        let completed = Command::Completed {
+            job: job.into(),
+            attempt,
+            code: 0,
+            description: "".into(),
+            from: Some(from.clone()),
+        };
+        let (job, from) = (job.into(), None);
+        commands.push(Command::Started { job, attempt, from });
+        commands.push(completed.with(vec![Attribute::TakeNext]));
+    }
+    let job = "m".into();
+    commands.push(Command::AttemptUnreceived { job, attempt, from });
+    let state = pinned("next-jobs", commands);
+    let is_taken = |id| state.job(id).unwrap().job.is_confirmed_in_advance();
+    assert_eq!(["l", "m"].map(is_taken), [true, false]);
 }
 
 #[test]

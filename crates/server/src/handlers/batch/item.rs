@@ -11,13 +11,12 @@ use fermata_pool::trace::TraceContext;
 use http::Uri;
 use serde::de::DeserializeOwned;
 
-use super::permits::PermitTemplates;
 use crate::convert::{from_api, takes};
 use crate::handlers::jobs::submit::single::{IdSource, SingleSubmission};
 use crate::handlers::operation::Operation;
 use crate::handlers::takes::quota::QuotaRequest;
 use crate::idempotency::job_id::IdSeed;
-use crate::protocol::extract;
+use crate::protocol::extract::{self, EmptyBody};
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::AppState;
@@ -43,6 +42,7 @@ enum Kind {
     Heartbeat,
     Complete,
     Cancel,
+    Rerun,
 }
 
 /// Returns the kind, the path template and the undecoded id.
@@ -60,6 +60,7 @@ fn route(path: &str) -> Option<(Kind, &'static str, &str)> {
         ("jobs", "heartbeat") => (Kind::Heartbeat, routes::JOB_HEARTBEAT),
         ("jobs", "completed") => (Kind::Complete, routes::JOB_COMPLETED),
         ("jobs", "cancel") => (Kind::Cancel, routes::JOB_CANCEL),
+        ("jobs", "retry") => (Kind::Rerun, routes::JOB_RETRY),
         _ => return None,
     };
     Some((kind, template, id))
@@ -76,12 +77,7 @@ pub(super) struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    pub(super) fn item<'a>(
-        &self,
-        item: &ItemRequest<'a>,
-        position: usize,
-        permits: &mut PermitTemplates<'a>,
-    ) -> Item {
+    pub(super) fn item(&self, item: &ItemRequest<'_>, position: usize) -> Item {
         let (path, query) = item.path.split_once('?').unwrap_or((&item.path, ""));
         let bytes = item.body.map_or(0, |body| body.get().len());
         let Some((kind, route, id)) = route(path) else {
@@ -93,14 +89,7 @@ impl Parser<'_> {
         };
         let operation = (self.authorize)(route, self.principal).and_then(|()| {
             let timeout_s = timeout_s(kind, query)?;
-            Ok(self.operation(
-                kind,
-                &extract::decode_id(id)?,
-                timeout_s,
-                item,
-                position,
-                permits,
-            )?)
+            Ok(self.operation(kind, &extract::decode_id(id)?, timeout_s, item, position)?)
         });
         Item {
             route,
@@ -109,14 +98,13 @@ impl Parser<'_> {
         }
     }
 
-    fn operation<'a>(
+    fn operation(
         &self,
         kind: Kind,
         id: &str,
         timeout_s: u64,
-        item: &ItemRequest<'a>,
+        item: &ItemRequest<'_>,
         position: usize,
-        permits: &mut PermitTemplates<'a>,
     ) -> Result<Operation, ProblemDetails> {
         let (app, principal) = (self.app, self.principal);
         let body = item.body.map_or("", |body| body.get());
@@ -129,13 +117,8 @@ impl Parser<'_> {
                 };
                 let own = item.traceparent.as_deref().and_then(TraceContext::parse);
                 let trace = own.or(self.trace);
-                if let Some(request) = permits.submit(body, trace) {
-                    return Ok(Operation::Submit(request));
-                }
-                let request =
-                    SingleSubmission::new(app, parse(body.as_bytes())?, body, source, trace)?;
-                permits.add(body, &request);
-                Operation::Submit(request)
+                let request = parse(body.as_bytes())?;
+                Operation::Submit(SingleSubmission::new(app, request, body, source, trace)?)
             }
             Kind::Take => {
                 let (name, body, key) = (name()?, optional(body)?, key(item)?);
@@ -167,6 +150,10 @@ impl Parser<'_> {
                 let job = job()?;
                 Operation::Cancel(job, optional(body)?)
             }
+            Kind::Rerun => {
+                let (job, EmptyBody {}) = (job()?, optional(body)?);
+                Operation::Rerun(job)
+            }
         })
     }
 }
@@ -174,7 +161,7 @@ impl Parser<'_> {
 fn not_allowed(path: &str) -> ProblemDetails {
     let detail = format!(
         "path \"{}\" not found in a batch, which takes launches, takes, charges, confirmations, \
-         heartbeats, completions and cancellations",
+         heartbeats, completions, cancellations and reruns",
         excerpt(path)
     );
     ProblemDetails::new(ErrorCode::NotFound, detail).with_field("path")

@@ -10,7 +10,6 @@
 
 mod item;
 mod output;
-mod permits;
 
 use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
@@ -30,7 +29,6 @@ use tokio::time::Instant;
 pub(crate) use self::item::Authorize;
 use self::item::{Item, Parser};
 use self::output::Output;
-use self::permits::PermitTemplates;
 use crate::handlers::jobs::submit::response::Form;
 use crate::handlers::operation::{Operation, Runner};
 use crate::idempotency::job_id::IdSeed;
@@ -100,9 +98,8 @@ fn parse_items(parser: &Parser<'_>, body: &[u8]) -> Result<Vec<Item>, ProblemDet
         let detail = format!("invalid requests: got 0 items, expected 1 to {REQUESTS_MAX}");
         return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field("requests"));
     }
-    let (requests, mut permits) = (requests.iter().enumerate(), PermitTemplates::default());
-    let items =
-        Vec::from_iter(requests.map(|(position, item)| parser.item(item, position, &mut permits)));
+    let requests = requests.iter().enumerate();
+    let items = Vec::from_iter(requests.map(|(position, item)| parser.item(item, position)));
     let takes: usize = items
         .iter()
         .map(|item| match &item.operation {
@@ -197,7 +194,8 @@ fn named_jobs(operation: &Operation) -> (Option<&str>, Option<&str>) {
         Operation::Confirm(job, _)
         | Operation::Heartbeat(job, _)
         | Operation::Complete(job, _)
-        | Operation::Cancel(job, _) => (Some(job), None),
+        | Operation::Cancel(job, _)
+        | Operation::Rerun(job) => (Some(job), None),
     }
 }
 
@@ -215,7 +213,8 @@ fn params_bytes(state: &ClusterState, items: &[Item]) -> usize {
             Operation::Confirm(job, _)
             | Operation::Heartbeat(job, _)
             | Operation::Complete(job, _)
-            | Operation::Cancel(job, _) => {
+            | Operation::Cancel(job, _)
+            | Operation::Rerun(job) => {
                 // An unknown job may be one that an earlier item submits.
                 let view = state.job(job);
                 view.map_or(largest, |view| view.params.map_or(0, <[u8]>::len))

@@ -132,6 +132,11 @@ impl<'a> Output<'a> {
                 self.write(StatusCode::CREATED, &job)
             }
             Reply::Job(id) => self.write_job(ok, &id)?,
+            Reply::Rerun(id, _) if is_minimal => self.write_job(StatusCode::CREATED, &id)?,
+            Reply::Rerun(id, warning) => {
+                let job = app.new_rerun(&id, warning, &self.visibility)?;
+                self.write(StatusCode::CREATED, &job)
+            }
             // It was queued, so it is missing only if its retention is over already.
             Reply::Waiting(id) => self
                 .write_job(StatusCode::ACCEPTED, &id)

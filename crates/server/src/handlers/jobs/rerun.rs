@@ -8,7 +8,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
 use fermata_api::incidents::{RetryProblem, RetryProgress, RetryRequest};
-use fermata_api::jobs::{JobResult, JobSearch};
+use fermata_api::jobs::{Job, JobResult, JobSearch};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::workflows;
@@ -26,7 +26,8 @@ use super::submit::hidden::hidden_refusal;
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::steps;
 use crate::convert::submission::NewJob;
-use crate::handlers::operation::Runner;
+use crate::convert::visibility::Visibility;
+use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step};
 use crate::idempotency::job_id;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -62,48 +63,82 @@ pub(crate) async fn one(
     Query(CallQuery { .. }): Query<CallQuery>,
     OptionalJson(EmptyBody {}): OptionalJson<EmptyBody>,
 ) -> Result<Response, ApiError> {
-    let visibility = &principal.visibility();
-    let mut runner = Runner::new(&app, &principal, deadline, 0);
-    // A new leader may not have applied the job's end yet.
-    let confirmation = &mut runner.confirmation;
-    confirmation.wait(&app).await?;
-    app.authorize_cancel(&principal, confirmation, &id).await?;
-    let (earlier, job, warning) = app.replica.read(|state| {
-        let view = state.job(&id).filter(|it| visibility.sees_job(state, it));
-        let view = view.ok_or_else(|| unknown_job(&id))?;
-        let view = steps::job_to_rerun(state, &view);
-        let earlier = find_attribute!(state.job_attributes(view.number), RetriedAs);
-        let retained = |link| {
-            let id = state.linked_id(link);
-            let is_retained = state.job(id).is_some_and(|it| it.number == link.number);
-            is_retained.then(|| id.to_owned())
-        };
-        let warning = of_rerun(state, view.number);
-        Ok::<_, ProblemDetails>((earlier.map(retained), rerun(state, &view), warning))
-    })?;
-    // A repeat succeeds even if the event or the key's room has changed since.
-    if let Some(earlier) = earlier {
-        let earlier = earlier.ok_or_else(|| rerun_is_gone(&id))?;
-        return Ok(json(StatusCode::OK, &app.job(&earlier, visibility)?));
+    app.run_alone(&principal, deadline, Operation::Rerun(id))
+        .await
+}
+
+impl Runner<'_> {
+    pub(in crate::handlers) async fn prepare_rerun(
+        &mut self,
+        id: Box<str>,
+    ) -> Result<Step, ApiError> {
+        let app = self.app;
+        // A new leader may not have applied the job's end yet.
+        self.confirmation.wait(app).await?;
+        app.authorize_cancel(self.principal, &mut self.confirmation, &id)
+            .await?;
+        let (earlier, job, warning) = app.replica.read(|state| {
+            let view = state
+                .job(&id)
+                .filter(|it| self.visibility.sees_job(state, it));
+            let view = view.ok_or_else(|| unknown_job(&id))?;
+            let view = steps::job_to_rerun(state, &view);
+            self.body_bytes += view.params.map_or(0, <[u8]>::len);
+            let earlier = find_attribute!(state.job_attributes(view.number), RetriedAs);
+            let retained = |link| {
+                let id = state.linked_id(link);
+                let is_retained = state.job(id).is_some_and(|it| it.number == link.number);
+                is_retained.then(|| Box::from(id))
+            };
+            let warning = of_rerun(state, view.number);
+            Ok::<_, ProblemDetails>((earlier.map(retained), rerun(state, &view), warning))
+        })?;
+        // A repeat succeeds even if the event or the key's room has changed since.
+        if let Some(earlier) = earlier {
+            let earlier = earlier.ok_or_else(|| rerun_is_gone(&id))?;
+            return Ok(Step::Done(Reply::Job(earlier)));
+        }
+        let job = job.map_err(|refusal| self.rerun_rejection(&id, refusal))?;
+        let job = self.authorize_request(job).await?;
+        let command = job.into_command(self.owner.as_slice());
+        Ok(Step::Propose(command, Pending::Rerun(id, warning)))
     }
-    let explain = |refusal| match refusal {
-        Refusal::Final => rerun_is_gone(&id),
-        Refusal::UnknownJob => unknown_job(&id),
-        orphan @ Refusal::UnknownParent { .. } => steps::rerun_refusal(orphan),
-        other => app.rejection(other, visibility),
-    };
-    let job = runner.authorize_request(job.map_err(explain)?).await?;
-    let command = job.into_command(runner.owner.as_slice());
-    let outcome = match app.propose_with(deadline, command, explain).await? {
-        Outcome::Job(outcome) => outcome,
-        outcome => return Err(unexpected(&outcome)),
-    };
-    let mut job = app.job(&outcome.job, visibility)?;
-    job.warnings.extend(warning);
-    if outcome.repeated {
-        return Ok(json(StatusCode::OK, &job));
+
+    pub(in crate::handlers) fn finish_rerun(
+        &mut self,
+        id: &str,
+        warning: Option<String>,
+        outcome: Outcome,
+    ) -> Result<Step, ApiError> {
+        match outcome {
+            Outcome::Job(it) if it.repeated => Ok(Step::Done(Reply::Job((*it.job).into()))),
+            Outcome::Job(it) => Ok(Step::Done(Reply::Rerun(it.job, warning))),
+            Outcome::Refused(refusal) => Err(self.rerun_rejection(id, refusal).into()),
+            outcome => Err(unexpected(&outcome)),
+        }
     }
-    Ok(json(StatusCode::CREATED, &app.submitted(job, visibility)?))
+
+    fn rerun_rejection(&mut self, id: &str, refusal: Refusal) -> ProblemDetails {
+        match refusal {
+            Refusal::Final => rerun_is_gone(id),
+            Refusal::UnknownJob => unknown_job(id),
+            orphan @ Refusal::UnknownParent { .. } => steps::rerun_refusal(orphan),
+            other => self.rejection(other),
+        }
+    }
+}
+
+impl AppState {
+    pub(in crate::handlers) fn new_rerun(
+        &self,
+        id: &str,
+        warning: Option<String>,
+        visibility: &Visibility,
+    ) -> Result<Job, ProblemDetails> {
+        let mut job = self.job(id, visibility)?;
+        job.warnings.extend(warning);
+        self.submitted(job, visibility)
+    }
 }
 
 pub(crate) async fn step(

@@ -13,6 +13,7 @@ use fermata_pool::outcome::Refusal;
 use http::{HeaderMap, StatusCode};
 
 use super::event_filters::FilterEdit;
+use super::poll::drain;
 use crate::convert::visibility::Visibility;
 use crate::convert::{from_api, rejections, to_api};
 use crate::handlers::access::ownership::WorkerAction;
@@ -132,11 +133,23 @@ pub(crate) async fn leave(
     Extension(deadline): Extension<Deadline>,
     Id(worker): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(LeaveRequest { incarnation }): Json<LeaveRequest>,
+    Json(LeaveRequest {
+        incarnation, holds, ..
+    }): Json<LeaveRequest>,
 ) -> Result<Response, ApiError> {
     app.authorize_worker(&principal, deadline, &worker, WorkerAction::Use)
         .await?;
     let holder = from_api::holder(&worker, incarnation);
+    if let Some(holds) = holds {
+        // Going offline first keeps a delayed report from taking another job.
+        app.propose(deadline, Command::WorkerOffline(holder.clone()))
+            .await?;
+        let holds = holds.into_iter().collect();
+        let refunds = app
+            .replica
+            .read(|state| drain::unreceived(state, &holder, &holds));
+        app.propose_all(deadline, refunds).await?;
+    }
     // End the abandoned attempts now instead of waiting for the lease to expire.
     app.propose(deadline, Command::WorkerLost(holder)).await?;
     respond(&app, &worker)

@@ -19,54 +19,12 @@ use serde_json::value::RawValue;
 
 use super::canonical_json;
 
-const PERMIT_BYTES_TYPICAL: usize = 320;
-
 /// Fingerprints a submission that has already been parsed. The id is excluded, since only requests with
 /// the same id are compared.
 pub(crate) fn of_submission(json: &str) -> u64 {
     let mut text = String::new();
     write_request(json, &["id"], &mut text);
     first_bytes(&text)
-}
-
-/// Fingerprints submissions that differ only in some fields, without reading their other fields again.
-pub(crate) struct SubmissionFingerprints {
-    /// Each varying field, with the canonical text before its value.
-    fields: Vec<(String, String)>,
-    rest: String,
-    /// The fingerprint, if no field varies.
-    only: u64,
-}
-
-impl SubmissionFingerprints {
-    /// The varying fields must not be null, nor the priority.
-    pub(crate) fn new(json: &str, varying: &[&str]) -> Option<Self> {
-        let (mut fields, mut rest) = (Vec::new(), String::new());
-        write_fields(json, &["id"], &mut rest, |name, value, out| {
-            if varying.contains(&name) {
-                fields.push((name.to_owned(), out.clone()));
-                out.clear();
-            } else {
-                canonical_json::write(value, out);
-            }
-        })?;
-        let only = first_bytes(&rest);
-        Some(Self { fields, rest, only })
-    }
-
-    /// Equals [`of_submission`] for the submission with these values, which are JSON.
-    pub(crate) fn with<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<u64> {
-        if self.fields.is_empty() {
-            return Some(self.only);
-        }
-        let mut text = String::with_capacity(PERMIT_BYTES_TYPICAL);
-        for (name, before) in &self.fields {
-            text.push_str(before);
-            canonical_json::write(value_of(name)?, &mut text);
-        }
-        text.push_str(&self.rest);
-        Some(first_bytes(&text))
-    }
 }
 
 /// Fingerprints a batch item whose id derives from the key. `batch` is the result of [`of_batch`].
@@ -105,20 +63,9 @@ struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 /// Appends the canonical JSON of a request, without the `left_out` fields.
 fn write_request(json: &str, left_out: &[&str], out: &mut String) {
     out.reserve(json.len() + json.len() / 4);
-    let write = |_: &str, value: &str, out: &mut String| canonical_json::write(value, out);
-    if write_fields(json, left_out, out, write).is_none() {
-        canonical_json::write(json, out);
-    }
-}
-
-/// Writes nothing unless `json` is an object. `write_value` gets each field's name and value.
-fn write_fields(
-    json: &str,
-    left_out: &[&str],
-    out: &mut String,
-    mut write_value: impl FnMut(&str, &str, &mut String),
-) -> Option<()> {
-    let fields: BTreeMap<Name, &RawValue> = serde_json::from_str(json).ok()?;
+    let Ok(fields) = serde_json::from_str::<BTreeMap<Name, &RawValue>>(json) else {
+        return canonical_json::write(json, out);
+    };
     out.push('{');
     let mut separator = "";
     for (Name(name), value) in &fields {
@@ -134,10 +81,9 @@ fn write_fields(
         separator = ",";
         canonical_json::write_string("", name, out);
         out.push(':');
-        write_value(name, value, out);
+        canonical_json::write(value, out);
     }
     out.push('}');
-    Some(())
 }
 
 fn first_bytes(text: &str) -> u64 {

@@ -10,7 +10,6 @@ use crate::idempotency::job_id::{self, IdSeed};
 use crate::state::AppState;
 
 /// A validated submission that is not authorized yet.
-#[derive(Clone)]
 pub(in crate::handlers) struct SingleSubmission {
     pub(in crate::handlers) job: NewJob,
     /// Whether the id comes from an idempotency key.

@@ -1,13 +1,15 @@
-//! Turns what a poll says about its worker's drain into commands (S42, S217).
+//! Turns what a poll says about its worker's drain into commands (S42, S217, S238).
+
+use std::collections::HashSet;
 
 use fermata_api::servers::AttemptRef;
 use fermata_api::servers::{CODE_INTERRUPTED, CompletedAttempt};
 use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::Command;
+use fermata_pool::command::{Command, Holder};
 use fermata_pool::job_spec::Rules;
 
-use crate::state::polls::Poll;
+use crate::state::polls::{Poll, attempt_ref};
 
 /// The commands for whatever the state does not have yet. A worker repeats all of it in each poll.
 pub(super) fn commands(
@@ -34,6 +36,24 @@ pub(super) fn commands(
         Command::WorkerDraining(poll.holder.clone()).with(attributes)
     });
     declines.chain(drain).collect()
+}
+
+/// Refunds the attempts that were confirmed in advance, and that a worker which takes no more jobs does not hold.
+pub(in crate::handlers::workers) fn unreceived(
+    state: &ClusterState,
+    holder: &Holder,
+    holds: &HashSet<AttemptRef>,
+) -> Vec<Command> {
+    let jobs = state.held_by(&holder.worker).map(|view| view.job);
+    jobs.filter(|job| {
+        job.is_confirmed_in_advance() && !holds.contains(&attempt_ref(&job.id, job.attempt))
+    })
+    .map(|job| Command::AttemptUnreceived {
+        job: (*job.id).into(),
+        attempt: job.attempt,
+        from: holder.clone(),
+    })
+    .collect()
 }
 
 /// Format 7 would requeue an interrupted job whose retry limit is 0, although that says that it must not run

@@ -6,7 +6,8 @@
 //! idle workers cause no extra round trips.
 //!
 //! Offers are not committed. A `starting` attempt is offered until it is confirmed, so a lost
-//! response is harmless and the worker discards duplicates.
+//! response is harmless and the worker discards duplicates. So is one that a completion has confirmed in
+//! advance, until a poll lists it (S238).
 //!
 //! The leader keeps a poll history (`state::polls`) for the duration of its term. It decides only
 //! when to respond and when an attempt is missing, that is, unlisted in two consecutive polls.
@@ -24,7 +25,7 @@
 //! - A worker that does not number its polls must have only one in flight.
 //! - Each notification scans all of the worker's attempts, up to 100,000, under the replica's lock.
 
-mod drain;
+pub(super) mod drain;
 mod reports;
 mod standby;
 mod updates;
@@ -39,6 +40,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::servers::{AttemptRef, CompletedAttempt, PollResponse, WorkerPoll};
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command, Term};
+use fermata_pool::format::NEXT_JOBS;
 use fermata_pool::id::check_id;
 use fermata_replica::Leadership;
 use http::StatusCode;
@@ -85,7 +87,13 @@ pub(crate) async fn poll(
             PollWait::new(body.wait_ms, deadline),
         )));
     }
+    // Only numbered polls show whether the worker has received such a job.
+    let may_take_next = body.number.is_some()
+        && !body.draining
+        && !body.busy
+        && app.replica.applied_format() >= NEXT_JOBS;
     let poll = Poll {
+        takes_next: may_take_next && body.completed.iter().any(|it| it.take_next),
         arrival: app.replica.worker_came(&holder),
         hold: PollWait::new(body.wait_ms, deadline),
         holder,
@@ -213,10 +221,10 @@ impl AppState {
         Ok(Renewal::without_reports(lease))
     }
 
-    /// Ends `active` attempts that are missing.
+    /// Ends `active` attempts that are missing, and refunds those that a draining worker has not received.
     async fn end_missing(&self, poll: &Poll) -> Result<(), ApiError> {
         let unlisted = self.replica.read(|state| poll.unlisted(state));
-        let commands: Vec<Command> = self
+        let mut commands: Vec<Command> = self
             .polls
             .missing(poll, unlisted, Instant::now())
             .into_iter()
@@ -227,6 +235,11 @@ impl AppState {
                 from: poll.holder.clone(),
             })
             .collect();
+        // The drain is committed by now, so no further attempt can be confirmed in advance.
+        if poll.draining {
+            let unreceived = |state: &_| drain::unreceived(state, &poll.holder, &poll.holds);
+            commands.extend(self.replica.read(unreceived));
+        }
         // A rejection means that the attempt has ended in the meantime.
         self.propose_all(poll.hold.deadline, commands).await?;
         Ok(())
@@ -254,9 +267,11 @@ impl AppState {
         let mut is_held = false;
         loop {
             let notified = listener.next();
+            // An older poll cannot list what a later one has taken, and would only deliver it twice.
+            let offers_next = !poll.draining && (poll.takes_next || self.polls.is_newest(poll));
             let mut updates = self
                 .replica
-                .read(|state| poll.updates(state, &self.start_actions))?;
+                .read(|state| poll.updates(state, &self.start_actions, offers_next))?;
             for offer in &mut updates.submissions {
                 add_local_due_time(&self.replica, offer);
             }

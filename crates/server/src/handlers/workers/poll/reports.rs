@@ -94,6 +94,7 @@ impl Reports {
             attributes.extend(reports::no_retry(ended.retry));
             attributes.extend(ended.requeue.then_some(Attribute::Interrupted));
             attributes.extend(sender(&attributes));
+            attributes.extend((ended.take_next && poll.takes_next).then_some(Attribute::TakeNext));
             let command = Command::Completed {
                 job: from_api::id(&format!("{field}.job"), &ended.job)?,
                 attempt: attempt.attempt,

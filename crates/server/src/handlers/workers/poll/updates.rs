@@ -35,7 +35,7 @@ impl Poll {
         })
     }
 
-    /// Returns the `active` attempts that the poll omits, with their confirmation times.
+    /// Returns the attempts that the worker has confirmed and the poll omits, with their confirmation times.
     pub(super) fn unlisted(
         &self,
         state: &ClusterState,
@@ -43,7 +43,7 @@ impl Poll {
         state
             .held_by(&self.worker)
             .filter_map(|view| match &view.job.state {
-                JobState::Active(attempt) => {
+                JobState::Active(attempt) if !view.job.is_confirmed_in_advance() => {
                     let active = attempt_ref(&view.job.id, view.job.attempt);
                     Some((active, attempt.confirmed_at))
                 }
@@ -53,11 +53,12 @@ impl Poll {
             .collect()
     }
 
-    /// Collects the current instructions for this worker.
+    /// Collects the current instructions for this worker. `offers_next` includes the attempts that were confirmed in advance.
     pub(super) fn updates(
         &self,
         state: &ClusterState,
         actions: &StartActions,
+        offers_next: bool,
     ) -> Result<Updates, ProblemDetails> {
         let worker = state
             .worker(&self.worker)
@@ -71,22 +72,30 @@ impl Poll {
             return Err(problem.with_field("incarnation"));
         }
         Ok(Updates {
-            submissions: self.submissions(state, actions),
+            submissions: self.submissions(state, actions, offers_next),
             stop: self.stop(state),
             drain: worker.draining && !self.draining,
         })
     }
 
-    fn submissions(&self, state: &ClusterState, actions: &StartActions) -> Vec<JobOffer> {
+    fn submissions(
+        &self,
+        state: &ClusterState,
+        actions: &StartActions,
+        offers_next: bool,
+    ) -> Vec<JobOffer> {
         let mut submissions = Vec::new();
         let mut params_bytes = 0;
         for view in state.held_by(&self.worker) {
-            let JobState::Starting(attempt) = &view.job.state else {
-                continue;
+            let attempt = match &view.job.state {
+                JobState::Starting(attempt) => attempt,
+                JobState::Active(attempt) if offers_next && view.job.is_confirmed_in_advance() => {
+                    attempt
+                }
+                _ => continue,
             };
-            let is_held = self
-                .holds
-                .contains(&attempt_ref(&view.job.id, view.job.attempt));
+            let offered = attempt_ref(&view.job.id, view.job.attempt);
+            let is_held = self.holds.contains(&offered) || self.ended.contains(&offered);
             if is_held || actions.is_pending(self.term, &view) {
                 continue;
             }
@@ -96,7 +105,10 @@ impl Poll {
             if is_full {
                 break;
             }
-            submissions.push(to_api::offer(state, &view, attempt));
+            let mut offer = to_api::offer(state, &view, attempt);
+            // A worker that confirms a stopped attempt gets the order with the result, before its handler begins.
+            offer.confirmed = attempt.confirmed_at.is_some() && attempt.stop.is_none();
+            submissions.push(offer);
         }
         submissions
     }
