@@ -81,7 +81,7 @@ def test_extra_bytes_end_the_connection() -> None:
         (OK + b"transfer-encoding: gzip, chunked\r\n\r\n", "transfer-encoding"),
         (OK + CHUNKED + b"0x5\r\nhello\r\n", "no size"),
         (OK + CHUNKED + b"4\r\nhello\r\n", "exceeds its size"),
-        (b"HTTP/1.1 100 Continue\r\n\r\n" * 20, "interim"),
+        (b"HTTP/1.1 100 Continue\r\n\r\n" * 20, "exceeds 200"),
         (OK + b"x: y\r\n" * 50, "exceeds 200"),
         (OK + CHUNKED + b"1;" + b"x" * 300, "exceeds 200"),
         (OK + CHUNKED + b"0\r\n" + b"x: y\r\n" * 60, "exceed 200"),

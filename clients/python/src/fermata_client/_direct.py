@@ -87,6 +87,7 @@ class Exchange:
         self._connection: _Connection | None = connection
         self._idle, self._parser, self._unsent = idle, ResponseParser(), b""
         self._outcome: RawResponse | OSError | None = None
+        self._has_same_view = False
 
     def send(self, body: bytes, preferences: str) -> None:
         """Never blocks. What the socket does not take at once is sent during the wait."""
@@ -167,7 +168,8 @@ class Exchange:
             return True
         try:
             connection.socket.settimeout(seconds)
-            self._write(connection)
+            if self._unsent:
+                self._write(connection)
             while not (response := self._parser.feed(connection.socket.recv(65536))):
                 pass
         except OSError as error:
@@ -176,20 +178,20 @@ class Exchange:
             self._outcome, self._connection = error, None
             return True
         self._outcome, self._connection, connection.used_at = response, None, now()
-        is_kept = response.keeps_connection and not self._unsent
-        if is_kept and cluster_view(response.headers) == self.route.view and not self._idle:
+        self._has_same_view = cluster_view(response.headers) == self.route.view
+        if self._has_same_view and response.keeps_connection and not (self._unsent or self._idle):
             self._idle.append(connection)
         return True
 
     def _result(self) -> Result | None:
         response = self._outcome
-        if not isinstance(response, RawResponse) or response.status != 200:
+        if not (self._has_same_view and isinstance(response, RawResponse) and response.status == 200):
             return None
-        if cluster_view(response.headers) == self.route.view:
-            with contextlib.suppress(LookupError, TypeError):
-                result: Result = (response.json() or {})["responses"][0]
-                return result
-        return None
+        try:
+            result: Result = (response.json() or {})["responses"][0]
+        except (LookupError, TypeError):
+            return None
+        return result
 
 
 class Direct:

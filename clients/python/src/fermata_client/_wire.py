@@ -6,25 +6,20 @@ h11 takes ten times as long for a response. httptools is compiled, and has no wh
 import functools
 import json
 import re
-from collections.abc import Generator, Mapping
 from decimal import Decimal
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import httpx2
 
-T = TypeVar("T")
-
-# It also limits the size line of a chunk, and the trailers.
+# It includes interim responses. It also limits the size line of a chunk, and the trailers.
 HEAD_BYTES_MAX = 64 * 1024
 # Several times the report of a full watch, which is a node's largest response.
 BODY_BYTES_MAX = 256 * 1024 * 1024
-INTERIM_RESPONSES_MAX = 16
 
 parse_url = functools.lru_cache(maxsize=128)(httpx2.URL)
 
-_STATUS_LINE = re.compile(r"HTTP/1\.(\d) ([1-9]\d\d)(?: |\r?$)", re.ASCII)
+_STATUS_LINE = re.compile(rb"HTTP/1\.(\d) ([1-9]\d\d)(?: |\r?$)")
 _HEAD_END = re.compile(rb"\n\r?\n")
-_LINE_END = re.compile(rb"\r\n")
 _CHUNK_SIZE = re.compile(rb"([0-9a-fA-F]{1,16})[ \t]*(?:;.*)?")
 # A proxy may join repeated headers into a list.
 _LENGTH = re.compile(r"([0-9]{1,19})(?: *, *\1)*")
@@ -63,14 +58,15 @@ def _host_and_prefix(node: str) -> tuple[str, str]:
 
 class RawResponse(NamedTuple):
     status: int
-    headers: Mapping[str, str]
+    headers: dict[str, str]
     content: bytes
     keeps_connection: bool = True
 
     def json(self) -> dict[str, Any] | None:
         try:
             try:
-                body = json.loads(self.content)
+                # Decoding it first spares the detection of the encoding.
+                body = json.loads(self.content.decode())
             except ValueError:
                 # Python limits an int's digits, and one job's params must not spoil a whole response.
                 body = json.loads(self.content, parse_int=_integer)
@@ -91,82 +87,138 @@ class InvalidResponse(ConnectionError):
         super().__init__(f"invalid response: {why}")
 
 
-# It yields when it needs more bytes, and is sent them. No bytes mean the end of the stream.
-_Step = Generator[None, bytes, T]
-
-
 class ResponseParser:
     """Reads the response to one request."""
 
     def __init__(self) -> None:
-        self._steps = _read_response(bytearray())
-        next(self._steps)
+        self._buffer = bytearray()
+        self._head: tuple[int, dict[str, str], bool] | None = None
+        self._head_room = HEAD_BYTES_MAX
+        self._length: int | None = None
+        self._chunks: _Chunks | None = None
 
     def feed(self, data: bytes) -> RawResponse | None:
         """Returns the response once it is complete. Empty `data` is the end of the stream.
 
         Raises `ConnectionError` if there will be none.
         """
-        try:
-            self._steps.send(data)
-        except StopIteration as end:
-            response: RawResponse | None = end.value
-            if response is None:
-                raise ConnectionError("an interrupt ended the reading of the response") from None
-            return response
+        buffer = self._buffer
+        buffer += data
+        if head := self._head or self._read_head():
+            status, headers, is_kept = head
+            # Extra bytes end the connection, because they would pass for the next response.
+            if (length := self._length) is not None:
+                if len(buffer) >= length:
+                    return RawResponse(
+                        status, headers, bytes(buffer[:length]), is_kept and len(buffer) == length
+                    )
+            elif self._chunks:
+                if self._chunks.read(buffer):
+                    # With a length too, a proxy on the way may have seen another end of the response.
+                    is_kept = is_kept and not buffer and "content-length" not in headers
+                    return RawResponse(status, headers, bytes(self._chunks.content), is_kept)
+            elif data:
+                _check_body_size(len(buffer))
+            else:
+                return RawResponse(status, headers, bytes(buffer), False)
+        if not data:
+            raise ConnectionError("the node closed the connection without a response")
         return None
 
-
-def _read_response(buffer: bytearray) -> _Step[RawResponse]:
-    for _ in range(INTERIM_RESPONSES_MAX + 1):
-        status, headers, is_kept = _parse_head((yield from _read_until(buffer, _HEAD_END)))
-        if status >= 200:
-            break
-    else:
-        raise InvalidResponse("too many interim responses")
-    if status in (204, 304):
-        content = b""
-    elif "transfer-encoding" in headers:
-        if headers["transfer-encoding"].lower() != "chunked":
-            raise InvalidResponse("unsupported transfer-encoding")
-        content = yield from _read_chunks(buffer)
-        # With both headers, a proxy on the way may have seen another end of the response.
-        is_kept = is_kept and "content-length" not in headers
-    elif "content-length" in headers:
-        content = yield from _read_exactly(buffer, _content_length(headers["content-length"]))
-    else:
-        _check_body_size(len(buffer))
-        while data := (yield):
-            buffer += data
-            _check_body_size(len(buffer))
-        content, is_kept = bytes(buffer), False
-    # Extra bytes would pass for the next response.
-    return RawResponse(status, headers, content, is_kept and not buffer)
+    def _read_head(self) -> tuple[int, dict[str, str], bool] | None:
+        """Skips interim responses, and finds out where the body ends."""
+        buffer, status = self._buffer, 0
+        while status < 200:
+            if not (found := _HEAD_END.search(buffer, 0, self._head_room)):
+                if len(buffer) >= self._head_room:
+                    raise InvalidResponse(f"its head exceeds {HEAD_BYTES_MAX} bytes")
+                return None
+            start, end = found.span()
+            status, headers, _ = head = _parse_head(bytes(buffer[:start]))
+            del buffer[:end]
+            self._head_room -= end
+        if status in (204, 304):
+            self._length = 0
+        elif "transfer-encoding" in headers:
+            if headers["transfer-encoding"].lower() != "chunked":
+                raise InvalidResponse("unsupported transfer-encoding")
+            self._chunks = _Chunks()
+        elif "content-length" in headers:
+            self._length = _content_length(headers["content-length"])
+        self._head = head
+        return head
 
 
-# The heads of frequent calls differ only in their date and length.
-@functools.lru_cache(maxsize=32)
-def _parse_head(head: bytes) -> tuple[int, Mapping[str, str], bool]:
+class _Chunks:
+    """Decodes a chunked body."""
+
+    def __init__(self) -> None:
+        self.content = bytearray()
+        self._trailer_bytes: int | None = None
+        """Set after the last chunk."""
+
+    def read(self, buffer: bytearray) -> bool:
+        """Consumes whole chunks and trailers. Returns whether the body has ended."""
+        while (line_end := buffer.find(b"\r\n", 0, HEAD_BYTES_MAX)) >= 0:
+            start = end = line_end + 2
+            if self._trailer_bytes is not None:
+                self._trailer_bytes += end
+                if self._trailer_bytes > HEAD_BYTES_MAX:
+                    raise InvalidResponse(f"its trailers exceed {HEAD_BYTES_MAX} bytes")
+            elif not (line := _CHUNK_SIZE.fullmatch(buffer, 0, line_end)):
+                raise InvalidResponse("a chunk has no size")
+            elif size := int(line[1], 16):
+                _check_body_size(len(self.content) + size)
+                if len(buffer) < (end := start + size + 2):
+                    return False
+                if buffer[end - 2 : end] != b"\r\n":
+                    raise InvalidResponse("a chunk exceeds its size")
+                self.content += buffer[start : end - 2]
+            else:
+                self._trailer_bytes = 0
+            del buffer[:end]
+            if line_end == 0:
+                return True
+        if len(buffer) >= HEAD_BYTES_MAX:
+            raise InvalidResponse(f"a line exceeds {HEAD_BYTES_MAX} bytes")
+        return False
+
+
+def _parse_head(head: bytes) -> tuple[int, dict[str, str], bool]:
     """Returns the status, the headers, and whether they allow another request."""
-    first, *lines = head.decode("latin-1").split("\n")
-    if not (start := _STATUS_LINE.match(first)):
-        raise InvalidResponse(f"{first[:40]!r} is not a status line")
-    headers: dict[str, str] = {}
-    name = ""
-    for line in lines:
-        if name and line.startswith((" ", "\t")):
-            headers[name] = f"{headers[name]} {line.strip()}".lstrip()
-            continue
-        name, colon, value = line.partition(":")
-        name, value = name.lower(), value.strip()
-        if not (name and colon) or " " in name:
-            raise InvalidResponse(f"{line[:40]!r} is not a header")
-        # A proxy may repeat a header, whose value must then stay usable.
-        if headers.setdefault(name, value) != value:
-            headers[name] += f", {value}"
-    return int(start[2]), headers, start[1] != "0" and "close" not in headers.get("connection", "").lower()
+    # A line that begins with a blank continues the one before.
+    if b"\n " in head or b"\n\t" in head:
+        head = re.sub(rb"\r?\n[ \t]+", b" ", head)
+    first, *lines = head.split(b"\n")
+    status, is_persistent = _parse_status(first)
+    headers = dict(map(_parse_header, lines))
+    if len(headers) < len(lines):
+        headers = {}
+        for name, value in map(_parse_header, lines):
+            # A proxy may repeat a header, whose value must then stay usable.
+            if headers.setdefault(name, value) != value:
+                headers[name] += f", {value}"
+    return status, headers, is_persistent and "close" not in headers.get("connection", "").lower()
 
 
+# Most lines are the same in every response, so these three are cached.
+@functools.lru_cache(maxsize=16)
+def _parse_status(line: bytes) -> tuple[int, bool]:
+    """Also returns whether the version keeps connections by default."""
+    if not (found := _STATUS_LINE.match(line)):
+        raise InvalidResponse(f"{line[:40]!r} is not a status line")
+    return int(found[2]), found[1] != b"0"
+
+
+@functools.lru_cache(maxsize=64)
+def _parse_header(line: bytes) -> tuple[str, str]:
+    name, colon, value = line.decode("latin-1").partition(":")
+    if not (name and colon) or " " in name:
+        raise InvalidResponse(f"{line[:40]!r} is not a header")
+    return name.lower(), value.strip()
+
+
+@functools.lru_cache(maxsize=16)
 def _content_length(value: str) -> int:
     if not (length := _LENGTH.fullmatch(value)):
         raise InvalidResponse(f"{value[:40]!r} is not a content-length")
@@ -177,48 +229,3 @@ def _check_body_size(size: int) -> int:
     if size > BODY_BYTES_MAX:
         raise InvalidResponse(f"its body exceeds {BODY_BYTES_MAX} bytes")
     return size
-
-
-def _read_chunks(buffer: bytearray) -> _Step[bytes]:
-    content = bytearray()
-    while True:
-        if not (line := _CHUNK_SIZE.fullmatch((yield from _read_until(buffer, _LINE_END)))):
-            raise InvalidResponse("a chunk has no size")
-        if not (size := int(line[1], 16)):
-            break
-        _check_body_size(len(content) + size)
-        content += yield from _read_exactly(buffer, size)
-        if (yield from _read_exactly(buffer, 2)) != b"\r\n":
-            raise InvalidResponse("a chunk exceeds its size")
-    trailer_bytes = 0
-    while trailer := (yield from _read_until(buffer, _LINE_END)):
-        if (trailer_bytes := trailer_bytes + len(trailer)) > HEAD_BYTES_MAX:
-            raise InvalidResponse(f"its trailers exceed {HEAD_BYTES_MAX} bytes")
-    return bytes(content)
-
-
-def _read_until(buffer: bytearray, end: re.Pattern[bytes]) -> _Step[bytes]:
-    """Consumes the delimiter too, which has at most three bytes."""
-    searched = 0
-    while not (found := end.search(buffer, searched, HEAD_BYTES_MAX)):
-        if len(buffer) >= HEAD_BYTES_MAX:
-            raise InvalidResponse(f"its head or a line exceeds {HEAD_BYTES_MAX} bytes")
-        searched = max(0, len(buffer) - 2)
-        buffer += _required((yield))
-    text = bytes(buffer[: found.start()])
-    del buffer[: found.end()]
-    return text
-
-
-def _read_exactly(buffer: bytearray, size: int) -> _Step[bytes]:
-    while len(buffer) < size:
-        buffer += _required((yield))
-    content = bytes(buffer[:size])
-    del buffer[:size]
-    return content
-
-
-def _required(data: bytes) -> bytes:
-    if not data:
-        raise ConnectionError("the node closed the connection without a response")
-    return data
