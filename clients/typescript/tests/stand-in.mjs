@@ -14,6 +14,10 @@ subscribe("net.client.socket", ({ socket }) => {
   ownSockets.add(socket.on("close", () => ownSockets.delete(socket)));
 });
 
+/** Whether this thread is the client of a server's socket. */
+export const isOwnSocket = ({ remotePort }) =>
+  ownSockets.values().some((it) => it.localPort === remotePort);
+
 /** Repeats `check` until it returns something. */
 export async function eventually(check) {
   for (const deadline = performance.now() + 20_000; performance.now() < deadline; await sleep(10)) {
@@ -36,9 +40,7 @@ export async function serve(t, respond, common = {}) {
     const body = await text(incoming).catch(() => "");
     const { method, url, headers } = incoming;
     const request = { method, url, path: url.split("?")[0], headers, text: body };
-    request.isDirect = ownSockets
-      .values()
-      .some((it) => it.localPort === incoming.socket.remotePort);
+    request.isDirect = isOwnSocket(incoming.socket);
     if (/json/.test(headers["content-type"]) && body) request.body = JSON.parse(body);
     requests.push(request);
     const [status, json, extra] = (await respond(request, response)) ?? [];
