@@ -11,7 +11,11 @@ install_node_packages() {
     npm ci --prefix "$1" --ignore-scripts --no-audit --no-fund >&2
 }
 
-install_python_packages() {
+install_node_peers() {
+  install_node_packages "$node_directory"
+}
+
+install_python_peers() {
   ! cmp --silent "$python_requirements" "$python_venv/requirements.txt" || return 0
   python3 -m venv --clear "$python_venv"
   "$python_venv/bin/pip" install --quiet --requirement "$python_requirements" >&2
