@@ -193,13 +193,18 @@ fn many_ids_are_cancelled_and_rerun_in_their_order_and_fail_alone() {
     let cluster = Cluster::start();
     cluster.run_line("event set e").assert_exit(0, "");
     // More than one request holds.
-    cluster.run_line("job submit e --count 260").assert_exit(0, "");
+    cluster
+        .run_line("job submit e --count 260")
+        .assert_exit(0, "");
     let newest_first = cluster.json(&words("job list --limit 260"));
     let jobs = newest_first["items"].as_array().expect("a list").iter();
     let ids = Vec::from_iter(jobs.map(|job| job["id"].as_str().expect("an id")));
     assert_eq!(ids.len(), 260);
     for (command, field) in [("cancel", "id"), ("rerun", "retry_of")] {
-        let output = cluster.run_line(&format!("job {command} --output json unknown {}", ids.join(" ")));
+        let output = cluster.run_line(&format!(
+            "job {command} --output json unknown {}",
+            ids.join(" ")
+        ));
         assert_ne!(output.code, Some(0));
         assert!(output.stderr.contains("unknown"), "{}", output.stderr);
         let jobs = output
