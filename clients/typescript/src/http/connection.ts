@@ -132,8 +132,11 @@ export class HttpConnection {
   }
 
   #classify(error: NodeJS.ErrnoException): Error {
-    const isUntrusted = (this.#socket as tls.TLSSocket).authorizationError;
-    const isProtocolError = /^(EPROTO$|ERR_SSL_)/.test(error.code ?? "");
+    const code = error.code ?? "";
+    // Deno sets only the code.
+    const isUntrusted =
+      (this.#socket as tls.TLSSocket).authorizationError || /CERT|^UNABLE_TO_VERIFY/.test(code);
+    const isProtocolError = /^(EPROTO$|ERR_SSL_)/.test(code);
     const isHandshake = this.#state === "connecting" && (isUntrusted || isProtocolError);
     return isHandshake ? new HandshakeError(error.message) : error;
   }
