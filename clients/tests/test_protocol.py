@@ -27,7 +27,7 @@ SOURCES = {
     "Probe timeout": ("_http CHECK_TIMEOUT_S", "worker/sender PROBE_TIMEOUT_MS"),
     "Replacement delay": ("_nodes REPLACED_AFTER_S", "worker/nodes REPLACED_AFTER_MS"),
     "Outage pause": ("_sender PROBE_S", "worker/outage PROBE_PAUSE_MS"),
-    "Idle limit": ("_connections IDLE_S", "worker/http IDLE_MS"),
+    "Idle limit": ("_connections IDLE_S", "http/connection IDLE_MS"),
     "Handover time": ("_direct HANDOVER_S", "direct HANDOVER_MS"),
     "Batches in flight": ("_batch IN_FLIGHT_MAX", "worker/batcher BATCHES_MAX"),
     "Slow batch": ("_batch SLOW_AFTER_S", "worker/batcher SLOW_AFTER_MS"),
