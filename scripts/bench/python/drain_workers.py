@@ -49,4 +49,6 @@ else:
         handle(job.params)
 
     handlers = {"drain": compute if SYSTEM == "computing" else handle_job}
-    Fermata(URL).worker(handlers, max_jobs=int(sys.argv[1]), processes=SYSTEM != "python").run()
+    # The client of 0.7.0 rejects `processes`.
+    options = {} if SYSTEM == "python" else {"processes": True}
+    Fermata(URL).worker(handlers, max_jobs=int(sys.argv[1]), **options).run()
