@@ -65,6 +65,8 @@ def chain(side: Side) -> Iterator[Sample]:
 
 def large_params(side: Side) -> Iterator[Sample]:
     """Jobs a second, from the first submission until the server has the last result."""
+    if isinstance(side.server, Cluster):
+        side.server.cli("settings", "set", "params_bytes_max=65536").check_returncode()
     side.start_worker()
     callers = [side.start_caller("submit")]
     while True:

@@ -32,7 +32,7 @@ Method:
   - For the empty and 10ms rows, the queue is filled while ten jobs block the worker. The time runs from
     their release until ten more, at the end of the queue, have started.
   - For the 50kb rows, one caller submits in a plain loop while a worker runs the jobs. The time runs until
-    the server has the last result.
+    the server has the last result. The clusters have params_bytes_max raised to 64 KiB.
   - A chain is a workflow with "run: cluster", a Celery chain or a BullMQ flow. The caller submits one and
     waits for it, and a worker runs the steps.
 
