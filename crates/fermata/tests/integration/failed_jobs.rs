@@ -196,8 +196,8 @@ fn many_ids_are_cancelled_and_rerun_in_their_order_and_fail_alone() {
     cluster
         .run_line("job submit e --count 260")
         .assert_exit(0, "");
-    let newest_first = cluster.json(&words("job list --limit 260"));
-    let jobs = newest_first["items"].as_array().expect("a list").iter();
+    let submitted = cluster.json(&words("job list --limit 260"));
+    let jobs = submitted["items"].as_array().expect("a list").iter().rev();
     let ids = Vec::from_iter(jobs.map(|job| job["id"].as_str().expect("an id")));
     assert_eq!(ids.len(), 260);
     for (command, field) in [("cancel", "id"), ("rerun", "retry_of")] {
@@ -216,6 +216,10 @@ fn many_ids_are_cancelled_and_rerun_in_their_order_and_fail_alone() {
             json!(ids)
         );
     }
-    let newest = cluster.json(&words("job list --limit 1"));
-    assert_eq!(newest["items"][0]["retry_of"], ids[259]);
+    let queued = cluster.json(&words("job list --state queued --limit 260"));
+    let reruns = queued["items"].as_array().expect("a list").iter();
+    assert_eq!(
+        Value::from_iter(reruns.map(|job| job["retry_of"].clone())),
+        json!(ids)
+    );
 }

@@ -170,19 +170,21 @@ class WorkerLoop:
     def _enforce_deadlines(self) -> float:
         """Returns the next one."""
         running, polls = self._ledger.running, self._polls
-        if now() >= polls.usable_until:
+        # Read once, or a deadline that passes during this call would be neither due nor awaited.
+        time = now()
+        if time >= polls.usable_until:
             # No grace applies, because a handler may go on if the lease is renewed after all.
             for execution in running.values():
                 self._stop_handler(execution, LEASE_ENDING)
-        if now() >= polls.exit_at and not all(map(self._executor.kill, running.values())):
+        if time >= polls.exit_at and not all(map(self._executor.kill, running.values())):
             shutdown.exit_now(f"{LEASE_ENDING}, and these jobs still run: {', '.join(running)}")
-        if self._drain_ends is not None and now() >= self._drain_ends:
+        if self._drain_ends is not None and time >= self._drain_ends:
             self.stop("the drain timeout has expired")
-        overdue = [execution for execution, ends in self._grace_ends.items() if now() >= ends]
+        overdue = [execution for execution, ends in self._grace_ends.items() if time >= ends]
         if not all(map(self._executor.kill, overdue)):
             self._on_overdue(overdue)
         times = (polls.usable_until, polls.exit_at, self._drain_ends or 0, *self._grace_ends.values())
-        return min([now() + SLEEP_MAX_S, *(time for time in times if time > now())])
+        return min([time + SLEEP_MAX_S, *(due for due in times if due > time)])
 
     def _on_overdue(self, overdue: list[Execution]) -> None:
         """Only the end of the process stops a function, so that waits for the other jobs."""

@@ -79,7 +79,7 @@ fn counts(cluster: &Cluster) -> (u64, Vec<(u64, u64)>) {
         }
     }
     let window = state.window_usage("rate:shared", now);
-    (window.map_or(0, |it| it.used), sums)
+    (window.map_or(0, |it| it.count), sums)
 }
 
 #[test]

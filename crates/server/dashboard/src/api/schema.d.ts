@@ -2152,6 +2152,12 @@ export interface components {
             requeue?: boolean;
             /** @description False ends the job with this attempt: it is neither retried nor requeued (S188). */
             retry?: boolean | null;
+            /**
+             * @description The worker can begin another job at once. If this completion lets one start there, it is confirmed in the
+             *     same commit and offered with `confirmed` (S238). Ignored until the cluster's upgrade is complete, in a poll
+             *     without `number`, and with `draining` or `busy`.
+             */
+            take_next?: boolean;
             throttled?: components["schemas"]["Throttled"] | null;
         };
         /** @description The status of a pool, bucket, quota, tenant or event, as the CLI and the dashboard show it. */
@@ -2782,8 +2788,8 @@ export interface components {
             /** @description The value of the `Idempotency-Key` header. */
             idempotency_key?: string | null;
             /**
-             * @description The percent-encoded path and query of a submission, take, charge, heartbeat, completion or
-             *     cancellation.
+             * @description The percent-encoded path and query of a submission, take, charge, heartbeat, completion,
+             *     cancellation or rerun.
              */
             path: string;
             /** @description The value of the `traceparent` header. */
@@ -3309,6 +3315,11 @@ export interface components {
          */
         LeaveRequest: {
             /**
+             * @description The attempts that the worker has begun and not reported. With this list, any other attempt that was
+             *     confirmed in advance is refunded and requeued (S238).
+             */
+            holds?: components["schemas"]["AttemptRef"][] | null;
+            /**
              * Format: int64
              * @description Identifies the worker process. It must differ from all earlier incarnations.
              */
@@ -3598,6 +3609,12 @@ export interface components {
              * @description The attempt.
              */
             attempt: number;
+            /**
+             * @description The attempt is active after a completion with `take_next`, and needs no confirmation. It is offered until a poll
+             *     lists it, so the worker must not begin it twice, and must list it until its completion has a result. A worker that
+             *     has begun to drain must ignore it (S238).
+             */
+            confirmed?: boolean;
             /** @description The costs given at submission, by unit or window id (S62). */
             cost?: {
                 [key: string]: number;
@@ -3783,7 +3800,7 @@ export interface components {
             completed?: components["schemas"]["AttemptResult"][];
             /** @description Asks the worker to stop accepting jobs, finish the running ones and leave. */
             drain?: boolean;
-            /** @description Attempts in `starting` that the worker does not hold. */
+            /** @description Attempts that the worker does not hold, and that are `starting` or were confirmed in advance. */
             launches?: components["schemas"]["Offer"][];
             /**
              * Format: int64
