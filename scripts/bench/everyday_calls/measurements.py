@@ -16,6 +16,8 @@ from .sides import JOBS_AT_ONCE, Side, call
 TURN_S = 0.5
 CHAIN_STEPS = 20
 LARGE_PARAMS = {"text": "x" * 50_000}
+# Long enough for the log to outgrow the threshold of a snapshot every few turns.
+LARGE_TURN_S = 3
 IDS = 1000
 
 
@@ -71,7 +73,7 @@ def large_params(side: Side) -> Iterator[Sample]:
     callers = [side.start_caller("submit")]
     while True:
         before, began = side.count("finished"), time.perf_counter()
-        (report,) = call(callers, params=LARGE_PARAMS, seconds=TURN_S)
+        (report,) = call(callers, params=LARGE_PARAMS, seconds=LARGE_TURN_S)
         side.wait_for_count("finished", before + report["calls"])
         yield Sample(report["calls"] / (time.perf_counter() - began), report["cpu_seconds"] * 1e6 / report["calls"])
 

@@ -10,7 +10,7 @@ from .rows import ROWS, matching
 ROW_LIST = "\n".join(f"  {name:18}{row.title}" for name, row in ROWS.items())
 DESCRIPTION = f"""\
 Compares NEW with release 0.7.0 (OLD) and with the peers, and prints a Markdown table. Build both binaries
-with the same profile. A default run takes under 10 minutes on two idle cores. The exit code is 1 if a
+with the same profile. A default run takes about 15 minutes on two idle cores. The exit code is 1 if a
 measurement fails, and does not depend on whether the targets are met.
 
 Rows, in jobs, calls, steps or IDs a second unless they name a unit. Half of a name, such as "submit" or
@@ -32,7 +32,7 @@ Method:
   - For the empty and 10ms rows, the queue is filled while ten jobs block the worker. The time runs from
     their release until ten more, at the end of the queue, have started.
   - For the 50kb rows, one caller submits in a plain loop while a worker runs the jobs. The time runs until
-    the server has the last result. The clusters have params_bytes_max raised to 64 KiB.
+    the server has the last result. Their turns last 3 s, so that they include snapshots. The clusters have params_bytes_max raised to 64 KiB.
   - A chain is a workflow with "run: cluster", a Celery chain or a BullMQ flow. The caller submits one and
     waits for it, and a worker runs the steps.
 
