@@ -35,6 +35,8 @@ const LEAVE_MS = 3000;
 /** How long a process may take to begin its exit. Its event loop may be blocked. */
 const HALT_MS = 1000;
 const SLEEP_MS_MAX = 1000;
+/** The longest that results wait to share a report with those of the jobs that have just begun. */
+const LINGER_MS = 1;
 /** A wrapper such as npm forwards a signal, so that it arrives twice. */
 const DEBOUNCE_MS = 200;
 
@@ -69,6 +71,8 @@ export class WorkerLoop {
   #polls!: Polls;
   #wake = () => {};
   #lastCall = 0;
+  /** Until then, results wait for the first turn of the handlers that have just begun. */
+  #lingerEnds = -Infinity;
   #drainEnds: number | undefined;
   /** Set once the worker stops its jobs. */
   #reportsEnd: number | undefined;
@@ -108,6 +112,7 @@ export class WorkerLoop {
       case "settled":
         this.#unsettled.settle();
         this.#admission.onResponse(this.#lastCall - message[2]);
+        if (message[2] === this.#lastCall) this.#lingerEnds = -Infinity;
         break;
       case "retry":
         this.#onRetryReport(message[2], message[3]);
@@ -158,7 +163,8 @@ export class WorkerLoop {
       [polls.isDraining, polls.isBusy] = [this.#drainEnds !== undefined, this.#admission.isBusy];
       const givesUp = polls.error ?? now() >= (this.#reportsEnd ?? Infinity);
       if (polls.isDraining && (ledger.isEmpty || (givesUp && ledger.running.size === 0))) return;
-      if (!polls.error) nextAt = Math.min(nextAt, polls.send());
+      if (now() < this.#lingerEnds) nextAt = Math.min(nextAt, this.#lingerEnds);
+      else if (!polls.error) nextAt = Math.min(nextAt, polls.send());
       let timer: NodeJS.Timeout | undefined;
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
@@ -325,6 +331,7 @@ export class WorkerLoop {
   #apply(response: PollResponse, forgotten: Set<string>): boolean {
     this.#stopState.setUsableUntil(this.#polls.usableUntil);
     const traces = new Map(Object.entries(response.traceparents ?? {}));
+    const earlierCall = this.#lastCall;
     const changes = [
       ...response.completed.map((result) => this.#onCompleted(result)),
       ...response.started.map((result) => this.#onConfirmed(result, traces.get(result.job))),
@@ -338,6 +345,11 @@ export class WorkerLoop {
         this.#failure = `job ${offer.job} is of an event without a handler; check the worker's filter`;
         this.#drain();
       } else if (!forgotten.has(keyOf(offer))) this.#onOffer(offer, traces.get(offer.job));
+    }
+    if (this.#lastCall > earlierCall && this.#ledger.ended.size > 0) {
+      // Short jobs would otherwise split into two groups for good, each with a commit of its own.
+      this.#lingerEnds = now() + LINGER_MS;
+      this.post(["probe", this.id]);
     }
     // The cluster holds a long poll back while it has only the same offers.
     return changes.includes(true) || response.launches.length > 0;
