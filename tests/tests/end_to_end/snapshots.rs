@@ -34,7 +34,8 @@ pub(crate) async fn purge_log(cluster: &Cluster, leader: u64) {
         ..Settings::default()
     };
     client.put_settings(&settings).await.expect("settings");
-    cluster.define_event(FILLER, json!({})).await;
+    let no_queue = json!({"limits": [{"type": "queue", "amount": 0}]});
+    cluster.define_event(FILLER, no_queue).await;
     let params = format!("\"{}\"", "x".repeat(PARAMS_BYTES_MAX - 2));
     let params = Params::from_json(&params).expect("a string");
     let data = &cluster.node(leader).data;

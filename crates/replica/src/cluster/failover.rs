@@ -25,8 +25,7 @@ use openraft::raft::TransferLeaderRequest;
 use std::io::ErrorKind;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// An exiting process may close its listener last, which resets a probe instead of refusing it.
 const PROBES_MAX: u32 = 5;
@@ -75,7 +74,7 @@ async fn watch_silence(core: &Core, vote: Vote) {
     let (node, leader) = (core.node, vote.leader_id.voted_for);
     let silence = || core.leader_silence();
     loop {
-        wait_for_silence(core.timers, &core.leader_contact, silence).await;
+        wait_for_silence(core.timers, silence).await;
         if core.members().voter_ids().any(|voter| voter == node) {
             tracing::info!(node, leader, "the leader is silent; starting an election");
             campaign(core, vote).await;
@@ -88,22 +87,12 @@ async fn watch_silence(core: &Core, vote: Vote) {
 
 /// Resolves once the leader has been silent for a lease of this node's running time. After a pause,
 /// the leader's messages may be waiting in the sockets, or the leader may have been paused too.
-async fn wait_for_silence(timers: Timers, contact: &Notify, silence: impl Fn() -> Duration) {
-    let (lease, heartbeat) = (timers.lease(), timers.heartbeat());
+async fn wait_for_silence(timers: Timers, silence: impl Fn() -> Duration) {
     let mut observed = Duration::ZERO;
-    while observed < lease {
-        // The first step outlasts the next heartbeat, so its timer never wakes a follower that has a leader.
-        let left = lease - observed;
-        let step = left.saturating_sub(heartbeat * 2).max(heartbeat).min(left);
-        let began = Instant::now();
-        let _ = timeout(step, contact.notified()).await;
-        let was_paused = began.elapsed() > step + heartbeat;
-        let running = if was_paused {
-            step.min(heartbeat)
-        } else {
-            step.min(began.elapsed())
-        };
-        observed = (observed + running).min(silence());
+    while observed < timers.lease() {
+        let interval = timers.heartbeat().min(timers.lease() - observed);
+        sleep(interval).await;
+        observed = (observed + interval).min(silence());
     }
 }
 
@@ -207,14 +196,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silence_ends_one_lease_after_the_last_contact() {
         let last_contact = Instant::now() + Duration::from_millis(1_020);
-        wait_for_silence(TIMERS, &Notify::new(), || last_contact.elapsed()).await;
+        wait_for_silence(TIMERS, || last_contact.elapsed()).await;
         assert_eq!(last_contact.elapsed(), TIMERS.lease());
     }
 
     #[tokio::test(start_paused = true)]
     async fn own_pause_counts_as_one_heartbeat_of_silence() {
-        let (last_contact, contact) = (Instant::now(), Notify::new());
-        let mut silent = pin!(wait_for_silence(TIMERS, &contact, || last_contact.elapsed()));
+        let last_contact = Instant::now();
+        let mut silent = pin!(wait_for_silence(TIMERS, || last_contact.elapsed()));
         assert!(silent.as_mut().now_or_never().is_none());
         tokio::time::advance(TIMERS.lease() * 10).await;
         let resumed = Instant::now();

@@ -100,8 +100,6 @@ pub(crate) struct Core {
     pub(crate) digest_mismatch: Notify,
     /// Monotonic time of the last message from a leader.
     leader_contact_us: AtomicI64,
-    /// Notified whenever that changes.
-    pub(crate) leader_contact: Notify,
     /// The vote of the latest leader that this node has heard of. It does not wait for the disk.
     pub(crate) newest_leader: watch::Sender<Option<Vote>>,
     /// Set while the disk hangs. The node then refuses Raft's requests.
@@ -208,7 +206,6 @@ impl Core {
             optional_auth_s: watch::Sender::new(None),
             digest_mismatch: Notify::new(),
             leader_contact_us: AtomicI64::new(i64::MIN),
-            leader_contact: Notify::new(),
             newest_leader: parts.newest_leader,
             is_withdrawn: watch::Sender::new(false),
             probes: Mutex::default(),
@@ -278,7 +275,6 @@ impl Core {
         }
         let now_us = self.time.monotonic_us();
         let before_us = self.leader_contact_us.swap(now_us, Ordering::Relaxed);
-        self.leader_contact.notify_waiters();
         // The driver may have published another leader, or an unknown one.
         if !was_known || self.is_leader_timed_out(from_us(now_us.saturating_sub(before_us))) {
             self.leader_is_back.notify_one();

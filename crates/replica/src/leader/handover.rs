@@ -8,7 +8,7 @@ use crate::format::raft::NodeId;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Each attempt holds back writes for a moment.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -24,7 +24,7 @@ pub(super) fn needed_successor(core: &Core) -> Option<NodeId> {
 /// Runs until cancelled at the end of the term.
 pub(super) async fn when_unfit(core: &Core) {
     loop {
-        core.time.tick(CHECK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
         let Some(to) = needed_successor(core).filter(|_| core.is_serving()) else {
             continue;
         };

@@ -1,7 +1,6 @@
 //! Probes an idle disk, and withdraws the node while its disk hangs (S140).
 
 use crate::core::Core;
-use crate::platform::time::Clocks;
 use crate::store::Disk;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +12,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const WITHDRAW_AFTER: Duration = Duration::from_secs(10);
 
 /// An idle cluster writes no entries, so only a probe can find that its disk hangs.
-pub(super) async fn probe<D: Disk>(log: D::Log, time: Clocks) {
+pub(super) async fn probe<D: Disk>(log: D::Log) {
     let syncs = D::syncs(&log);
     loop {
         if syncs.is_idle_for(PROBE_INTERVAL) {
@@ -24,13 +23,13 @@ pub(super) async fn probe<D: Disk>(log: D::Log, time: Clocks) {
                 sleep(PROBE_INTERVAL).await;
             }
         }
-        time.tick(CHECK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
 pub(super) async fn withdraw_while_hung(core: Arc<Core>) {
     loop {
-        core.time.tick(CHECK_INTERVAL).await;
+        sleep(CHECK_INTERVAL).await;
         let is_hung = core.network.disks.own.waiting() >= WITHDRAW_AFTER;
         if is_hung == *core.is_withdrawn.borrow() {
             continue;

@@ -171,8 +171,7 @@ pub(crate) async fn open<D: Disk>(
 }
 
 fn watch_disk<D: Disk>(core: &Arc<Core>, log: &D::Log) {
-    core.tasks
-        .spawn(disk_watch::probe::<D>(log.clone(), core.time.clone()));
+    core.tasks.spawn(disk_watch::probe::<D>(log.clone()));
     core.tasks
         .spawn(snapshots::run::<D>(Arc::clone(core), log.clone()));
     if let Some(monitor) = D::monitor(log) {

@@ -30,9 +30,11 @@ const MEASURING_PAUSE_FACTOR: u32 = 3;
 pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
     let monitor = D::monitor(&log);
     let metrics = core.raft.metrics();
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     let (mut newest, mut seen_at) = (None, Instant::now());
     let mut has_warned = false;
     loop {
+        ticks.tick().await;
         let space = check_disk(&core, monitor.as_ref()).await;
         let (snapshot, purged) = {
             let metrics = metrics.borrow_watched();
@@ -69,7 +71,6 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
         if is_due && lacking.is_none() && core.raft.trigger().snapshot().await.is_err() {
             return;
         }
-        core.time.tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -24,13 +24,6 @@ impl Clocks {
         to_us(self.began.elapsed())
     }
 
-    /// Sleeps until the next multiple of `period`. Periodic checks then share their wakeups, which are most
-    /// of what an idle node costs.
-    pub(crate) async fn tick(&self, period: Duration) {
-        let period_us = to_us(period);
-        tokio::time::sleep(from_us(period_us - self.monotonic_us() % period_us)).await;
-    }
-
     pub(crate) fn wall_us(&self) -> i64 {
         self.wall.now_us()
     }

@@ -72,9 +72,7 @@ fn counts(cluster: &Cluster) -> (u64, Vec<(u64, u64)>) {
             let history = state.usage_history(scope, range, Some(&|_| true), options, now);
             let history = history.expect("a history");
             let of_tenant = history.tenants.iter().find(|(name, _)| **name == *"acme");
-            let of_tenant = of_tenant
-                .map(|(_, counts)| counts.clone())
-                .unwrap_or_default();
+            let of_tenant = of_tenant.map_or_default(|(_, counts)| counts.clone());
             sums.extend([history.total.counts, of_tenant].map(|it| (it.starts, it.units_of(unit))));
         }
     }

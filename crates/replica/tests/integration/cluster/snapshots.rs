@@ -4,8 +4,10 @@ use crate::cluster::harness::{
     Cluster, PARAMS_BYTES, eventually, large_submission, propose, submit,
 };
 
-/// Enough log to trigger a snapshot.
-const LOG_BYTES: usize = 70 << 20;
+/// Enough log to trigger a snapshot, besides the params that the state keeps.
+const LOG_BYTES: usize = 80 << 20;
+/// Later submissions repeat these jobs, and so grow only the log.
+const KEPT_JOBS: usize = (10 << 20) / PARAMS_BYTES;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_node_catches_up_from_snapshot() {
@@ -13,8 +15,8 @@ async fn new_node_catches_up_from_snapshot() {
     let leader = cluster.leader().await;
     let jobs = LOG_BYTES / PARAMS_BYTES;
     for from in (0..jobs).step_by(25) {
-        let batch =
-            (from..jobs.min(from + 25)).map(|number| large_submission(&format!("j{number}")));
+        let batch = (from..jobs.min(from + 25))
+            .map(|number| large_submission(&format!("j{}", number % KEPT_JOBS)));
         leader
             .propose_all(batch.collect())
             .await

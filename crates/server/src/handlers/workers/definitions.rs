@@ -141,8 +141,8 @@ pub(crate) async fn leave(
         .await?;
     let holder = from_api::holder(&worker, incarnation);
     if let Some(holds) = holds {
-        // Going offline first keeps a delayed report from taking another job.
-        app.propose(deadline, Command::WorkerOffline(holder.clone()))
+        // Draining first keeps a delayed report from taking another job.
+        app.propose(deadline, Command::WorkerDraining(holder.clone()))
             .await?;
         let holds = holds.into_iter().collect();
         let refunds = app
