@@ -128,7 +128,7 @@ fn frees_scarce_space(growth: Growth, space: DiskSpace) -> bool {
 /// Whether the log has outgrown the last snapshot, or most of the jobs on disk are gone. Both
 /// thresholds scale with the snapshot, which bounds the cost of writing it.
 ///
-/// Large params do not count as far as the state may still have them. A snapshot would only write them again,
+/// Large params count only beyond the size of the state, which may still hold them. A snapshot would only write them again,
 /// which saves neither space nor time at a restart.
 fn needs_snapshot(growth: Growth, shrinkage: Shrinkage, state_bytes: u64) -> bool {
     let half = growth.snapshot_bytes / 2;

@@ -35,8 +35,8 @@ its owner's jobs. For a workflow with `run: cluster`, or one of its failed steps
 the steps that did not succeed.
 
 If a full queue or a rate leaves no room for some reruns, the exit code is 4. Run the command again
-later, or use --wait with a filter. It is also 4 if every match is a step that a script submitted to a workflow
-that has ended, since those cannot be rerun.
+later, or use --wait with a filter. It is also 4 if every match is a step that a script submitted
+to a workflow that has ended, since those cannot be rerun.
 
 Examples:
   fermata job rerun import-7

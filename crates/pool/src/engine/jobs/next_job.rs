@@ -1,7 +1,7 @@
-//! Confirms a worker's next job with its last completion, so that a busy worker needs one commit for each job (S238).
+//! Confirms a worker's next job with its last completion, so that a backlog needs one commit for each job (S238).
 //!
 //! The worker may run such an attempt as soon as it hears of it, so no takeover can refund it. Only the worker can
-//! say that it never did.
+//! say that it never received the attempt.
 
 use alloc::sync::Arc;
 

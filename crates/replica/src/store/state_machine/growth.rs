@@ -14,7 +14,7 @@ const ORDINARY_ITEM_BYTES_MAX: u64 = 1 << 10;
 pub struct Growth {
     /// Entry bytes applied since the last snapshot began.
     pub log_bytes: u64,
-    /// The part of those by which commands exceeded the ordinary size.
+    /// The part of `log_bytes` that is large params, estimated from the sizes of the entries.
     pub bulk_bytes: u64,
     /// Size of the last snapshot, or 0 if there is none.
     pub snapshot_bytes: u64,

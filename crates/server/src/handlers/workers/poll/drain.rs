@@ -38,7 +38,7 @@ pub(super) fn commands(
     declines.chain(drain).collect()
 }
 
-/// Refunds the attempts that were confirmed in advance, and that a worker which takes no more jobs does not hold.
+/// The commands that refund the attempts which were confirmed in advance and are not in `holds`. The worker must be draining.
 pub(in crate::handlers::workers) fn unreceived(
     state: &ClusterState,
     holder: &Holder,

@@ -6,8 +6,8 @@
 //! idle workers cause no extra round trips.
 //!
 //! Offers are not committed. A `starting` attempt is offered until it is confirmed, so a lost
-//! response is harmless and the worker discards duplicates. So is one that a completion has confirmed in
-//! advance, until a poll lists it (S238).
+//! response is harmless and the worker discards duplicates. An attempt that a completion has confirmed in
+//! advance is offered until a poll lists it (S238).
 //!
 //! The leader keeps a poll history (`state::polls`) for the duration of its term. It decides only
 //! when to respond and when an attempt is missing, that is, unlisted in two consecutive polls.
@@ -87,7 +87,7 @@ pub(crate) async fn poll(
             PollWait::new(body.wait_ms, deadline),
         )));
     }
-    // Only numbered polls show whether the worker has received such a job.
+    // A lost offer is repeated in the newest poll, which the leader can tell only by its number.
     let may_take_next = body.number.is_some()
         && !body.draining
         && !body.busy
