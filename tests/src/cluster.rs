@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use fermata_api::cluster::ClusterView;
-use fermata_client::{Client, ClientError, ClientOptions};
+use fermata_client::{Client, ClientOptions};
 use http::StatusCode;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -119,6 +119,24 @@ pub struct Node {
 }
 
 impl Node {
+    /// The index and the digest that the node would restart with. It locks its directory, so this
+    /// inspects a copy, which can be unreadable if the node wrote meanwhile.
+    async fn state_on_disk(&self) -> Option<(u64, String)> {
+        let scratch = tempfile::tempdir().expect("a temporary directory");
+        let copy = scratch.path().join("data");
+        let mut cp = Command::new("cp");
+        let copied = cp.arg("-R").arg(&self.data).arg(&copy).status().await;
+        copied.expect("cp runs").success().then_some(())?;
+        let mut inspect = Command::new(binary());
+        inspect.arg("inspect").arg(&copy).args(["--output", "json"]);
+        let output = inspect.output().await.expect("the binary runs");
+        eprint!("{}", String::from_utf8_lossy(&output.stderr));
+        let report: Value = serde_json::from_slice(&output.stdout).ok()?;
+        let state = &report["state"];
+        let digest = state["digest"].as_str()?.to_owned();
+        Some((state["applied"]["index"].as_u64()?, digest))
+    }
+
     fn new(id: u64, directory: &Path, host: Host, binary: &Path) -> Self {
         let any_port = SocketAddr::new(host.address, 0);
         Self {
@@ -470,37 +488,21 @@ impl Cluster {
         .await;
     }
 
-    /// Kills the nodes of an idle cluster, and asserts that their disks hold the same state (S37).
-    pub async fn assert_same_state(&mut self) {
-        // A node writes its commit index only with the next entry, so log one that changes no job.
-        self.wait_until_all_applied().await;
-        let rejected = self.client().cancel_job("no-such-job").await;
-        assert!(
-            rejected.as_ref().is_err_and(ClientError::is_refused),
-            "{rejected:?}"
-        );
-        self.wait_until_all_applied().await;
-        // The leader goes last, or the others could elect a new one, which writes entries.
-        let leader = self.leader().await;
-        let mut ids: Vec<u64> = self.nodes.iter().map(|node| node.id).collect();
-        ids.sort_by_key(|id| *id == leader);
-        let mut states = Vec::new();
-        for id in &ids {
-            self.kill(*id).await;
-        }
-        for id in ids {
-            let mut command = Command::new(binary());
-            command.arg("inspect").arg(&self.node(id).data);
-            let output = command.args(["--output", "json"]).output().await;
-            let output = output.expect("the binary runs");
-            let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            let state = &report["state"];
-            let state = (state["applied"]["index"].as_u64(), state["digest"].clone());
-            states.push((id, state));
-        }
-        let are_readable = states.iter().all(|(_, state)| state.0.is_some());
-        let are_equal = states.iter().all(|(_, state)| *state == states[0].1);
-        assert!(are_readable && are_equal, "{states:?}");
+    /// Asserts that the disks of an idle cluster hold the same state (S37).
+    pub async fn assert_same_state(&self) {
+        // Each node writes its commit index in its own time, with the next entry or disk probe.
+        let states = wait_for("every disk has the last commit", DEADLINE, async || {
+            let mut states = Vec::new();
+            for node in &self.nodes {
+                states.push(node.state_on_disk().await?);
+            }
+            let status = self.view(self.leader().await).await?;
+            let last = status.nodes.iter().filter_map(|node| node.last_index).max()?;
+            let are_current = states.iter().all(|(index, _)| *index == last);
+            are_current.then_some(states)
+        })
+        .await;
+        assert!(states.iter().all(|state| *state == states[0]), "{states:?}");
     }
 
     /// The command that starts the node. Node 1 bootstraps, and the others join.
