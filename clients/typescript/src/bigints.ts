@@ -1,4 +1,4 @@
-// Keeps the integers of params that a number cannot hold.
+// Keeps the integers of params and values that a number cannot hold.
 import { parseJson } from "./json";
 
 /** `rawJSON` is missing from the library of the compiler that ESLint uses. */
@@ -8,25 +8,28 @@ const json = JSON as JSON & { rawJSON: (text: string) => unknown };
 const LARGE = /\d{17}|9\d{15}/;
 
 /**
- * Parses a response of the cluster. Large integers in `params` become bigints.
+ * Parses a response of the cluster. Large integers in params and values become bigints.
  * @internal
  */
 export function parseResponse(text: string): unknown {
   const body = parseJson(text);
-  if (body === undefined || !text.includes('"params":') || !LARGE.test(text)) return body;
+  const hasUserData = text.includes('"params":') || text.includes('"value":');
+  if (body === undefined || !hasUserData || !LARGE.test(text)) return body;
   const exact: unknown = JSON.parse(text, (_, value: unknown, context?: { source?: string }) => {
     const source = context?.source ?? "";
     return /^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value;
   });
-  return withExactParams(body, exact);
+  return withExactData(body, exact);
 }
 
-function withExactParams(body: unknown, exact: unknown): unknown {
+function withExactData(body: unknown, exact: unknown): unknown {
   if (typeof body === "object" && body) {
     const [fields, exactFields] = [body, exact] as Record<string, unknown>[];
     for (const key of Object.keys(body)) {
-      if (key === "params") fields![key] = exactFields![key];
-      else withExactParams(fields![key], exactFields![key]);
+      // An override has a `value` too, but only a job or step has a `result`.
+      const isUserData = key === "params" || (key === "value" && "result" in body);
+      if (isUserData) fields![key] = exactFields![key];
+      else withExactData(fields![key], exactFields![key]);
     }
   }
   return body;

@@ -11,9 +11,10 @@ import { checkSubmitOptions, encodeSubmission, Job, type SubmitOptions } from ".
 import type { QuotaChoice } from "./limiter";
 import { checkNames, checkNoOptions, isLiteral } from "./options";
 import type { PresetChoice } from "./presets";
-import { decodeError, jobPath, type JobView } from "./protocol";
+import { decodeError, isFailed, jobPath, type JobView } from "./protocol";
 import { FETCH_OPTIONS, Quota } from "./quota";
 import { Session } from "./session";
+import { briefJob } from "./worker/answer";
 
 /** A client for one cluster. It connects on first use and does not need to be closed. */
 export class Fermata {
@@ -71,8 +72,8 @@ export class Fermata {
     const body = stringifyExactly(encodeSubmission(id, event, spec, tenant));
     return this.#session.declared.withQuota(quota, async () => {
       const outcome = await this.#session.submit(body, id === options.id);
-      if (typeof outcome === "string") return new Job(this.#session, { id, state: outcome });
-      if ("error" in outcome) throw decodeError(outcome.error);
+      if (typeof outcome === "string") return new Job(this.#session, briefJob(id, outcome));
+      if (isFailed(outcome)) throw decodeError(outcome.error);
       for (const text of outcome.warnings ?? []) this.#session.warn(`event "${event}": ${text}`);
       return new Job(this.#session, outcome);
     });

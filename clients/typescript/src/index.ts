@@ -19,6 +19,8 @@ export type { Reported } from "./handlers/messages";
 export type { Handler, WorkerOptions } from "./handlers/options";
 export { RunningJob } from "./handlers/running-job";
 export type { JobReport, RunningJobFields } from "./handlers/running-job";
+export type { SpawnedChild, SpawnOptions } from "./handlers/spawn";
+export type { Step, StepResult } from "./handlers/steps";
 export type { Worker } from "./handlers/worker";
 export type {
   InlineLimit,
@@ -35,7 +37,7 @@ export type { Permit } from "./permit";
 export { presets } from "./presets";
 export type { Preset, PresetChoice, PresetName } from "./presets";
 export type { Price, PriceFunction, Prices } from "./prices";
-export type { Cost, FencingToken, JobResult, JobState } from "./protocol";
+export type { ChildCounts, Cost, FencingToken, JobResult, JobState } from "./protocol";
 export type { ModelUsage } from "./tally";
 export type { Limit, QuotaCounts, Reason, Spending, TenantStatus } from "./tenants";
 export type {

@@ -1,9 +1,10 @@
 import type { Tenant } from "./context";
 import { checkCost } from "./cost";
-import { ApiError } from "./errors";
+import { ApiError, FermataError } from "./errors";
 import { encodeLimits, type InlineLimit } from "./inline-limits";
 import { checkBoolean, checkNames, checkNoOptions, checkOptions } from "./options";
 import {
+  type ChildCounts,
   type Cost,
   jobPath,
   type JobResult,
@@ -11,6 +12,7 @@ import {
   type JobView,
   submissionTenantFields,
   type TenantChoice,
+  VALUES_FORMAT,
 } from "./protocol";
 import type { Session } from "./session";
 import { checkMs } from "./time";
@@ -58,6 +60,14 @@ const SUBMIT_OPTIONS =
 /** @internal */
 export const checkSubmitOptions = (options: SubmitOptions) => checkNames(options, SUBMIT_OPTIONS);
 
+/** Only the handler knows the shape of its job's value. */
+// eslint-disable-next-line @typescript-eslint/no-explicit-any
+export type AnyValue = any;
+
+type StoredValue = Pick<JobView, "value" | "value_error">;
+
+const CHILDREN_PAGE = 1000;
+
 /** A job as it was when it was read. */
 export class Job {
   readonly id: string;
@@ -73,6 +83,13 @@ export class Job {
   readonly reason: string | undefined;
   /** The worker's description of the result. */
   readonly description: string | undefined;
+  /** Why it failed, in one line. */
+  readonly error: string | undefined;
+  readonly tenant: string | undefined;
+  /** The ID of the job that spawned it. */
+  readonly parent: string | undefined;
+  /** Set once an attempt that spawned children has succeeded. */
+  readonly childCounts: ChildCounts | undefined;
   /** Whether `submit` returned a waiting job with the same `dedupKey`. */
   readonly deduplicated: boolean;
   /** What `submit` logged, such as that it joined a job with other params. */
@@ -84,6 +101,7 @@ export class Job {
   /** The ID of this job's rerun. */
   readonly retriedAs: string | undefined;
   readonly #session: Session;
+  readonly #stored: StoredValue;
 
   /** @internal */
   constructor(session: Session, view: Omit<JobView, "attempt">) {
@@ -96,11 +114,43 @@ export class Job {
     this.code = view.code;
     this.reason = view.reason;
     this.description = view.description;
+    this.error = view.error;
+    this.tenant = view.tenant;
+    this.parent = view.parent;
+    this.childCounts = view.child_counts;
+    this.#stored = view;
     this.deduplicated = Boolean(view.deduplicated);
     this.warnings = view.warnings ?? [];
     this.replacedBy = view.replaced_by;
     this.retryOf = view.retry_of;
     this.retriedAs = view.retried_as;
+  }
+
+  /**
+   * What its handler returned, or null. Throws if the job has not succeeded, or the value was not
+   * stored. Logging or spreading a job leaves it out.
+   */
+  get value(): AnyValue {
+    const name = `job ${this.id}`;
+    if (!this.ended && !this.succeeded) {
+      throw new FermataError(
+        `${name} has no value, because it has not ended; use the job that wait() returns`,
+      );
+    }
+    const failure = this.succeeded ? undefined : (this.error ?? this.reason ?? `code ${this.code}`);
+    const value = readValue(name, failure, this.#stored);
+    const { format } = this.#session;
+    if (value !== null || !format || format >= VALUES_FORMAT) return value;
+    throw new FermataError(
+      `the value of ${name} was not stored: that needs cluster format ${VALUES_FORMAT}, and the cluster has ${format}`,
+    );
+  }
+
+  /** Its children in the order of spawning, with their values. They are read a page at a time. */
+  children(): AsyncIterable<Job>;
+  children(options?: unknown): AsyncIterable<Job> {
+    checkNoOptions(options);
+    return childrenOf(this.#session, this.id);
   }
 
   /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
@@ -147,6 +197,31 @@ export class Job {
     checkNoOptions(options);
     const path = `${jobPath(this.id)}/retry`;
     return new Job(this.#session, await this.#session.request({ method: "POST", path }));
+  }
+}
+
+/**
+ * `failure` is why the job or step did not succeed, if it did not.
+ * @internal
+ */
+export function readValue(name: string, failure: string | undefined, stored: StoredValue): unknown {
+  if (failure !== undefined) throw new FermataError(`${name} did not succeed: ${failure}`);
+  if (stored.value_error === undefined) return stored.value ?? null;
+  throw new FermataError(`the value of ${name} was not stored: ${stored.value_error}`);
+}
+
+/**
+ * With `step`, the children of that earlier step of the job.
+ * @internal
+ */
+export async function* childrenOf(session: Session, id: string, step?: string): AsyncIterable<Job> {
+  const query = new URLSearchParams({ limit: `${CHILDREN_PAGE}`, ...(step && { step }) });
+  for (;;) {
+    const request = { method: "GET", path: `${jobPath(id)}/children?${query.toString()}` } as const;
+    const { items, after } = await session.request<{ items: JobView[]; after?: string }>(request);
+    for (const item of items) yield new Job(session, item);
+    if (!after) return;
+    query.set("after", after);
   }
 }
 

@@ -67,23 +67,39 @@ export type JobState = "delayed" | "queued" | "starting" | "active" | "complete"
 /** `rejected` means that a limit aborted the job at its submission. */
 export type JobResult = "succeeded" | "failed" | "cancelled" | "rejected";
 
+/** The first cluster format that stores values. */
+export const VALUES_FORMAT = 8;
+
+export interface ChildCounts {
+  total: number;
+  succeeded: number;
+  /** Those that failed for good, were cancelled or were aborted. */
+  failed: number;
+}
+
 /** The fields of the HTTP API's job that this package reads. */
 export interface JobView {
   id: string;
   state: JobState;
   attempt: number;
   cancel?: boolean;
+  child_counts?: ChildCounts;
   code?: number;
   cost?: Cost;
   deduplicated?: boolean;
   description?: string;
   ended_at?: string;
+  error?: string;
+  parent?: string;
   reason?: string;
   replaced_by?: string;
   result?: JobResult;
   retried_as?: string;
   retry_of?: string;
   start_index?: FencingToken;
+  tenant?: string;
+  value?: unknown;
+  value_error?: string;
   warnings?: string[];
 }
 
@@ -286,8 +302,8 @@ export interface Operations {
 
 /** The operations that carry many calls, and what each of those calls gets. */
 export interface Outcomes {
-  /** Only the state, if the caller can derive the other fields from its request. */
-  submit: JobState | JobView | Failed;
+  /** Only the state and any tenant, if the caller can derive the other fields from its request. */
+  submit: JobState | `${JobState} ${string}` | JobView | Failed;
   tryTake: [error?: ErrorData, rate?: RateLeft];
   /** A warning, if the cluster did not accept the whole report. */
   release: string | undefined;
@@ -306,6 +322,10 @@ export interface TightestRate {
 export interface Failed {
   error: ErrorData;
 }
+
+/** A job that failed has an `error` too, but that is text. */
+export const isFailed = (outcome: JobView | Failed): outcome is Failed =>
+  typeof outcome.error === "object";
 
 export type Call = {
   [K in keyof Operations]: [type: K, id: number, client: number, ...Operations[K][0]];
@@ -330,6 +350,7 @@ export type FromWorker =
   | [type: "granted", id: number, values: unknown[]]
   | [type: "warning", id: number, message: string]
   | [type: "route", client: number, LeaderRoute | undefined]
+  | [type: "format", client: number, format: number]
   // Another cluster has taken the place of the one that it knew.
   | [type: "replaced", client: number]
   | [type: "lost", lease: number, reason: string]

@@ -7,7 +7,7 @@ import { FermataError, Unavailable } from "./errors";
 import { currentAttempt } from "./handlers/attempt";
 import type { ApiRequest, Connection, Demand, Operations, PackedReport } from "./protocol";
 import { type Route, routing } from "./routing";
-import { begin, call, clusterIdentity, type Reply } from "./thread";
+import { begin, call, clusterFormat, clusterIdentity, type Reply } from "./thread";
 import { now } from "./time";
 
 const FAIL_OPEN_WARNING_INTERVAL_MS = 10_000;
@@ -62,6 +62,14 @@ export class Session {
     return clusterIdentity(this.#settings);
   }
 
+  /**
+   * The cluster's format, or 0 until a response has named it.
+   * @internal
+   */
+  get format(): number {
+    return clusterFormat(this.#routed?.settings ?? this.#ownSettings);
+  }
+
   /** The test node that this client uses instead of its own cluster. */
   get #route(): Route | undefined {
     return this.#isRoutable ? routing()?.routes.at(-1) : undefined;
@@ -106,7 +114,11 @@ export class Session {
   call<K extends keyof Operations>(type: K, args: Operations[K][0], signal?: AbortSignal) {
     const send = (signal?: AbortSignal) => call(this.#settings, type, args, signal, this);
     const attempt = WAITS.has(type) ? currentAttempt.getStore() : undefined;
-    return attempt ? attempt.interruptible(signal, send) : send(signal);
+    if (!attempt) return send(signal);
+    const waiting = attempt.interruptible(signal, send);
+    if (type !== "wait") return waiting;
+    attempt.listener.onJobWait(1);
+    return waiting.finally(() => attempt.listener.onJobWait(-1));
   }
 
   /**

@@ -66,6 +66,8 @@ test("every constructor and method rejects an unknown option, unless it is undef
     preset: [(it) => quota.fetch({ refusal, ...it }), "usage"],
     price: [(it) => quota.fetch("openai", { prices: { m: { input: 1, ...it } } }), "cachedInput"],
     "Job.wait": [(it) => job.wait(it), "signal"],
+    "Job.children": [(it) => job.children(it), "none"],
+    "RunningJob.spawn": [(it) => new RunningJob().spawn("e", it), "tenant"],
     "Job.cancel": [(it) => job.cancel(it), "none"],
     "Job.promote": [(it) => job.promote(it), "priority"],
     "Job.retry": [(it) => job.retry(it), "none"],

@@ -3,16 +3,22 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { follow } from "../abort";
 import { JobStopped } from "../errors";
 import { type Stop, STOP_REASONS } from "./messages";
+import type { Spawns } from "./spawn";
 
 /** @internal */
 export interface AttemptListener {
   onRetryReport(retry: boolean): void;
   /** An error of the job's code that nothing has caught, also after the job's end. */
   onStrayError(error: unknown): void;
+  /** A wait for another job has begun or ended. */
+  onJobWait(change: 1 | -1): void;
 }
 
 /** @internal */
 export class Attempt {
+  hasReturned = false;
+  /** Set by the handler's first `spawn`. */
+  spawns: Spawns | undefined;
   #stop: Stop | undefined;
   /** Created on demand, because it is costly. */
   #controller: AbortController | undefined;

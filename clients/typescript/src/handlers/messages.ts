@@ -26,8 +26,18 @@ export interface Offer {
   tenant?: string;
   scheduled_at?: string;
   scheduled_at_local?: string;
+  first_run?: string;
+  has_earlier_steps?: boolean;
   /** A completion with `take_next` has confirmed it. */
   confirmed?: boolean;
+}
+
+/** Cloning the other fields of an offer would cost as much again. */
+export function forHandler(offer: Offer): Offer {
+  const { job, attempt, event, params, tenant, scheduled_at, scheduled_at_local } = offer;
+  const fields = { job, attempt, event, params, tenant, scheduled_at, scheduled_at_local };
+  const { first_run, has_earlier_steps } = offer;
+  return first_run ? { ...fields, first_run, has_earlier_steps } : fields;
 }
 
 /** What `report()` has recorded, in the form of the HTTP API. */
@@ -40,7 +50,14 @@ export interface Reported {
 export interface Result extends Reported {
   code: number;
   description?: string;
+  /** JSON text. */
+  value?: string;
+  value_error?: string;
+  /** The JSON text of each child. The completion has only their number. */
+  spawned?: string[];
 }
+
+export const CODE_INTERRUPTED = 75;
 
 export const STOP_REASONS = {
   cancelled: "it was cancelled",

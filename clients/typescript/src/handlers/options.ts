@@ -9,7 +9,7 @@ import type { RunningJob } from "./running-job";
 const EVENTS_MAX = 32;
 const JOBS_MAX = 100_000;
 
-/** The job succeeds when it returns, and fails if it throws. */
+/** The job succeeds when it returns, and fails if it throws. What it returns is the job's value. */
 export type Handler = (job: RunningJob) => unknown;
 
 export interface WorkerOptions {

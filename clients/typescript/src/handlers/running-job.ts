@@ -1,9 +1,12 @@
+import { parseResponse } from "../bigints";
 import { checkCost } from "../cost";
-import { shown } from "../errors";
+import { FermataError, shown } from "../errors";
 import { checkBoolean, checkNames } from "../options";
 import type { Cost } from "../protocol";
 import type { Attempt } from "./attempt";
 import type { Reported } from "./messages";
+import { type SpawnedChild, type SpawnOptions, Spawns } from "./spawn";
+import type { Step } from "./steps";
 
 const COST_NAMES_MAX = 16;
 const THROTTLED_S_MAX = 366 * 86_400;
@@ -20,8 +23,13 @@ export interface RunningJobFields<Params = AnyParams> {
   attempt?: number;
   scheduledAt?: Date;
   scheduledAtLocal?: string;
+  firstRun?: string;
+  steps?: Record<string, Partial<Step>>;
   signal?: AbortSignal;
 }
+
+type Steps = Record<string, Step>;
+
 const FIELDS = [
   "id",
   "event",
@@ -30,6 +38,8 @@ const FIELDS = [
   "attempt",
   "scheduledAt",
   "scheduledAtLocal",
+  "firstRun",
+  "steps",
   "signal",
 ];
 
@@ -61,15 +71,24 @@ export class RunningJob<Params = AnyParams> {
   readonly scheduledAt: Date | undefined;
   /** The same in RFC 3339 with the schedule's offset, so that it begins with the local date. */
   readonly scheduledAtLocal: string | undefined;
+  /** For a step of a workflow, the ID of its run, or of the first run that this one reruns. */
+  readonly firstRun: string | undefined;
   /** What `report` has recorded, in the form of the HTTP API. */
   readonly reported: Reported = {};
   readonly #attempt: Attempt | undefined;
   #signal: AbortSignal | undefined;
+  #spawns: Spawns | undefined;
+  readonly #readSteps: (() => Promise<Steps>) | undefined;
+  #steps: Promise<Steps> | undefined;
 
   constructor(fields?: RunningJobFields<Params>);
   /** @internal */
-  constructor(fields: RunningJobFields<Params>, attempt: Attempt);
-  constructor(fields: RunningJobFields<Params> = {}, attempt?: Attempt) {
+  constructor(fields: RunningJobFields<Params>, attempt: Attempt, readSteps?: () => Promise<Steps>);
+  constructor(
+    fields: RunningJobFields<Params> = {},
+    attempt?: Attempt,
+    readSteps?: () => Promise<Steps>,
+  ) {
     if (!attempt) checkNames(fields, FIELDS);
     this.id = fields.id ?? "test";
     this.event = fields.event ?? "test";
@@ -80,6 +99,9 @@ export class RunningJob<Params = AnyParams> {
     this.scheduledAtLocal = fields.scheduledAtLocal ?? fields.scheduledAt?.toISOString();
     this.#attempt = attempt;
     this.#signal = fields.signal;
+    this.firstRun = fields.firstRun;
+    this.#readSteps = readSteps;
+    this.#steps = fields.steps && Promise.resolve(fields.steps as Steps);
   }
 
   /** Aborted with `JobStopped` once the job must stop. */
@@ -90,6 +112,34 @@ export class RunningJob<Params = AnyParams> {
   /** The W3C trace context of the job's submission. */
   get traceparent(): string | undefined {
     return this.#attempt?.traceparent;
+  }
+
+  /** The steps of its workflow that this one comes after, by node. They are read on first use. */
+  get steps(): Promise<Record<string, Step>> {
+    if (!this.#readSteps) return (this.#steps ??= Promise.resolve({}));
+    return (this.#steps ??= this.#readSteps().catch((error) => {
+      // The next use tries again.
+      this.#steps = undefined;
+      throw error;
+    }));
+  }
+
+  /** What `spawn` has recorded, in the form of the HTTP API. */
+  get spawned(): SpawnedChild[] {
+    return parseResponse(`[${this.#spawns?.children.join() ?? ""}]`) as SpawnedChild[];
+  }
+
+  /**
+   * Adds a child job. The children start once this attempt has succeeded, and the job ends when they
+   * all have. If this throws, the attempt fails, even if the handler catches the error.
+   */
+  spawn(event: string, options: SpawnOptions = {}): void {
+    if (this.#attempt?.hasReturned) {
+      throw new FermataError(`job ${this.id} cannot spawn, because its handler has returned`);
+    }
+    this.#spawns ??= new Spawns();
+    if (this.#attempt) this.#attempt.spawns = this.#spawns;
+    this.#spawns.add(event, options);
   }
 
   /** Throws `JobStopped` once the job must stop. It also works while the event loop is blocked. */

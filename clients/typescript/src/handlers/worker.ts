@@ -25,7 +25,10 @@ import {
 } from "./messages";
 import { checkWorker, type Handler, type WorkerOptions } from "./options";
 import { RunningJob } from "./running-job";
+import { readSteps } from "./steps";
 import { monitorStrayErrors } from "./stray-errors";
+import { encodeValue } from "./value";
+import { WaitingHandlers } from "./waiting";
 
 interface Call {
   attempt: Attempt;
@@ -42,6 +45,7 @@ export class Worker {
   readonly #stopState = new SharedStopState();
   readonly #children = new Children();
   readonly #calls = new Map<number, Call>();
+  readonly #waiting: WaitingHandlers;
   /** The ID of its operation on the worker thread, once it runs. */
   #id: number | undefined;
   #isDrained = false;
@@ -56,6 +60,9 @@ export class Worker {
     this.#settings = checkWorker(handlers, options);
     this.#session = session;
     this.#handlers = new Map(Object.entries(handlers));
+    this.#waiting = new WaitingHandlers(this.#settings.maxJobs, (it) =>
+      guarded(() => session.warn(it)),
+    );
   }
 
   /**
@@ -194,27 +201,36 @@ export class Worker {
     guarded(() => this.#session.warn(`${what}: ${details}`));
   }
 
-  async #call(call: number, offer: Offer, traceparent: string | undefined): Promise<void> {
-    const { job: id, event, params, tenant, scheduled_at: due } = offer;
+  #prepare(call: number, offer: Offer, traceparent: string | undefined): Call {
+    const { job: id, event, params, tenant, scheduled_at: due, first_run: firstRun } = offer;
     const readStop = () => this.#stopState.stopOf(call, now());
-    const attempt = new Attempt(id, traceparent, readStop, {
+    const attempt: Attempt = new Attempt(id, traceparent, readStop, {
       onRetryReport: (retry) => {
         post(["retry", this.#id!, call, retry]);
         // The handler may go on to block the event loop.
         flush();
       },
       onStrayError: (error) => this.#onStrayError(call, offer, error),
+      onJobWait: (change) => {
+        if (!attempt.hasReturned) this.#waiting.count(call, change);
+      },
     });
     const times = {
       scheduledAt: due ? new Date(due) : undefined,
       scheduledAtLocal: offer.scheduled_at_local,
     };
-    const fields = { id, event, params, tenant, attempt: offer.attempt, ...times };
-    const job = new RunningJob(fields, attempt);
+    const fields = { id, event, params, tenant, attempt: offer.attempt, firstRun, ...times };
+    const steps = offer.has_earlier_steps ? () => readSteps(this.#session, id) : undefined;
+    return { attempt, job: new RunningJob(fields, attempt, steps) };
+  }
+
+  async #call(call: number, offer: Offer, traceparent: string | undefined): Promise<void> {
+    const { job: id, event } = offer;
+    const running = this.#prepare(call, offer, traceparent);
+    const { attempt, job } = running;
     const lender = new JobLender(this.#session, offer);
     const result: Result = { code: 1 };
     let hasChildError: boolean | undefined;
-    const running: Call = { attempt, job };
     this.#calls.set(call, running);
     try {
       job.check();
@@ -226,6 +242,10 @@ export class Worker {
           "the handler returned a generator; expected a function that does not yield",
         );
       }
+      if (value !== undefined) Object.assign(result, encodeValue(value));
+      // A parent must not succeed with only some of its children.
+      if (attempt.spawns?.failure) throw attempt.spawns.failure.error;
+      if (attempt.spawns) result.spawned = attempt.spawns.children;
       result.code = 0;
     } catch (error) {
       if (attempt.interruptedBy && guarded(() => isStop(error))) result.code = 0;
@@ -235,6 +255,8 @@ export class Worker {
         this.#logError(`job ${id} of event "${event}" failed`, error, result.description);
       }
     }
+    attempt.hasReturned = true;
+    this.#waiting.remove(call);
     lender.close();
     let cause: Cause | undefined = attempt.interruptedBy;
     if (

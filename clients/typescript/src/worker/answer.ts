@@ -3,6 +3,7 @@ import { pick } from "../json";
 import {
   decodeError,
   type ErrorData,
+  type JobState,
   type JobView,
   type Outcomes,
   type RateLeft,
@@ -59,12 +60,22 @@ export function rateOf({ rate }: Answer): RateLeft | undefined {
   return rate && [rate.unit, rate.limit, rate.remaining, rate.resets_in_ms];
 }
 
+/** The fields of a job whose outcome is text. */
+export function briefJob(id: string, outcome: string): Omit<JobView, "attempt"> {
+  const space = outcome.indexOf(" ");
+  if (space < 0) return { id, state: outcome as JobState };
+  return { id, state: outcome.slice(0, space) as JobState, tenant: outcome.slice(space + 1) };
+}
+
 /** A new job's state is much cheaper to pass on than the job. */
 export function submitOutcome(answer: Answer): Outcomes["submit"] {
   if (!isSuccess(answer)) return { error: rejection(answer.status, answer.body) };
   const job = answer.body as JobView;
   const hasHistory = job.ended_at ?? job.retry_of ?? job.replaced_by ?? job.description ?? job.code;
-  return job.deduplicated || job.warnings || hasHistory !== undefined ? job : (job.state ?? job);
+  const hasDetails =
+    job.deduplicated || job.warnings || job.child_counts || hasHistory !== undefined;
+  if (hasDetails || !job.state) return job;
+  return job.tenant ? `${job.state} ${job.tenant}` : job.state;
 }
 
 /** The outcome of a single take that does not wait. */

@@ -121,6 +121,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
     client.connection,
     (it) => post(["route", call[2], it]),
     () => post(["replaced", call[2]]),
+    (it) => post(["format", call[2], it]),
   ));
   const waits = (client.waits ??= new LongWaits(cluster, warn, heldCounter(cluster)));
   switch (call[0]) {

@@ -36,6 +36,7 @@ export class Nodes {
   constructor(
     seeds: readonly string[],
     private readonly probe: (url: string) => void,
+    private readonly onFormat: (format: number) => void,
   ) {
     this.seeds = seeds;
     this.current = seeds[0] ?? "";
@@ -115,7 +116,8 @@ export class Nodes {
     this.#proven.add(url);
     this.#requiresTls ||= url.startsWith("https:");
     const members = header("fermata-members");
-    if (members) this.format = Number(header("fermata-format")) || 0;
+    const format = members ? Number(header("fermata-format")) || 0 : this.format;
+    if (format !== this.format) this.onFormat((this.format = format));
     if (members && members !== this.#members) {
       this.#members = members;
       this.#keep([...this.seeds, url, ...members.split(",").map((it) => this.#add(it))]);

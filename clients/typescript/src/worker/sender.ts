@@ -99,9 +99,10 @@ export class Sender {
     connection: Connection,
     private readonly onRoute: (route: LeaderRoute | undefined) => void = () => {},
     private readonly onReplaced: () => void = () => {},
+    onFormat: (format: number) => void = () => {},
   ) {
     this.#connection = connection;
-    this.#nodes = new Nodes(connection.urls, (url) => void this.#probeAddress(url));
+    this.#nodes = new Nodes(connection.urls, (url) => void this.#probeAddress(url), onFormat);
     this.#http = new Http(connection.caCert);
     this.#apiKey = connection.apiKey;
     const probe = (request: ApiRequest) => this.#probeRecovery(request);

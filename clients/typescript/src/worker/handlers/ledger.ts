@@ -1,5 +1,7 @@
 // Tracks each attempt from its offer until its completion is acknowledged.
 import type { Offer, Result, Stop } from "../../handlers/messages";
+import { ABORTED, type Signal } from "../signal";
+import { inParts } from "./bodies";
 import type { Parents } from "./descendants";
 
 /** Keeps a poll within the cluster's limit on a body, even if every result has a long description. */
@@ -20,6 +22,15 @@ export interface Running extends Reference {
   declinesRetry?: boolean;
 }
 
+export interface Completion extends Reference, Omit<Result, "spawned"> {
+  requeue?: boolean;
+  children?: number;
+}
+
+/** Splits completions into those of one poll each. */
+export const inPolls = (completions: Iterable<Completion>) =>
+  inParts(completions, COMPLETIONS_MAX, (it) => it.value);
+
 export const keyOf = ({ job, attempt }: Reference) => `${attempt} ${job}`;
 const referenceTo = ({ job, attempt }: Reference) => ({ job, attempt });
 
@@ -27,9 +38,11 @@ export class Ledger {
   readonly offers = new Map<string, Offer>();
   /** By job, because a job's next attempt waits for the handler of its last. */
   readonly running = new Map<string, Running>();
-  readonly ended = new Map<string, Reference & Result & { requeue?: boolean }>();
+  readonly ended = new Map<string, Completion>();
   /** Failures in `ended` that a signal may yet turn into interruptions, and until when. */
   readonly withheld = new Map<string, number>();
+  /** Successes in `ended` whose children are being sent. */
+  readonly uploading = new Map<string, Signal>();
   /** For each poll in flight, what was forgotten since. Its response may still offer or stop those. */
   readonly watchers = new Set<Set<string>>();
   /** The offers to confirm. */
@@ -46,7 +59,9 @@ export class Ledger {
   }
 
   get hasReports(): boolean {
-    return this.ended.size > this.withheld.size || this.#confirmable().length > 0;
+    return (
+      this.ended.size > this.withheld.size + this.uploading.size || this.#confirmable().length > 0
+    );
   }
 
   holds(): Reference[] {
@@ -98,7 +113,7 @@ export class Ledger {
   allowTakeNext(width: number): void {
     for (const key of this.ended.keys()) {
       if (this.#room(width) <= 0) break;
-      if (!this.#sent.has(key) && !this.withheld.has(key)) this.#takingNext.add(key);
+      if (!this.#sent.has(key) && this.#isDue(key)) this.#takingNext.add(key);
     }
   }
 
@@ -110,14 +125,12 @@ export class Ledger {
   reports(mayTakeNext: boolean) {
     const started = this.#confirmable().map(referenceTo);
     for (const reference of started) this.#sent.add(keyOf(reference));
-    const completed = [];
-    for (const [key, result] of this.ended) {
-      if (completed.length === COMPLETIONS_MAX) break;
-      if (this.withheld.has(key)) continue;
+    const due = this.ended.entries().filter(([key]) => this.#isDue(key));
+    const [first = []] = inParts(due, COMPLETIONS_MAX, ([, result]) => result.value);
+    const completed = first.map(([key, result]) => {
       this.#sent.add(key);
-      const takesNext = mayTakeNext && this.#takingNext.has(key);
-      completed.push(takesNext ? { ...result, take_next: true } : result);
-    }
+      return mayTakeNext && this.#takingNext.has(key) ? { ...result, take_next: true } : result;
+    });
     return { started, completed };
   }
 
@@ -132,7 +145,9 @@ export class Ledger {
   }
 
   decliningRetry(): Reference[] {
-    return [...this.running.values()].filter((it) => it.declinesRetry).map(referenceTo);
+    const running = this.running.values().filter((it) => it.declinesRetry);
+    const uploading = this.uploading.keys().map((key) => this.ended.get(key)!);
+    return [...running, ...uploading.filter((it) => it.retry === false)].map(referenceTo);
   }
 
   awaitsRequeue(key: string): boolean {
@@ -159,7 +174,23 @@ export class Ledger {
     this.#sent.delete(key);
     this.#takingNext.delete(key);
     this.withheld.delete(key);
+    this.endUpload(key);
     for (const forgotten of this.watchers) forgotten.add(key);
+  }
+
+  /** Returns the attempt's result, if its children were being sent. */
+  endUpload(key: string): Completion | undefined {
+    this.uploading.get(key)?.abort(ABORTED);
+    return this.uploading.delete(key) ? this.ended.get(key) : undefined;
+  }
+
+  /** Replaces a value that the cluster may have rejected. Returns false if there is none. */
+  dropValue(key: string): boolean {
+    const result = this.ended.get(key);
+    if (result?.value === undefined) return false;
+    delete result.value;
+    result.value_error = "the cluster rejected the result that had it";
+    return true;
   }
 
   /** Lets a completion pass whose cost the cluster rejects. Returns false if it has none. */
@@ -171,6 +202,7 @@ export class Ledger {
   /** Removes a part of a result that the cluster rejects. Returns its name, if one was left. */
   simplify(key: string): string | undefined {
     if (this.dropCost(key)) return "cost";
+    if (this.dropValue(key)) return "value";
     const result = this.ended.get(key);
     if (result?.throttled) {
       delete result.throttled;
@@ -181,6 +213,10 @@ export class Ledger {
     if (result?.description === undefined) return undefined;
     delete result.description;
     return "description";
+  }
+
+  #isDue(key: string): boolean {
+    return !this.withheld.has(key) && !this.uploading.has(key);
   }
 
   #room(width: number): number {

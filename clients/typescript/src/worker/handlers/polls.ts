@@ -8,6 +8,7 @@ import { USABLE_SHARE } from "../renewal";
 import { Failure, RESPONSE_MS } from "../retry";
 import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
+import { pollBody } from "./bodies";
 import { keyOf, type Ledger, type Reference } from "./ledger";
 import { workerPath, type Warn } from "./registration";
 
@@ -68,12 +69,13 @@ export class Polls {
   /** Set if the process ends for an unknown reason, so that its jobs count as lost. */
   hasCrashed = false;
   isOnStandby = false;
+  /** That of the cluster whose jobs the worker runs. */
+  epoch: number | undefined;
   /** Why the worker cannot go on. */
   error: Error | undefined;
   readonly #longPoll: Slot = { pauseMs: 0 };
   readonly #report: Slot = { pauseMs: 0 };
   #number = 0;
-  #epoch: number | undefined;
   #longPollAt = -Infinity;
   #renewedAt = -Infinity;
   #workerTimeoutMs = 0;
@@ -147,7 +149,7 @@ export class Polls {
   /** Returns whether it made progress, and throws what ends the worker. */
   async #exchange(isReport: boolean, forgotten: Set<string>, signal: Signal): Promise<boolean> {
     // The worker's jobs belong to this cluster, and not to one that replaces it.
-    this.sender.throwIfReplaced(this.#epoch);
+    this.sender.throwIfReplaced(this.epoch);
     const intervalMs = Math.floor(Math.min(this.#workerTimeoutMs / 3, WAIT_MS_MAX));
     const wasFailing = this.#failingSince < Infinity;
     // After a failure, the lease needs a quick renewal.
@@ -155,7 +157,10 @@ export class Polls {
     const status = JSON.stringify(this.#status());
     const canBegin = !this.isDraining && !this.isBusy && now() < this.usableUntil;
     const reports = isReport ? this.ledger.reports(canBegin && this.acceptsStatus) : undefined;
-    const body = JSON.stringify({ ...this.body(), ...reports, wait_ms: waitMs });
+    const body = pollBody(
+      { ...this.body(), started: reports?.started, wait_ms: waitMs },
+      reports?.completed,
+    );
     // A report waits for a commit.
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
     const responseMs = intervalMs ? Math.min(timeoutMsMax, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
@@ -164,7 +169,7 @@ export class Polls {
       { signal, responseMs: waitMs + responseMs, isLongPoll: waitMs > 0 },
     );
     if (answer instanceof Failure) return this.#noteFailure(answer.message);
-    this.#epoch = answer.epoch;
+    this.epoch = answer.epoch;
     if (!isSuccess(answer)) return this.#onRejection(answer, reports?.completed ?? []);
     const response = answer.body as PollResponse;
     if (!this.#renew(response, answer.sentAt)) return false;
@@ -200,6 +205,7 @@ export class Polls {
 
   async #onRejection({ status, body, sentAt }: Answer, completed: Reference[]): Promise<boolean> {
     const error = rejection(status, body);
+    if (status === 413 && this.#dropValues(completed, error.message)) return true;
     // A proxy's response says nothing about this worker.
     const isTransient = [413, 429].includes(status) || status >= 500;
     if (isTransient || error.code === "unexpected_response")
@@ -217,9 +223,17 @@ export class Polls {
       this.listener.warn(`reporting results without their costs: ${error.message}`);
       return true;
     }
+    if (status === 400 && this.#dropValues(completed, error.message)) return true;
     const isDenial = status === 401 || status === 403;
     if (isDenial && ++this.#denials < DENIALS_MAX) return this.#noteFailure(error.message);
     throw decodeError(error);
+  }
+
+  /** No value may keep a result from the cluster. Returns false if these have none. */
+  #dropValues(completed: Reference[], cause: string): boolean {
+    if (completed.filter((it) => this.ledger.dropValue(keyOf(it))).length === 0) return false;
+    this.listener.warn(`reporting results without their values: ${cause}`);
+    return true;
   }
 
   #noteFailure(cause: string): false {

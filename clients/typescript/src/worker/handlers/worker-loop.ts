@@ -12,8 +12,9 @@ import type {
   ToHandlers,
   WorkerSettings,
 } from "../../handlers/messages";
-import { CHILD_WINDOW_MS, STOP_REASONS, SharedStopState } from "../../handlers/messages";
-import type { ApiRequest } from "../../protocol";
+import { CHILD_WINDOW_MS, CODE_INTERRUPTED } from "../../handlers/messages";
+import { forHandler, SharedStopState, STOP_REASONS } from "../../handlers/messages";
+import { type ApiRequest, VALUES_FORMAT } from "../../protocol";
 import { now } from "../../time";
 import { bodyOf } from "../answer";
 import { ENDED_CODES } from "../renewal";
@@ -21,19 +22,22 @@ import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
 import { until } from "../tasks";
 import { Admission, BLOCKED_MS } from "./admission";
+import { pollBody } from "./bodies";
 import type { ForcedExit } from "./forced-exit";
-import { keyOf, Ledger, type Reference, type Running } from "./ledger";
+import { inPolls, keyOf, Ledger, type Reference, type Running } from "./ledger";
 import { Orphans } from "./orphans";
 import { type AttemptResult, type PollResponse, Polls } from "./polls";
 import { register, workerPath, type Warn } from "./registration";
 import { Unsettled } from "./unsettled";
+import { Uploads } from "./uploads";
 
-const CODE_INTERRUPTED = 75;
 /** How long a worker that has stopped its jobs tries to report them. */
 const REPORT_MS = 10_000;
 const LEAVE_MS = 3000;
 /** How long a process may take to begin its exit. Its event loop may be blocked. */
 const HALT_MS = 1000;
+/** Leaves an exiting process the time to report an upload that did not finish. */
+const EXIT_UPLOAD_MS = 2000;
 const SLEEP_MS_MAX = 1000;
 /** The longest that results wait to share a report with those of the jobs that have just begun. */
 const LINGER_MS = 1;
@@ -63,6 +67,7 @@ export class WorkerLoop {
     else end();
   });
   readonly #orphans: Orphans;
+  readonly #uploads: Uploads;
   readonly #stopState: SharedStopState;
   readonly #calls = new Map<number, Running>();
   /** The calls that have a grace period. */
@@ -76,6 +81,8 @@ export class WorkerLoop {
   #drainEnds: number | undefined;
   /** Set once the worker stops its jobs. */
   #reportsEnd: number | undefined;
+  /** When the uploads of children are interrupted, like handlers that outlast their grace period. */
+  #uploadsEnd = Infinity;
   /** Set once the process is asked to exit. */
   #killAt: number | undefined;
   /** Set if a job ends the process. It has no culprit if that job has ended. */
@@ -98,6 +105,7 @@ export class WorkerLoop {
   ) {
     this.#stopState = new SharedStopState(memory);
     this.#orphans = new Orphans(forcedExit.settings.ancestorMark);
+    this.#uploads = new Uploads(sender, this.#ledger, () => this.#wake(), warn);
   }
 
   receive(message: FromHandlers): void {
@@ -145,7 +153,10 @@ export class WorkerLoop {
       wake: () => this.#wake(),
       warn: this.warn,
     }));
-    await this.#work().finally(() => polls.close());
+    await this.#work().finally(() => {
+      polls.close();
+      this.#stopUploads();
+    });
     if (polls.error) throw polls.error;
     if (!polls.isOnStandby) await this.#leave();
     const unreported = this.#ledger.ended.size;
@@ -211,6 +222,7 @@ export class WorkerLoop {
     if (this.#reportsEnd !== undefined) return;
     if (this.#calls.size > 0) this.warn(`stopping ${this.#calls.size} jobs: ${why}`);
     this.#reportsEnd = now() + this.settings.graceMs + REPORT_MS;
+    this.#uploadsEnd = Math.min(this.#uploadsEnd, now() + this.settings.graceMs);
     for (const running of this.#calls.values()) this.#tell(running, "shutdown");
   }
 
@@ -231,6 +243,7 @@ export class WorkerLoop {
 
   #onExit(): void {
     this.#isExiting = true;
+    this.#uploadsEnd = Math.min(this.#uploadsEnd, now() + EXIT_UPLOAD_MS);
     this.#drain();
     this.#unsettled.settle();
     if (this.#calls.size > 0) {
@@ -263,11 +276,13 @@ export class WorkerLoop {
       const requeue = requeueInterrupted && isOwn(running.stop ?? "shutdown");
       return { job: running.job, attempt: running.attempt, ...resultAtExit(running), requeue };
     });
-    const completed = [...this.#ledger.ended.values(), ...interrupted];
-    const body = JSON.stringify({ ...polls.body(), completed, wait_ms: 0 });
-    const report = { method: "POST", path: `${workerPath(polls.workerId)}/poll`, body } as const;
+    this.#stopUploads();
+    const reports = inPolls([...this.#ledger.ended.values(), ...interrupted]).map((completed) => {
+      const body = pollBody({ ...polls.body(), wait_ms: 0 }, completed);
+      return { method: "POST", path: `${workerPath(polls.workerId)}/poll`, body } as const;
+    });
     this.#killAt = Infinity;
-    void this.forcedExit.killAndReport([report, this.#leaveRequest()], polls.killedBy);
+    void this.forcedExit.killAndReport([...reports, this.#leaveRequest()], polls.killedBy);
   }
 
   /** Returns the next one. */
@@ -284,6 +299,7 @@ export class WorkerLoop {
     // No grace applies, because a handler may go on if the lease is renewed after all.
     if (time >= usableUntil) this.#calls.forEach((running) => this.#notify(running, "lease"));
     if (time >= (this.#drainEnds ?? Infinity)) this.#stop("the drain timeout has expired");
+    if (time >= this.#uploadsEnd) this.#stopUploads();
     const overdue = [...this.#told].filter((running) => time >= running.graceEnds!);
     if (overdue.length > 0) {
       const why = `these jobs did not stop within the grace period: ${jobs(overdue)}`;
@@ -294,7 +310,14 @@ export class WorkerLoop {
       const isBlocked = this.#admission.blockedMs >= Math.max(this.settings.graceMs, BLOCKED_MS);
       if (isBlocked || overdue.length === this.#calls.size) this.#halt(why);
     }
-    const times = [usableUntil, exitAt, killAt, this.#killAt ?? 0, this.#drainEnds ?? 0];
+    const times = [
+      usableUntil,
+      exitAt,
+      killAt,
+      this.#killAt ?? 0,
+      this.#drainEnds ?? 0,
+      this.#uploadsEnd,
+    ];
     for (const running of this.#told) times.push(running.graceEnds!);
     const soonest = (next: number, due: number) => (due > time ? Math.min(next, due) : next);
     return times.reduce(soonest, time + SLEEP_MS_MAX);
@@ -398,24 +421,20 @@ export class WorkerLoop {
     this.#calls.set(running.call, running);
     if (this.#isExiting) return this.#onEnd(running.call, { code: 0 }, "shutdown");
     if (this.#reportsEnd !== undefined) this.#tell(running, "shutdown");
-    const { event, params, tenant, scheduled_at, scheduled_at_local } = offer;
-    // Cloning the other fields would cost as much again.
-    const fields = { job, attempt, event, params, tenant, scheduled_at, scheduled_at_local };
-    this.post(["run", this.id, running.call, fields, traceparent]);
+    this.post(["run", this.id, running.call, forHandler(offer), traceparent]);
   }
 
   #onStopOrder(order: Reference & { reason: string }): boolean {
-    const isStale = order.reason === "stale";
+    const stop = order.reason in STOP_REASONS ? (order.reason as Stop) : "cancelled";
+    const isStale = stop === "stale";
     const running = this.#ledger.runningOf(order);
     if (running) {
       running.isStale ||= isStale;
-      return this.#tell(
-        running,
-        order.reason in STOP_REASONS ? (order.reason as Stop) : "cancelled",
-      );
+      return this.#tell(running, stop);
     }
+    if (!isStale) return this.#uploads.stop(keyOf(order), stop);
     // Only the completion's result says whether the job was requeued.
-    if (!isStale || this.#ledger.awaitsRequeue(keyOf(order))) return false;
+    if (this.#ledger.awaitsRequeue(keyOf(order))) return false;
     this.#ledger.forget(keyOf(order));
     return true;
   }
@@ -439,12 +458,24 @@ export class WorkerLoop {
       result.description = "refused by the vendor";
     }
     const key = keyOf(running);
-    this.#ledger.ended.set(key, { job, attempt, ...result });
+    const hasSucceeded = result.code === 0 && !result.throttled;
+    const { spawned, value, value_error, ...rest } = result;
+    const stored = hasSucceeded && this.sender.format >= VALUES_FORMAT && { value, value_error };
+    const completion = { job, attempt, ...rest, ...stored };
+    this.#ledger.ended.set(key, completion);
     if (running.isStale) this.#ledger.forget(key);
     else if (interruptedBy && isOwn(interruptedBy)) this.#interrupt(key);
     else if (cause === "child" && (!running.stop || isOwn(running.stop))) {
       if (this.#isShuttingDown) this.#interrupt(key);
       else this.#ledger.withheld.set(key, now() + CHILD_WINDOW_MS);
+    } else if (spawned && hasSucceeded)
+      void this.#uploads.send(completion, spawned, this.#polls.epoch);
+  }
+
+  #stopUploads(): void {
+    for (const key of this.#ledger.uploading.keys()) {
+      this.#uploads.stop(key, "shutdown");
+      this.#interrupt(key);
     }
   }
 

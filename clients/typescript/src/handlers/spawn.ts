@@ -1,0 +1,93 @@
+// Collects the children of an attempt. They are sent once its handler has succeeded.
+import { stringifyExactly } from "../bigints";
+import { inContext } from "../context";
+import { checkCost } from "../cost";
+import { FermataError, shown } from "../errors";
+import { checkOptions } from "../options";
+import type { Cost } from "../protocol";
+import { checkMs } from "../time";
+
+const CHILDREN_MAX = 100_000;
+const PARAMS_BYTES_MAX = 65_536;
+const PRIORITY_MAX = 100;
+
+export interface SpawnOptions {
+  /** Default: the event's. */
+  params?: object;
+  /** Default: the parent's, or else the event's. */
+  tenant?: string;
+  cost?: Cost;
+  /** Default: the parent's. */
+  priority?: number;
+  /** Seconds from the end of the parent's attempt, rounded up. */
+  delay?: number;
+  /** The same in milliseconds, as `submit` has it. */
+  delayMs?: number;
+}
+const OPTIONS = ["params", "tenant", "cost", "priority", "delay", "delayMs"];
+
+/** A child in the form of the HTTP API. */
+export interface SpawnedChild extends Omit<SpawnOptions, "delay" | "delayMs"> {
+  event: string;
+  delay_s?: number;
+}
+
+/** @internal */
+export class Spawns {
+  /** JSON texts, so that a later change of the params has no effect. */
+  readonly children: string[] = [];
+  /** The first error. It fails the attempt even if the handler catches it. */
+  failure: { error: unknown } | undefined;
+
+  add(event: string, options: SpawnOptions): void {
+    try {
+      if (this.children.length === CHILDREN_MAX) {
+        throw new FermataError(`a job can spawn at most ${CHILDREN_MAX} children`);
+      }
+      this.children.push(encodeChild(event, options));
+    } catch (error) {
+      this.failure ??= { error };
+      throw error;
+    }
+  }
+}
+
+function encodeChild(event: string, given: SpawnOptions): string {
+  if (typeof event !== "string" || !event) {
+    throw new TypeError(`invalid event: got ${shown(event)}, expected the ID of an event`);
+  }
+  if ((given as { dedupKey?: unknown } | null)?.dedupKey !== undefined) {
+    throw new TypeError(
+      "invalid dedupKey: a child cannot have one, since it could join another job",
+    );
+  }
+  checkOptions(given, OPTIONS);
+  const options = inContext(given);
+  // The context may have `NO_TENANT`, which a child cannot.
+  if (options !== given) checkOptions(options, OPTIONS);
+  const { params, tenant, cost, priority } = options;
+  if (priority != null && !(Number.isInteger(priority) && Math.abs(priority) <= PRIORITY_MAX)) {
+    throw new RangeError(`invalid priority: got ${priority}, expected an integer from -100 to 100`);
+  }
+  const fields = { event, tenant, cost: cost ? checkCost(cost) : undefined, priority };
+  const json = stringifyExactly({ ...fields, delay_s: delayS(options), params });
+  // No character has more than 3 bytes, so most children need no second look.
+  if (params && json.length * 3 > PARAMS_BYTES_MAX) {
+    const bytes = Buffer.byteLength(stringifyExactly(params));
+    if (bytes > PARAMS_BYTES_MAX) {
+      throw new RangeError(
+        `invalid params: got ${bytes} bytes, expected up to ${PARAMS_BYTES_MAX}`,
+      );
+    }
+  }
+  return json;
+}
+
+function delayS({ delay, delayMs }: SpawnOptions): number | undefined {
+  if (delay == null) {
+    return delayMs == null ? undefined : Math.ceil(checkMs("delayMs", delayMs) / 1000);
+  }
+  if (delayMs != null) throw new TypeError("invalid delay and delayMs: expected at most one");
+  if (Number.isFinite(delay) && delay >= 0) return Math.ceil(delay);
+  throw new RangeError(`invalid delay: got ${shown(delay)}, expected seconds`);
+}

@@ -1,0 +1,36 @@
+// Builds requests from values and children, which are JSON text already.
+import type { Result } from "../../handlers/messages";
+
+/** The cluster accepts 8 MiB in a request, but a proxy often only 1 MiB. */
+const PART_BYTES_MAX = 768 * 1024;
+
+/** Splits items into parts for one request each. */
+export function* inParts<T>(
+  items: Iterable<T>,
+  countMax: number,
+  jsonOf: (item: T) => string | undefined,
+): Generator<T[], undefined> {
+  let part: T[] = [];
+  let bytes = 0;
+  for (const item of items) {
+    part.push(item);
+    const json = jsonOf(item);
+    if (json) bytes += Buffer.byteLength(json);
+    if (part.length < countMax && bytes < PART_BYTES_MAX) continue;
+    yield part;
+    [part, bytes] = [[], 0];
+  }
+  if (part.length > 0) yield part;
+}
+
+/** `fields` must not be empty. */
+export const withJson = (fields: object, name: string, json: string) =>
+  `${JSON.stringify(fields).slice(0, -1)},"${name}":${json}}`;
+
+export function pollBody(fields: object, completed: Result[] | undefined): string {
+  if (!completed?.some((it) => it.value)) return JSON.stringify({ ...fields, completed });
+  const items = completed.map(({ value, ...rest }) =>
+    value ? withJson(rest, "value", value) : JSON.stringify(rest),
+  );
+  return withJson(fields, "completed", `[${items.join()}]`);
+}

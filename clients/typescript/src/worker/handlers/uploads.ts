@@ -1,0 +1,60 @@
+// Sends the children of attempts whose handlers have succeeded. Their completions wait in the
+// ledger meanwhile, so that the attempts stay in `holds`.
+import { messageOf } from "../../errors";
+import { CODE_INTERRUPTED, type Stop, STOP_REASONS } from "../../handlers/messages";
+import { decodeError, jobPath } from "../../protocol";
+import { rejection } from "../answer";
+import type { Sender } from "../sender";
+import { Signal } from "../signal";
+import { inParts, withJson } from "./bodies";
+import { type Completion, keyOf, type Ledger } from "./ledger";
+import type { Warn } from "./registration";
+
+const PART_CHILDREN_MAX = 1000;
+
+/** Only a success has a value. */
+function fail(completion: Completion, code: number, description: string): void {
+  Object.assign(completion, { code, description, value: undefined, value_error: undefined });
+}
+
+export class Uploads {
+  constructor(
+    private readonly sender: Sender,
+    private readonly ledger: Ledger,
+    private readonly wake: () => void,
+    private readonly warn: Warn,
+  ) {}
+
+  /** Goes on through any outage, until it is stopped or the attempt is forgotten. */
+  async send(completion: Completion, children: string[], epoch: number | undefined): Promise<void> {
+    const { job, attempt } = completion;
+    const [key, signal] = [keyOf(completion), new Signal()];
+    this.ledger.uploading.set(key, signal);
+    try {
+      let offset = 0;
+      for (const part of inParts(children, PART_CHILDREN_MAX, (json) => json)) {
+        const body = withJson({ attempt, offset }, "children", `[${part.join()}]`);
+        const request = { method: "POST", path: `${jobPath(job)}/children`, body } as const;
+        const answer = await this.sender.send(request, { signal, epoch, persistMs: Infinity });
+        signal.throwIfAborted();
+        if (answer.status >= 300) throw decodeError(rejection(answer.status, answer.body));
+        offset += part.length;
+      }
+      completion.children = offset;
+    } catch (error) {
+      if (signal.reason) return;
+      const description = `cannot spawn: ${messageOf(error)}`;
+      fail(completion, 1, description);
+      this.warn(`job ${job} failed: ${description}`);
+    }
+    this.ledger.uploading.delete(key);
+    this.wake();
+  }
+
+  /** Interrupts the attempt. Returns false if it has no upload. */
+  stop(key: string, stop: Stop): boolean {
+    const completion = this.ledger.endUpload(key);
+    if (completion) fail(completion, CODE_INTERRUPTED, `stopped: ${STOP_REASONS[stop]}`);
+    return completion !== undefined;
+  }
+}
