@@ -6,7 +6,7 @@ import inspect
 import pytest
 
 import fermata_client
-from fermata_client import Fermata, presets
+from fermata_client import Fermata, RunningJob, presets
 
 EXPORTS = [getattr(module, name) for module in (fermata_client, presets) for name in module.__all__]
 CLASSES = {it for it in EXPORTS if inspect.isclass(it) and it.__module__.startswith("fermata_client")}
@@ -24,7 +24,7 @@ METHODS = {
 def test_public_api_rejects_an_unknown_option(name):
     cls, method = METHODS[name]
     with pytest.raises(TypeError, match=rf"^{cls.__name__}\b.*'typo'; expected \w") as caught:
-        asyncio.run(method(object.__new__(cls), typo=1))
+        asyncio.run(method(cls() if cls is RunningJob else object.__new__(cls), typo=1))
     for parameter in list(inspect.signature(method).parameters.values())[1:]:
         assert parameter.kind is parameter.VAR_KEYWORD or parameter.name in str(caught.value)
 

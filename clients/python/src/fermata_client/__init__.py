@@ -9,7 +9,9 @@ from ._job import AsyncJob, Job
 from ._options import NO_TENANT
 from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
+from ._results import ChildCounts
 from ._running_job import RunningJob
+from ._steps import Step
 from ._submission import WorkflowStep
 from ._takes import TakeResult
 from ._tally import ModelUsage
@@ -25,6 +27,7 @@ __all__ = [
     "AsyncPermit",
     "AsyncQuota",
     "AsyncWorker",
+    "ChildCounts",
     "FencingToken",
     "Fermata",
     "FermataError",
@@ -47,6 +50,7 @@ __all__ = [
     "RetryLimit",
     "RunningJob",
     "Spending",
+    "Step",
     "TakeResult",
     "TenantStatus",
     "TimeLimit",

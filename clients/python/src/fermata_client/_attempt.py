@@ -27,6 +27,9 @@ class Attempt:
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
         self.on_stop: set[Callable[[], object]] = set()
         self.on_report: Callable[[], object] = lambda: None
+        self.job_waits = 0
+        """How many of the handler's calls wait for a job to end."""
+        self.on_job_wait: Callable[[], object] = lambda: None
         self.threads: set[Future[Any]] = set()
         """What an asyncio handler runs on other threads."""
         self.processes: set[asyncio.subprocess.Process] = set()
@@ -44,6 +47,10 @@ class Attempt:
     def end(self) -> None:
         """A task that outlives the handler does not depend on the worker's lease."""
         self.has_ended, self.usable_until = True, lambda: math.inf
+
+    def count_job_wait(self, change: int) -> None:
+        self.job_waits += change
+        self.on_job_wait()
 
     def check(self) -> None:
         # After a pause of the process, the handler may run before the background loop does.

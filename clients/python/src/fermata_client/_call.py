@@ -24,8 +24,14 @@ GENERATED_IDS = "generated-ids"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
-def encode(body: Json) -> bytes:
+def encode(body: object) -> bytes:
     return _encode(body).encode()
+
+
+def encode_with(body: Json, name: str, encoded: bytes | None) -> bytes:
+    """Encodes an object that has other fields, and sets this one to JSON that is encoded already."""
+    others = encode({key: value for key, value in body.items() if key != name})
+    return others if encoded is None else b'%b,"%b":%b}' % (others[:-1], name.encode(), encoded)
 
 
 def segment(name: str) -> str:
@@ -56,6 +62,8 @@ class Call:
     """Whether it goes in a batch, whose responses have only a summary of each job."""
     has_chosen_id: bool = False
     """Whether the application chose its job's ID. Every other ID or key of a batched call is generated."""
+    has_empty_response: bool = False
+    """Whether its success is a 204, as that of any DELETE may be."""
     is_renewal: bool = False
     fail_open_quota: str | None = None
     """With `fail_open`, it raises `Unavailable` at once during an outage, and this quota is probed."""

@@ -112,13 +112,13 @@ class Http:
                 if faster != url:
                     self.nodes.failed(url, is_silent=True)
                     self.nodes.current = faster
-                return self._result(call.method, faster, response, key)
+                return self._result(call, faster, response, key)
             if exchange.cancelled():
                 cause = f"no response in {now() - call.sent_at:.1f} s" if hedge else "the leader changed"
                 raise Failure(url, cause, is_silent=True)
             if exchange.result().status == 421 and not hedge:
                 call.may_be_applied = was_applied
-            return self._result(call.method, url, exchange.result(), key)
+            return self._result(call, url, exchange.result(), key)
         except OSError as error:
             if isinstance(error, ConnectError) and not hedge:
                 call.may_be_applied = was_applied
@@ -249,7 +249,7 @@ class Http:
         else:
             self.direct.route = None
 
-    def _result(self, method: str, url: str, response: RawResponse, key: str | None) -> Response:
+    def _result(self, call: Call, url: str, response: RawResponse, key: str | None) -> Response:
         status, body = response.status, response.json()
         if status == 421 or not self.nodes.is_ours(url, response.headers):
             named = response.headers.get("fermata-cluster")
@@ -259,7 +259,7 @@ class Http:
         self.has_responded = True
         self.nodes.learn(url, response.headers)
         self._update_route(url, response)
-        if status == 204 and method == "DELETE":
+        if status == 204 and (call.method == "DELETE" or call.has_empty_response):
             return status, {}
         if body is not None and 200 <= status < 300:
             return status, body

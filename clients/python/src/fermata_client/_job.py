@@ -2,16 +2,22 @@
 
 import asyncio
 import math
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
+from urllib.parse import urlencode
 
-from ._call import Call, Json, path
+from . import _origin
+from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._errors import ApiError
 from ._options import integer
+from ._results import ChildCounts, child_counts_of, value_of
 from ._runtime import now, wait_until
 from ._strict import strict
 
 # A shorter wait may end before the watch can report a job that has ended already.
 WATCH_MIN_S = 0.95
+PAGE_ITEMS_MAX = 1000
 
 
 async def read_job(cluster: Cluster, id: str) -> Json:
@@ -51,6 +57,34 @@ class _Job:
         return self.data.get("result")
 
     @property
+    def succeeded(self) -> bool:
+        return self.result == "succeeded"
+
+    @property
+    def error(self) -> str | None:
+        """Why it did not succeed, in one line."""
+        return self.data.get("error")
+
+    @property
+    def value(self) -> Any:
+        """What its handler returned. Raises `FermataError` unless it has succeeded and that was stored."""
+        return value_of(self.data, f"job {self.id}", self._cluster.sender.cluster_format)
+
+    @property
+    def tenant(self) -> str | None:
+        return self.data.get("tenant")
+
+    @property
+    def parent(self) -> str | None:
+        """The ID of the job that spawned it, or of that job's last rerun."""
+        return self.data.get("parent")
+
+    @property
+    def child_counts(self) -> ChildCounts | None:
+        """Set once an attempt that spawned children has succeeded."""
+        return child_counts_of(self.data)
+
+    @property
     def deduplicated(self) -> bool:
         """Whether `submit` returned a waiting job with the same `dedup_key`."""
         return self._deduplicated
@@ -80,6 +114,15 @@ class _Job:
         return self.state in ("complete", "aborted") or self.data.get("ended_at") is not None
 
     async def _wait(self, timeout: float | None) -> None:
+        if not (attempt := _origin.current().attempt):
+            return await self._watch(timeout)
+        attempt.count_job_wait(1)
+        try:
+            await self._watch(timeout)
+        finally:
+            attempt.count_job_wait(-1)
+
+    async def _watch(self, timeout: float | None) -> None:
         sender, deadline = self._cluster.sender, math.inf if timeout is None else now() + timeout
         read = Call("GET", path("jobs", self.id), deadline=math.inf if timeout == 0 else deadline)
         if not self.done and deadline - now() < WATCH_MIN_S:
@@ -140,6 +183,10 @@ class Job(_Job):
         """Reruns a job that did not succeed, and returns the new job. A repeat returns the same one."""
         return Job(self._cluster, self._cluster.run(self._retry()))
 
+    def children(self) -> Iterator["Job"]:
+        """The jobs that it spawned, in that order, with their values. It reads a page at a time."""
+        return Children(self._cluster, self.id).read()
+
 
 @strict
 class AsyncJob(_Job):
@@ -166,3 +213,32 @@ class AsyncJob(_Job):
     async def retry(self) -> "AsyncJob":
         """Reruns a job that did not succeed, and returns the new job. A repeat returns the same one."""
         return AsyncJob(self._cluster, await self._cluster.arun(self._retry()))
+
+    def children(self) -> AsyncIterator["AsyncJob"]:
+        """The jobs that it spawned, in that order, with their values. It reads a page at a time."""
+        return Children(self._cluster, self.id).aread()
+
+
+class Children:
+    """Pages through the children of a job, or of its earlier `step`."""
+
+    def __init__(self, cluster: Cluster, job: str, step: str | None = None) -> None:
+        self._cluster, self._job, self._step = cluster, job, step
+
+    def read(self) -> Iterator[Job]:
+        page: Json = {}
+        while not page or page.get("after"):
+            page = self._cluster.wait(self._page(page.get("after")))
+            for item in page["items"]:
+                yield Job(self._cluster, item)
+
+    async def aread(self) -> AsyncIterator[AsyncJob]:
+        page: Json = {}
+        while not page or page.get("after"):
+            page = await self._cluster.arun(self._page(page.get("after")))
+            for item in page["items"]:
+                yield AsyncJob(self._cluster, item)
+
+    async def _page(self, after: str | None) -> Json:
+        query = urlencode(present(limit=PAGE_ITEMS_MAX, step=self._step, after=after))
+        return await self._cluster.send(Call("GET", f"{path('jobs', self._job, 'children')}?{query}"))

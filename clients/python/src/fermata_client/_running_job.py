@@ -1,21 +1,47 @@
 """The argument of a handler."""
 
 import contextlib
+import functools
+import json
 import math
 import time
 from collections.abc import Mapping
 from datetime import datetime
 from types import EllipsisType
-from typing import Any
+from typing import Any, TypeVar
 
 from . import _costs
 from ._attempt import Attempt
 from ._call import Json, present
 from ._options import DURATION_MAX_S, boolean
 from ._refusals import http_date
+from ._spawned import Spawned, encode_child
+from ._steps import Steps
 from ._strict import strict
 
+C = TypeVar("C", bound=type)
 
+
+def _noting_spawn_errors(cls: C) -> C:
+    """Encloses the checks of `strict`, because a wrong argument must fail the attempt too."""
+    spawn = vars(cls)["spawn"]
+
+    @functools.wraps(spawn)
+    def call(job: "RunningJob", /, *args: Any, **options: Any) -> None:
+        try:
+            if "dedup_key" in options:
+                raise TypeError("dedup_key: a child cannot have one, because it could join another job")
+            spawn(job, *args, **options)
+        except BaseException as error:
+            if job._spawned.error is None:
+                job._spawned.error = error
+            raise
+
+    cls.spawn = call  # type: ignore[attr-defined]
+    return cls
+
+
+@_noting_spawn_errors
 @strict
 class RunningJob:
     """One attempt of a job. A unit test can create one, and pass it to a handler."""
@@ -29,6 +55,7 @@ class RunningJob:
         tenant: str | None = None,
         attempt: int = 1,
         scheduled_at: datetime | None = None,
+        first_run: str | None = None,
     ) -> None:
         self.id = id
         self.event = event
@@ -38,9 +65,14 @@ class RunningJob:
         """Counts from 1. A start that was refunded has used a number too."""
         self.scheduled_at = scheduled_at
         """The due time, if a schedule submitted the job."""
+        self.first_run = first_run
+        """For a step, the ID of its workflow's run, or of the first run if that is a rerun."""
+        self.steps = Steps(id, None)
+        """The steps that it comes after, by node. A coroutine uses `await job.steps`."""
         self.reported: Json = {}
         """What `report` has recorded, in the form of the HTTP API."""
         self._attempt = Attempt(id)
+        self._spawned = Spawned()
 
     def __repr__(self) -> str:
         return f"RunningJob({self.id!r}, event={self.event!r}, attempt={self.attempt})"
@@ -49,6 +81,28 @@ class RunningJob:
     def traceparent(self) -> str | None:
         """The W3C trace context of the job's submission."""
         return self._attempt.traceparent
+
+    @property
+    def spawned(self) -> list[Json]:
+        """For unit tests: what `spawn` has recorded, in the form of the HTTP API."""
+        return [json.loads(child) for child in self._spawned.children]
+
+    def spawn(
+        self,
+        event: str,
+        *,
+        params: Mapping[str, Any] | None = None,
+        tenant: str | None = None,
+        cost: Mapping[str, float] | None = None,
+        priority: int | None = None,
+        delay: float | None = None,
+    ) -> None:
+        """Adds a child, without a request. It starts once this attempt has succeeded, and `delay` has passed.
+
+        The job ends when all its children have. By default a child has this job's tenant and priority.
+        If this raises, the attempt fails even if the handler catches the error.
+        """
+        self._spawned.add(encode_child(event, params, tenant, cost, priority, delay))
 
     def check(self) -> None:
         """Raises `JobStopped` once the job must stop. This needs no request."""

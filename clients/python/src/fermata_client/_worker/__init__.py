@@ -53,7 +53,7 @@ class _Worker:
 
     async def _work(self, executor: Executor, until: Job | AsyncJob | None) -> None:
         # A task of its own, because it must enforce the lease for as long as any handler runs.
-        working = self._working = spawn(self._worker_loop.run(self._cluster.config, executor))
+        working = self._working = spawn(self._worker_loop.run(self._cluster, executor))
         waiting = spawn(self._drain_after(until)) if until else None
         try:
             await asyncio.shield(working)
@@ -110,7 +110,7 @@ class Worker(_Worker):
         # Imported here, so that only such a worker loads multiprocessing's connections.
         from .processes import Processes
 
-        return Processes(self._handlers, self._cluster.config, self._settings)
+        return Processes(self._handlers, self._cluster, self._settings)
 
 
 @strict

@@ -24,6 +24,12 @@ def or_empty(render: Callable[[], str]) -> str:
         return ""
 
 
+def one_line(error: BaseException) -> str:
+    """Its message, in a form that any completion can hold."""
+    text = or_empty(lambda: str(error)[:SUMMARY_LENGTH_MAX].encode(errors="replace").decode())
+    return " ".join(text.split()) or type(error).__name__
+
+
 def describe(error: BaseException) -> str:
     """The end of the traceback. The cluster groups failures by the last line, so that names the cause."""
     text = (

@@ -13,18 +13,21 @@ import sys
 import threading
 import traceback
 from collections.abc import Callable, Mapping
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any, NoReturn, cast
 
 from .. import _green, _origin
 from .._call import Json, parse_time
-from .._config import Config
+from .._cluster import Cluster
 from .._errors import JobStopped
 from .._lending import JobLender, Lender
 from .._running_job import RunningJob
 from .._runtime import log
+from .._steps import Steps
 from . import django
 from .children import is_child_error
 from .errors import describe, or_empty
+from .values import value_fields
 
 CODE_INTERRUPTED = 75
 
@@ -38,7 +41,9 @@ class Execution:
         self.job = job
         self.attempt = job._attempt
         self.result: Json = {"code": 1, "description": "the handler raised an exception"}
-        """A failure, until the handler is known to have returned."""
+        """A failure, until the handler is known to have returned. `value` and `children` are encoded."""
+        self.value: Json = {}
+        """The result's fields for what the handler has returned."""
         self.has_child_error = False
         self.offer: Json = {}
         self._lender = lender
@@ -49,7 +54,7 @@ class Execution:
     def of(
         cls,
         offer: Json,
-        config: Config,
+        cluster: Cluster,
         usable_until: Callable[[], float],
         on_end: Callable[["Execution"], None],
     ) -> "Execution":
@@ -62,8 +67,11 @@ class Execution:
             tenant=offer.get("tenant"),
             attempt=offer["attempt"],
             scheduled_at=parse_time(due) if due else None,
+            first_run=offer.get("first_run"),
         )
-        execution = cls(job, JobLender(config, job.id, job.attempt, job.tenant), on_end)
+        if offer.get("has_earlier_steps"):
+            job.steps = Steps(job.id, cluster)
+        execution = cls(job, JobLender(cluster.config, job.id, job.attempt, job.tenant), on_end)
         execution.offer, execution.attempt.traceparent = offer, offer["traceparent"]
         pid = os.getpid()
         # A forked child never learns of a renewal.
@@ -78,18 +86,27 @@ class Execution:
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
         if self._pid != os.getpid():
             exit_child(error)
+        spawned = self.job._spawned
+        children = spawned.close()
         # Any use of an exception can run the application's code, which can raise another.
         with contextlib.suppress(BaseException):
             if error is None or self._is_return(error):
-                error = self.attempt.subtask_error
+                error = self.attempt.subtask_error if spawned.error is None else spawned.error
             if error is None:
-                self.result = {"code": 0}
+                self.result = {"code": 0, **self.value}
+                if children:
+                    self.result["children"] = children
             else:
                 self._fail(error)
                 self.has_child_error = is_child_error(error)
         self._lender.leave()
         self.end()
         return True
+
+    def note_return(self, returned: object) -> None:
+        if returned is not None:
+            _reject_unfinished(returned)
+            self.value = value_fields(returned)
 
     def end(self) -> None:
         self.attempt.end()
@@ -111,11 +128,19 @@ class Execution:
             log.error("job %s of event %r failed\n%s", self.job.id, self.job.event, description)
 
 
-def reject_unfinished(result: object) -> None:
+def is_awaitable(result: object) -> bool:
+    try:
+        return inspect.isawaitable(result)
+    except Exception:
+        # `isinstance` reads an attribute, which a lazy proxy may fail to load.
+        return False
+
+
+def _reject_unfinished(result: object) -> None:
     """A wrapper can hide that a handler is a generator or a coroutine, whose body has then not run."""
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+    if type(result) in (GeneratorType, AsyncGeneratorType):
         raise TypeError("the handler returned a generator; expected a function that does not yield")
-    if inspect.isawaitable(result):
+    if is_awaitable(result):
         if inspect.iscoroutine(result):
             result.close()
         raise TypeError("the handler returned an awaitable, which needs AsyncFermata")
@@ -200,4 +225,4 @@ class Threads(Executor):
     def _call(self, execution: Execution) -> None:
         with execution, django.connections(db) if (db := django.database()) else contextlib.nullcontext():
             execution.job.check()
-            reject_unfinished(self._handlers[execution.job.event](execution.job))
+            execution.note_return(self._handlers[execution.job.event](execution.job))

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from .. import _cluster
 from .._call import Json
-from .._config import Config
+from .._cluster import Cluster
 from .._runtime import loop, now
 from . import descendants, inherited, signals
 from .children import WINDOW_S, Children
@@ -40,6 +40,10 @@ class Reported(NamedTuple):
     """Sent at once, because a crash must not lose a cost or a declined retry."""
 
     reported: Json
+
+
+class Waiting(NamedTuple):
+    job_waits: int
 
 
 class Ended(NamedTuple):
@@ -69,9 +73,9 @@ class SharedLease:
 
 class JobProcess:
     def __init__(
-        self, connection: Connection, handlers: Handlers, config: Config, lease: SharedLease
+        self, connection: Connection, handlers: Handlers, cluster: Cluster, lease: SharedLease
     ) -> None:
-        self._connection, self._config, self._lease = connection, config, lease
+        self._connection, self._cluster, self._lease = connection, cluster, lease
         self._threads = Threads(handlers)
         self._children = Children()
         self._execution: Execution | None = None
@@ -111,9 +115,10 @@ class JobProcess:
                 loop().post(execution.attempt.stop, message.reason)
 
     def _start(self, start: Start) -> None:
-        execution = Execution.of(start.offer, self._config, self._lease.usable_until, self._on_end)
+        execution = Execution.of(start.offer, self._cluster, self._lease.usable_until, self._on_end)
         execution.attempt.stop_reason = start.stop_reason
         execution.attempt.on_report = lambda: self._send(execution, Reported(execution.job.reported))
+        execution.attempt.on_job_wait = lambda: self._send(execution, Waiting(execution.attempt.job_waits))
         self._execution = execution
         self._children.reset()
         self._threads.start([execution], 1)
@@ -132,7 +137,7 @@ class JobProcess:
         flush_output()
         self._send(execution, Ended(result, attempt.is_interrupted, has_child_error, must_be_killed))
 
-    def _send(self, execution: Execution, message: Reported | Ended) -> None:
+    def _send(self, execution: Execution, message: Reported | Waiting | Ended) -> None:
         # A forked child is no worker, and a thread may outlive its job.
         if self._pid == os.getpid():
             with self._sending, contextlib.suppress(OSError):

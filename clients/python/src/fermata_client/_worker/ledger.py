@@ -1,9 +1,11 @@
 """Tracks each attempt from its offer until its completion is acknowledged."""
 
+import asyncio
 import math
 from itertools import islice
 
 from .._call import Json
+from . import values
 from .handlers import Execution
 
 # Keeps a poll within the cluster's limit on a body, even if every result has a long description.
@@ -28,6 +30,8 @@ class Ledger:
         self.ended: dict[Key, Json] = {}
         self.withheld: dict[Key, float] = {}
         """Failures in `ended` that a signal may yet turn into interruptions, and until when."""
+        self.uploads: dict[Key, asyncio.Task[None]] = {}
+        """Successes in `ended` whose children are still being sent."""
         self.watchers: list[set[Key]] = []
         """For each poll in flight, what was forgotten since. Its response may still offer or stop those."""
         self._admitted: dict[Key, None] = {}
@@ -66,7 +70,7 @@ class Ledger:
         return len(keys)
 
     def has_reports(self) -> bool:
-        return len(self.ended) > len(self.withheld) or bool(self._confirmable())
+        return len(self.ended) > len(self.withheld) + len(self.uploads) or bool(self._confirmable())
 
     def _confirmable(self) -> list[Key]:
         return [key for key in self._admitted if key[0] not in self.running]
@@ -78,7 +82,8 @@ class Ledger:
         """
         started = self._confirmable()
         self._confirming.update(started)
-        ended = list(islice((key for key in self.ended if key not in self.withheld), COMPLETIONS_MAX))
+        due = (it for key, it in self.ended.items() if key not in self.withheld and key not in self.uploads)
+        ended = list(map(key_of, values.fitting(islice(due, COMPLETIONS_MAX))))
         # Offers that wait for room go first.
         room = self._room(width) - len(self.admissible(width))
         new = [key for key in ended if key not in self._taking_next]
@@ -89,6 +94,12 @@ class Ledger:
         ]
         return {"started": references(started), "completed": completed}
 
+    def last_completions(self) -> list[Json]:
+        """All of them, for a poll that no other can follow."""
+        for key in self.ended.keys() - map(key_of, values.fitting(self.ended.values())):
+            values.drop_value(self.ended[key], "its worker had to exit before it could send it")
+        return list(self.ended.values())
+
     def release_withheld(self, time: float) -> float:
         """Returns when the next one is due."""
         self.withheld = {key: until for key, until in self.withheld.items() if time < until}
@@ -96,7 +107,8 @@ class Ledger:
 
     def declining_retry(self) -> list[Key]:
         jobs = (execution.job for execution in self.running.values())
-        return [(job.id, job.attempt) for job in jobs if job.reported.get("retry") is False]
+        running = [(job.id, job.attempt) for job in jobs if job.reported.get("retry") is False]
+        return running + [key for key in self.uploads if self.ended[key].get("retry") is False]
 
     def awaits_requeue(self, key: Key) -> bool:
         return "requeue" in self.ended.get(key, {})
@@ -115,9 +127,21 @@ class Ledger:
         self.take_offer(key)
         self.ended.pop(key, None)
         self.withheld.pop(key, None)
+        if upload := self.uploads.pop(key, None):
+            upload.cancel()
         self._taking_next.discard(key)
         for forgotten in self.watchers:
             forgotten.add(key)
+
+    def fail_upload(self, key: Key, code: int, description: str) -> None:
+        self.uploads.pop(key).cancel()
+        completion = self.ended[key]
+        for name in ("value", "value_error", "children"):
+            completion.pop(name, None)
+        completion.update(code=code, description=description)
+
+    def drop_value(self, key: Key) -> bool:
+        return values.drop_value(self.ended.get(key, {}), "the request that reported it was rejected")
 
     def drop_cost(self, key: Key) -> bool:
         """Lets a completion pass whose cost the cluster rejects. Returns false if it has none."""

@@ -16,6 +16,7 @@ from .admission import Admission
 from .ledger import Key, Ledger, key_of, references
 from .options import Settings
 from .registration import register
+from .values import encode_poll
 
 WAIT_MAX_S = 10
 PAUSE_MIN_S = 0.01
@@ -54,6 +55,7 @@ class Polls:
     ) -> None:
         self.worker_id = worker_id
         self.incarnation = time.time_ns() // 1000
+        self.epoch = sender.epoch
         self.number = 0
         self.usable_until = math.inf
         """When handlers are told that the lease is ending."""
@@ -66,7 +68,6 @@ class Polls:
         """Why the worker cannot go on."""
         self._sender, self._settings, self._ledger = sender, settings, ledger
         self._admission, self._on_response, self._wake = admission, on_response, wake
-        self._epoch = sender.epoch
         self._tasks: dict[PollKind, asyncio.Task[None]] = {}
         self._pauses = dict.fromkeys(PollKind, 0.0)
         self._long_poll_at = -math.inf
@@ -138,9 +139,9 @@ class Polls:
         wait = 0 if is_report or self._failing_since < math.inf else interval
         status_sent = self._status()
         body = self.body() | {"wait_ms": round(wait * 1000)} | (self._reports() if is_report else {})
-        call = Call("POST", path("servers", self.worker_id, "poll"), body, hold=wait)
+        call = Call("POST", path("servers", self.worker_id, "poll"), encode_poll(body), hold=wait)
         # The worker's jobs belong to this cluster, and not to one that replaces it.
-        call.epoch, call.may_be_applied = self._epoch, True
+        call.epoch, call.may_be_applied = self.epoch, True
         # A report waits for a commit.
         timeout_max = WAIT_MAX_S if is_report else RESPONSE_TIMEOUT_S
         call.response_timeout = min(timeout_max, max(interval, 0.5)) if interval else WAIT_MAX_S
@@ -181,6 +182,8 @@ class Polls:
         return True
 
     async def _on_rejection(self, error: FermataError, body: Json, sent_at: float) -> bool:
+        if isinstance(error, ApiError) and self._reduce_results(error, body):
+            return True
         if not isinstance(error, ApiError) or error.status == 413 or error.status >= 500:
             return self._note_failure(error)
         if error.code == "unknown_server" and sent_at < self._renewed_at:
@@ -190,15 +193,21 @@ class Polls:
         if error.code == "unknown_server" and now() >= self._renewed_at + self._worker_timeout:
             await register(self._sender, self._settings, self.worker_id)
             return False
-        if error.status == 400:
-            dropped = [self._ledger.drop_cost(key_of(result)) for result in body.get("completed", ())]
-            if any(dropped):
-                log.warning("reporting results without their costs: %s", error)
-                return True
         self._denials += 1
         if error.status in (401, 403) and self._denials < DENIALS_MAX:
             return self._note_failure(error)
         raise error
+
+    def _reduce_results(self, error: ApiError, body: Json) -> bool:
+        """Drops what may have got a whole poll rejected. Returns false if there is nothing to drop."""
+        keys = [key_of(result) for result in body.get("completed", ())]
+        if error.status == 400 and sum(map(self._ledger.drop_cost, keys)):
+            log.warning("reporting results without their costs: %s", error)
+        elif error.status in (400, 413) and sum(map(self._ledger.drop_value, keys)):
+            log.warning("reporting results without their values: %s", error)
+        else:
+            return False
+        return True
 
     def _note_failure(self, cause: Exception) -> bool:
         self._failing_since = min(self._failing_since, now())

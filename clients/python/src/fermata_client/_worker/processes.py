@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from multiprocessing.connection import Connection
 
 from .._call import Json
-from .._config import Config
+from .._cluster import Cluster
 from .._runtime import log, loop, now, resolve, wait_until
 from . import shutdown
 from .fork_server import NOT_STARTED, ForkServer
 from .handlers import Execution, Executor, Handlers
-from .job_process import Ended, JobProcess, Reported, SharedLease, Start, Stop
+from .job_process import Ended, JobProcess, Reported, SharedLease, Start, Stop, Waiting
 from .options import Settings
 
 
@@ -34,10 +34,10 @@ class Processes(Executor):
     # Waking a process takes longer than waking a thread.
     linger_s = 0.005
 
-    def __init__(self, handlers: Handlers, config: Config, settings: Settings) -> None:
+    def __init__(self, handlers: Handlers, cluster: Cluster, settings: Settings) -> None:
         self._settings = settings
         lease = self._lease = SharedLease()
-        self._server = ForkServer(lambda connection: JobProcess(connection, handlers, config, lease).run())
+        self._server = ForkServer(lambda connection: JobProcess(connection, handlers, cluster, lease).run())
         self._children: dict[int, _Child] = {}
         self._idle: dict[int, _Child] = {}
         self._busy: dict[Execution, _Child] = {}
@@ -100,7 +100,7 @@ class Processes(Executor):
 
     def _read(self, child: _Child) -> None:
         try:
-            message: Reported | Ended = child.connection.recv()
+            message: Reported | Waiting | Ended = child.connection.recv()
         except (EOFError, OSError):
             # The fork server reports how it has ended. One that has replaced its program still runs.
             return self._disconnect(child)
@@ -109,6 +109,9 @@ class Processes(Executor):
         if isinstance(message, Reported):
             execution.job.reported = message.reported
             execution.attempt.on_report()
+            return
+        if isinstance(message, Waiting):
+            execution.attempt.job_waits = message.job_waits
             return
         execution.result, execution.attempt.is_interrupted, execution.has_child_error, must_be_killed = (
             message

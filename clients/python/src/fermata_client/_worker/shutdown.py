@@ -21,6 +21,7 @@ from .._runtime import Blocked, log, loop, spawn
 from .._sender import Sender
 from . import descendants
 from .polls import STATUS_FORMAT
+from .values import encode_poll
 
 FLUSH_TIME_S = 0.02
 LEAVE_TIME_S = 3
@@ -103,7 +104,9 @@ def report() -> NoReturn:
 
     async def send() -> None:
         sender = Sender(settings.load())
-        await sender.send(Call("POST", path("servers", worker_id, "poll"), poll | {"wait_ms": 0}))
+        await sender.send(
+            Call("POST", path("servers", worker_id, "poll"), encode_poll(poll | {"wait_ms": 0}))
+        )
         await leave(sender, worker_id, poll["incarnation"], poll["holds"])
 
     loop().post(lambda: spawn(send()).add_done_callback(lambda _: done.complete(None, None)))

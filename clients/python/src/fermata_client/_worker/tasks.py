@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import contextvars
 import functools
-import inspect
 import os
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -14,7 +13,7 @@ from .. import _origin
 from .._attempt import SHUTDOWN, Attempt
 from .._runtime import log
 from . import descendants, django
-from .handlers import Execution, Executor, Handlers, exit_child, reject_unfinished
+from .handlers import Execution, Executor, Handlers, exit_child, is_awaitable
 
 
 class Tasks(Executor):
@@ -64,12 +63,12 @@ class Tasks(Executor):
                 async with django.async_connections(db) if db else contextlib.nullcontext():
                     try:
                         result = self._handlers[execution.job.event](execution.job)
-                        while inspect.isawaitable(result):
+                        while is_awaitable(result):
                             result = await result
                     finally:
                         # A stop must not cancel the cleanup.
                         attempt.on_stop.discard(on_stop)
-                reject_unfinished(result)
+                execution.note_return(result)
             finally:
                 attempt.on_stop.discard(on_stop)
                 if self._loop_end.cancelled():

@@ -9,20 +9,24 @@ import math
 
 from .._attempt import LEASE_ENDING, SHUTDOWN
 from .._call import Json
+from .._cluster import Cluster
 from .._completion import ENDED_CODES
-from .._config import Config
 from .._errors import FermataError
+from .._results import VALUES_FORMAT
 from .._runtime import log, loop, now, resolve, spawn, wait_until
 from .._sender import Sender
 from . import shutdown
 from .admission import BLOCKED_S, Admission
 from .children import WINDOW_S, Children
+from .errors import one_line
 from .handlers import CODE_INTERRUPTED, Execution, Executor
 from .ledger import Key, Ledger, key_of, references
 from .options import Settings
 from .orphans import Orphans
 from .polls import Polls
 from .registration import register
+from .stall import Stall
+from .uploads import upload
 
 # How long a worker that has stopped its jobs tries to report them.
 REPORT_TIME_S = 10
@@ -54,6 +58,7 @@ class WorkerLoop:
         self._failure: str | None = None
         self._children = Children()
         self._orphans = Orphans()
+        self._stall = Stall(settings.max_jobs)
         self._at_risk: dict[Execution, dict[int, int]] = {}
         self._is_shutting_down = False
         self._not_requeued = 0
@@ -100,8 +105,8 @@ class WorkerLoop:
             self._grace_ends, self._reports_end = dict.fromkeys(self._grace_ends, now()), now()
             self._wake()
 
-    async def run(self, config: Config, executor: Executor) -> None:
-        self._config, self._executor = config, executor
+    async def run(self, cluster: Cluster, executor: Executor) -> None:
+        self._cluster, self._config, self._executor = cluster, cluster.config, executor
         self._admission = Admission(self._ledger, executor.event_loop, self._wake)
         try:
             executor.open()
@@ -112,7 +117,7 @@ class WorkerLoop:
 
     async def _run(self) -> None:
         # Its own connections, which closing the client must not disturb.
-        sender = Sender(self._config)
+        sender = self._sender = Sender(self._config)
         try:
             self._registering = spawn(register(sender, self._settings, self._settings.worker_id))
             await asyncio.wait([self._registering])
@@ -127,6 +132,8 @@ class WorkerLoop:
                 await self._work()
             finally:
                 polls.close()
+                for task in self._ledger.uploads.values():
+                    task.cancel()
             if polls.error:
                 raise polls.error
             if not polls.is_on_standby:
@@ -146,6 +153,7 @@ class WorkerLoop:
             if polls.error:
                 self.stop(str(polls.error))
             self._children.observe()
+            self._stall.observe(ledger.running.values(), now())
             next_at = min(self._enforce_deadlines(), self._ledger.release_withheld(now()))
             next_at = min(next_at, self._admission.update(polls.accepts_status(), bool(self._grace_ends)))
             polls.is_draining, polls.is_busy = self._drain_ends is not None, self._admission.is_busy()
@@ -180,6 +188,8 @@ class WorkerLoop:
             shutdown.exit_now(f"{LEASE_ENDING}, and these jobs still run: {', '.join(running)}")
         if self._drain_ends is not None and time >= self._drain_ends:
             self.stop("the drain timeout has expired")
+        if self._reports_end is not None and time >= self._reports_end - REPORT_TIME_S:
+            self._interrupt_uploads()
         overdue = [execution for execution, ends in self._grace_ends.items() if time >= ends]
         if not all(map(self._executor.kill, overdue)):
             self._on_overdue(overdue)
@@ -202,9 +212,10 @@ class WorkerLoop:
                 execution.result = {"code": 1, "description": f"{whose} did not stop, so its worker exited"}
                 execution.attempt.is_interrupted = True
                 self._on_end(execution)
+            self._interrupt_uploads()
             polls = self._polls
             polls.is_draining = True
-            report = polls.body() | {"completed": list(self._ledger.ended.values())}
+            report = polls.body() | {"completed": self._ledger.last_completions()}
             shutdown.exit_and_report(why, self._config, polls.worker_id, report)
 
     def _tell(self, execution: Execution, reason: str) -> bool:
@@ -259,6 +270,8 @@ class WorkerLoop:
         """The attempt stays listed, or the cluster could deliver it again as one that has not begun."""
         if self._ledger.drop_cost(key):
             log.warning("the cluster rejected the cost of job %s; reporting its result without it", key[0])
+        elif self._ledger.drop_value(key):
+            log.warning("the cluster rejected the value of job %s; reporting its result without it", key[0])
         elif self._ledger.drop_details(key):
             log.warning("the cluster rejected the result of job %s; reporting only its code", key[0])
         else:
@@ -296,7 +309,7 @@ class WorkerLoop:
     def _begin(self, offer: Json, traceparent: str | None) -> Execution:
         execution = self._ledger.running[offer["job"]] = Execution.of(
             offer | {"traceparent": traceparent},
-            self._config,
+            self._cluster,
             lambda: self._polls.usable_until,
             functools.partial(loop().post, self._on_return),
         )
@@ -310,6 +323,9 @@ class WorkerLoop:
             if is_stale:
                 self._stale.add(execution)
             return self._tell(execution, _STOP_REASONS.get(reason, reason))
+        if key in self._ledger.uploads and not is_stale:
+            self._ledger.fail_upload(key, CODE_INTERRUPTED, f"stopped: {_STOP_REASONS.get(reason, reason)}")
+            return True
         # Only the completion's result says whether the job was requeued.
         if not is_stale or self._ledger.awaits_requeue(key):
             return False
@@ -334,7 +350,9 @@ class WorkerLoop:
             }
         elif "throttled" in job.reported and result["code"] == 0:
             # It is the job's error if the cluster cannot requeue it.
-            result["description"] = "refused by the vendor"
+            result = {"code": 0, "description": "refused by the vendor"}
+        elif self._sender.cluster_format < VALUES_FORMAT:
+            result = {name: it for name, it in result.items() if name not in ("value", "value_error")}
         key = job.id, job.attempt
         self._ledger.ended[key] = job.reported | {"job": job.id, "attempt": job.attempt} | result
         if execution in self._stale:
@@ -343,12 +361,30 @@ class WorkerLoop:
         elif attempt.is_interrupted:
             if attempt.stop_reason in _OWN_STOPS:
                 self._interrupt(key)
+        elif children := result.get("children"):
+            self._ledger.ended[key]["children"] = len(children)
+            self._ledger.uploads[key] = spawn(self._upload(key, children))
         elif result["code"] and attempt.stop_reason in _OWN_STOPS and self._suspects_child(execution):
             if self._is_shutting_down:
                 self._interrupt(key)
             else:
                 self._ledger.withheld[key] = now() + WINDOW_S
         self._wake()
+
+    async def _upload(self, key: Key, children: list[bytes]) -> None:
+        try:
+            await upload(self._sender, self._polls.epoch, key, children)
+        except Exception as error:
+            log.error("job %s failed, because its children were rejected: %s", key[0], error)
+            self._ledger.fail_upload(key, 1, f"cannot spawn: {one_line(error)}")
+        else:
+            del self._ledger.uploads[key]
+        self._wake()
+
+    def _interrupt_uploads(self) -> None:
+        for key in list(self._ledger.uploads):
+            self._ledger.fail_upload(key, CODE_INTERRUPTED, f"stopped: {SHUTDOWN}")
+            self._interrupt(key)
 
     def _suspects_child(self, execution: Execution) -> bool:
         return execution.has_child_error or self._children.has_one_just_ended()

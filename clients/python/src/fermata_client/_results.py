@@ -1,0 +1,43 @@
+"""What a job or a step has produced."""
+
+from dataclasses import dataclass
+
+from ._call import Json
+from ._errors import FermataError
+from ._strict import strict
+
+# The first that stores values.
+VALUES_FORMAT = 8
+
+
+@strict
+@dataclass(frozen=True, kw_only=True)
+class ChildCounts:
+    """How many children a job has, and how many of them have ended."""
+
+    total: int
+    succeeded: int
+    failed: int
+    """Those that failed for good, were cancelled or were aborted."""
+
+
+def child_counts_of(data: Json) -> ChildCounts | None:
+    if not (counts := data.get("child_counts")):
+        return None
+    return ChildCounts(total=counts["total"], succeeded=counts["succeeded"], failed=counts["failed"])
+
+
+def value_of(data: Json, name: str, cluster_format: int) -> object:
+    """Raises unless the value is known, because None would pass for what the handler returned."""
+    result = data.get("result")
+    if result is None:
+        raise FermataError(f"{name} has no value, because it has not ended")
+    if result != "succeeded":
+        outcome = "failed" if result == "failed" else f"was {result}"
+        raise FermataError(f"{name} {outcome}: {data['error']}" if data.get("error") else f"{name} {outcome}")
+    if "value_error" in data:
+        raise FermataError(f"the value of {name} was not stored: {data['value_error']}")
+    if "value" not in data and 0 < cluster_format < VALUES_FORMAT:
+        cause = f"values need format {VALUES_FORMAT}, and the cluster has format {cluster_format}"
+        raise FermataError(f"the value of {name} was not stored: {cause}")
+    return data.get("value")

@@ -1,0 +1,56 @@
+"""Turns what a handler returns into the value of its completion. No value may fail the job or a poll."""
+
+import json
+from collections.abc import Iterable, Iterator
+
+from .._call import Json, encode_with
+from .errors import one_line
+
+VALUE_BYTES_MAX = 64 * 1024
+# Of the values in one poll. Proxies commonly limit a body to 1 MiB.
+POLL_BYTES_MAX = 512 * 1024
+
+_encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def value_fields(returned: object) -> Json:
+    """The `value` is encoded, so that no code of the application runs outside its handler."""
+    try:
+        return {"value": _encode(returned)}
+    except BaseException as error:
+        return {"value_error": one_line(error)}
+
+
+def _encode(value: object) -> bytes:
+    encoded = bytearray()
+    # In pieces, because `encode` would hold the GIL for the whole of a huge value, and endanger the lease.
+    for piece in _encoder.iterencode(value):
+        encoded += piece.encode()
+        if len(encoded) > VALUE_BYTES_MAX:
+            raise ValueError(f"it has more than {VALUE_BYTES_MAX} bytes of JSON, which is the limit")
+    return bytes(encoded)
+
+
+def drop_value(completion: Json, why: str) -> bool:
+    """Returns false if it has none."""
+    if completion.pop("value", None) is None:
+        return False
+    completion["value_error"] = why
+    return True
+
+
+def fitting(completions: Iterable[Json]) -> Iterator[Json]:
+    """Skips those whose values do not fit in one poll."""
+    room = POLL_BYTES_MAX
+    for completion in completions:
+        if (size := len(completion.get("value", b""))) <= room:
+            room -= size
+            yield completion
+
+
+def encode_poll(poll: Json) -> Json | bytes:
+    completed = poll.get("completed", ())
+    if not any("value" in completion for completion in completed):
+        return poll
+    items = (encode_with(completion, "value", completion.get("value")) for completion in completed)
+    return encode_with(poll, "completed", b"[%b]" % b",".join(items))
