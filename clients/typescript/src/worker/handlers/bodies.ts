@@ -2,7 +2,7 @@
 import type { Result } from "../../handlers/messages";
 
 /** The cluster accepts 8 MiB in a request, but a proxy often only 1 MiB. */
-const PART_BYTES_MAX = 768 * 1024;
+export const PART_BYTES_MAX = 768 * 1024;
 
 /** Splits items into parts for one request each. */
 export function* inParts<T>(

@@ -1,7 +1,7 @@
 // Tracks each attempt from its offer until its completion is acknowledged.
 import type { Offer, Result, Stop } from "../../handlers/messages";
 import { ABORTED, type Signal } from "../signal";
-import { inParts } from "./bodies";
+import { inParts, PART_BYTES_MAX } from "./bodies";
 import type { Parents } from "./descendants";
 
 /** Keeps a poll within the cluster's limit on a body, even if every result has a long description. */
@@ -125,12 +125,16 @@ export class Ledger {
   reports(mayTakeNext: boolean) {
     const started = this.#confirmable().map(referenceTo);
     for (const reference of started) this.#sent.add(keyOf(reference));
-    const due = this.ended.entries().filter(([key]) => this.#isDue(key));
-    const [first = []] = inParts(due, COMPLETIONS_MAX, ([, result]) => result.value);
-    const completed = first.map(([key, result]) => {
+    const completed = [];
+    let bytes = 0;
+    for (const [key, result] of this.ended) {
+      if (completed.length === COMPLETIONS_MAX || bytes >= PART_BYTES_MAX) break;
+      if (!this.#isDue(key)) continue;
+      if (result.value) bytes += Buffer.byteLength(result.value);
       this.#sent.add(key);
-      return mayTakeNext && this.#takingNext.has(key) ? { ...result, take_next: true } : result;
-    });
+      const takesNext = mayTakeNext && this.#takingNext.has(key);
+      completed.push(takesNext ? { ...result, take_next: true } : result);
+    }
     return { started, completed };
   }
 

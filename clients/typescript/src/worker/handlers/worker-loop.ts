@@ -459,9 +459,12 @@ export class WorkerLoop {
     }
     const key = keyOf(running);
     const hasSucceeded = result.code === 0 && !result.throttled;
-    const { spawned, value, value_error, ...rest } = result;
-    const stored = hasSucceeded && this.sender.format >= VALUES_FORMAT && { value, value_error };
-    const completion = { job, attempt, ...rest, ...stored };
+    const { spawned } = result;
+    const completion = { job, attempt, ...result };
+    if (spawned) delete completion.spawned;
+    if (!hasSucceeded || this.sender.format < VALUES_FORMAT) {
+      completion.value = completion.value_error = undefined;
+    }
     this.#ledger.ended.set(key, completion);
     if (running.isStale) this.#ledger.forget(key);
     else if (interruptedBy && isOwn(interruptedBy)) this.#interrupt(key);
