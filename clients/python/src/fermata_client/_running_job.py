@@ -67,8 +67,6 @@ class RunningJob:
         """The due time, if a schedule submitted the job."""
         self.first_run = first_run
         """For a step, the ID of its workflow's run, or of the first run if that is a rerun."""
-        self.steps = Steps(id, None)
-        """The steps that it comes after, by node. A coroutine uses `await job.steps`."""
         self.reported: Json = {}
         """What `report` has recorded, in the form of the HTTP API."""
         self._attempt = Attempt(id)
@@ -81,6 +79,11 @@ class RunningJob:
     def traceparent(self) -> str | None:
         """The W3C trace context of the job's submission."""
         return self._attempt.traceparent
+
+    @functools.cached_property
+    def steps(self) -> Steps:
+        """The steps that it comes after, by node. A coroutine uses `await job.steps`."""
+        return Steps(self.id, None)
 
     @property
     def spawned(self) -> list[Json]:

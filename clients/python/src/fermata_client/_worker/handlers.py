@@ -73,7 +73,7 @@ class Execution:
             job.steps = Steps(job.id, cluster)
         execution = cls(job, JobLender(cluster.config, job.id, job.attempt, job.tenant), on_end)
         execution.offer, execution.attempt.traceparent = offer, offer["traceparent"]
-        pid = os.getpid()
+        pid = execution._pid
         # A forked child never learns of a renewal.
         execution.attempt.usable_until = lambda: usable_until() if pid == os.getpid() else math.inf
         return execution

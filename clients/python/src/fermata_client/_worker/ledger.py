@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+from collections.abc import Iterable
 from itertools import islice
 
 from .._call import Json
@@ -10,6 +11,8 @@ from .handlers import Execution
 
 # Keeps a poll within the cluster's limit on a body, even if every result has a long description.
 COMPLETIONS_MAX = 256
+# In one poll. Proxies commonly limit a body to 1 MiB.
+VALUES_BYTES_MAX = 512 * 1024
 
 Key = tuple[str, int]
 
@@ -82,8 +85,8 @@ class Ledger:
         """
         started = self._confirmable()
         self._confirming.update(started)
-        due = (it for key, it in self.ended.items() if key not in self.withheld and key not in self.uploads)
-        ended = list(map(key_of, values.fitting(islice(due, COMPLETIONS_MAX))))
+        due = (key for key in self.ended if key not in self.withheld and key not in self.uploads)
+        ended = self._fitting(islice(due, COMPLETIONS_MAX))
         # Offers that wait for room go first.
         room = self._room(width) - len(self.admissible(width))
         new = [key for key in ended if key not in self._taking_next]
@@ -94,9 +97,18 @@ class Ledger:
         ]
         return {"started": references(started), "completed": completed}
 
+    def _fitting(self, keys: Iterable[Key]) -> list[Key]:
+        """Skips the completions whose values do not fit in one poll."""
+        fitting, room = [], VALUES_BYTES_MAX
+        for key in keys:
+            if (size := len(self.ended[key].get("value", b""))) <= room:
+                room -= size
+                fitting.append(key)
+        return fitting
+
     def last_completions(self) -> list[Json]:
         """All of them, for a poll that no other can follow."""
-        for key in self.ended.keys() - map(key_of, values.fitting(self.ended.values())):
+        for key in self.ended.keys() - self._fitting(self.ended):
             values.drop_value(self.ended[key], "its worker had to exit before it could send it")
         return list(self.ended.values())
 

@@ -1,14 +1,11 @@
 """Turns what a handler returns into the value of its completion. No value may fail the job or a poll."""
 
 import json
-from collections.abc import Iterable, Iterator
 
 from .._call import Json, encode_with
 from .errors import one_line
 
 VALUE_BYTES_MAX = 64 * 1024
-# Of the values in one poll. Proxies commonly limit a body to 1 MiB.
-POLL_BYTES_MAX = 512 * 1024
 
 _encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
@@ -37,15 +34,6 @@ def drop_value(completion: Json, why: str) -> bool:
         return False
     completion["value_error"] = why
     return True
-
-
-def fitting(completions: Iterable[Json]) -> Iterator[Json]:
-    """Skips those whose values do not fit in one poll."""
-    room = POLL_BYTES_MAX
-    for completion in completions:
-        if (size := len(completion.get("value", b""))) <= room:
-            room -= size
-            yield completion
 
 
 def encode_poll(poll: Json) -> Json | bytes:
