@@ -11,7 +11,9 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::bounds;
+use crate::children::ChildCounts;
 use crate::jobs::{AbortReason, Job, JobResult, JobState, LogPlace};
+use crate::params::Params;
 use crate::time::Timestamp;
 
 /// Maximum items in one `POST /v1/batch`.
@@ -155,6 +157,24 @@ pub struct JobSummary {
     /// The executor's description of the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// What it returned, if it succeeded (S239).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<Params>,
+    /// Why its value was not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_error: Option<String>,
+    /// The tenant (S69).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+    /// The job that spawned it (S240).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    /// Set if it has children.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub child_counts: Option<ChildCounts>,
+    /// Why it failed (S127).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
     /// When the job ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Timestamp>,
@@ -185,6 +205,12 @@ impl From<Job> for JobSummary {
             reason: job.reason,
             result: job.result,
             code: job.code,
+            value: job.value,
+            value_error: job.value_error,
+            tenant: job.tenant,
+            error: job.error,
+            parent: job.parent,
+            child_counts: job.child_counts,
             description: job.description,
             ended_at: job.ended_at,
             retry_of: job.retry_of,

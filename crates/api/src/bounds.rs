@@ -25,6 +25,10 @@ pub const PARAMS_BYTES_MAX: usize = 64 * 1024;
 /// Maximum nesting depth of a job's parameters. Most JSON parsers allow at least 128 levels, which
 /// leaves room to wrap the parameters.
 pub const PARAMS_DEPTH_MAX: usize = 64;
+/// Maximum bytes of a job's value (S239).
+pub const VALUE_BYTES_MAX: usize = 64 * 1024;
+/// Maximum children of one job (S240).
+pub const CHILDREN_MAX: usize = 100_000;
 /// Maximum bytes of a description (S11).
 pub const DESCRIPTION_BYTES_MAX: usize = 4 * 1024;
 /// Maximum number of limits on a job, event, node or category, or in a universal list (S3).

@@ -350,6 +350,9 @@ pub struct NodeDefinition {
         deserialize_with = "bounds::list::<_, _, NODES_MAX>"
     )]
     pub after: Vec<String>,
+    /// Runs the step once those in `after` have ended, however they did. Needs `run: cluster` (S244).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub always: bool,
     /// Parameters of its step, merged into those of its event and the workflow. Needs `run: cluster`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Params>,

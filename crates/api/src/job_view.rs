@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::children::{ChildCounts, ChildFailures};
 use crate::integer;
 use crate::limits::SourcedLimit;
 use crate::params::Params;
@@ -184,6 +185,24 @@ pub struct Job {
     /// The executor's description of the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// What it returned, if it succeeded; absent in lists (S239).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<Params>,
+    /// Why its value was not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_error: Option<String>,
+    /// The job that spawned it, or the last rerun of that job (S240).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
+    /// Set once an attempt that spawned children has succeeded. The job is `active` until they have all ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub child_counts: Option<ChildCounts>,
+    /// The ten commonest errors of its children, commonest first; absent in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub child_failures: Vec<ChildFailures>,
+    /// When its last child is likely to end, at their pace so far.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_end_at: Option<Timestamp>,
     /// The pool (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`. Absent until the job's
     /// limits are resolved (S8), because they can select the pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]

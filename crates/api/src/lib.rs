@@ -35,6 +35,7 @@ pub mod audit;
 pub mod auth;
 pub mod batch;
 pub mod bounds;
+pub mod children;
 pub mod cluster;
 pub mod condition;
 mod costs;

@@ -1,4 +1,4 @@
-//! Job parameters: any JSON value, stored verbatim (S11).
+//! The parameters and the value of a job: any JSON, stored verbatim (S11, S239).
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use crate::bounds::PARAMS_DEPTH_MAX;
+use crate::bounds::{PARAMS_DEPTH_MAX, VALUE_BYTES_MAX};
 
 /// The original text of a JSON value, without surrounding whitespace.
 ///
@@ -70,6 +70,51 @@ impl<'de> Deserialize<'de> for Params {
             )));
         }
         Ok(Self(raw))
+    }
+}
+
+/// A value as an executor reports it. Any JSON parses, so that no value can get its completion rejected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct ReportedValue(Params);
+
+impl ReportedValue {
+    /// The JSON text.
+    #[must_use]
+    pub fn as_json(&self) -> &str {
+        self.0.as_json()
+    }
+
+    /// Checks that a cluster would store it.
+    ///
+    /// # Errors
+    /// Says that it is too large or nested too deeply.
+    pub fn check(&self) -> Result<(), String> {
+        let json = self.as_json();
+        if json.len() > VALUE_BYTES_MAX {
+            let bytes = json.len();
+            return Err(format!(
+                "it has {bytes} bytes of JSON, and the limit is {VALUE_BYTES_MAX}"
+            ));
+        }
+        if is_too_deep(json) {
+            return Err(format!(
+                "it is nested more than {PARAMS_DEPTH_MAX} levels deep"
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl From<Params> for ReportedValue {
+    fn from(value: Params) -> Self {
+        Self(value)
+    }
+}
+
+impl<'de> Deserialize<'de> for ReportedValue {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Box::<RawValue>::deserialize(deserializer).map(|raw| Self(Params(raw)))
     }
 }
 

@@ -30,6 +30,10 @@ pub const BATCH: &str = "/v1/batch";
 pub const JOB: &str = "/v1/jobs/{id}";
 /// Why a job waits: `GET`.
 pub const JOB_WHY: &str = "/v1/jobs/{id}/why";
+/// `GET`: a job's children with their values. `POST`: adds children to its running attempt.
+pub const JOB_CHILDREN: &str = "/v1/jobs/{id}/children";
+/// `GET`: the results of a run's steps, or of the steps before a step.
+pub const JOB_STEPS: &str = "/v1/jobs/{id}/steps";
 /// `POST`: cancels an unfinished job.
 pub const JOB_CANCEL: &str = "/v1/jobs/{id}/cancel";
 /// `POST`: moves a waiting job to the front of its queue.

@@ -28,7 +28,7 @@ use utoipa::ToSchema;
 use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX, SERVER_EVENTS_MAX};
 use crate::costs::costs;
 use crate::jobs::{JobState, LogPlace, Priority};
-use crate::params::Params;
+use crate::params::{Params, ReportedValue};
 use crate::problem::ErrorCode;
 use crate::quotas::Throttled;
 use crate::time::Timestamp;
@@ -285,6 +285,16 @@ pub struct CompletedAttempt {
     /// without `number`, and with `draining` or `busy`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub take_next: bool,
+    /// The job's value, which is kept if the attempt succeeds. One that is too large becomes a `value_error` (S239).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Params>)]
+    pub value: Option<ReportedValue>,
+    /// Why the executor cannot send the value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_error: Option<String>,
+    /// How many children the attempt has spawned. It fails if the cluster has another number (S240).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub children: Option<u32>,
 }
 
 impl CompletedAttempt {
@@ -372,6 +382,12 @@ pub struct JobOffer {
     /// The due time in RFC 3339 with the offset of that zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduled_at_local: Option<String>,
+    /// For a step of a workflow with `run: cluster`, the id of its run, or of the first run that this repeats (S245).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_run: Option<String>,
+    /// Whether it is a step that comes after others, whose results `GET /v1/jobs/{id}/steps` has.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_earlier_steps: bool,
     /// The attempt is active after a completion with `take_next`, and needs no confirmation. It is offered until a poll
     /// lists it, so the worker must not begin it twice, and must list it until its completion has a result. A worker that
     /// has begun to drain must ignore it (S238).

@@ -14,6 +14,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::children::ChildCounts;
 use crate::condition::Reason;
 use crate::jobs::{AbortReason, JobState};
 use crate::limits::Mode;
@@ -109,6 +110,9 @@ pub struct Explanation {
     /// With `run: cluster`, the first step that waits, or else that runs, or else that did not succeed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<Step>,
+    /// Set if the job has children. While it is `active`, it waits only for them (S241).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub child_counts: Option<ChildCounts>,
 }
 
 /// The queue whose turn it is.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::children::ChildCounts;
 use crate::time::Timestamp;
 
 /// Who submits the steps of a workflow.
@@ -53,6 +54,12 @@ pub struct Step {
     /// The nodes whose steps must succeed first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<String>,
+    /// Whether it also runs if those did not succeed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub always: bool,
+    /// Set if its job has children.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub child_counts: Option<ChildCounts>,
     /// The state.
     pub state: StepState,
     /// Its job, while that is retained.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::costs::costs;
+use crate::params::{Params, ReportedValue};
 use crate::problem::{ErrorCode, ProblemDetails, RetryWith};
 use crate::query::Consistency;
 use crate::quotas::Throttled;
@@ -219,6 +220,16 @@ pub struct CompletionReport {
     /// False ends the job with this attempt: it is neither retried nor requeued (S188).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<bool>,
+    /// The job's value, which is kept if the attempt succeeds. One that is too large becomes a `value_error` (S239).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Params>)]
+    pub value: Option<ReportedValue>,
+    /// Why the executor cannot send the value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_error: Option<String>,
+    /// How many children the attempt has spawned. It fails if the cluster has another number (S240).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub children: Option<u32>,
 }
 
 impl CompletionReport {

@@ -67,6 +67,10 @@ pub struct JobSearch {
     /// Jobs that were dismissed, or were not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dismissed: Option<bool>,
+    /// The children of this job in the order of spawning, or the steps of this run. A child that is yet to be
+    /// submitted, or whose job has expired, has only its main fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<String>,
 }
 
 impl From<JobsQuery> for JobSearch {

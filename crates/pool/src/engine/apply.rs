@@ -264,6 +264,10 @@ impl ClusterState {
                 return self.submit_notification(notification, context);
             }
             Command::Step(request) => return self.submit_step(request, context),
+            Command::Spawn(spawn) => self.spawn(spawn),
+            Command::SubmitChildren { event, count } => {
+                Ok(self.submit_children(event, *count, context))
+            }
             Command::Dismiss(job) => return self.dismiss(*job),
             Command::AssignPlan(assignment) => {
                 self.quota_editor().assign_plan(assignment, attributes)

@@ -12,8 +12,9 @@ use alloc::vec::Vec;
 /// Maximum number of heads and due jobs evaluated per entry (S20). Part of the format.
 pub const MOVES_PER_ENTRY_MAX: usize = 10_000;
 
-/// Part of the format too.
+/// Part of the format too, like the next.
 const DEADLOCK_VISITS_PER_ENTRY_MAX: usize = 100_000;
+const CHILD_VISITS_PER_ENTRY_MAX: usize = 2_000;
 
 /// State that lasts for one entry.
 #[derive(Debug)]
@@ -28,6 +29,8 @@ pub(crate) struct ApplyContext {
     pub(crate) budget: usize,
     /// How many more jobs the search for deadlocks may visit.
     pub(crate) deadlock_budget: usize,
+    /// How many more children may be opened, cancelled or deleted, or parents finished.
+    pub(crate) child_budget: usize,
     pub(crate) moves: Vec<Move>,
     /// Each with the trace context of its job.
     pub(crate) checks: Vec<(RateCheck, Option<TraceContext>)>,
@@ -43,6 +46,7 @@ impl ApplyContext {
             starts: 0,
             budget: MOVES_PER_ENTRY_MAX,
             deadlock_budget: DEADLOCK_VISITS_PER_ENTRY_MAX,
+            child_budget: CHILD_VISITS_PER_ENTRY_MAX,
             moves: Vec::with_capacity(commands),
             checks: Vec::new(),
             spec: None,

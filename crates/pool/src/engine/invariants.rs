@@ -31,11 +31,12 @@ impl ClusterState {
         self.check_worker_loads()
     }
 
-    /// Whether every job is delayed, in a queue, running or finished. It takes constant time.
+    /// Whether every job is delayed, in a queue, running, awaiting children or finished. It takes constant time.
     pub(super) fn totals_agree(&self) -> bool {
         let states = self.jobs.states();
         let delayed = states.deadlines(Timer::Delay).len() as u64;
-        let unfinished = delayed + self.waiters.queued_total() + states.running_total();
+        let unfinished =
+            delayed + self.waiters.queued_total() + states.running_total() + states.parents_total();
         unfinished == self.header.unfinished
             && unfinished + self.jobs.finished_count() as u64 == self.jobs.len() as u64
     }

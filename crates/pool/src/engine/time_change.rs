@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::attribute::Attribute;
+use crate::model::children::{ChildState, Phase};
 use crate::model::job::{Job, Note, ScopeNumber, State};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::rate::RateOverride;
@@ -83,6 +84,8 @@ macro_rules! unshifted_row {
             | Row::BoundReader(..)
             | Row::Suspect(..)
             | Row::BusyWorker(..)
+            | Row::Value(..)
+            | Row::StepOutput(..)
             | Row::HeadAccount(..)
             | Row::BatchPace(..)
             | Row::DormantQueue(..)
@@ -207,6 +210,13 @@ impl ClusterState {
             }
             Row::EventResults(_, results) => results.to_mut().rewind(rewind),
             Row::WorkflowRun(_, run) => run.to_mut().rewind(rewind),
+            Row::FanOut(_, fan_out) if fan_out.phase == Phase::Spawning => {}
+            Row::FanOut(_, fan_out) => rewind.shift([&mut fan_out.to_mut().opened_at]),
+            Row::Child(_, child) => match &mut child.to_mut().state {
+                ChildState::Pending { due } => rewind.shift(due),
+                ChildState::Ended(end) => rewind.shift([&mut end.at]),
+                ChildState::Spawned | ChildState::Submitted => {}
+            },
             Row::Schedule(_, state) => state.to_mut().rewind(rewind),
             Row::Notifications(_, state) => rewind.shift([&mut state.to_mut().not_before]),
             Row::ScheduledRuns(totals) => rewind.shift(&mut totals.not_run_at),
@@ -264,7 +274,7 @@ fn rewind_job(job: &mut Job, rewind: Rewind) {
             rewind.shift(&mut attempt.deadline);
             rewind.shift(&mut attempt.confirmed_at);
         }
-        State::Ended(end) => {
+        State::Ended(end) | State::AwaitsChildren(end) => {
             rewind.shift([&mut end.at]);
             if let Some(last) = &mut end.last {
                 rewind.shift([&mut last.at]);

@@ -28,7 +28,9 @@ impl<'a> Predictor<'a> {
             State::Delayed { .. } if self.gates.jobs.awaits_other_worker(number) => Some(at),
             State::Delayed { due } => Some(*due),
             State::Queued => None,
-            State::Starting(_) | State::Active(_) | State::Ended(_) => return Some(why),
+            State::Starting(_) | State::Active(_) | State::AwaitsChildren(_) | State::Ended(_) => {
+                return Some(why);
+            }
         };
         let Some(pool) = job.pool else {
             why.earliest = due;

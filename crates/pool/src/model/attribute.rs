@@ -12,14 +12,16 @@ use core::mem::discriminant;
 use serde::{Deserialize, Serialize};
 
 use crate::model::calendar::ZoneCalendar;
+use crate::model::children::{ChildCounts, ChildId, FanOutId};
 use crate::model::command::Command;
+use crate::model::definitions::NODES_MAX;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, BOUND_READS, CHOSEN_IDS, CLUSTER_WORKFLOWS,
-    DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, IMMEDIATE_CONFIRMATIONS, INHERITED_PLACES,
-    KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK, NEXT_JOBS,
-    NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS,
-    WORKER_CHURN, WORKER_SAFEGUARDS,
+    DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, FAN_OUTS, IMMEDIATE_CONFIRMATIONS,
+    INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK,
+    NEXT_JOBS, NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS,
+    SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TRIGGER_SAFEGUARDS, TRIGGERS,
+    VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -31,6 +33,7 @@ use crate::model::restrictions::Restrictions;
 use crate::model::slowdown::VendorRefusal;
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
+use crate::model::value::{JobValue, VALUE_BYTES_MAX};
 use crate::model::vendor::{VendorReading, WINDOW_UNKNOWN};
 use crate::model::worker::{EventFilters, check_event_filter};
 use crate::model::workflow::{Graph, StepId};
@@ -177,6 +180,22 @@ pub enum Attribute {
     NodeTargets(Arc<[Vec<Box<str>>]>),
     /// A completion confirms the next job that it lets start on its worker (S238).
     TakeNext,
+    /// The value of a completed attempt (S239).
+    Value(JobValue),
+    /// How many children a completed attempt has spawned (S240).
+    Children(u32),
+    /// The child that a job is. Only stored jobs have it (S241).
+    Child(ChildId),
+    /// The children that a job has taken over from the one that it reruns. Only stored jobs have it (S243).
+    FanOut(FanOutId),
+    /// The counts of a parent whose children a rerun has taken over. Only stored jobs have it (S243).
+    ChildCounts(ChildCounts),
+    /// The positions of a workflow's nodes that also run after failures. Each run keeps a copy (S244).
+    Always(Arc<[u16]>),
+    /// The ID of a run, or of the first run that it repeats. Only stored jobs have it (S245).
+    FirstRun(Arc<str>),
+    /// The bound or restricted key that submitted a job, or its run or parent. Only stored jobs have it (S246).
+    SubmittedBy(Arc<str>),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -301,6 +320,11 @@ impl Attribute {
             Self::FailedInStep => ("failed in a step", TRIGGER_SAFEGUARDS, &[]),
             Self::NodeTargets(_) => ("targets of a node", NODE_TARGETS, &[Event]),
             Self::TakeNext => ("take_next", NEXT_JOBS, &[Completion]),
+            Self::Value(_) => ("value", FAN_OUTS, &[Completion]),
+            Self::Children(_) => ("children", FAN_OUTS, &[Completion]),
+            Self::Child(_) | Self::FanOut(_) | Self::ChildCounts(_) => ("fan-out", FAN_OUTS, &[]),
+            Self::Always(_) => ("always", FAN_OUTS, &[Event]),
+            Self::FirstRun(_) | Self::SubmittedBy(_) => ("origin", FAN_OUTS, &[]),
         }
     }
 
@@ -325,10 +349,26 @@ impl Attribute {
         )
     }
 
+    /// Whether a job passes this on to its steps and children.
+    pub(crate) fn is_inherited(&self) -> bool {
+        matches!(
+            self,
+            Self::ScheduledAt(_)
+                | Self::Notification
+                | Self::BackoffMax(_)
+                | Self::Trace(_)
+                | Self::SubmittedBy(_)
+        )
+    }
+
     /// Whether this is listed and counts toward the job's fingerprint (S40) and size (S57).
     pub(crate) fn is_job_data(&self) -> bool {
         // The request's hash covers maximum costs, which a key's restrictions may change between repeats.
-        self.is_listed_on_job() && !matches!(self, Self::Trace(_) | Self::CostsMax(_))
+        let is_exempt = matches!(
+            self,
+            Self::Trace(_) | Self::CostsMax(_) | Self::SubmittedBy(_)
+        );
+        self.is_listed_on_job() && !is_exempt
     }
 }
 
@@ -396,6 +436,8 @@ pub(crate) fn check_attributes(
             Attribute::Max(max) => within(name, u64::from(*max), 1, AMOUNT_MAX)?,
             Attribute::Events(events) => check_event_filter(events)?,
             Attribute::EventFilters(filters) => filters.check()?,
+            Attribute::Value(value) => within(name, value.bytes(), 0, VALUE_BYTES_MAX as u64)?,
+            Attribute::Always(nodes) => within(name, nodes.len() as u64, 1, NODES_MAX as u64)?,
             _ => {}
         }
     }

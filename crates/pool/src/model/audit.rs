@@ -185,6 +185,7 @@ pub enum Field {
     NodePools,
     Dedicated,
     NodesTargets,
+    NodesAlways,
 }
 
 /// The value of an audited field. Stored by position: only append variants.

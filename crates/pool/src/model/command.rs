@@ -16,6 +16,7 @@ use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
 use crate::model::batch::{PermitBatch, TakeBatch};
 use crate::model::calendar::ZoneCalendar;
+use crate::model::children::Spawn;
 use crate::model::declaration::Declaration;
 use crate::model::definitions::{Category, Event, Override, Settings, WorkerDefinition};
 use crate::model::job::JobNumber;
@@ -432,6 +433,15 @@ pub enum Command {
         attempt: u32,
         /// The worker.
         from: Holder,
+    },
+    /// Adds children to a running attempt (S240). Since format 8.
+    Spawn(Box<Spawn>),
+    /// Submits the children of an event that are due and have room (S241). Since format 8.
+    SubmitChildren {
+        /// The children's event.
+        event: Arc<str>,
+        /// How many at most.
+        count: u32,
     },
 }
 

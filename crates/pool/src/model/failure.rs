@@ -43,9 +43,15 @@ impl JobError {
         };
         let line = error_line(end.result, &end.description);
         Some(Self {
-            group: hash_of(&(end.result.ok(), group_of(&line))) as u32,
+            group: Self::group_of(end.result, &line),
             line,
         })
+    }
+
+    /// Part of the format, because a parent stores the commonest error of its children.
+    #[must_use]
+    pub fn group_of(result: Result<i32, Reason>, line: &str) -> u32 {
+        hash_of(&(result.ok(), group_of(line))) as u32
     }
 }
 
@@ -60,7 +66,7 @@ impl End {
 }
 
 /// Part of the format, because a run stores it for each step.
-pub(super) fn error_line(result: Result<i32, Reason>, output: &str) -> String {
+pub(crate) fn error_line(result: Result<i32, Reason>, output: &str) -> String {
     match result {
         // The output of a job that was stopped ends at an arbitrary line.
         Err(reason) => reason.code().into(),

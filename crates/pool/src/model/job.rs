@@ -106,7 +106,7 @@ pub struct Job {
 }
 
 impl End {
-    /// The end of a row that is kept only to recognize a repeated request.
+    /// The end of a job that had nothing to run.
     pub(crate) fn immediate(at: Instant) -> Box<End> {
         Box::new(End {
             at,
@@ -226,6 +226,9 @@ pub enum State {
     Active(Box<Attempt>),
     /// Complete or aborted.
     Ended(Box<End>),
+    /// Its own work has ended like this, and it holds nothing while its children run. Its result is `cancelled` once
+    /// they were told to stop (S242). Since format 8.
+    AwaitsChildren(Box<End>),
 }
 
 /// One start of a job, and the resources that it acquired (S12).
@@ -462,6 +465,11 @@ pub enum Note {
     AvoidsSuspects,
     /// The completion of another job confirmed the first attempt for its worker (S238). Since format 8.
     ConfirmedInAdvance,
+    /// The job began to wait for its children (S242). Since format 8.
+    AwaitsChildren {
+        /// How many of them have to run.
+        children: u32,
+    },
 }
 
 impl Note {

@@ -4,11 +4,13 @@
 //! constant here is part of a format.
 
 use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::children::ChildRequest;
 use crate::model::definitions::{Node, StartAction};
 use crate::model::job::{Job, State};
 use crate::model::job_spec::{JobSpec, Rules};
 use crate::model::quota::JobOptions;
 use crate::model::tenant::TenantRow;
+use crate::model::value::JobValue;
 use crate::model::window::history::History;
 use crate::model::workflow::{Graph, Run};
 
@@ -56,6 +58,13 @@ const AWAITED_BUCKET_BYTES: usize = 1_024;
 
 /// A step in a run's record and graph, with its result. Reserved at submission, like a retry.
 const STEP_BYTES: usize = 512;
+
+/// A child's record with its index entries and result. Reserved when it is spawned, like a retry.
+const CHILD_BYTES: usize = 768;
+/// A child's value up to this size takes the place of its error, and so needs no further room.
+const CHILD_VALUE_BYTES: u64 = 256;
+/// A value's row without its text.
+const VALUE_BYTES: u64 = 64;
 
 /// A receipt with its index entries.
 pub(crate) const RECEIPT_BYTES: u64 = 96;
@@ -185,9 +194,13 @@ pub(crate) fn job_bytes(job: &Job, spec: &JobSpec, rules: &Rules) -> u64 {
             rules.cap_key.is_none() && (spec.event.is_none() || job.parent.is_some());
         let unresolved = job.unresolved.as_ref();
         let limits = unresolved.map_or(0, |it| it.request.len() + it.node.len());
+        let output = match &job.state {
+            State::AwaitsChildren(end) => end.description.len(),
+            _ => 0,
+        };
         (
             rules.retry.map_or(0, |retry| retry.amount),
-            usize::from(has_own_pool) * POOL_BYTES + limits * ITEM_BYTES,
+            usize::from(has_own_pool) * POOL_BYTES + limits * ITEM_BYTES + output,
         )
     };
     (JOB_BYTES + retries.min(RETRIES_LOGGED_MAX) as usize * RETRY_BYTES + extra) as u64
@@ -211,6 +224,21 @@ pub(crate) fn run_bytes(graph: &Graph, run: &Run) -> u64 {
     let targets: usize = run.steps.iter().map(|step| step.targets.len()).sum();
     (run.steps.len() * STEP_BYTES + graph.params_bytes() + 2 * edges + targets * TARGET_BYTES)
         as u64
+}
+
+pub(crate) fn value_bytes(value: &JobValue) -> u64 {
+    VALUE_BYTES + value.bytes()
+}
+
+pub(crate) fn child_bytes(request: &ChildRequest) -> u64 {
+    let params = request.params.as_deref().map_or(0, <[u8]>::len);
+    let lists = request.costs.len() * OPTION_BYTES + request.targets.len() * TARGET_BYTES;
+    (CHILD_BYTES + params + lists) as u64
+}
+
+/// What a value adds to its child's record.
+pub(crate) fn child_value_bytes(value: &JobValue) -> u64 {
+    value.bytes().saturating_sub(CHILD_VALUE_BYTES)
 }
 
 pub(crate) fn spec_bytes(spec: &JobSpec) -> u64 {

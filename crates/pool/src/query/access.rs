@@ -73,6 +73,12 @@ impl ClusterState {
         self.access.requires_keys()
     }
 
+    /// Whether a key is bound or restricted, and so may submit only some jobs.
+    #[must_use]
+    pub fn is_limited(&self, key: &ApiKey) -> bool {
+        self.access.is_limited(key)
+    }
+
     /// The restrictions of a key, if it has any.
     #[must_use]
     pub fn restrictions(&self, key: &ApiKey) -> Option<&Arc<Restrictions>> {

@@ -83,6 +83,7 @@ impl QueryView<'_> {
         if self.waiters.has_leftover_heads()
             || self.gates.jobs.needs_room(self.gates.header)
             || self.gates.jobs.lane_migration().is_some()
+            || self.gates.jobs.first_unsettled_fan_out().is_some()
         {
             return Some(self.gates.now());
         }

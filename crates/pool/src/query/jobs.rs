@@ -84,7 +84,7 @@ impl ClusterState {
         let count = |jobs: usize| jobs as u64;
         let delayed = count(self.jobs.states().deadlines(Timer::Delay).len());
         let starting = count(self.jobs.states().deadlines(Timer::Confirmation).len());
-        let running = self.jobs.states().running_total();
+        let running = self.jobs.states().running_total() + self.jobs.states().parents_total();
         JobCounts {
             delayed,
             queued: self.header.unfinished.saturating_sub(delayed + running),
@@ -279,7 +279,7 @@ impl StateKind {
             State::Delayed { .. } => StateKind::Delayed,
             State::Queued => StateKind::Queued,
             State::Starting(_) => StateKind::Starting,
-            State::Active(_) => StateKind::Active,
+            State::Active(_) | State::AwaitsChildren(_) => StateKind::Active,
             State::Ended(end) if end.result.is_ok() => StateKind::Complete,
             State::Ended(_) => StateKind::Aborted,
         }

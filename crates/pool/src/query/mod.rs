@@ -5,6 +5,7 @@
 
 mod access;
 mod authorization;
+mod children;
 mod cluster;
 mod controls;
 mod definitions;
@@ -33,6 +34,7 @@ pub use self::full_queues::QueueShares;
 pub use crate::model::failure::JobError;
 pub use crate::model::retention::{FAILED_RETENTION_S_DEFAULT, JobResult, RECENT_FAILURES_S};
 pub use crate::model::stats::Stats;
+pub use children::ChildView;
 pub use definitions::Stored;
 pub use jobs::{JobCounts, JobView, JobsPage, LeaseView, StateKind};
 pub use pools::{PoolView, WindowView};

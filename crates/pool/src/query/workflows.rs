@@ -9,7 +9,7 @@ use crate::model::attribute::find_attribute;
 use crate::model::definitions::Node;
 use crate::model::job::JobNumber;
 use crate::model::pause::Pause;
-use crate::model::workflow::{Graph, Run, StepId};
+use crate::model::workflow::{Graph, Run, StepId, StepOutput};
 use crate::parts::jobs::StepNeed;
 
 impl ClusterState {
@@ -37,6 +37,24 @@ impl ClusterState {
     #[must_use]
     pub fn step_id(&self, job: JobNumber) -> Option<StepId> {
         self.jobs.step_id(job)
+    }
+
+    /// The positions of a run's nodes that also run after failures (S244).
+    #[must_use]
+    pub fn always_steps(&self, run: JobNumber) -> &[u16] {
+        self.jobs.always_steps(run)
+    }
+
+    /// The value and the children of a step, if it has ended with either (S245).
+    #[must_use]
+    pub fn step_output(&self, id: StepId) -> Option<&StepOutput> {
+        self.jobs.step_output(id)
+    }
+
+    /// The ID that stays the same through the reruns of a run.
+    #[must_use]
+    pub fn first_run(&self, run: JobNumber) -> Option<&str> {
+        self.jobs.first_run(run).map(|id| &**id)
     }
 
     /// The pause of a run's workflow.

@@ -11,15 +11,16 @@ use crate::model::access::{GroupSource, JobOrigin, KeyHash, Restrictions, Stored
 use crate::model::attribute::{Attribute, DefinitionId};
 use crate::model::audit::{AuditRecord, AuditValues};
 use crate::model::calendar::ZoneCalendar;
+use crate::model::children::{Child, ChildId, FanOut, FanOutId};
 use crate::model::declaration::Declarations;
 use crate::model::format::{
     API_KEYS, ATTRIBUTES, AUDIT_VALUES, BATCHES, BOUND_READS, BUSY_WORKERS, CHOSEN_IDS,
     CLUSTER_WORKFLOWS, COMPACT_TENANTS, DECLARED_LIMITS, DEDICATED_EVENTS, EVENT_CONTROLS,
-    FAILED_JOBS, FAIR_SCHEDULING, FORMAT_FIRST, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS,
-    KILLED_DRAINS, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET, NAMED_QUOTAS,
-    PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS, REFUND_RECORDS,
-    SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, SUSPECTS, TENANT_MONTHS, TIME_CHANGES,
-    TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    FAILED_JOBS, FAIR_SCHEDULING, FAN_OUTS, FORMAT_FIRST, INHERITED_PLACES, ISOLATED_WORKERS,
+    KEPT_RESULTS, KILLED_DRAINS, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET,
+    NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, SUSPECTS, TENANT_MONTHS,
+    TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ResultJobs,
@@ -51,8 +52,9 @@ use crate::model::slowdown::Slowdown;
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::triggers::{NotificationState, RunTotals, ScheduleState};
+use crate::model::value::JobValue;
 use crate::model::worker::{EventFilters, Worker};
-use crate::model::workflow::Run;
+use crate::model::workflow::{Run, StepId, StepOutput};
 use crate::schema::header::{Header, StoredCategory, StoredEvent, StoredQuota};
 
 macro_rules! rows {
@@ -317,4 +319,12 @@ rows! {
     Suspect(JobNumber, Suspect) since SUSPECTS;
     /// A worker that cannot begin jobs for now (S232).
     BusyWorker(WorkerNumber) since BUSY_WORKERS;
+    /// The value of a job whose attempt has succeeded (S239).
+    Value(JobNumber, JobValue) since FAN_OUTS;
+    /// What the children of one attempt have in common (S240).
+    FanOut(FanOutId, Cow<'a, FanOut>) since FAN_OUTS;
+    /// The record of a child (S241).
+    Child(ChildId, Cow<'a, Child>) since FAN_OUTS;
+    /// The value and the children of a run's step (S245).
+    StepOutput(StepId, StepOutput) since FAN_OUTS;
 }

@@ -204,6 +204,11 @@ impl Replica {
         self.inner.core.state.steps_due.notified().await;
     }
 
+    /// Like [`Self::step_due`], for an entry that leaves a child waiting to be submitted.
+    pub async fn child_pending(&self) {
+        self.inner.core.state.children_pending.notified().await;
+    }
+
     /// The current time on this node's clock.
     #[must_use]
     pub fn now(&self) -> Instant {

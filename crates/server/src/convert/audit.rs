@@ -489,6 +489,7 @@ fn name(field: Field) -> &'static str {
         Field::NodesAfter => "nodes.after",
         Field::NodesParams => "nodes.params",
         Field::NodePools => "node_pools",
+        Field::NodesAlways => "nodes.always",
         Field::NodesTargets => "nodes.targets",
         Field::Dedicated => "dedicated",
         Field::Tenant => "tenant",

@@ -107,6 +107,7 @@ pub(crate) fn event_attributes(
         graph,
         node_pools,
         node_targets,
+        super::workflows::always(body),
     ]
     .into_iter()
     .flatten()

@@ -110,6 +110,8 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
         }
         Note::Replaced(_) => "replaced by another job".to_owned(),
         Note::ConfirmedInAdvance => "attempt 1 confirmed as its worker's next job".to_owned(),
+        Note::AwaitsChildren { children: 1 } => "waits for 1 child".to_owned(),
+        Note::AwaitsChildren { children } => format!("waits for {children} children"),
         Note::AvoidsSuspects => AVOIDS_SUSPECTS.to_owned(),
         Note::AwaitsOtherWorker => AWAITS_OTHER_WORKER.to_owned(),
         Note::WorkflowPaused => "waits until its workflow is resumed".to_owned(),

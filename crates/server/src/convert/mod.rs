@@ -4,6 +4,7 @@
 //! on either side does not compile until it is converted.
 
 pub(crate) mod audit;
+pub(crate) mod children;
 pub(crate) mod costs;
 pub(crate) mod credits;
 pub(crate) mod declarations;

@@ -1,16 +1,20 @@
-//! Converts what an executor reports when a job ends: its costs, a throttle, and a vendor's
+//! Converts what an executor reports when a job ends: its value, its costs, a throttle, and a vendor's
 //! readings.
 
 use std::collections::BTreeMap;
 
+use fermata_api::excerpt::sanitize;
+use fermata_api::params::ReportedValue;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::quotas::Throttled;
 use fermata_api::vendor;
 use fermata_pool::attribute::Attribute;
+use fermata_pool::format::FAN_OUTS;
 use fermata_pool::id::check_key;
 use fermata_pool::named_quota::{VendorReading, VendorRefusal};
 use fermata_pool::quota::LONG_BACKOFF_S_MAX;
 use fermata_pool::quota::{Report, Throttle};
+use fermata_pool::value::JobValue;
 
 use super::costs::costs;
 use super::from_api::invalid;
@@ -33,6 +37,29 @@ pub(crate) fn tenant_only(throttled: Option<&Throttled>) -> Option<Attribute> {
 
 pub(crate) fn no_retry(retry: Option<bool>) -> Option<Attribute> {
     (retry == Some(false)).then_some(Attribute::NoRetry)
+}
+
+/// The attributes for what a successful attempt has produced. Nothing here can reject its completion (S239).
+pub(crate) fn output(
+    value: Option<ReportedValue>,
+    value_error: Option<String>,
+    children: Option<u32>,
+    format: u32,
+) -> impl Iterator<Item = Attribute> {
+    const ERROR_BYTES_MAX: usize = 256;
+    let checked = value.map(|value| {
+        value
+            .check()
+            .map(|()| JobValue::Json(value.as_json().into()))
+    });
+    let value = checked.or(value_error.map(Err)).map(|checked| {
+        checked.unwrap_or_else(|cause| JobValue::Error(sanitize(&cause, ERROR_BYTES_MAX).into()))
+    });
+    let attributes = value
+        .map(Attribute::Value)
+        .into_iter()
+        .chain(children.map(Attribute::Children));
+    attributes.filter(move |_| format >= FAN_OUTS)
 }
 
 pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Option<Attribute> {

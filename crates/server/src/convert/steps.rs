@@ -1,5 +1,6 @@
 //! Shows the steps of a run, and what each waits for (S207).
 
+use fermata_api::children::{StepResult, StepResults};
 use fermata_api::jobs::Job;
 use fermata_api::problem::ProblemDetails;
 use fermata_api::why::{Explanation, GateDetail};
@@ -16,7 +17,7 @@ use fermata_pool::workflow;
 use super::submission::NewJob;
 use super::to_api::{text, time};
 use super::visibility::Visibility;
-use super::{pauses, reasons, rejections, why};
+use super::{children, pauses, reasons, rejections, why};
 
 /// How many waiting steps of one run get an exact cause, since each costs as much as a `why`.
 const EXPLAINED_MAX: usize = 16;
@@ -41,13 +42,13 @@ fn awaits_rerun(state: &ClusterState, view: &JobView<'_>) -> bool {
         && find_attribute!(state.job_attributes(view.number), RetriedAs).is_none()
 }
 
-/// The job whose rerun repeats this one: the run of a step that did not succeed, or else itself.
+/// The job whose rerun repeats this one: the outermost run or parent of one that did not succeed, or else itself.
 pub(crate) fn job_to_rerun<'a>(state: &'a ClusterState, view: &JobView<'a>) -> JobView<'a> {
-    let step = state
-        .step_id(view.number)
-        .filter(|_| awaits_rerun(state, view));
-    let run = step.and_then(|step| state.job_by_number(step.run));
-    run.unwrap_or(*view)
+    let above = state
+        .enclosing_jobs(view.number)
+        .map_while(|job| state.job_by_number(job));
+    let outermost = above.last().filter(|_| awaits_rerun(state, view));
+    outermost.unwrap_or(*view)
 }
 
 /// Whether it is a worker's job that cannot be rerun, because the script's workflow that gave it its pool has ended.
@@ -72,7 +73,8 @@ pub(crate) fn rerun_refusal(refusal: Refusal) -> ProblemDetails {
 
 pub(super) fn rerun_error(state: &ClusterState, view: &JobView<'_>) -> Option<String> {
     let is_in_workflow = view.job.parent.is_some() || runner(view).is_some();
-    if !is_in_workflow || !awaits_rerun(state, view) {
+    let is_child = state.parent_of(view.number).is_some();
+    if !(is_in_workflow || is_child) || !awaits_rerun(state, view) {
         return None;
     }
     let refusal = NewJob::rerun(state, job_to_rerun(state, view).number, "").err()?;
@@ -90,7 +92,7 @@ pub(super) fn of_run(
     };
     let nodes = &view.spec.nodes;
     let mut steps = vec![Step::default(); nodes.len()];
-    let order = graph.order();
+    let (order, always) = (graph.order(), cluster_state.always_steps(view.number));
     for &at in &order {
         let mut shown = of_record(cluster_state, view.number, &run.steps[at]);
         (shown.node, shown.title) = (nodes[at].id.to_string(), text(&nodes[at].title));
@@ -100,8 +102,9 @@ pub(super) fn of_run(
             .take_if(|job| !visibility.sees_job_id(cluster_state, job));
         let after = graph.nodes[at].predecessors();
         shown.after = after.map(|it| nodes[it].id.to_string()).collect();
+        shown.always = always.contains(&(at as u16));
         if shown.state == StepState::Pending {
-            let awaited = Vec::from_iter(run.awaited(graph, at).map(|it| &steps[it]));
+            let awaited = Vec::from_iter(run.awaited(graph, always, at).map(|it| &steps[it]));
             let (state, cause) = of_pending(cluster_state, view, &awaited);
             (shown.state, shown.cause) = (state, Some(cause));
         } else if run.steps[at].state == workflow::StepState::Paused {
@@ -115,6 +118,43 @@ pub(super) fn of_run(
         .collect()
 }
 
+/// The run of a step with the positions of the steps before it, or a run with all its positions (S245).
+pub(crate) fn readable_steps<'a>(
+    state: &'a ClusterState,
+    view: &JobView<'a>,
+) -> Option<(JobView<'a>, Vec<usize>)> {
+    if let Some((_, run)) = state.workflow_run(view.number) {
+        return Some((*view, (0..run.steps.len()).collect()));
+    }
+    let step = state.step_id(view.number)?;
+    let (graph, _) = state.workflow_run(step.run)?;
+    Some((
+        state.job_by_number(step.run)?,
+        graph.ancestors(step.position(), |_| true).collect(),
+    ))
+}
+
+/// Whoever sees a step may read the earlier ones, since they are its input.
+pub(crate) fn results(state: &ClusterState, run: &JobView<'_>, positions: &[usize]) -> StepResults {
+    let mut results = StepResults::default();
+    for step in of_run(state, run, &Visibility::ALL) {
+        let Some(&at) = positions
+            .iter()
+            .find(|at| *run.spec.nodes[**at].id == *step.node)
+        else {
+            continue;
+        };
+        let output = state.step_output(workflow::StepId::new(run.number, at));
+        let mut result = StepResult::default();
+        (result.result, result.job, result.error) = (step.state, step.job, step.error);
+        (result.value, result.value_error) =
+            children::value(output.and_then(|it| it.value.as_ref()));
+        result.child_counts = step.child_counts;
+        results.steps.insert(step.node, result);
+    }
+    results
+}
+
 fn of_record(state: &ClusterState, run: JobNumber, step: &workflow::Step) -> Step {
     let mut shown = Step::default();
     let job = step
@@ -122,6 +162,7 @@ fn of_record(state: &ClusterState, run: JobNumber, step: &workflow::Step) -> Ste
         .as_ref()
         .and_then(|link| state.job_by_number(link.number));
     shown.job = job.map(|view| view.job.id.to_string());
+    shown.child_counts = job.and_then(|view| children::counts(state, view.number));
     if let Some(end) = step.end() {
         shown.state = match &end.error {
             None => StepState::Succeeded,
@@ -138,6 +179,9 @@ fn of_record(state: &ClusterState, run: JobNumber, step: &workflow::Step) -> Ste
             shown.cause = job.and_then(|view| cause_of_no_start(&view));
         }
         shown.reused = step.job.as_ref().is_some_and(|link| link.number < run);
+    } else if let Some(State::AwaitsChildren(own)) = job.map(|view| &view.job.state) {
+        shown.state = StepState::Running;
+        shown.started_at = own.last.as_ref().and_then(|it| it.confirmed_at).map(time);
     } else if let Some(view) = job {
         let attempt = view.job.current();
         shown.state = attempt.map_or(StepState::Waiting, |_| StepState::Running);
@@ -150,7 +194,10 @@ fn of_record(state: &ClusterState, run: JobNumber, step: &workflow::Step) -> Ste
 fn cause_of_no_start(step: &JobView<'_>) -> Option<String> {
     for line in step.job.meta.iter().rev() {
         let awaited = match line.note {
-            Note::Confirmed { .. } | Note::ConfirmedInAdvance | Note::LinesLeftOut => return None,
+            Note::Confirmed { .. }
+            | Note::ConfirmedInAdvance
+            | Note::AwaitsChildren { .. }
+            | Note::LinesLeftOut => return None,
             Note::Queued(Reason::NoWorker) => {
                 let targets =
                     Vec::from_iter(step.spec.named_targets().iter().map(ToString::to_string));

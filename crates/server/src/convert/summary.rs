@@ -6,9 +6,10 @@ use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::job::State;
 use fermata_pool::outcome::{JobStatus, Reason};
-use fermata_pool::query::JobView;
+use fermata_pool::query::{JobError, JobView};
 use fermata_pool::time::Instant;
 
+use super::children;
 use super::costs::costs_by_window;
 use super::rejections::reason;
 use super::selector::result_of;
@@ -24,7 +25,10 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>) -> JobSummar
     let options = cluster_state.job_options(view.number);
     if !options.is_default() {
         shown.cost = costs_by_window(&options.costs);
+        shown.tenant = options.tenant.as_deref().map(Into::into);
     }
+    shown.parent = children::parent_id(cluster_state, view.number);
+    shown.child_counts = children::counts(cluster_state, view.number);
     for attribute in cluster_state.job_attributes(view.number) {
         match attribute {
             Attribute::RetryOf(link) => shown.retry_of = Some(cluster_state.linked_id(link).into()),
@@ -44,12 +48,16 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>) -> JobSummar
             shown.start_index = Some(log_place(attempt.index, attempt.ordinal));
             shown.cancel = attempt.stop.is_some();
         }
+        State::AwaitsChildren(end) => shown.cancel = end.result.is_err(),
         State::Ended(end) => {
             shown.ended_at = Some(time(end.at));
             shown.code = job.exit_code();
             shown.result = result_of(job);
             shown.reason = end.result.err().map(reason);
             shown.description = text(&end.description);
+            shown.error = JobError::of(job).map(|error| error.line);
+            (shown.value, shown.value_error) =
+                children::value(cluster_state.job_value(view.number));
             shown.start_index = end.last.as_ref().map(|it| log_place(it.index, it.ordinal));
         }
     }

@@ -12,7 +12,7 @@ use fermata_pool::command::{
     Algo, Category, Event, EventKind, Executor, Node, OnFailure, ResolveLimits, Settings,
     StartAction,
 };
-use fermata_pool::job::{Attempt, State};
+use fermata_pool::job::{Attempt, End, State};
 use fermata_pool::job_spec::{Source, SourcedLimit};
 use fermata_pool::limits::{Align, Limit, LimitKind, Mode, Style};
 use fermata_pool::outcome::{JobStatus, Reason};
@@ -23,7 +23,7 @@ use fermata_pool::worker::Worker;
 use super::costs::costs_by_window;
 use super::rejections::reason;
 use super::visibility::Visibility;
-use super::{meta_log, steps};
+use super::{children, meta_log, steps};
 
 /// Rounds up to milliseconds (S30).
 pub(crate) fn time(at: Instant) -> Timestamp {
@@ -40,7 +40,7 @@ pub(crate) fn millis_until(end: Instant, at: Instant) -> u64 {
 pub(crate) enum Detail<'a> {
     /// The meta log names other jobs, so it depends on the reader.
     Full(&'a Visibility),
-    /// Omits parameters and the meta log; used in lists.
+    /// Omits parameters, the value and the meta log; used in lists.
     Brief,
 }
 
@@ -75,8 +75,12 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>, detail: Deta
     }
     show_quota(cluster_state, view, &mut shown);
     show_links(cluster_state, view, &mut shown);
+    shown.parent = children::parent_id(cluster_state, view.number);
+    shown.child_counts = children::counts(cluster_state, view.number);
     if let Detail::Full(visibility) = detail {
         shown.params = view.params.and_then(params);
+        (shown.value, shown.value_error) = children::value(cluster_state.job_value(view.number));
+        shown.child_failures = children::failures(cluster_state, view.number);
         shown.steps = steps::of_run(cluster_state, view, visibility);
         let lines = job.meta.iter();
         shown.meta = lines
@@ -108,16 +112,25 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>, detail: Deta
             {
                 *error = format!("{error}: {cause}");
             }
-            shown.description = text(&end.description);
-            if let Some(last) = &end.last {
-                shown.server = last.worker.as_deref().map(Into::into);
-                shown.started_at = Some(time(last.at));
-                shown.start_index = Some(log_place(last.index, last.ordinal));
-                shown.active_at = last.confirmed_at.map(time);
-            }
+            show_own_work(&mut shown, end);
+        }
+        State::AwaitsChildren(end) => {
+            shown.cancel = end.result.is_err();
+            shown.expected_end_at = cluster_state.expected_end(view.number).map(time);
+            show_own_work(&mut shown, end);
         }
     }
     shown
+}
+
+fn show_own_work(shown: &mut Job, end: &End) {
+    shown.description = text(&end.description);
+    if let Some(last) = &end.last {
+        shown.server = last.worker.as_deref().map(Into::into);
+        shown.started_at = Some(time(last.at));
+        shown.start_index = Some(log_place(last.index, last.ordinal));
+        shown.active_at = last.confirmed_at.map(time);
+    }
 }
 
 fn show_quota(state: &ClusterState, view: &JobView<'_>, shown: &mut Job) {
@@ -145,8 +158,8 @@ fn show_links(state: &ClusterState, view: &JobView<'_>, shown: &mut Job) {
             Attribute::CostsMax(costs) => shown.cost_max = costs_by_window(costs),
             Attribute::ScheduledAt(due) => shown.scheduled_at = Some(time(*due)),
             Attribute::Dismissed => shown.dismissed = true,
-            // A step's lender is its workflow, which is shown already.
-            Attribute::Borrows(lender) if state.step_id(view.number).is_none() => {
+            // A step or child borrows from its run without having asked.
+            Attribute::Borrows(lender) if state.enclosing_jobs(view.number).next().is_none() => {
                 shown.borrows = Some(String::from(&**lender));
             }
             Attribute::RetryOf(link) => shown.retry_of = Some(state.linked_id(link).into()),
@@ -190,6 +203,13 @@ pub(crate) fn offer(state: &ClusterState, view: &JobView<'_>, attempt: &Attempt)
     let due = fermata_pool::find_attribute!(state.job_attributes(view.number), ScheduledAt);
     offer.scheduled_at = due.copied().map(time);
     offer.time_zone = due.and_then(|_| super::triggers::zone_of_job(state, view));
+    if let Some(step) = state.step_id(view.number) {
+        offer.first_run = state.first_run(step.run).map(Into::into);
+        let node = state
+            .workflow_run(step.run)
+            .map(|(graph, _)| &graph.nodes[step.position()]);
+        offer.has_earlier_steps = node.is_some_and(|node| !node.after.is_empty());
+    }
     offer
 }
 
@@ -214,7 +234,7 @@ pub(crate) fn state(state: &State) -> JobState {
         State::Delayed { .. } => JobState::Delayed,
         State::Queued => JobState::Queued,
         State::Starting(_) => JobState::Starting,
-        State::Active(_) => JobState::Active,
+        State::Active(_) | State::AwaitsChildren(_) => JobState::Active,
         State::Ended(end) => match end.result {
             Ok(_) => JobState::Complete,
             Err(_) => JobState::Aborted,
@@ -471,7 +491,7 @@ fn executor(executor: Executor) -> jobs::Executor {
     }
 }
 
-fn priority(priority: i8) -> Priority {
+pub(super) fn priority(priority: i8) -> Priority {
     // The pool enforces the same range, so clamping is only a fallback.
     Priority::new(priority.into()).unwrap_or(if priority < 0 {
         Priority::MIN

@@ -121,12 +121,11 @@ fn tell_local_time(case: &mut Case, schedule: &Schedule) {
     }
 }
 
-/// The zone of the schedule that has submitted a job, or its run.
+/// The zone of the schedule that has submitted a job, or the outermost run or parent above it.
 pub(super) fn zone_of_job(state: &ClusterState, view: &JobView<'_>) -> Option<String> {
-    let run = state
-        .step_id(view.number)
-        .and_then(|step| state.job_by_number(step.run));
-    let event = run.as_ref().unwrap_or(view).spec.event.as_deref()?;
+    let outermost = state.enclosing_jobs(view.number).last();
+    let outermost = outermost.and_then(|job| state.job_by_number(job));
+    let event = outermost.as_ref().unwrap_or(view).spec.event.as_deref()?;
     state.event_triggers(event).time_zone.map(str::to_owned)
 }
 

@@ -64,6 +64,7 @@ pub(crate) fn of_job(
         holdups::add(state, &holdup, &mut shown);
     }
     shown.run = steps::runner(view);
+    shown.child_counts = super::children::counts(state, view.number);
     let waits = matches!(why.status, JobStatus::Delayed | JobStatus::Queued);
     let step = state.step_id(view.number).filter(|_| waits);
     if let Some(cause) = step.and_then(|step| pauses::of_workflow(state, step.run)) {

@@ -37,6 +37,13 @@ pub(super) fn node_pools(body: &EventDefinition) -> Result<Option<Attribute>, In
     Ok(body.node_pools.then_some(Attribute::NodePools))
 }
 
+/// `None` unless a node has `always`.
+pub(super) fn always(body: &EventDefinition) -> Option<Attribute> {
+    let nodes = (0..).zip(&body.nodes).filter(|(_, node)| node.always);
+    let positions = Vec::from_iter(nodes.map(|(position, _)| position));
+    (!positions.is_empty()).then(|| Attribute::Always(positions.into()))
+}
+
 /// `None` unless a node has targets.
 pub(super) fn node_targets(body: &EventDefinition) -> Option<Attribute> {
     let list = |node: &NodeDefinition| node.targets.iter().map(|it| Box::from(&**it)).collect();
@@ -47,6 +54,7 @@ pub(super) fn node_targets(body: &EventDefinition) -> Option<Attribute> {
 fn check_script_node(node: &NodeDefinition) -> Result<(), InvalidField> {
     let fields = [
         ("after", !node.after.is_empty()),
+        ("always", node.always),
         ("params", node.params.is_some()),
     ];
     if let Some((field, _)) = fields.into_iter().find(|(_, is_set)| *is_set) {
@@ -82,7 +90,9 @@ pub(super) fn show(attributes: &[Attribute], shown: &mut EventDefinition) {
     shown.node_pools = attributes.contains(&Attribute::NodePools);
     let ids = Vec::from_iter(shown.nodes.iter().map(|node| node.id.clone()));
     shown.run = Some(Runner::Cluster);
-    for (shown, node) in shown.nodes.iter_mut().zip(&graph.nodes) {
+    let always = find_attribute!(attributes, Always).map_or(&[][..], |positions| positions);
+    for ((shown, node), position) in shown.nodes.iter_mut().zip(&graph.nodes).zip(0..) {
+        shown.always = always.contains(&position);
         shown.after = node.predecessors().map(|at| ids[at].clone()).collect();
         shown.params = node.params.as_deref().and_then(to_api::params);
     }

@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use fermata_api::children::{ChildrenQuery, SpawnRequest, StepResults};
 use fermata_api::failures::{DismissProgress, DismissRequest, Failures, FailuresQuery};
 use fermata_api::incidents::{CancelProgress, CancelRequest, RetryProgress, RetryRequest};
 use fermata_api::jobs::{
@@ -11,10 +12,13 @@ use fermata_api::jobs::{
 };
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
+use fermata_pool::format::FAN_OUTS;
 
 use super::route::{Route, get, post};
-use crate::handlers::jobs::{attempts, bulk_cancel, failures, promote, read, rerun, submit, why};
-use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer};
+use crate::handlers::jobs::{
+    attempts, bulk_cancel, children, failures, promote, read, rerun, spawn, submit, why,
+};
+use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer, Worker};
 use crate::middleware::generated_ids;
 use crate::middleware::leader_forwarding::{
     LeaderHandler, Preconditions, ResponseMode, route_to_leader,
@@ -105,6 +109,32 @@ pub(super) fn routes() -> Vec<Route> {
             "Explain why a job waits",
             |it| it.ok(&[of::<Explanation>]),
         ),
+    ]
+}
+
+/// Routes of a job's children, and of the steps that a step reads.
+pub(super) fn child_routes() -> Vec<Route> {
+    vec![
+        post(routes::JOB_CHILDREN, Worker, spawn::spawn)
+            .filtered()
+            .needs_format(FAN_OUTS)
+            .describe("spawn_children", "Add children to a running attempt", |it| {
+                it.body(
+                    &[of::<SpawnRequest>],
+                    r#"{"attempt": 1, "offset": 0, "children": [{"event": "sync", "tenant": "acme"}]}"#,
+                )
+                .no_content()
+            }),
+        get(routes::JOB_CHILDREN, Viewer, children::list)
+            .filtered()
+            .describe("list_children", "List a job's children with their values", |it| {
+                it.query(inline::<ChildrenQuery>).ok(&[page::<Job>])
+            }),
+        get(routes::JOB_STEPS, Viewer, children::steps)
+            .filtered()
+            .describe("get_steps", "Get the results of the steps before a step", |it| {
+                it.ok(&[of::<StepResults>])
+            }),
     ]
 }
 

@@ -43,6 +43,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     let resources = [
         batch::routes(),
         jobs::routes(),
+        jobs::child_routes(),
         jobs::incident_routes(),
         watches::routes(),
         workers::routes(),

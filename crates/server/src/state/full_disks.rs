@@ -73,7 +73,7 @@ fn is_new_work(state: &ClusterState, command: &Command, attributes: &[Attribute]
         }
         Command::UseQuota(take) => is_new_take(take),
         Command::TakeBatch(batch) => batch.take(0).is_some_and(|take| is_new_take(&take)),
-        Command::Take(_) => true,
+        Command::Take(_) | Command::Spawn(_) => true,
         _ => false,
     }
 }

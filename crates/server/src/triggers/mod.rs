@@ -1,10 +1,11 @@
-//! The task with which the leader submits scheduled jobs, notifications and the steps of workflows
-//! (S199, S203, S207).
+//! The task with which the leader submits scheduled jobs, notifications, the steps of workflows and children
+//! (S199, S203, S207, S241).
 //!
 //! It keeps no state. Each round reads the records that are due and proposes a command for each, which
 //! `apply` accepts only if the record is unchanged. An unknown outcome or a failover therefore needs no
 //! recovery: the next round, on whichever node leads, reads what is left.
 
+mod children;
 mod due_times;
 
 use std::time::Duration;
@@ -69,21 +70,33 @@ fn fired_event(command: &Command) -> Option<Box<str>> {
 
 /// Submits the jobs that are due whenever this node leads. Runs until it is dropped or the node stops.
 pub async fn submit_triggered_jobs(replica: Replica) {
+    // Children have rounds of their own, so that a large fan-out delays no schedule or step.
+    tokio::select! {
+        biased;
+        () = submit_due_jobs(&replica) => {}
+        () = children::submit_children(&replica) => {}
+    }
+}
+
+fn leads(leadership: &Leadership) -> bool {
+    matches!(leadership, Leadership::Leader { .. })
+}
+
+async fn submit_due_jobs(replica: &Replica) {
     let mut leadership = replica.leadership();
-    let leads = |it: &Leadership| matches!(it, Leadership::Leader { .. });
     while leadership.wait_for(leads).await.is_ok() {
         let now = replica.now();
-        let mut commands = firings(&replica, now).await;
-        commands.extend(notifications(&replica, now));
-        commands.extend(steps(&replica, now));
+        let mut commands = firings(replica, now).await;
+        commands.extend(notifications(replica, now));
+        commands.extend(steps(replica, now));
         if commands.is_empty() {
-            let wait = time_until_due(&replica, now);
+            let wait = time_until_due(replica, now);
             let _ = tokio::time::timeout(wait, replica.step_due()).await;
             continue;
         }
         let fired = Vec::from_iter(commands.iter().filter_map(fired_event));
         let proposed = replica.propose_all(commands).await;
-        log_runs_not_run(&replica, &fired, now);
+        log_runs_not_run(replica, &fired, now);
         let is_applied = |outcome: &Outcome| !matches!(outcome, Outcome::Refused(_));
         if !proposed.is_ok_and(|proposed| proposed.outcomes.iter().any(is_applied)) {
             tokio::time::sleep(RETRY_DELAY).await;

@@ -23,6 +23,8 @@ pub(crate) struct Sender {
     pub(crate) owner: Option<Arc<str>>,
     /// Empty unless the job is a run and the key is limited.
     pub(crate) step_targets: Vec<Targets>,
+    /// The key's ID if it is bound or restricted, because that also limits the job's children (S246).
+    pub(crate) limited_key: Option<Arc<str>>,
 }
 
 impl Sender {
@@ -154,6 +156,7 @@ impl Authorizer<'_> {
                 self.authorize_isolation(key, submission, None)?;
             }
             sender.step_targets = self.authorize_steps(key, submission, None)?;
+            sender.limited_key = self.access.is_limited(key).then(|| Arc::clone(&key.id));
             Ok(())
         };
         sender.owner = Some(self.access.authorized_owner(id, check)?);

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use super::Authorizer;
 use crate::engine::resolver::PendingSpecs;
-use crate::model::access::{ApiKey, Role};
+use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
 use crate::model::command::{JobRequest, Parent};
 use crate::model::definitions::Node;
@@ -26,14 +26,12 @@ impl Authorizer<'_> {
         pending: Option<&PendingSpecs>,
     ) -> Result<Vec<Targets>, InvalidField> {
         let request = submission.request;
-        let is_limited = key.is_bound() || self.access.restrictions(key).is_some();
         let may_create_run = || {
             (request.event.is_some() || request.parent.is_some())
                 && (self.gates.jobs.holder_of_id(&request.id, self.gates.header)).is_none()
         };
         // A submission that cannot be resolved fails by itself.
-        if key.role != Role::Admin
-            && is_limited
+        if self.access.is_limited(key)
             && may_create_run()
             && let Ok(definition) = self.resolver.definition_of(request, pending)
             && definition.graph.is_some()

@@ -158,6 +158,12 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
     let targets = node_lines(&event.nodes, |at| {
         Some(targets_of_node(attributes, at).join(", "))
     });
+    let always = find_attribute!(attributes, Always).map(|positions| {
+        let nodes = positions
+            .iter()
+            .filter_map(|at| event.nodes.get(usize::from(*at)));
+        nodes.map(|node| node.id.clone()).collect()
+    });
     vec![
         (Field::Title, text(&event.title)),
         (Field::Kind, Value::Kind(event.kind)),
@@ -191,6 +197,7 @@ fn event((event, attributes): EventVersion<'_>) -> Fields {
         (Field::NodesParams, optional(params, Value::Texts)),
         (Field::NodePools, optional(node_pools, Value::Bool)),
         (Field::NodesTargets, optional(targets, Value::Texts)),
+        (Field::NodesAlways, optional(always, Value::Texts)),
     ]
 }
 

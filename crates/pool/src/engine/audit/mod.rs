@@ -342,6 +342,8 @@ impl<'a> Auditor<'a> {
             | Command::WorkerDraining(_)
             | Command::WorkerBusy { .. }
             | Command::AttemptUnreceived { .. }
+            | Command::Spawn(_)
+            | Command::SubmitChildren { .. }
             | Command::WorkerTold { .. }
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }

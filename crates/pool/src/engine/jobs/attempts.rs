@@ -68,7 +68,7 @@ impl ClusterState {
     ) -> Result<PendingOutcome, Refusal> {
         let number = self.attempt_of(job, attempt, from)?;
         let outcome = match self.jobs.get(number).ok_or(Refusal::UnknownJob)?.state {
-            State::Ended(_) => return Err(Refusal::Final),
+            State::Ended(_) | State::AwaitsChildren(_) => return Err(Refusal::Final),
             State::Queued | State::Delayed { .. } => return Err(Refusal::StaleAttempt),
             State::Active(_) => PendingOutcome::repeated(number),
             State::Starting(_) => {
@@ -90,26 +90,20 @@ impl ClusterState {
 
     fn completed(
         &mut self,
-        job: &str,
-        attempt: u32,
-        code: i32,
-        description: &str,
-        from: Option<&Holder>,
+        completion: Completion<'_>,
+        attributes: &[Attribute],
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
-        let number = self.attempt_of(job, attempt, from)?;
-        let Some(job) = self.jobs.get(number) else {
-            return Err(Refusal::UnknownJob);
-        };
-        match &job.state {
-            State::Ended(_) => Ok(PendingOutcome::repeated(number)),
-            State::Active(_) => {
-                self.end(
-                    number,
-                    Ok(code),
-                    truncate(description, DESCRIPTION_BYTES_MAX).into(),
-                    context,
-                );
+        let number = self.attempt_of(completion.job, completion.attempt, completion.from)?;
+        match &self.jobs.get(number).ok_or(Refusal::UnknownJob)?.state {
+            State::Ended(_) | State::AwaitsChildren(_) => Ok(PendingOutcome::repeated(number)),
+            State::Active(attempt) => {
+                let description = truncate(completion.description, DESCRIPTION_BYTES_MAX).into();
+                if completion.code == 0 && attempt.stop.is_none() {
+                    self.end_successful_attempt(number, description, attributes, context);
+                } else {
+                    self.end(number, Ok(completion.code), description, context);
+                }
                 Ok(PendingOutcome::first(number))
             }
             State::Starting(_) => Err(Refusal::NotActive),
@@ -135,6 +129,12 @@ impl ClusterState {
     ) -> Result<PendingOutcome, Refusal> {
         match &self.jobs.get(number).ok_or(Refusal::UnknownJob)?.state {
             State::Ended(_) => return Err(Refusal::Final),
+            State::AwaitsChildren(_) => {
+                if !self.jobs.cancel_fan_out(number, is_forced, self.now()) {
+                    return Ok(PendingOutcome::repeated(number));
+                }
+                self.notify(number, context);
+            }
             State::Active(_) if is_forced && self.jobs.run(number).is_some() => {
                 self.force_cancel_run(number, context);
             }
@@ -178,7 +178,7 @@ impl ClusterState {
                 self.end(number, Err(Reason::WorkerLost), "".into(), context);
                 Ok(PendingOutcome::first(number))
             }
-            Some(State::Ended(_)) => Err(Refusal::Final),
+            Some(State::Ended(_) | State::AwaitsChildren(_)) => Err(Refusal::Final),
             _ => Err(Refusal::NotActive),
         }
     }
@@ -213,7 +213,7 @@ impl ClusterState {
                 );
                 Ok(PendingOutcome::first(number))
             }
-            Some(State::Ended(_)) => Err(Refusal::Final),
+            Some(State::Ended(_) | State::AwaitsChildren(_)) => Err(Refusal::Final),
             _ => Err(Refusal::StaleAttempt),
         }
     }
@@ -230,7 +230,7 @@ impl ClusterState {
             attempt,
             from,
             mut code,
-            description,
+            ..
         } = completion;
         let report = Report::from_attributes(attributes);
         let is_interrupted = attributes.contains(&Attribute::Interrupted);
@@ -262,7 +262,7 @@ impl ClusterState {
         if is_interrupted && code == 0 {
             code = CODE_INTERRUPTED;
         }
-        self.completed(job, attempt, code, description, from, context)
+        self.completed(Completion { code, ..completion }, attributes, context)
     }
 
     pub(crate) fn caller_seen(&mut self, job: &str) -> Result<PendingOutcome, Refusal> {

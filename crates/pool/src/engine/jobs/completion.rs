@@ -4,7 +4,7 @@ use crate::collections::violations::{self, Required};
 use crate::engine::ClusterState;
 use crate::engine::context::ApplyContext;
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, State};
+use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, State, WorkerNumber};
 use crate::model::job_spec::next_retry;
 use crate::model::outcome::Reason;
 use crate::model::refund::RefundCause;
@@ -26,7 +26,7 @@ impl ClusterState {
         let interned = self.jobs.interned(job);
         let pool = job.pool;
         match (&job.state, pool) {
-            (State::Ended(_), _) => return violations::report(),
+            (State::Ended(_) | State::AwaitsChildren(_), _) => return violations::report(),
             (State::Queued, Some(pool)) => self.scopes().dequeue(number, pool),
             _ => {}
         }
@@ -77,8 +77,17 @@ impl ClusterState {
         attempt: Option<Box<Attempt>>,
         context: &mut ApplyContext,
     ) {
-        let now = self.now();
-        let worker = attempt.as_ref().and_then(|attempt| attempt.worker);
+        let end = self.end_of(result, description, attempt.as_deref());
+        let worker = attempt.and_then(|attempt| attempt.worker);
+        self.finish_with(number, interned, end, worker, context);
+    }
+
+    pub(super) fn end_of(
+        &self,
+        result: Result<i32, Reason>,
+        description: Box<str>,
+        attempt: Option<&Attempt>,
+    ) -> End {
         let last = attempt.map(|attempt| LastAttempt {
             at: attempt.at,
             index: attempt.index,
@@ -89,12 +98,24 @@ impl ClusterState {
                 .map(|worker| Arc::clone(&worker.definition.id)),
             confirmed_at: attempt.confirmed_at,
         });
-        let end = End {
-            at: now,
+        End {
+            at: self.now(),
             result,
             description,
             last,
-        };
+        }
+    }
+
+    /// `worker` is the one that the job leaves.
+    pub(super) fn finish_with(
+        &mut self,
+        number: JobNumber,
+        interned: &InternedSpec,
+        end: End,
+        worker: Option<WorkerNumber>,
+        context: &mut ApplyContext,
+    ) {
+        let result = end.result;
         self.job_quotas().unnest(number);
         if let Some(pool) = self.jobs.finish(number, interned, end, &mut self.header) {
             self.recorder().record_end(number, pool, interned);

@@ -56,7 +56,15 @@ impl ClusterState {
         let priority = definition.priority(request);
         let timeout_s = resolver.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(request);
-        let of_run = definition.attributes_of_run();
+        let mut added = definition.attributes_of_run();
+        if self.features().has_fan_outs() && !definition.is_callers(request) {
+            added.extend(
+                definition
+                    .graph
+                    .map(|_| Attribute::FirstRun(Arc::from(&*request.id))),
+            );
+            added.extend(sender.limited_key.map(Attribute::SubmittedBy));
+        }
         let isolated_owner = sender.owner.as_ref().filter(|owner| {
             self.features().isolates_workers()
                 && self.access.has_isolated_worker(owner)
@@ -94,10 +102,10 @@ impl ClusterState {
         (job.priority, job.unresolved) = (priority, unresolved);
         let options = resolved.and_then(|resolved| resolved.options);
         let owner = sender.owner;
-        if of_run.is_empty() {
+        if added.is_empty() {
             return Ok(self.insert_and_admit(submission, job, owner, options, timeout_s, context));
         }
-        let attributes = [submission.attributes, &of_run].concat();
+        let attributes = [submission.attributes, &added].concat();
         let submission = Submission::new(request, &attributes);
         let number = self.insert_and_admit(&submission, job, owner, options, timeout_s, context);
         self.jobs.set_step_targets(number, sender.step_targets);
@@ -149,6 +157,12 @@ impl ClusterState {
             attributes: &attributes,
         };
         let number = self.jobs.insert(new, &mut self.header);
+        if let Some(id) = find_attribute!(submission.attributes, FanOut) {
+            // Its own work has succeeded before, so it needs none of its gates (S243).
+            self.jobs.take_over_fan_out(*id, number, self.now());
+            self.notify(number, context);
+            return number;
+        }
         if borrows {
             self.job_quotas().nest(number, submission.attributes);
         }

@@ -6,6 +6,7 @@ mod completion;
 mod creation;
 mod dedup;
 mod next_job;
+mod parents;
 mod promotion;
 mod queue_timeouts;
 mod reached_limit;

@@ -29,7 +29,9 @@ impl ClusterState {
         let (before, id) = (job.priority, job.id.clone());
         let is_delayed = match job.state {
             State::Ended(_) => return Err(Refusal::Final),
-            State::Starting(_) | State::Active(_) => return Ok(PendingOutcome::repeated(number)),
+            State::Starting(_) | State::Active(_) | State::AwaitsChildren(_) => {
+                return Ok(PendingOutcome::repeated(number));
+            }
             State::Delayed { .. } => true,
             State::Queued => false,
         };

@@ -13,7 +13,7 @@ use crate::model::access::Role;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, JobRequest};
 use crate::model::definitions::ResolveLimits;
-use crate::model::job::{Job, JobNumber, Note};
+use crate::model::job::{Job, JobNumber, Note, State};
 use crate::model::job_spec::Source;
 use crate::model::limits::InvalidField;
 use crate::model::outcome::Refusal;
@@ -58,12 +58,24 @@ impl ClusterState {
                 "a workflow that is still running",
                 "one that has ended",
             )),
+            None if matches!(job.state, State::AwaitsChildren(_)) => Err(not_retryable(
+                "a job whose children are still running",
+                "one that has ended",
+            )),
             None => Err(not_retryable("an unfinished job", allowed)),
             Some(JobResult::Succeeded) => Err(not_retryable("a job that succeeded", allowed)),
             _ if self.jobs.step_id(number).is_some() => {
                 let allowed = "a step of a workflow run that is still retained";
                 Err(not_retryable("a step of a deleted run", allowed))
             }
+            _ if self.jobs.parent_of(number).is_some() => Err(not_retryable(
+                "a child",
+                "its parent, which reruns its children",
+            )),
+            _ if is_run && !self.jobs.has_children_of_steps(number) => Err(not_retryable(
+                "a run with a step whose children were evicted",
+                "a run that is retained whole; submit the workflow again",
+            )),
             _ if !is_run && !self.jobs.interned(job).spec.nodes.is_empty() => {
                 let allowed = "a worker's job or a workflow with `run: cluster`";
                 Err(not_retryable("a workflow that a script drives", allowed))
@@ -179,9 +191,19 @@ impl ClusterState {
         if submission.attributes.contains(&Attribute::UnlessSuperseded) {
             self.check_not_superseded(original)?;
         }
+        // An admin's rerun must not let the job spawn what its submitter could not.
+        let earlier_key = find_attribute!(self.jobs.attributes(original), SubmittedBy);
+        let earlier_key =
+            earlier_key.filter(|id| submitter.is_none() && self.access.key(id).is_some());
+        sender.limited_key = sender.limited_key.or(earlier_key.cloned());
+        let mut attributes = submission.attributes.to_vec();
+        match self.jobs.own_fan_out(original) {
+            Some((id, _)) => attributes.push(Attribute::FanOut(id)),
+            None => self.check_admission(submission, context)?,
+        }
         // It joins no job with its dedup key, since that one may have other params or another tenant.
-        self.check_admission(submission, context)?;
-        let number = self.create_job(submission, fingerprint, sender, context)?;
+        let submission = Submission::new(submission.request, &attributes);
+        let number = self.create_job(&submission, fingerprint, sender, context)?;
         self.jobs.link_to_rerun(original, number);
         Ok(PendingOutcome::first(number))
     }

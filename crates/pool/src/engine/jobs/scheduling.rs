@@ -9,11 +9,14 @@ use crate::parts::waiters::{Pass, Verdict};
 impl ClusterState {
     /// Evaluates due heads until none remain or the entry's budget is spent.
     pub(crate) fn schedule(&mut self, context: &mut ApplyContext) {
-        // A pass may abort a run's last step, and the end of the run frees its slots for another pass.
+        // A pass may abort a last step or child, and the end of a run frees its slots for another pass.
         loop {
+            self.advance_fan_outs(context);
             self.advance_runs(context);
             self.schedule_once(context);
-            if !self.jobs.has_changed_runs() {
+            let has_children =
+                context.child_budget > 0 && self.jobs.first_unsettled_fan_out().is_some();
+            if !self.jobs.has_changed_runs() && !has_children {
                 break;
             }
         }

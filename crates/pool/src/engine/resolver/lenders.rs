@@ -1,7 +1,7 @@
 //! Checks the lender that a nested permit names, and what it inherits from it (S115, S142, S196).
 
 use super::{ResolvedSubmission, Resolver, legacy};
-use crate::model::attribute::find_attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::Executor;
 use crate::model::job::{Job, JobNumber, State};
 use crate::model::limits::InvalidField;
@@ -40,9 +40,9 @@ impl<'a> Resolver<'a> {
     ) -> Result<(), InvalidField> {
         // The copy of a dry run has no owners.
         let lender = find_attribute!(submission.attributes, Borrows).filter(|_| !self.is_partial);
-        // The cluster itself makes a step borrow from its run.
-        let is_step = || find_attribute!(submission.attributes, Step).is_some();
-        let Some(id) = lender.filter(|_| !is_step()) else {
+        // The cluster itself makes a step or child borrow from its run.
+        let is_in_run = |it: &Attribute| matches!(it, Attribute::Step(_) | Attribute::Child(_));
+        let Some(id) = lender.filter(|_| !submission.attributes.iter().any(is_in_run)) else {
             return Ok(());
         };
         let is_permit = resolved.interned.spec.executor == Executor::Caller && !resolved.is_late;

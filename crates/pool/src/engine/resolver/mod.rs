@@ -1,5 +1,6 @@
 //! Works out what a submission would create, without changing the state. `apply` and dry runs share it.
 
+mod children;
 mod duplicates;
 mod key_counts;
 mod legacy;
@@ -14,6 +15,7 @@ use crate::parts::access::Access;
 use crate::parts::gates::Gates;
 use crate::parts::waiters::Waiters;
 
+pub(crate) use children::{ChildSearch, ChildSubmission};
 pub(crate) use submissions::{Definition, PendingSpecs, ResolvedSubmission};
 
 #[derive(Clone, Copy)]

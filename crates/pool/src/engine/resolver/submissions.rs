@@ -71,7 +71,12 @@ impl Definition<'_> {
         let node_pools = (graph.is_some() && has_node_pools).then_some(Attribute::NodePools);
         let targets = find_attribute!(self.workflow_attributes, NodeTargets);
         let targets = targets.cloned().map(Attribute::NodeTargets);
-        [graph, node_pools, targets].into_iter().flatten().collect()
+        let always = find_attribute!(self.workflow_attributes, Always).filter(|_| graph.is_some());
+        let always = always.cloned().map(Attribute::Always);
+        [graph, node_pools, targets, always]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     pub(crate) fn executor(&self, request: &JobRequest) -> Executor {
@@ -488,7 +493,7 @@ impl<'a> Resolver<'a> {
         })
     }
 
-    /// The length of the parameters that this submission's job has, or would have.
+    /// The length of the parameters and the value that this submission's job has, or would have.
     pub(crate) fn params_len(self, request: &JobRequest) -> usize {
         let inherited = || {
             self.definition_of(request, None)
@@ -497,16 +502,13 @@ impl<'a> Resolver<'a> {
                 .params
                 .as_deref()
         };
-        let params = match self
-            .gates
-            .jobs
-            .holder_of_id(&request.id, self.gates.header)
-            .and_then(|it| self.gates.jobs.job_behind(it))
-        {
-            Some(number) => self.gates.jobs.params_of(number),
-            None => request.params.as_deref().or_else(inherited),
+        let jobs = self.gates.jobs;
+        let known = jobs.holder_of_id(&request.id, self.gates.header);
+        let (params, value) = match known.and_then(|it| jobs.job_behind(it)) {
+            Some(number) => (jobs.params_of(number), jobs.value(number)),
+            None => (request.params.as_deref().or_else(inherited), None),
         };
-        params.map_or(0, <[u8]>::len)
+        params.map_or(0, <[u8]>::len) + value.map_or(0, |it| it.bytes() as usize)
     }
 
     /// Lets later submissions of a batch name this one as their parent.

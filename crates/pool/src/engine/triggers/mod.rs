@@ -1,5 +1,6 @@
-//! The jobs that the cluster submits by itself, and the records that make it do so (S198–S203, S207).
+//! The jobs that the cluster submits by itself, and the records that make it do so (S198–S203, S207, S241).
 
+mod children;
 mod notifications;
 mod schedules;
 mod workflows;

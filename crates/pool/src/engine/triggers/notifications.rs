@@ -14,7 +14,7 @@ use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::JobRequest;
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::{InvalidField, Limit, LimitKind, TimeLimit};
-use crate::model::outcome::{Outcome, Refusal};
+use crate::model::outcome::{Outcome, Reason, Refusal};
 use crate::model::retention::JobResult;
 use crate::model::triggers::{
     Case, Cause, NOTIFICATION_INTERVAL_S, Notification, NotificationState,
@@ -42,7 +42,7 @@ impl ClusterState {
     pub(super) fn report_failure(&mut self, number: JobNumber, event: &Arc<str>) {
         let attributes = self.jobs.attributes(number);
         // Two events that notify each other would never stop.
-        if attributes.contains(&Attribute::Notification) {
+        if attributes.contains(&Attribute::Notification) || self.is_reported_above(number, event) {
             return;
         }
         let scheduled_at = find_attribute!(attributes, ScheduledAt).copied();
@@ -51,7 +51,6 @@ impl ClusterState {
             && let State::Ended(end) = &job.state
             && self.jobs.is_open_failure(number, job)
             && !self.jobs.is_replaced(number)
-            && !self.is_reported_by_run(number, event)
             && !(scheduled_at.is_some() && !job.has_run() && self.is_held_on_purpose(event))
         {
             let case = Case {
@@ -63,7 +62,8 @@ impl ClusterState {
             };
             self.report(case, 1);
         } else if self.features().reports_failures_once()
-            && let Some(output) = self.unreported_failure_of_step(number, event)
+            && let Some(output) = (self.unreported_failure_of_step(number, event))
+                .or_else(|| self.unreported_failure_of_child(number, event))
         {
             let case = Case {
                 event: Arc::clone(event),
@@ -92,11 +92,29 @@ impl ClusterState {
         })
     }
 
-    /// Whether the job is a step whose run will report the failure to the same target.
-    fn is_reported_by_run(&self, number: JobNumber, event: &str) -> bool {
+    /// The same for the children of a cancelled parent, or of a cancelled run's steps.
+    fn unreported_failure_of_child(&self, job: JobNumber, event: &str) -> Option<String> {
         let target = |event| self.definitions.event_triggers(event).notify;
-        let workflow = (self.jobs.step_id(number)).and_then(|step| self.jobs.event_of(step.run));
-        workflow.is_some_and(|workflow| target(workflow) == target(event))
+        if JobResult::of(self.jobs.get(job)?) != Some(JobResult::Cancelled) {
+            return None;
+        }
+        let parents = self.jobs.parents_among_steps(job).into_iter().chain([job]);
+        let mut groups = parents.flat_map(|parent| self.jobs.child_failures(parent));
+        groups.find_map(|(_, first)| {
+            let child = self.jobs.child(first)?;
+            let end = child
+                .end()
+                .filter(|end| end.result != Err(Reason::Cancelled))?;
+            let (own, error) = (target(&child.request.event), end.error.as_ref()?);
+            (own.is_none() || own == target(event)).then(|| format!("a child failed: {error}"))
+        })
+    }
+
+    /// Whether a run or parent above the job will report its failure to the same target.
+    fn is_reported_above(&self, number: JobNumber, event: &str) -> bool {
+        let target = |event| self.definitions.event_triggers(event).notify;
+        let mut events = (self.jobs.enclosing_jobs(number)).filter_map(|it| self.jobs.event_of(it));
+        events.any(|above| target(above) == target(event))
     }
 
     /// Submits a notification. A submission that is rejected still uses up the minute, so the outcome is `Done`.

@@ -12,6 +12,7 @@ use crate::engine::ClusterState;
 use crate::engine::access::Sender;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::Attribute;
+use crate::model::children::CHILDREN_EVICTED;
 use crate::model::command::{JobRequest, Parent};
 use crate::model::job::{JobNumber, State};
 use crate::model::limits::InvalidField;
@@ -53,7 +54,15 @@ impl ClusterState {
             return Err(Refusal::ClusterFull);
         }
         let found = self.request_of_step(request).required();
-        let (job_request, attributes) = found.ok_or(Refusal::UnknownJob)?;
+        let (job_request, mut attributes) = found.ok_or(Refusal::UnknownJob)?;
+        if let Some(earlier) = self.jobs.step_output(id).and_then(|output| output.parent) {
+            let Some((fan_out, _)) = self.jobs.own_fan_out(earlier) else {
+                let end = StepEnd::without_job(CHILDREN_EVICTED.into(), self.now());
+                self.jobs.set_step_state(id, StepState::Ended(end));
+                return Ok(PendingOutcome::Plain(Outcome::Done));
+            };
+            attributes.push(Attribute::FanOut(fan_out));
+        }
         let submission = Submission::new(&job_request, &attributes);
         let owner = self.jobs.owner(id.run).cloned();
         let sender = Sender::for_owner(owner);
@@ -84,16 +93,11 @@ impl ClusterState {
             targets: (!targets.is_empty()).then(|| targets.clone()),
             ..JobRequest::default()
         };
-        let is_inherited = |it: &&Attribute| {
-            matches!(
-                it,
-                Attribute::ScheduledAt(_)
-                    | Attribute::Notification
-                    | Attribute::BackoffMax(_)
-                    | Attribute::Trace(_)
-            )
-        };
-        let inherited = self.jobs.attributes(id.run).iter().filter(is_inherited);
+        let inherited = self
+            .jobs
+            .attributes(id.run)
+            .iter()
+            .filter(|it| it.is_inherited());
         let of_event = || {
             let tenant = self.definitions.event_triggers(node.event.as_ref()?).tenant;
             tenant

@@ -39,7 +39,7 @@ pub(super) struct Item {
     tenant: Option<Arc<str>>,
 }
 
-/// Parameters and long descriptions are left out, because an entry's size must bound what it adds to the state.
+/// Parameters, values and long descriptions are left out, because an entry's size must bound what it adds to the state.
 fn is_batchable(command: &Command, attributes: &[Attribute]) -> bool {
     match command {
         Command::Submit(request) => {
@@ -47,7 +47,12 @@ fn is_batchable(command: &Command, attributes: &[Attribute]) -> bool {
         }
         Command::Completed {
             from, description, ..
-        } => from.is_none() && description.len() <= BATCHED_DESCRIPTION_BYTES_MAX,
+        } => {
+            let has_value = attributes
+                .iter()
+                .any(|it| matches!(it, Attribute::Value(_)));
+            from.is_none() && description.len() <= BATCHED_DESCRIPTION_BYTES_MAX && !has_value
+        }
         _ => false,
     }
 }

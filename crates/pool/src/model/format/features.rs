@@ -4,10 +4,11 @@
 //! hold from there or earlier are false only while an old log is replayed, so only this crate needs them.
 
 use super::{
-    ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS, FAILED_JOBS, FAIR_SCHEDULING, LANES,
-    LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS,
-    RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE,
-    URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
+    ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS, FAILED_JOBS, FAIR_SCHEDULING,
+    FAN_OUTS, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS,
+    QUOTA_CONTROLS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS,
+    SHARED_PARAMS, STOPPED_EXIT_CODE, URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY,
+    VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
     CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DECLARED_LIMITS, DEDICATED_EVENTS,
@@ -480,5 +481,10 @@ impl Features {
     /// A workflow's runs and steps leave room for other work (S236).
     pub(crate) fn bounds_workflows(self) -> bool {
         self.format >= TRIGGER_SAFEGUARDS
+    }
+
+    /// A job records the limited key that submitted it, and a run the ID that outlasts its reruns (S245, S246).
+    pub(crate) fn has_fan_outs(self) -> bool {
+        self.format >= FAN_OUTS
     }
 }

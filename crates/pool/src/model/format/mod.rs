@@ -239,6 +239,9 @@ pub(crate) const TRIGGER_SAFEGUARDS: u32 = 8;
 /// From this format on, a workflow's node can have targets (S237).
 pub(crate) const NODE_TARGETS: u32 = 8;
 
+/// From this format on, jobs have values and children, and a step can run after failures (S239–S246).
+pub const FAN_OUTS: u32 = 8;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -319,6 +322,7 @@ impl Command {
             Command::Declare(_) => DECLARED_LIMITS,
             Command::WorkerBusy { .. } => BUSY_WORKERS,
             Command::AttemptUnreceived { .. } => NEXT_JOBS,
+            Command::Spawn(_) | Command::SubmitChildren { .. } => FAN_OUTS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

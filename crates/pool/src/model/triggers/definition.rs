@@ -127,7 +127,10 @@ pub(crate) fn is_triggered(attributes: &[Attribute]) -> bool {
     let is_trigger = |it: &Attribute| {
         matches!(
             it,
-            Attribute::ScheduledAt(_) | Attribute::Notification | Attribute::Step(_)
+            Attribute::ScheduledAt(_)
+                | Attribute::Notification
+                | Attribute::Step(_)
+                | Attribute::Child(_)
         )
     };
     attributes.iter().any(is_trigger)

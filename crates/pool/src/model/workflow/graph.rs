@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::definitions::{Event, EventKind, Node};
+use crate::model::definitions::{Event, EventKind, NODES_MAX, Node};
 use crate::model::limits::InvalidField;
 use crate::model::validation::check_params;
 
@@ -73,6 +73,28 @@ impl Graph {
     #[must_use]
     pub fn order(&self) -> Vec<usize> {
         self.sort().unwrap_or_default()
+    }
+
+    /// The nodes before one, each once. The search goes on through those that it may pass.
+    pub fn ancestors(
+        &self,
+        node: usize,
+        is_passed: impl Fn(usize) -> bool,
+    ) -> impl Iterator<Item = usize> {
+        let mut is_seen = [false; NODES_MAX];
+        let (mut before, mut passed) = (self.nodes[node].after.iter(), Vec::<usize>::new());
+        core::iter::from_fn(move || {
+            loop {
+                let Some(at) = before.next().map(|at| usize::from(*at)) else {
+                    before = self.nodes[passed.pop()?].after.iter();
+                    continue;
+                };
+                if !core::mem::replace(&mut is_seen[at], true) {
+                    passed.extend(is_passed(at).then_some(at));
+                    return Some(at);
+                }
+            }
+        })
     }
 
     /// The error is a cycle, which ends with its first node.

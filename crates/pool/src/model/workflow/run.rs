@@ -15,6 +15,7 @@ use crate::model::outcome::{Reason, Refusal};
 use crate::model::rerun::JobLink;
 use crate::model::time::Instant;
 use crate::model::time_change::Rewind;
+use crate::model::value::JobValue;
 
 /// The steps of a run, in the order of its nodes. It outlives their jobs, which may be evicted first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,8 +62,17 @@ pub struct StepEnd {
     pub ended_at: Instant,
 }
 
+/// What a step that has ended leaves for the later ones, beside its result (S245). Stored since format 8.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepOutput {
+    /// A copy of its job's value.
+    pub value: Option<JobValue>,
+    /// Its job, if that has children. The next job of a step that did not succeed takes them over.
+    pub parent: Option<JobNumber>,
+}
+
 /// One step of one run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StepId {
     /// The workflow's job.
     pub run: JobNumber,
@@ -83,7 +93,9 @@ pub struct StepRequest {
 }
 
 impl StepId {
-    pub(crate) fn new(run: JobNumber, node: usize) -> StepId {
+    /// The step at a position of a run.
+    #[must_use]
+    pub fn new(run: JobNumber, node: usize) -> StepId {
         // A workflow has at most 256 nodes.
         let node = node as u16;
         StepId { run, node }
@@ -113,6 +125,10 @@ impl StepEnd {
             Refusal::Invalid(fault) => format!("invalid_{}", fault.field).into(),
             other => other.code().into(),
         };
+        Self::without_job(error, now)
+    }
+
+    pub(crate) fn without_job(error: Box<str>, now: Instant) -> StepEnd {
         StepEnd {
             error: Some(error),
             ended_at: now,
@@ -151,35 +167,54 @@ impl Run {
         count == graph.nodes.len() && count <= NODES_MAX && positions.all(|at| at < count)
     }
 
-    /// Whether a step needs a [`StepRequest`], provided that the run is active.
-    pub(crate) fn is_due(&self, graph: &Graph, node: usize) -> bool {
+    /// Whether a step needs a [`StepRequest`], provided that the run is active. `always` has the positions of the
+    /// nodes that also run after failures.
+    pub(crate) fn is_due(&self, graph: &Graph, always: &[u16], node: usize) -> bool {
         match self.steps[node].state {
-            StepState::Pending => self.awaited(graph, node).next().is_none(),
+            StepState::Pending => self.awaited(graph, always, node).next().is_none(),
             StepState::Paused => true,
             StepState::Submitted | StepState::Ended(_) => false,
         }
     }
 
-    /// The nearest steps before this one that have not succeeded. The search goes on through those that have,
-    /// because an edit may have put a new step before one that a rerun reuses.
-    pub fn awaited(&self, graph: &Graph, node: usize) -> impl Iterator<Item = usize> {
-        let mut is_seen = [false; NODES_MAX];
-        let (mut before, mut passed) = (graph.nodes[node].after.iter(), Vec::<usize>::new());
-        core::iter::from_fn(move || {
-            loop {
-                let Some(at) = before.next().map(|at| usize::from(*at)) else {
-                    before = graph.nodes[passed.pop()?].after.iter();
-                    continue;
-                };
-                if core::mem::replace(&mut is_seen[at], true) {
-                    continue;
-                }
-                if !self.steps[at].has_succeeded() {
-                    return Some(at);
-                }
-                passed.push(at);
+    /// The steps before this one that keep it from running: those that have not succeeded, or for a node in `always`
+    /// those that can still run. The search goes on through the others, because an edit may have put a new step before
+    /// one that a rerun reuses.
+    pub fn awaited(
+        &self,
+        graph: &Graph,
+        always: &[u16],
+        node: usize,
+    ) -> impl Iterator<Item = usize> {
+        let is_always = move |at: usize| always.contains(&(at as u16));
+        let is_awaited = move |at: usize| match self.steps[at].state {
+            _ if !is_always(node) => !self.steps[at].has_succeeded(),
+            StepState::Pending => is_always(at) || self.is_due(graph, always, at),
+            StepState::Submitted | StepState::Paused => true,
+            StepState::Ended(_) => false,
+        };
+        // A step that runs after failures also lets the later ones run.
+        let is_passed = move |at| !is_awaited(at) && !is_always(at);
+        graph
+            .ancestors(node, is_passed)
+            .filter(move |at| is_awaited(*at))
+    }
+
+    /// The steps whose earlier results a repeat must not use: those that ran after a failure, and all after them (S244).
+    pub(crate) fn outdated_steps(&self, graph: &Graph, always: &[u16]) -> Vec<usize> {
+        let mut outdated = Vec::new();
+        for node in graph.order() {
+            let follows_failure = always.contains(&(node as u16))
+                && (graph.ancestors(node, |_| true)).any(|at| !self.steps[at].has_succeeded());
+            if follows_failure
+                || graph.nodes[node]
+                    .predecessors()
+                    .any(|at| outdated.contains(&at))
+            {
+                outdated.push(node);
             }
-        })
+        }
+        outdated
     }
 
     pub(crate) fn has_cancelled_step(&self) -> bool {

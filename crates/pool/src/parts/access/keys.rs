@@ -48,6 +48,11 @@ impl Access {
         self.tables.key_restrictions.get(&key.id)
     }
 
+    /// Whether a key is bound or restricted, and so may submit only some jobs.
+    pub(crate) fn is_limited(&self, key: &ApiKey) -> bool {
+        key.role != Role::Admin && (key.is_bound() || self.restrictions(key).is_some())
+    }
+
     pub(crate) fn restrictions_by_id(&self, key: &str) -> Option<&Arc<Restrictions>> {
         self.tables.key_restrictions.find(key)
     }

@@ -75,6 +75,10 @@ impl Gates<'_> {
                 attempt: job.attempt,
                 worker: worker_id(attempt.worker),
             },
+            State::AwaitsChildren(_) => JobStatus::Active {
+                attempt: job.attempt,
+                worker: None,
+            },
             State::Ended(end) => match end.result {
                 Ok(code) => JobStatus::Complete { code },
                 Err(reason) => JobStatus::Aborted { reason },

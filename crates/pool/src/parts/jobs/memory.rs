@@ -8,10 +8,11 @@ use crate::model::limits::within;
 use crate::model::memory::{
     BUDGET_BYTES_DEFAULT, BUDGET_BYTES_MAX, BUDGET_BYTES_MIN, LANE_BYTES, MemoryUsage,
     PERMIT_HEADROOM_DIVISOR, attributes_bytes, awaited_bytes, job_bytes, options_bytes, run_bytes,
+    value_bytes,
 };
 use crate::model::outcome::{Outcome, Refusal};
 use crate::parts::jobs::Jobs;
-use crate::parts::jobs::index::sizes::{Footprint, SharedRow, Shares, Sizes};
+use crate::parts::jobs::index::sizes::{Footprint, ShareKind, SharedRow, Sizes};
 use crate::parts::jobs::params::params_key;
 use crate::schema::header::Header;
 use alloc::format;
@@ -44,8 +45,9 @@ impl Jobs {
         self.sizes.all.bytes + self.lane_bytes(features)
     }
 
+    /// What eviction cannot free.
     fn unfinished_bytes(&self, features: Features) -> u64 {
-        self.sizes.unfinished.bytes + self.lane_bytes(features)
+        self.sizes.unfinished.bytes + self.sizes.held_bytes + self.lane_bytes(features)
     }
 
     pub(crate) fn budget_bytes(&self, features: Features) -> Option<u64> {
@@ -110,14 +112,13 @@ impl Jobs {
         let budget = self.budget_for_jobs(features);
         fits(self.sizes.run_count, header.settings.unfinished_max.into())
             && budget.is_none_or(|budget| fits(self.sizes.runs.bytes, budget))
-            && (!is_bounded
-                || self.leaves_room(&self.sizes.workflow_runs, &workflow.into(), 1, header))
+            && (!is_bounded || self.leaves_room(ShareKind::Runs, &workflow.into(), 1, header))
     }
 
-    /// A step can wait to be submitted, and a run cannot, so steps get the smaller share.
+    /// A step or child can wait to be submitted, and a run cannot, so those get the smaller share.
     pub(crate) fn has_room_for_step(&self, workflow: &Arc<str>, header: &Header) -> bool {
         if header.features().bounds_workflows() {
-            self.leaves_room(&self.sizes.workflow_steps, workflow, 4, header)
+            self.leaves_room(ShareKind::Steps, workflow, 4, header)
         } else {
             self.check_cluster_room(header).is_ok()
         }
@@ -125,20 +126,39 @@ impl Jobs {
 
     /// Whether the free room is over `factor` times a workflow's share. However many workflows are stuck,
     /// some room then remains for other work (S236).
-    fn leaves_room(
+    fn leaves_room(&self, kind: ShareKind, name: &Arc<str>, factor: u64, header: &Header) -> bool {
+        let shares = &self.sizes.shares[kind as usize];
+        let jobs = header.unfinished + factor * shares.jobs.get(name);
+        jobs < u64::from(header.settings.unfinished_max)
+            && self.has_free_bytes(factor * shares.bytes.get(name), header)
+    }
+
+    fn has_free_bytes(&self, bytes: u64, header: &Header) -> bool {
+        let budget = self.budget_for_jobs(header.features());
+        budget.is_none_or(|budget| self.unfinished_bytes(header.features()) + bytes < budget)
+    }
+
+    /// Parents that filled the cluster would leave no room for their children.
+    pub(crate) fn has_room_for_parent(&self, job: JobNumber, header: &Header) -> bool {
+        let event = self.event_of(job).cloned().unwrap_or_default();
+        let parents = self.sizes.shares[ShareKind::Parents as usize]
+            .jobs
+            .get(&event);
+        header.unfinished + parents < u64::from(header.settings.unfinished_max)
+    }
+
+    /// Whether the parents of this one's event would still take less of the budget than is free (S240).
+    pub(crate) fn has_memory_for_children(
         &self,
-        shares: &Shares,
-        workflow: &Arc<str>,
-        factor: u64,
+        parent: JobNumber,
+        added_bytes: u64,
         header: &Header,
     ) -> bool {
-        let features = header.features();
-        let jobs = header.unfinished + factor * shares.jobs.get(workflow);
-        let bytes = self.unfinished_bytes(features) + factor * shares.bytes.get(workflow);
-        jobs < u64::from(header.settings.unfinished_max)
-            && self
-                .budget_for_jobs(features)
-                .is_none_or(|budget| bytes < budget)
+        let event = self.event_of(parent).cloned().unwrap_or_default();
+        let share = self.sizes.shares[ShareKind::Parents as usize]
+            .bytes
+            .get(&event);
+        self.has_free_bytes(share + 2 * added_bytes, header)
     }
 
     /// Whether there is room for a permit, which may exceed the budget a little.
@@ -173,6 +193,15 @@ impl Jobs {
         }
         self.unlist_job(number);
         self.track_dedup_key(number, false);
+    }
+
+    /// Runs a change to a job's size, or to whether it can be evicted.
+    pub(super) fn resize(&mut self, number: JobNumber, change: impl FnOnce(&mut Jobs)) {
+        self.index_finished(number, false);
+        self.uncount_and_unlist(number);
+        change(self);
+        self.count_and_list(number);
+        self.index_finished(number, true);
     }
 
     /// Gives the partial copy of a dry run the budget and memory use of the whole state. `inheritable` are
@@ -210,9 +239,11 @@ impl Jobs {
             lanes: whole.sizes.lanes.partial(&rows),
             runs: whole.sizes.runs.partial(&rows),
             run_count: whole.sizes.run_count,
-            workflow_runs: whole.sizes.workflow_runs.partial(events),
+            held_bytes: whole.sizes.held_bytes,
             ..Sizes::default()
         };
+        let runs = ShareKind::Runs as usize;
+        self.sizes.shares[runs] = whole.sizes.shares[runs].partial(events);
         if let Some(bytes) = whole.tables.memory_budget.get(&()) {
             self.tables.memory_budget.insert((), *bytes);
         }
@@ -271,24 +302,37 @@ impl Jobs {
             .run(number)
             .and_then(|run| Some(run_bytes(self.graph(number)?, run)));
         let is_finished = matches!(job.state, State::Ended(_));
-        let of_run = match run {
-            Some(_) => Some(number),
-            None => job
-                .parent
-                .as_ref()
-                .and_then(|_| Some(self.step_id(number)?.run)),
+        let fan_out = self.own_fan_out(number).map(|(_, fan_out)| fan_out);
+        let is_held = fan_out.is_some_and(|it| it.is_held);
+        let own_event = || interned.event.clone().unwrap_or_default();
+        let share = if is_finished && !is_held {
+            None
+        } else if fan_out.is_some() {
+            Some((ShareKind::Parents, own_event()))
+        } else if run.is_some() {
+            Some((ShareKind::Runs, own_event()))
+        } else if let Some(step) = self.step_id(number) {
+            (self.event_of(step.run)).map(|workflow| (ShareKind::Steps, Arc::clone(workflow)))
+        } else {
+            (self.child_id(number)).map(|_| (ShareKind::Steps, own_event()))
         };
+        let outputs = run.into_iter().flat_map(|_| self.step_outputs(number));
+        let values = outputs.filter_map(|(_, output)| output.value.as_ref());
+        let values: u64 = values
+            .chain(self.stored_value(number))
+            .map(value_bytes)
+            .sum();
         let awaited = awaited_bytes(&interned.spec, &interned.rules);
         Some(Footprint {
             own_bytes: job_bytes(job, &interned.spec, &interned.rules)
                 + own_params
                 + options
+                + values
+                + fan_out.map_or(0, |it| it.bytes)
                 + run.unwrap_or(0),
             is_run: run.is_some(),
-            workflow: of_run
-                .filter(|_| !is_finished)
-                .and_then(|run| self.event_of(run))
-                .cloned(),
+            is_held,
+            share,
             shared: [
                 Some((SharedRow::Spec(job.spec), interned.bytes)),
                 shared_params,

@@ -10,12 +10,16 @@
 //!          delayed         queued or delayed ─finish─► ended ─evict─► gone
 //! ```
 //!
+//! A parent awaits its children between its release and its end.
+//!
 //! This part records each step, and decides none but eviction. `queued` is also the state of a job
 //! between two steps of one command. Waiters knows whether it is really in a queue. A row that
 //! only records a request, such as a submission that joined another job, is inserted as `ended`.
 
+mod children;
 mod dedup_keys;
 mod events;
+mod fan_outs;
 mod filters;
 mod idempotency;
 mod index;
@@ -35,6 +39,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod transitions;
+mod values;
 mod worker_waits;
 
 use crate::collections::number_index::NumberIndex;
@@ -42,6 +47,7 @@ use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::change::Change;
 use crate::model::job::{JobNumber, State};
+use crate::parts::jobs::index::children::ChildIndex;
 use crate::parts::jobs::index::finished::{Finished, FinishedGroups};
 use crate::parts::jobs::index::interner::Interner;
 use crate::parts::jobs::index::listing::{Listing, OpenFailures};
@@ -55,9 +61,11 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub(crate) use children::FanOutWork;
 pub(crate) use dedup_keys::Identity;
 pub(crate) use filters::listed_time;
 pub(crate) use idempotency::fingerprint;
+pub(crate) use index::children::ChildOrder;
 pub(crate) use index::listing::{ABORTED, COMPLETE, Class, Labels, failures_since, reason_bit};
 pub(crate) use index::members::Members;
 pub(crate) use index::postings::{Direction, Postings, Summary};
@@ -74,6 +82,7 @@ pub(crate) use transitions::Released;
 /// - A spec or shared parameters are stored exactly while a job refers to them.
 /// - A job has a pool from when its limits are resolved until it ends.
 /// - A run has a record of its steps, and is active exactly while one of them is unfinished or due.
+/// - A job awaits its children exactly while its fan-out is open or cancelled.
 /// - Every index follows from the rows. A state changes only in `transition`, which updates `states`.
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
@@ -101,6 +110,7 @@ pub(crate) struct Jobs {
     worker_waiters: worker_waits::WorkerWaiters,
     running_suspects: suspects::RunningSuspects,
     runs: runs::RunIndex,
+    children: ChildIndex,
     sizes: Sizes,
     /// What tenants and receipts took of the budget at the end of the last entry.
     other_bytes: u64,
@@ -121,6 +131,7 @@ impl Jobs {
         self.worker_waiters = self.derive_worker_waiters();
         self.running_suspects = self.derive_running_suspects();
         self.runs = self.derive_runs();
+        self.children = self.derive_children();
         let tickets = self.tables.tickets.iter();
         self.ticket_holders
             .extend(tickets.map(|(job, ticket)| (*ticket, *job)));
@@ -182,7 +193,7 @@ impl Jobs {
                     .finished
                     .class(self.retention_class(number, job))
                     .contains(&(end.at, number));
-                if !is_listed || job.pool.is_some() {
+                if is_listed == self.is_held(number) || job.pool.is_some() {
                     return Err(format!("{} is not indexed as finished", job.id));
                 }
             }
@@ -208,6 +219,7 @@ impl Jobs {
         self.check_running_by_event()?;
         self.check_nestings()?;
         self.check_runs()?;
+        self.check_fan_outs()?;
         self.check_references_to_jobs()?;
         self.check_sizes()?;
         self.check_listing()

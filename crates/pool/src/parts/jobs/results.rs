@@ -69,7 +69,7 @@ impl Jobs {
         self.set_references(number, self.references_to(number) + 1);
     }
 
-    fn release_reference(&mut self, number: JobNumber) {
+    pub(super) fn release_reference(&mut self, number: JobNumber) {
         // An evicted job has no references left.
         let Some(left) = self.references_to(number).checked_sub(1) else {
             return;
@@ -118,7 +118,18 @@ impl Jobs {
             .filter(|run| self.is_unfinished(*run) || self.references_to(*run) > 0)
             .flat_map(|run| self.succeeded_steps(run));
         let mut expected = BTreeMap::from_iter(self.tables.kept.iter().map(|(job, _)| (*job, 0)));
-        for job in results.chain(steps).filter(|job| self.get(*job).is_some()) {
+        let outputs = self
+            .tables
+            .step_outputs
+            .iter()
+            .filter_map(|(_, it)| it.parent);
+        let children = self
+            .tables
+            .children
+            .iter()
+            .filter_map(|(_, it)| it.kept_job());
+        let all = results.chain(steps).chain(outputs).chain(children);
+        for job in all.filter(|job| self.get(*job).is_some()) {
             *expected.entry(job).or_default() += 1;
         }
         let is_right = |(number, count): (JobNumber, u32)| {

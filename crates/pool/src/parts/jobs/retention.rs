@@ -22,7 +22,7 @@ const DROPPED_SHARE: usize = 10;
 
 impl Jobs {
     pub(crate) fn finished_count(&self) -> usize {
-        self.finished.len()
+        self.finished.len() + self.sizes.held_count as usize
     }
 
     /// Whether the finished jobs are too many or too large.
@@ -121,10 +121,11 @@ impl Jobs {
         }
     }
 
-    /// Adds a job to the indexes of finished jobs, or removes it. An unfinished one is ignored.
+    /// Adds a job to the indexes of finished jobs, or removes it. One that is unfinished or held is ignored.
     pub(super) fn index_finished(&mut self, number: JobNumber, is_listed: bool) {
         if let Some(job) = self.tables.jobs.get(&number)
             && let State::Ended(end) = &job.state
+            && !self.is_held(number)
             && let Some(interned) = self.interner.get(job.spec).required()
         {
             let (class, ending) = (self.retention_class(number, job), (end.at, number));
@@ -147,6 +148,8 @@ impl Jobs {
         self.uncount_and_unlist(number);
         self.forget_last_replacement(number);
         self.remove_params(number);
+        self.remove_values(number);
+        self.discard_fan_out(number);
         self.tables.job_origins.remove(&number);
         self.tables.job_options.remove(&number);
         self.tables.job_attributes.remove(&number);

@@ -9,7 +9,7 @@ use core::cmp::Reverse;
 use crate::collections::sorted::SortedSet;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::{JobNumber, State};
-use crate::model::workflow::{Graph, Run, Step, StepEnd, StepId, StepState};
+use crate::model::workflow::{Graph, Run, Step, StepEnd, StepId, StepOutput, StepState};
 use crate::parts::jobs::Jobs;
 
 /// Why a step is due.
@@ -46,6 +46,16 @@ impl Jobs {
         find_attribute!(self.attributes(run), Graph).map(|graph| &**graph)
     }
 
+    /// The ID that stays the same through the reruns of a run. One of format 7 has none stored.
+    pub(crate) fn first_run(&self, run: JobNumber) -> Option<&Arc<str>> {
+        find_attribute!(self.attributes(run), FirstRun).or_else(|| Some(&self.get(run)?.id))
+    }
+
+    /// The positions of a run's nodes that also run after failures.
+    pub(crate) fn always_steps(&self, run: JobNumber) -> &[u16] {
+        find_attribute!(self.attributes(run), Always).map_or(&[], |nodes| nodes)
+    }
+
     /// `None` unless the job is a step of a run.
     pub(crate) fn step_id(&self, job: JobNumber) -> Option<StepId> {
         find_attribute!(self.attributes(job), Step).copied()
@@ -64,7 +74,8 @@ impl Jobs {
             .filter(|_| continues)
             .into_iter()
             .flat_map(move |(run, graph)| {
-                let due = (0..run.steps.len()).filter(|node| run.is_due(graph, *node));
+                let always = self.always_steps(number);
+                let due = (0..run.steps.len()).filter(|node| run.is_due(graph, always, *node));
                 due.map(move |node| StepId::new(number, node))
             })
     }
@@ -156,7 +167,7 @@ impl Jobs {
         }
     }
 
-    /// Creates the record of a new run, or enters a new step's job in its run's.
+    /// Creates the record of a new run, and enters the job of a step or child in its own.
     pub(super) fn record_new_job(&mut self, number: JobNumber, attributes: &[Attribute]) {
         if let Some(graph) = find_attribute!(attributes, Graph) {
             self.tables.runs.insert(number, Run::new(graph));
@@ -165,6 +176,10 @@ impl Jobs {
             self.change_step(*id, |step| {
                 (step.state, step.job) = (StepState::Submitted, link);
             });
+            self.set_step_output(*id, StepOutput::default());
+        }
+        if let Some(id) = find_attribute!(attributes, Child) {
+            self.record_job_of_child(*id, number);
         }
     }
 
@@ -175,6 +190,16 @@ impl Jobs {
             self.set_step_state(id, StepState::Ended(StepEnd::of_job(end)));
             if self.step(id).is_some_and(Step::has_succeeded) {
                 self.keep(job);
+            }
+            let (value, parent) = (self.value(job).cloned(), self.own_fan_out(job).map(|_| job));
+            self.set_step_output(id, StepOutput { value, parent });
+        }
+    }
+
+    pub(super) fn record_end_of_run(&mut self, job: JobNumber) {
+        if self.run(job).is_some() {
+            for parent in self.parents_among_steps(job) {
+                self.set_held(parent, false);
             }
         }
     }
@@ -221,30 +246,65 @@ impl Jobs {
                 (step.state, step.job) = (StepState::Pending, None);
             }
         });
+        self.reset_outdated_steps(number);
     }
 
-    /// Gives a rerun the successes and targets of the original's steps that have the same ID and event.
-    pub(super) fn inherit_steps(&mut self, original: JobNumber, rerun: JobNumber) {
+    /// Lets a run repeat the steps that ran after a failure, and those after them, from their beginning (S244).
+    fn reset_outdated_steps(&mut self, number: JobNumber) {
+        let always = self.always_steps(number);
+        let found = self
+            .run(number)
+            .zip(self.graph(number))
+            .filter(|_| !always.is_empty());
+        for node in found.map_or_default(|(run, graph)| run.outdated_steps(graph, always)) {
+            let id = StepId::new(number, node);
+            if let Some(job) = self
+                .step(id)
+                .and_then(|step| Some(step.job.as_ref()?.number))
+            {
+                self.release_reference(job);
+            }
+            self.change_step(id, |step| {
+                (step.state, step.job) = (StepState::Pending, None)
+            });
+            self.set_step_output(id, StepOutput::default());
+        }
+    }
+
+    /// Gives a rerun the successes, outputs and targets of the original's steps that have the same ID and event.
+    pub(crate) fn inherit_steps(&mut self, original: JobNumber, rerun: JobNumber) {
         let spec = |number| Some(Arc::clone(self.spec(self.get(number)?.spec)?));
         let (Some(old), Some(old_spec), Some(spec)) =
             (self.run(original).cloned(), spec(original), spec(rerun))
         else {
             return;
         };
+        let new_position = |old_position: usize| {
+            let old = old_spec.nodes.get(old_position)?;
+            (spec.nodes.iter()).position(|it| it.id == old.id && it.event == old.event)
+        };
         self.link_failed_steps(original, rerun);
         self.resize_run(rerun, |run| {
-            for (old, old_node) in old.steps.into_iter().zip(&old_spec.nodes) {
-                let mut steps = run.steps.iter_mut().zip(&spec.nodes);
-                let same = steps.find(|(_, it)| it.id == old_node.id && it.event == old_node.event);
-                match same {
-                    Some((step, _)) if old.has_succeeded() => *step = old,
-                    Some((step, _)) if step.targets.is_empty() => step.targets = old.targets,
+            for (position, old) in old.steps.into_iter().enumerate() {
+                match new_position(position).and_then(|at| run.steps.get_mut(at)) {
+                    Some(step) if old.has_succeeded() => *step = old,
+                    Some(step) if step.targets.is_empty() => step.targets = old.targets,
                     _ => {}
                 }
             }
         });
         for job in self.succeeded_steps(rerun) {
             self.keep(job);
+        }
+        let outputs = self.step_outputs(original);
+        let outputs =
+            outputs.filter_map(|(id, it)| Some((new_position(id.position())?, it.clone())));
+        for (node, output) in Vec::from_iter(outputs) {
+            self.set_step_output(StepId::new(rerun, node), output);
+        }
+        self.reset_outdated_steps(rerun);
+        if let Some(id) = self.first_run(original).cloned() {
+            self.replace_attribute(rerun, &Attribute::FirstRun(id));
         }
     }
 

@@ -3,6 +3,7 @@
 use crate::collections::table::{PagedTable, Table};
 use crate::model::access::JobOrigin;
 use crate::model::attribute::Attribute;
+use crate::model::children::{Child, ChildId, FanOut, FanOutId};
 use crate::model::job::{Job, JobNumber, Params, PastAttempts, ResultJobs, SpecNumber, Suspect};
 use crate::model::job_spec::JobSpec;
 use crate::model::nesting::Nesting;
@@ -11,7 +12,8 @@ use crate::model::queue_order::Promotion;
 use crate::model::quota::JobOptions;
 use crate::model::rerun::{JobLink, ReplacedKey};
 use crate::model::time::Instant;
-use crate::model::workflow::Run;
+use crate::model::value::JobValue;
+use crate::model::workflow::{Run, StepId, StepOutput};
 use crate::parts::jobs::Jobs;
 use crate::schema::tables::tables;
 use alloc::borrow::Cow;
@@ -107,4 +109,20 @@ tables! {
     suspects: Table<JobNumber, Suspect> as Suspect(job, suspect),
         write |job, suspect| (*job, *suspect),
         read (job, suspect);
+
+    values: PagedTable<JobNumber, JobValue> as Value(job, value),
+        write |job, value| (*job, value.clone()),
+        read (job, value);
+
+    fan_outs: Table<FanOutId, FanOut> as FanOut(id, fan_out),
+        write |id, row| (*id, Cow::Borrowed(row)),
+        read (id, fan_out.into_owned());
+
+    children: Table<ChildId, Child> as Child(id, child),
+        write |id, row| (*id, Cow::Borrowed(row)),
+        read (id, child.into_owned());
+
+    step_outputs: Table<StepId, StepOutput> as StepOutput(id, output),
+        write |id, output| (*id, output.clone()),
+        read (id, output);
 }

@@ -26,7 +26,7 @@ pub(crate) struct Released {
 impl Jobs {
     /// Changes a job's row, and moves the job in the index of states.
     #[track_caller]
-    fn transition<R>(
+    pub(super) fn transition<R>(
         &mut self,
         number: JobNumber,
         change: impl FnOnce(&mut Job) -> R,
@@ -276,6 +276,7 @@ impl Jobs {
             Some(Released { attempt, pool })
         })??;
         self.track_suspect(number, released.attempt.worker, false);
+        self.discard_spawned(number);
         let tenant = self.slot_tenant(number);
         self.changes.push(Change::SlotFreed(released.pool, tenant));
         Some(released)
@@ -335,6 +336,8 @@ impl Jobs {
         self.forget_place(number);
         self.index_finished(number, true);
         self.record_end_of_step(number);
+        self.record_end_of_run(number);
+        self.record_end_of_child(number, header);
         header.unfinished = header.unfinished.checked_sub(1).required().unwrap_or(0);
         self.members.leave(pool?, spec, interned, number);
         pool

@@ -142,11 +142,21 @@ impl WaitersView<'_> {
 
     /// The pool whose queue has no room for the job, and its length.
     pub(crate) fn full_queue(self, job: &Applicant) -> Option<(ScopeNumber, Allowance)> {
+        self.filled_queue(job, 1)
+    }
+
+    /// The same for a child, which leaves half of each queue to other jobs (S241).
+    pub(crate) fn half_full_queue(self, job: &Applicant) -> Option<(ScopeNumber, Allowance)> {
+        self.filled_queue(job, 2)
+    }
+
+    /// The first queue that would be full with `factor` times its jobs.
+    fn filled_queue(self, job: &Applicant, factor: u64) -> Option<(ScopeNumber, Allowance)> {
         let own_queue = job.interned.queue_limit(self.gates.header.features());
         let Some(places) = own_queue.filter(|_| job.quota.is_none()).map(u64::from) else {
-            return self.full_quota_queue(job);
+            return self.filled_quota_queue(job, factor);
         };
-        let is_full = self.waiters.waiting_in(job.pool) as u64 >= places;
+        let is_full = factor * self.waiters.waiting_in(job.pool) as u64 >= places;
         is_full.then_some((job.pool, Allowance::Queue(places)))
     }
 
@@ -159,6 +169,10 @@ impl WaitersView<'_> {
 
     /// The first of a job's quotas whose queue, or its tenant's share of it, is full (S80, S84, S145).
     pub(crate) fn full_quota_queue(self, job: &Applicant) -> Option<(ScopeNumber, Allowance)> {
+        self.filled_quota_queue(job, 1)
+    }
+
+    fn filled_quota_queue(self, job: &Applicant, factor: u64) -> Option<(ScopeNumber, Allowance)> {
         let features = self.gates.header.features();
         let covers_descendants = features.limits_queues_of_descendants();
         self.queue_levels(job).find_map(|level| {
@@ -172,9 +186,9 @@ impl WaitersView<'_> {
             // An ancestor's default queue length was not chosen by an admin, so it must not limit a
             // child that has a longer queue.
             let is_full = if covers_descendants && quota.queue != QUEUE_DEFAULT {
-                self.waiting_under(pool, None) >= places
+                factor * self.waiting_under(pool, None) >= places
             } else {
-                pool == job.pool && self.waiters.waiting_in(pool) as u64 >= places
+                pool == job.pool && factor * self.waiters.waiting_in(pool) as u64 >= places
             };
             let waiting_of = |tenant| {
                 if covers_descendants {
@@ -187,7 +201,7 @@ impl WaitersView<'_> {
                 return Some((pool, Allowance::Queue(places)));
             }
             let (max, tenant) = level.tenant_limits().queue.zip(job.queue.tenant.as_ref())?;
-            (waiting_of(tenant) >= max).then_some((pool, Allowance::TenantQueue(max)))
+            (factor * waiting_of(tenant) >= max).then_some((pool, Allowance::TenantQueue(max)))
         })
     }
 

@@ -78,6 +78,8 @@ pub struct Shared {
     events: broadcast::Sender<CopyEvent>,
     /// Wakes the leader's task after an entry that leaves a workflow's step due.
     pub(crate) steps_due: Notify,
+    /// The same for an entry that leaves a child waiting to be submitted.
+    pub(crate) children_pending: Notify,
     /// The fatal error, once there is one.
     halted: watch::Sender<Option<ReplicaError>>,
 }
@@ -248,6 +250,7 @@ impl StateMachine {
                 applied,
                 events: broadcast::Sender::new(EVENTS_MAX),
                 steps_due: Notify::new(),
+                children_pending: Notify::new(),
                 halted: watch::Sender::new(None),
             }),
             recovery,
@@ -338,6 +341,9 @@ impl StateMachine {
                 self.shared.summarize(&machine.state);
                 if machine.state.has_due_steps() {
                     self.shared.steps_due.notify_one();
+                }
+                if machine.state.has_pending_children() {
+                    self.shared.children_pending.notify_one();
                 }
                 machine.record_growth(proposal.bytes().len() as u64, &decoded);
                 let demand = machine.disk_demand();

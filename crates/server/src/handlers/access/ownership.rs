@@ -148,8 +148,8 @@ impl AppState {
                 (Executor::Caller | Executor::Cluster, _) => state.owns_job(key, view.number),
                 _ if key.role != Role::Worker => false,
                 (_, Some(worker)) if is_current => state.authorize_worker(key, worker).is_ok(),
-                // Reports about an ended job change nothing.
-                _ if matches!(view.job.state, State::Ended(_)) => true,
+                // Reports change nothing once the job's own work has ended.
+                _ if matches!(view.job.state, State::Ended(_) | State::AwaitsChildren(_)) => true,
                 // That attempt could start on another worker before this command is applied.
                 _ => return Err(rejections::refusal(Refusal::StaleAttempt).into()),
             };

@@ -201,6 +201,13 @@ impl Runner<'_> {
                 .flatten(),
         );
         attributes.extend(app.reporter_attribute(principal, &attributes));
+        let format = app.replica.applied_format();
+        attributes.extend(reports::output(
+            body.value,
+            body.value_error,
+            body.children,
+            format,
+        ));
         let command = command.with(attributes);
         Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
     }
@@ -409,7 +416,7 @@ fn attempt_status(view: &JobView<'_>) -> AttemptAnswer {
         cancel: match &job.state {
             job::State::Delayed { .. } | job::State::Queued => false,
             job::State::Starting(attempt) | job::State::Active(attempt) => attempt.stop.is_some(),
-            job::State::Ended(_) => true,
+            job::State::AwaitsChildren(_) | job::State::Ended(_) => true,
         },
     }
 }

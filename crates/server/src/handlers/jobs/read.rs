@@ -57,6 +57,12 @@ pub(crate) async fn list(
     let items_max = pagination::items_max(query.limit);
     let after = pagination::after(query.after.as_deref())?.map(JobNumber);
     let mut filter = selector(&query)?;
+    if let Some(parent) = &query.parent {
+        let page = app
+            .replica
+            .read(|state| super::children::search(state, &visibility, parent, &query))?;
+        return Ok(json(StatusCode::OK, &page));
+    }
     if let Some(own) = visibility.owner() {
         if filter.owner.as_deref().is_some_and(|owner| *owner != **own) {
             let nothing: Page<Job> = Page {

@@ -228,15 +228,15 @@ fn plan(
     let mut progress = RetryProgress::default();
     progress.through = through;
     progress.after = page.next.map(|it| it.0).filter(|next| *next < through);
-    let (mut reruns, mut params_bytes, mut runs) = (Vec::new(), 0, HashSet::new());
+    let (mut reruns, mut params_bytes, mut planned) = (Vec::new(), 0, HashSet::new());
     for view in page.jobs.iter().take_while(|it| it.number.0 <= through) {
         if params_bytes >= PARAMS_BYTES_MAX {
             progress.after = Some(view.number.0 - 1);
             break;
         }
         let view = &steps::job_to_rerun(state, view);
-        // A run and its failed steps count as one job.
-        if state.workflow_run(view.number).is_some() && !runs.insert(view.number) {
+        // A run and its failed steps count as one job, as do a parent and its children.
+        if !planned.insert(view.number) {
             continue;
         }
         let attributes = state.job_attributes(view.number);

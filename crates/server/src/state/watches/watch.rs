@@ -242,7 +242,8 @@ impl Reports {
                 if job.id != id {
                     (job.id, job.deduplicated) = (id.to_owned(), true);
                 }
-                self.text_bytes += job.description.as_ref().map_or(0, String::len);
+                self.text_bytes += job.description.as_ref().map_or(0, String::len)
+                    + job.value.as_ref().map_or(0, |it| it.as_json().len());
                 self.body.jobs.push(*job);
             }
             Report::Full(mut job) => {
@@ -251,6 +252,7 @@ impl Reports {
                 }
                 self.text_bytes += FULL_JOB_BYTES
                     + job.description.as_ref().map_or(0, String::len)
+                    + job.value.as_ref().map_or(0, |it| it.as_json().len())
                     + job.params.as_ref().map_or(0, |it| it.as_json().len());
                 self.body.full_jobs.push(*job);
             }

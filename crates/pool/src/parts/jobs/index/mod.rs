@@ -1,5 +1,6 @@
 //! Indexes derived from the jobs' rows. Snapshots omit them.
 
+pub(super) mod children;
 pub(super) mod finished;
 pub(super) mod interner;
 pub(super) mod listing;

@@ -29,8 +29,21 @@ pub(crate) struct Footprint {
     pub(crate) group: Option<RetentionGroup>,
     pub(crate) owner: Option<Arc<str>>,
     pub(crate) is_run: bool,
-    /// The workflow, if it is an unfinished run or step.
-    pub(crate) workflow: Option<Arc<str>>,
+    /// Whether it has finished, and cannot be evicted yet.
+    pub(crate) is_held: bool,
+    /// The share of the cluster's room that it counts in, with the workflow or event.
+    pub(crate) share: Option<(ShareKind, Arc<str>)>,
+}
+
+/// Work that the cluster drives, which must leave room for other work (S236, S241).
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ShareKind {
+    /// The unfinished runs of a workflow.
+    Runs,
+    /// The unfinished steps of a workflow, or the unfinished children that have an event.
+    Steps,
+    /// The unfinished or held parents that have an event, with the records of their children.
+    Parents,
 }
 
 /// The size of a set of jobs.
@@ -79,7 +92,7 @@ impl Total {
     }
 }
 
-/// The number and the own bytes of some jobs, by workflow.
+/// The number and the own bytes of some jobs, by workflow or event.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shares {
     pub(crate) jobs: Tally<Arc<str>>,
@@ -109,33 +122,33 @@ pub(crate) struct Sizes {
     /// The unfinished runs of workflows with their lanes, and their number.
     pub(crate) runs: Total,
     pub(crate) run_count: u64,
-    /// Each workflow's unfinished runs, and its unfinished steps (S236).
-    pub(crate) workflow_runs: Shares,
-    pub(crate) workflow_steps: Shares,
-    /// The own bytes of the finished jobs.
+    /// By [`ShareKind`].
+    pub(crate) shares: [Shares; 3],
+    /// The number and the own bytes of the finished jobs that are held.
+    pub(crate) held_count: u64,
+    pub(crate) held_bytes: u64,
+    /// The own bytes of the other finished jobs.
     pub(crate) finished: Tally<RetentionGroup>,
     /// The number of unfinished jobs of each owner that has any (S106).
     pub(crate) owners: BTreeMap<Arc<str>, u64>,
 }
 
 impl Sizes {
-    fn count_in_workflow(&mut self, job: &Footprint, sign: i64) {
-        if let Some(workflow) = &job.workflow {
-            let shares = if job.is_run {
-                &mut self.workflow_runs
-            } else {
-                &mut self.workflow_steps
-            };
-            shares.jobs.add(workflow, sign);
-            shares
-                .bytes
-                .add(workflow, sign * job.own_bytes.cast_signed());
+    fn count_in_share(&mut self, job: &Footprint, sign: i64) {
+        if let Some((kind, name)) = &job.share {
+            let shares = &mut self.shares[*kind as usize];
+            shares.jobs.add(name, sign);
+            shares.bytes.add(name, sign * job.own_bytes.cast_signed());
         }
     }
 
     pub(crate) fn add(&mut self, job: &Footprint) {
         self.all.add(job.own_bytes, job.shared);
-        if let Some(group) = &job.group {
+        self.count_in_share(job, 1);
+        if job.is_held {
+            self.held_count += 1;
+            self.held_bytes += job.own_bytes;
+        } else if let Some(group) = &job.group {
             self.finished.add(group, job.own_bytes.cast_signed());
         } else {
             self.unfinished.add(job.own_bytes, job.shared);
@@ -145,7 +158,6 @@ impl Sizes {
                 self.runs.add(0, [job.lane[0], None]);
                 self.run_count += 1;
             }
-            self.count_in_workflow(job, 1);
             if let Some(owner) = &job.owner {
                 *self.owners.entry(Arc::clone(owner)).or_default() += 1;
             }
@@ -154,7 +166,11 @@ impl Sizes {
 
     pub(crate) fn remove(&mut self, job: &Footprint) {
         self.all.remove(job.own_bytes, job.shared);
-        if let Some(group) = &job.group {
+        self.count_in_share(job, -1);
+        if job.is_held {
+            self.held_count -= 1;
+            self.held_bytes -= job.own_bytes;
+        } else if let Some(group) = &job.group {
             self.finished.add(group, -job.own_bytes.cast_signed());
         } else {
             self.unfinished.remove(job.own_bytes, job.shared);
@@ -164,7 +180,6 @@ impl Sizes {
                 self.runs.remove(0, [job.lane[0], None]);
                 self.run_count = self.run_count.saturating_sub(1);
             }
-            self.count_in_workflow(job, -1);
             if let Some(owner) = &job.owner {
                 match self.owners.get_mut(owner) {
                     Some(count) if *count > 1 => *count -= 1,

@@ -28,6 +28,7 @@ pub(crate) struct IndexedState {
     delayed_in: Option<ScopeNumber>,
     running_in: Option<(ScopeNumber, Option<WorkerNumber>)>,
     is_leased: bool,
+    awaits_children: bool,
 }
 
 impl IndexedState {
@@ -37,13 +38,14 @@ impl IndexedState {
                 State::Delayed { due } => Some((Timer::Delay, *due)),
                 State::Starting(attempt) => attempt.deadline.map(|at| (Timer::Confirmation, at)),
                 State::Active(attempt) => attempt.deadline.map(|at| (Timer::TimeLimit, at)),
-                State::Queued | State::Ended(_) => None,
+                State::Queued | State::Ended(_) | State::AwaitsChildren(_) => None,
             },
             delayed_in: job
                 .pool
                 .filter(|_| matches!(job.state, State::Delayed { .. })),
             running_in: job.pool.zip(job.current().map(|attempt| attempt.worker)),
             is_leased: job.lease.is_some(),
+            awaits_children: matches!(job.state, State::AwaitsChildren(_)),
         }
     }
 
@@ -59,6 +61,7 @@ pub(crate) struct StateIndex {
     delayed: SortedMap<ScopeNumber, u64>,
     running: SortedMap<ScopeNumber, Ranked>,
     running_total: u64,
+    parents_total: u64,
     on_workers: SortedSet<(WorkerNumber, JobNumber)>,
     tenant_slots: SortedMap<(ScopeNumber, Arc<str>), u64>,
     leased: SortedSet<JobNumber>,
@@ -91,6 +94,11 @@ impl StateIndex {
 
     pub(crate) fn running_total(&self) -> u64 {
         self.running_total
+    }
+
+    /// The number of jobs that await their children.
+    pub(crate) fn parents_total(&self) -> u64 {
+        self.parents_total
     }
 
     /// The running jobs of a pool, borrowers included, in submission order.
@@ -161,6 +169,8 @@ impl StateIndex {
         if let Some(pool) = before.delayed_in {
             decrement(&mut self.delayed, &pool);
         }
+        self.parents_total += u64::from(after.awaits_children);
+        self.parents_total -= u64::from(before.awaits_children);
         if after.is_leased && !before.is_leased {
             self.leased.insert(job);
         } else if before.is_leased && !after.is_leased {
@@ -207,6 +217,7 @@ impl StateIndex {
         };
         running(self) == running(other)
             && self.running_total == other.running_total
+            && self.parents_total == other.parents_total
             && self.deadlines == other.deadlines
             && self.delayed == other.delayed
             && self.on_workers == other.on_workers

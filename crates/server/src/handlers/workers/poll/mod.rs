@@ -112,7 +112,8 @@ pub(crate) async fn poll(
         app.replica
             .read(|state| drain::fail_unrepeatable(state, &mut completed));
     }
-    let mut reports = Reports::read(&poll, body.started, completed, sender)?;
+    let format = app.replica.applied_format();
+    let mut reports = Reports::read(&poll, body.started, completed, sender, format)?;
     reports.status = app
         .replica
         .read(|state| drain::commands(state, &poll, body.requeue, body.no_retry));

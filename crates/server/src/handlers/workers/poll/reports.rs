@@ -32,7 +32,7 @@ pub(super) struct Reports {
     completed: Vec<(AttemptRef, Command)>,
     /// Whether each completion is a success, or `None` if it says nothing about the worker's health.
     successes: Vec<Option<bool>>,
-    /// The size of the descriptions.
+    /// The size of the descriptions and values.
     bytes: usize,
 }
 
@@ -65,6 +65,7 @@ impl Reports {
         started: Vec<AttemptRef>,
         completed: Vec<CompletedAttempt>,
         sender: impl Fn(&[Attribute]) -> Option<Attribute>,
+        format: u32,
     ) -> Result<Self, ProblemDetails> {
         let mut reports = Self {
             status: Vec::new(),
@@ -85,6 +86,7 @@ impl Reports {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
             reports.bytes += ended.description.as_ref().map_or(0, String::len);
+            reports.bytes += ended.value.as_ref().map_or(0, |it| it.as_json().len());
             let is_result = ended.throttled.is_none() && !ended.requeue;
             reports.successes.push(is_result.then_some(ended.code == 0));
             let tenant_only = reports::tenant_only(ended.throttled.as_ref());
@@ -94,6 +96,12 @@ impl Reports {
             attributes.extend(reports::no_retry(ended.retry));
             attributes.extend(ended.requeue.then_some(Attribute::Interrupted));
             attributes.extend(sender(&attributes));
+            attributes.extend(reports::output(
+                ended.value,
+                ended.value_error,
+                ended.children,
+                format,
+            ));
             attributes.extend((ended.take_next && poll.takes_next).then_some(Attribute::TakeNext));
             let command = Command::Completed {
                 job: from_api::id(&format!("{field}.job"), &ended.job)?,

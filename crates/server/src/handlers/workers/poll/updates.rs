@@ -139,9 +139,10 @@ impl Poll {
         match &view.job.state {
             JobState::Starting(_) => None,
             JobState::Active(attempt) => attempt.stop.map(to_api::stop),
-            JobState::Delayed { .. } | JobState::Queued | JobState::Ended(_) => {
-                Some(StopReason::Stale)
-            }
+            JobState::Delayed { .. }
+            | JobState::Queued
+            | JobState::AwaitsChildren(_)
+            | JobState::Ended(_) => Some(StopReason::Stale),
         }
     }
 }
