@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from . import table
-from .measurements import Sample
+from .measurements import WARM_UP_ROUNDS, Sample
 from .options import parse
 from .processes import Failure, cpu_seconds, wait_for
 from .rows import ROWS, Row
@@ -21,7 +21,6 @@ from .sides import Side
 
 CLIENTS = Path(__file__).resolve().parents[3] / "clients"
 RELEASED = CLIENTS / "tests/released/0.7.0"
-WARM_UP_ROUNDS = 2
 QUIET_WINDOW_S = 0.04
 # Well above what heartbeats use, and well below a snapshot.
 QUIET_CORES_MAX = 0.25
@@ -64,6 +63,8 @@ def compare(row: Row, options: argparse.Namespace, released: dict[str, str]) -> 
     peers = () if options.no_peers else row.peers
     with ExitStack() as stack:
         builds = {"old": (options.old, released), "new": (options.new, current_clients())}
+        if row.is_new:
+            del builds["old"]
         sides = {
             f"{build}-{nodes}": Side(stack, row.system, Cluster(stack, binary, nodes), clients)
             for nodes in options.nodes
@@ -77,7 +78,7 @@ def compare(row: Row, options: argparse.Namespace, released: dict[str, str]) -> 
         if not all(cluster.is_led_by_first_node() for cluster in clusters):
             raise Failure("a cluster elected another leader; the machine may be too busy")
     for nodes in options.nodes:
-        old, new = samples[f"old-{nodes}"], samples[f"new-{nodes}"]
+        old, new = samples.get(f"old-{nodes}", []), samples[f"new-{nodes}"]
         print(table.line(row, nodes, old, new, {peer: samples[peer] for peer in peers}), flush=True)
 
 

@@ -3,7 +3,7 @@
 import socket
 import statistics
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import count
 from typing import NamedTuple
 
@@ -13,12 +13,16 @@ from .processes import TIMEOUT_S, Failure, cpu_seconds
 from .servers import Cluster
 from .sides import JOBS_AT_ONCE, Side, call
 
+WARM_UP_ROUNDS = 2
 TURN_S = 0.5
 CHAIN_STEPS = 20
 LARGE_PARAMS = {"text": "x" * 50_000}
 # Long enough for the log to outgrow the threshold of a snapshot every few turns.
 LARGE_TURN_S = 3
 IDS = 1000
+CHILDREN, FEW_CHILDREN, MANY_CHILDREN = 20_000, 2_000, 100_000
+CHILDREN_AT_ONCE = 100
+FAN_OUT_TIMEOUT_S = 600
 
 
 class Sample(NamedTuple):
@@ -63,6 +67,42 @@ def chain(side: Side) -> Iterator[Sample]:
     side.start_worker()
     for sample in calls(side, "chain", "finished", {"steps": CHAIN_STEPS}, counts_each=jobs):
         yield Sample(sample.value * CHAIN_STEPS)
+
+
+def start_fan_outs(side: Side) -> Callable[[int], float]:
+    """Returns a function that runs that many children and their summary, and returns the children a second."""
+    other_jobs = 1
+    if isinstance(side.server, Cluster):
+        steps = [{"id": "spawn", "event": "spawn"}, {"id": "summary", "event": "summary", "after": ["spawn"]}]
+        side.server.request("events/fan-out", "PUT", {"type": "workflow", "run": "cluster", "nodes": steps})
+        # The parent and the run are jobs too.
+        other_jobs += 2
+    side.start_worker(CHILDREN_AT_ONCE)
+    callers = [side.start_caller("fan-out")]
+
+    def fan_out(size: int) -> float:
+        before = side.count("finished")
+        (report,) = call(callers, FAN_OUT_TIMEOUT_S, params={"children": size}, calls=1)
+        side.wait_for_count("finished", before + size + other_jobs)
+        return size / float(report["seconds"])
+
+    return fan_out
+
+
+def children(side: Side) -> Iterator[Sample]:
+    """Children a second, from the submission until the caller has the summary's result."""
+    fan_out = start_fan_outs(side)
+    for turn in count():
+        yield Sample(fan_out(FEW_CHILDREN if turn < WARM_UP_ROUNDS else CHILDREN))
+
+
+def children_growth(side: Side) -> Iterator[Sample]:
+    """The time per child of a large fan-out, relative to that of the small ones before and after it."""
+    fan_out = start_fan_outs(side)
+    for turn in count():
+        size = FEW_CHILDREN if turn < WARM_UP_ROUNDS else MANY_CHILDREN
+        before, large, after = map(fan_out, (FEW_CHILDREN, size, FEW_CHILDREN))
+        yield Sample(statistics.harmonic_mean((before, after)) / large)
 
 
 def large_params(side: Side) -> Iterator[Sample]:

@@ -10,8 +10,9 @@ from .rows import ROWS, matching
 ROW_LIST = "\n".join(f"  {name:18}{row.title}" for name, row in ROWS.items())
 DESCRIPTION = f"""\
 Compares NEW with release 0.7.0 (OLD) and with the peers, and prints a Markdown table. Build both binaries
-with the same profile. A default run takes about 15 minutes on two idle cores. The exit code is 1 if a
-measurement fails, and does not depend on whether the targets are met.
+with the same profile. A default run takes about 15 minutes on two idle cores, plus a few minutes a round
+for the children rows. The exit code is 1 if a measurement fails, and does not depend on whether the targets
+are met.
 
 Rows, in jobs, calls, steps or IDs a second unless they name a unit. Half of a name, such as "submit" or
 "python", selects all rows that have it.
@@ -28,13 +29,17 @@ Method:
   - A turn begins once all servers are quiet, so that one side's snapshot does not slow the next side. The
     waiting clusters still send heartbeats, which cost what idle-cpu shows.
   - After each turn, the server's count of submissions, results or takes must equal the client's.
-  - Params have 200 bytes, except in the chains and the rows of 50 KB. The submit rows have no worker.
+  - Params have 200 bytes, except in the chains, the children rows and those of 50 KB. The submit rows have
+    no worker.
   - For the empty and 10ms rows, the queue is filled while ten jobs block the worker. The time runs from
     their release until ten more, at the end of the queue, have started.
   - For the 50kb rows, one caller submits in a plain loop while a worker runs the jobs. The time runs until
     the server has the last result. Their turns last 3 s, so that they include snapshots. The clusters have params_bytes_max raised to 64 KiB.
   - A chain is a workflow with "run: cluster", a Celery chain or a BullMQ flow. The caller submits one and
     waits for it, and a worker runs the steps.
+  - In the children rows, which OLD lacks, a turn is one workflow whose first step spawns, one Celery chord
+    or one BullMQ flow. A worker runs 100 children at once, and the summary reads all their results. The time
+    runs until the caller has the result. They warm up with 2,000 children.
 
 Peers:
   - Celery has late acknowledgement and no gossip, and stores only the results that a caller waits for.

@@ -17,9 +17,11 @@ class Row(NamedTuple):
     title: str
     measure: Measurement
     target: str = ""
-    """For the ratio to 0.7.0 on three nodes."""
+    """On three nodes, and for the ratio to 0.7.0 unless the row is new."""
     system: str = ""
     peers: tuple[str, ...] = ()
+    is_new: bool = False
+    """Whether 0.7.0 lacks the feature."""
 
 
 def in_both_languages(
@@ -42,6 +44,8 @@ take = partial(measurements.calls, workload="take", counter="taken")
 permit = partial(measurements.calls, workload="permit", counter="finished")
 empty = partial(measurements.backlog, params=drain.PARAMS)
 sleeping = partial(measurements.backlog, params={"sleep_ms": 10})
+FAN_OUT = f"{measurements.CHILDREN:,} empty children and a summary"
+GROWTH = f"Node.js: time per child of {measurements.MANY_CHILDREN:,}, relative to {measurements.FEW_CHILDREN:,}"
 
 ROWS = {
     **in_both_languages("submit", "`submit` in a plain loop", submit, "≥ 2"),
@@ -52,6 +56,13 @@ ROWS = {
     **in_both_languages("empty", "empty jobs, ten at once", empty, "≥ 1.5", node_target="≥ 2"),
     **in_both_languages("10ms", "handlers of 10 ms, ten at once", sleeping, "≥ 1.15"),
     **in_both_languages("50kb", "params of 50 KB, submitted and run", measurements.large_params, "≥ 1.5"),
+    "python-children": Row(
+        f"Python: {FAN_OUT}", measurements.children, "≥ 4 to Celery", "python", ("celery",), is_new=True
+    ),
+    "node-children": Row(
+        f"Node.js: {FAN_OUT}", measurements.children, "≥ 0.67 to BullMQ", "node", ("bullmq",), is_new=True
+    ),
+    "children-growth": Row(GROWTH, measurements.children_growth, "≤ 1.5", "node", is_new=True),
     "cancel": Row("`job cancel` of 1,000 IDs", partial(measurements.by_id, command="cancel"), "≥ 10"),
     "rerun": Row("`job rerun` of 1,000 IDs", partial(measurements.by_id, command="rerun"), "≥ 10"),
     "idle-cpu": Row("Idle nodes, % of a core", measurements.idle_cpu, "≤ 0.5"),

@@ -70,16 +70,16 @@ class Side:
             raise Failure(f"the server counts {actual} {counter} in {self.system}, expected {expected}")
 
 
-def call(callers: list[Process], **turn: object) -> list[Any]:
+def call(callers: list[Process], timeout_s: float = TIMEOUT_S, **turn: object) -> list[Any]:
     """Gives each caller the same turn, and returns their reports."""
     for caller in callers:
         assert caller.stdin
         caller.stdin.write(json.dumps(turn).encode() + b"\n")
-    return [read_report(caller) for caller in callers]
+    return [read_report(caller, timeout_s) for caller in callers]
 
 
-def read_report(caller: Process) -> Any:
+def read_report(caller: Process, timeout_s: float) -> Any:
     assert caller.stdout
-    if not select.select([caller.stdout], [], [], TIMEOUT_S)[0] or not (line := caller.stdout.readline()):
+    if not select.select([caller.stdout], [], [], timeout_s)[0] or not (line := caller.stdout.readline()):
         raise Failure(f"no report from {caller.args!r}")
     return json.loads(line)

@@ -31,6 +31,13 @@ async function connectEvents() {
   return events;
 }
 
+async function addFlowAndWait(flow) {
+  const { FlowProducer } = require('bullmq');
+  const flows = new FlowProducer({ connection: redisOptions({ url }) });
+  const events = await connectEvents();
+  return async (data) => (await flows.add(flow(data))).job.waitUntilFinished(events);
+}
+
 // Each returns its call.
 const callers = {
   node: {
@@ -40,6 +47,7 @@ const callers = {
     },
     wait: () => submitAndWait(NAME),
     chain: () => submitAndWait('chain'),
+    'fan-out': () => submitAndWait('fan-out'),
     take: fromLoad('take'),
     permit: fromLoad('permit'),
   },
@@ -52,10 +60,7 @@ const callers = {
       const [add, events] = [await this.submit(), await connectEvents()];
       return async (data) => (await add(data)).waitUntilFinished(events);
     },
-    async chain() {
-      const { FlowProducer } = require('bullmq');
-      const flows = new FlowProducer({ connection: redisOptions({ url }) });
-      const events = await connectEvents();
+    chain() {
       // A parent runs after its child.
       const flow = (data, steps) => ({
         name: NAME,
@@ -63,8 +68,15 @@ const callers = {
         data,
         children: steps > 1 ? [flow(data, steps - 1)] : undefined,
       });
-      return async (data) => (await flows.add(flow(data, data.steps))).job.waitUntilFinished(events);
+      return addFlowAndWait((data) => flow(data, data.steps));
     },
+    'fan-out': () =>
+      addFlowAndWait((data) => ({
+        name: 'summary',
+        queueName: NAME,
+        data,
+        children: Array.from({ length: data.children }, () => ({ name: NAME, queueName: NAME })),
+      })),
   },
   'rate-limiter-flexible': { take: fromLoad('consume') },
   'redis-semaphore': { permit: fromLoad('semaphore') },

@@ -1,6 +1,7 @@
 // The Node.js workers of scripts/bench/python/drain.py and scripts/bench/everyday.
 // Usage: drain-workers.js ROLE URL COUNT [DATA]
 
+import assert from 'node:assert';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { connect } from 'node:net';
@@ -20,10 +21,22 @@ async function handle(params) {
 }
 
 if (role === 'node') {
-  await connectFermata(url).worker({ [NAME]: (job) => handle(job.params) }, { maxJobs: Number(count) }).run();
+  const handlers = {
+    [NAME]: (job) => handle(job.params),
+    spawn(job) {
+      for (let child = 0; child < job.params.children; child++) job.spawn(NAME);
+    },
+    async summary(job) {
+      const values = await Array.fromAsync((await job.steps).spawn.children(), (child) => child.value);
+      assert.equal(values.length, job.params.children);
+    },
+  };
+  await connectFermata(url).worker(handlers, { maxJobs: Number(count) }).run();
 } else if (role === 'bullmq') {
   const { Worker } = require('bullmq');
-  new Worker(NAME, (job) => handle(job.data), { connection: redisOptions({ url }), concurrency: Number(count) });
+  const summary = async (job) => assert.equal(Object.keys(await job.getChildrenValues()).length, job.data.children);
+  const run = (job) => (job.name === 'summary' ? summary(job) : handle(job.data));
+  new Worker(NAME, run, { connection: redisOptions({ url }), concurrency: Number(count) });
 } else {
   const { Queue } = require('bullmq');
   const queue = new Queue(NAME, { connection: redisOptions({ url }) });

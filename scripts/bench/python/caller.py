@@ -62,6 +62,12 @@ def chain(url: str) -> None:
         assert client.submit("chain", params=params).wait().result == "succeeded"
 
 
+def fan_out(url: str) -> None:
+    client = fermata(url)
+    for params in turns():
+        assert client.submit("fan-out", params=params).wait().succeeded
+
+
 def take(url: str) -> None:
     quota = fermata(url).quota("bench", **QUOTA)
     for _ in turns():
@@ -105,6 +111,15 @@ def celery_chain(_url: str) -> None:
         celery.chain(*(task.si(params) for _ in range(params["steps"] - 1)), awaited_task.si(params))().get()
 
 
+def celery_chord(_url: str) -> None:
+    import celery
+    from drain_workers import awaited_task, summary_task
+
+    for params in turns():
+        children = [awaited_task.si(None) for _ in range(params["children"])]
+        assert celery.chord(children)(summary_task.s()).get() == params["children"]
+
+
 def limits_hit(url: str) -> None:
     from limits import RateLimitItemPerHour, storage, strategies
 
@@ -130,11 +145,12 @@ WORKLOADS: dict[str, dict[str, Callable[[str], None]]] = {
         "submit": submit,
         "wait": wait,
         "chain": chain,
+        "fan-out": fan_out,
         "take": take,
         "async-take": lambda url: asyncio.run(async_take(url)),
         "permit": permit,
     },
-    "celery": {"submit": peer_submit, "wait": celery_wait, "chain": celery_chain},
+    "celery": {"submit": peer_submit, "wait": celery_wait, "chain": celery_chain, "fan-out": celery_chord},
     "dramatiq": {"submit": peer_submit},
     "limits": {"take": limits_hit},
     "sorted-set": {"permit": redis_semaphore},

@@ -39,6 +39,9 @@ def request(url: str, method: str = "GET", body: object = None) -> Any:
 
 def define_event(url: str, queued_max: int) -> None:
     request(f"{url}/v1/events/{NAME}", "PUT", {"limits": [{"type": "queue", "amount": queued_max}]})
+    # The workers have handlers for these too, and warn if they are missing.
+    for event in ("spawn", "summary"):
+        request(f"{url}/v1/events/{event}", "PUT", {})
 
 
 def submit_batches(url: str, params: object, jobs: int) -> None:

@@ -21,6 +21,10 @@ def handle(params: dict[str, Any] | None) -> None:
             barrier.recv(1)
 
 
+def count(results: list[None]) -> int:
+    return len(results)
+
+
 def compute(_: object) -> None:
     sum(number * number for number in range(1_000_000))
 
@@ -33,6 +37,7 @@ if SYSTEM == "celery":
     app.conf.update(task_acks_late=True)
     task = app.task(handle, name="handle", ignore_result=True)
     awaited_task = app.task(handle, name="awaited")
+    summary_task = app.task(count, name="summary")
     submit = task.delay
 elif SYSTEM == "dramatiq":
     import dramatiq
@@ -48,7 +53,14 @@ else:
     def handle_job(job: Any) -> None:
         handle(job.params)
 
-    handlers = {"drain": compute if SYSTEM == "computing" else handle_job}
+    def spawn(job: Any) -> None:
+        for _ in range(job.params["children"]):
+            job.spawn("drain")
+
+    def summary(job: Any) -> None:
+        assert len([child.value for child in job.steps["spawn"].children()]) == job.params["children"]
+
+    handlers = {"drain": compute if SYSTEM == "computing" else handle_job, "spawn": spawn, "summary": summary}
     # The client of 0.7.0 rejects `processes`.
     options = {} if SYSTEM == "python" else {"processes": True}
     Fermata(URL).worker(handlers, max_jobs=int(sys.argv[1]), **options).run()
