@@ -624,6 +624,30 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/jobs/{id}/children": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List a job's children with their values
+         * @description Role: viewer.
+         */
+        get: operations["list_children"];
+        put?: never;
+        /**
+         * Add children to a running attempt
+         * @description Role: worker.
+         */
+        post: operations["spawn_children"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/jobs/{id}/completed": {
         parameters: {
             query?: never;
@@ -718,6 +742,26 @@ export interface paths {
          * @description Role: submitter or worker.
          */
         post: operations["confirm_job"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/jobs/{id}/steps": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get the results of the steps before a step
+         * @description Role: viewer.
+         */
+        get: operations["get_steps"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -2016,6 +2060,54 @@ export interface components {
             /** @description A human-readable message, if it expires within 30 days. */
             warning?: string | null;
         };
+        /** @description A job that starts once its parent's attempt has succeeded. */
+        Child: {
+            /** @description The cost of a start, by unit or window id; 1 by default (S62). */
+            cost?: {
+                [key: string]: number;
+            };
+            /**
+             * Format: int64
+             * @description Seconds from the end of the parent's attempt until the child is submitted.
+             */
+            delay_s?: number | null;
+            /** @description The event. */
+            event: string;
+            params?: components["schemas"]["Params"] | null;
+            priority?: components["schemas"]["Priority"] | null;
+            /** @description The tenant. Defaults to the parent's, or else the event's. */
+            tenant?: string | null;
+        };
+        /** @description How many children a job has, and how many of them have ended. */
+        ChildCounts: {
+            /**
+             * Format: int32
+             * @description Those that failed for good, were cancelled or were aborted.
+             */
+            failed: number;
+            /**
+             * Format: int32
+             * @description Those that succeeded, also before a rerun.
+             */
+            succeeded: number;
+            /**
+             * Format: int32
+             * @description All its children.
+             */
+            total: number;
+        };
+        /** @description Children whose errors differ only in numbers and ids. */
+        ChildFailures: {
+            /** @description The error of the first of them. */
+            error: string;
+            /** @description The id of that child. */
+            example: string;
+            /**
+             * Format: int64
+             * @description Their number.
+             */
+            jobs: number;
+        };
         /** @description The body of `POST /v1/quotas/{id}/credits/clear`. */
         ClearCreditsRequest: {
             /** @description The budgets whose credits to withdraw. */
@@ -2103,6 +2195,11 @@ export interface components {
             attempt: number;
             /**
              * Format: int32
+             * @description How many children the attempt has spawned. It fails if the cluster has another number (S240).
+             */
+            children?: number | null;
+            /**
+             * Format: int32
              * @description The exit code; 0 is success.
              */
             code: number;
@@ -2121,6 +2218,9 @@ export interface components {
              *     with this ID gives its usage (S162).
              */
             usage_id?: string | null;
+            value?: components["schemas"]["Params"] | null;
+            /** @description Why the executor cannot send the value. */
+            value_error?: string | null;
             /** @description Up to 8 limits from the vendor's response (S134). */
             vendor?: components["schemas"]["VendorReading"][];
         };
@@ -2131,6 +2231,11 @@ export interface components {
              * @description The attempt.
              */
             attempt: number;
+            /**
+             * Format: int32
+             * @description How many children the attempt has spawned. It fails if the cluster has another number (S240).
+             */
+            children?: number | null;
             /**
              * Format: int32
              * @description The exit code; 0 is success.
@@ -2159,6 +2264,9 @@ export interface components {
              */
             take_next?: boolean;
             throttled?: components["schemas"]["Throttled"] | null;
+            value?: components["schemas"]["Params"] | null;
+            /** @description Why the executor cannot send the value. */
+            value_error?: string | null;
         };
         /** @description The status of a pool, bucket, quota, tenant or event, as the CLI and the dashboard show it. */
         Condition: {
@@ -2896,6 +3004,7 @@ export interface components {
             attempt: number;
             /** @description Whether the active job has been asked to stop (S48, S50). */
             cancel?: boolean;
+            child_counts?: components["schemas"]["ChildCounts"] | null;
             /**
              * Format: int32
              * @description The exit code.
@@ -2910,8 +3019,12 @@ export interface components {
             /** @description The executor's description of the result. */
             description?: string | null;
             ended_at?: components["schemas"]["Timestamp"] | null;
+            /** @description Why it failed (S127). */
+            error?: string | null;
             /** @description The id. */
             id: string;
+            /** @description The job that spawned it (S240). */
+            parent?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
             /** @description The job that replaced it (S186). */
             replaced_by?: string | null;
@@ -2923,6 +3036,11 @@ export interface components {
             start_index?: components["schemas"]["LogPlace"] | null;
             /** @description The state. */
             state: components["schemas"]["JobState"];
+            /** @description The tenant (S69). */
+            tenant?: string | null;
+            value?: components["schemas"]["Params"] | null;
+            /** @description Why its value was not stored. */
+            value_error?: string | null;
             /** @description In the response to a submission: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
         };
@@ -2938,6 +3056,9 @@ export interface components {
             borrows?: string | null;
             /** @description Whether the active job has been asked to stop (S48, S50). */
             cancel?: boolean;
+            child_counts?: components["schemas"]["ChildCounts"] | null;
+            /** @description The ten commonest errors of its children, commonest first; absent in lists. */
+            child_failures?: components["schemas"]["ChildFailures"][];
             /**
              * Format: int32
              * @description The exit code. An `aborted` job has one if it exited after it was told to stop (S54), so use
@@ -2977,6 +3098,7 @@ export interface components {
             event?: string | null;
             /** @description Who executes it. It is `server` for a workflow with `run: cluster`, because no caller holds that. */
             executor: components["schemas"]["Executor"];
+            expected_end_at?: components["schemas"]["Timestamp"] | null;
             /** @description The id. */
             id: string;
             /** @description False if the submission dropped inherited `rate` limits; otherwise absent (S73). */
@@ -3000,6 +3122,8 @@ export interface components {
             /** @description The owner of the API key that submitted it (S59). */
             owner?: string | null;
             params?: components["schemas"]["Params"] | null;
+            /** @description The job that spawned it, or the last rerun of that job (S240). */
+            parent?: string | null;
             /**
              * @description The pool (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`. Absent until the job's
              *     limits are resolved (S8), because they can select the pool.
@@ -3048,6 +3172,9 @@ export interface components {
              * @description How often the job was requeued because it was throttled; absent if never (S67).
              */
             throttles?: number;
+            value?: components["schemas"]["Params"] | null;
+            /** @description Why its value was not stored. */
+            value_error?: string | null;
             /** @description In the response to a submission: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
             workflow?: components["schemas"]["WorkflowNode"] | null;
@@ -3536,6 +3663,8 @@ export interface components {
         Node: {
             /** @description The nodes whose steps must succeed before this one's is submitted. Needs `run: cluster` (S206). */
             after?: string[];
+            /** @description Runs the step once those in `after` have ended, however they did. Needs `run: cluster` (S244). */
+            always?: boolean;
             /** @description The default event for jobs submitted from this node. */
             event?: string | null;
             /** @description The id, unique within the workflow. */
@@ -3621,6 +3750,10 @@ export interface components {
             };
             /** @description The event. */
             event?: string | null;
+            /** @description For a step of a workflow with `run: cluster`, the id of its run, or of the first run that this repeats (S245). */
+            first_run?: string | null;
+            /** @description Whether it is a step that comes after others, whose results `GET /v1/jobs/{id}/steps` has. */
+            has_earlier_steps?: boolean;
             /** @description The job. */
             job: string;
             params?: components["schemas"]["Params"] | null;
@@ -4932,6 +5065,21 @@ export interface components {
             /** @description Where the limit was defined. */
             source: components["schemas"]["LimitSource"];
         };
+        /** @description Adds children to a running attempt: `POST /v1/jobs/{id}/children`. It is safe to repeat. */
+        SpawnRequest: {
+            /**
+             * Format: int32
+             * @description The attempt.
+             */
+            attempt: number;
+            /** @description At most 1000 children. */
+            children: components["schemas"]["Child"][];
+            /**
+             * Format: int32
+             * @description How many children the attempt's earlier requests had.
+             */
+            offset: number;
+        };
         /** @description What was spent under a quota. */
         Spending: {
             /** @description Why the sums are too low. Absent if they are exact. */
@@ -5050,8 +5198,11 @@ export interface components {
         Step: {
             /** @description The nodes whose steps must succeed first. */
             after?: string[];
+            /** @description Whether it also runs if those did not succeed. */
+            always?: boolean;
             /** @description For humans: why a step has not run. The wording may change. */
             cause?: string | null;
+            child_counts?: components["schemas"]["ChildCounts"] | null;
             ended_at?: components["schemas"]["Timestamp"] | null;
             /** @description Why it failed: the last line of its error, its exit code, its abort reason, or why it was rejected. */
             error?: string | null;
@@ -5068,6 +5219,26 @@ export interface components {
             state: components["schemas"]["StepState"];
             /** @description The node's display name. */
             title?: string | null;
+        };
+        /** @description What a step has produced, also if a rerun reused it. */
+        StepResult: {
+            child_counts?: components["schemas"]["ChildCounts"] | null;
+            /** @description Why it failed. */
+            error?: string | null;
+            /** @description The id of its job, which may no longer be retained. */
+            job?: string | null;
+            /** @description For an earlier step, `succeeded`, `failed`, `cancelled` or `skipped`. */
+            result: components["schemas"]["StepState"];
+            value?: components["schemas"]["Params"] | null;
+            /** @description Why its value was not stored. */
+            value_error?: string | null;
+        };
+        /** @description The response to `GET /v1/jobs/{id}/steps`. */
+        StepResults: {
+            /** @description By node id: all steps of a run, or those that a step comes after, directly or not. */
+            steps: {
+                [key: string]: components["schemas"]["StepResult"];
+            };
         };
         /**
          * @description The state of a step.
@@ -5589,6 +5760,7 @@ export interface components {
             /** @description The head of the queue if that is another job, or the pool's first job if that lacks a worker (S17, S170). */
             behind?: string | null;
             cause?: components["schemas"]["Reason"] | null;
+            child_counts?: components["schemas"]["ChildCounts"] | null;
             /**
              * Format: int32
              * @description The exit code of a `complete` job.
@@ -7186,6 +7358,11 @@ export interface operations {
                 limit?: number;
                 /** @description Jobs that the API keys of this owner submitted. */
                 owner?: string;
+                /**
+                 * @description The children of this job in the order of spawning, or the steps of this run. A child that is yet to be
+                 *     submitted, or whose job has expired, has only its main fields.
+                 */
+                parent?: string;
                 /** @description Jobs of this pool. */
                 pool?: string;
                 /** @description Jobs that were aborted for this reason. */
@@ -7409,6 +7586,100 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["JobView"];
                 };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    list_children: {
+        parameters: {
+            query?: {
+                /** @description Pagination cursor from the previous page. */
+                after?: string;
+                /** @description The read consistency. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description The page size, 1 to 1000. A page with large values is shorter. */
+                limit?: number;
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description Lists the children of this node's step instead. The job must be its run, or a later step of that. */
+                step?: string;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobViewPage"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    spawn_children: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "attempt": 1,
+                 *       "children": [
+                 *         {
+                 *           "event": "sync",
+                 *           "tenant": "acme"
+                 *         }
+                 *       ],
+                 *       "offset": 0
+                 *     }
+                 */
+                "application/json": components["schemas"]["SpawnRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             307: components["responses"]["Status307"];
             400: components["responses"]["Status400"];
@@ -7650,6 +7921,43 @@ export interface operations {
             409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    get_steps: {
+        parameters: {
+            query?: {
+                /** @description The read consistency. Applies to reads only. */
+                consistency?: components["schemas"]["Consistency"];
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StepResults"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];

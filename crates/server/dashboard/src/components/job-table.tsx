@@ -1,6 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Job } from "../api/types";
+import { waitsForChildren } from "../children";
 import { CancelSelectedDialog } from "../dialogs/bulk";
 import { number } from "../format";
 import { href } from "../state/route";
@@ -10,7 +11,9 @@ import { EventName } from "./event-name";
 import { byId, type Column, Table } from "./table";
 import { Ago, Costs, JobDuration, JobLink, JobState, Link, TenantLink } from "./values";
 
-export function describeWorker({ take, server, executor, run }: Job) {
+export function describeWorker(job: Job) {
+  const { take, server, executor, run } = job;
+  if (waitsForChildren(job)) return server ? `None (ran on ${server})` : "None";
   if (run === "cluster") return "Cluster";
   if (take) return "Take or charge";
   return server ?? (executor === "caller" ? "Caller" : undefined);
@@ -81,6 +84,9 @@ const COLUMNS: Column<Job>[] = [
     cell: ({ ended_at }) => ended_at && <Ago at={ended_at} />,
   },
 ];
+
+export const jobColumns = (...titles: string[]) =>
+  COLUMNS.filter(({ title }) => titles.includes(title));
 
 const mayCancel = (job: Job) => !job.ended_at && !job.cancel && ownsJob(job);
 

@@ -2,6 +2,7 @@
 import type { Step } from "../api/types";
 import { list, number, words } from "../format";
 import { href } from "../state/route";
+import { ChildProgress } from "./children";
 import { EventName } from "./event-name";
 import { Graph } from "./graph";
 import { Card } from "./layout";
@@ -36,12 +37,19 @@ const COLUMNS: Column<Step>[] = [
   },
   {
     title: "State",
-    cell: ({ state, reused }) => (
+    cell: ({ state, reused, child_counts }) => (
       <>
         <Badge tone={STATES[state].tone}>{words(state)}</Badge>
+        {state === "running" && child_counts && <small>Waiting for children</small>}
         {reused && <small>In an earlier run</small>}
       </>
     ),
+  },
+  {
+    title: "Children",
+    kind: "wide",
+    optional: true,
+    cell: ({ child_counts }) => child_counts && <ChildProgress counts={child_counts} />,
   },
   { title: "Duration", kind: "numeric", cell: (step) => <JobDuration job={step} /> },
   { title: "Event", cell: ({ event }) => <EventName id={event} /> },
@@ -56,11 +64,14 @@ const COLUMNS: Column<Step>[] = [
     title: "After",
     kind: "wide",
     optional: true,
-    cell: ({ after }) =>
+    cell: ({ after, always }) =>
       after && (
-        <span class="clamped" title={after.join(", ")}>
-          {after.join(", ")}
-        </span>
+        <>
+          <span class="clamped" title={after.join(", ")}>
+            {after.join(", ")}
+          </span>
+          {always && <small>Always runs, even after a failure</small>}
+        </>
       ),
   },
 ];

@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import type { Cost, Job } from "../api/types";
+import { waitsForChildren } from "../children";
 import {
   abbreviate,
   duration,
@@ -45,6 +46,7 @@ export function JobState({ job }: { job: JobOutcome }) {
     );
   }
   if (job.cancel) return <Badge tone="warn">Stopping</Badge>;
+  if (waitsForChildren(job)) return <Badge tone="info">Waiting for children</Badge>;
   const waits = job.state === "queued" || job.state === "delayed";
   return <Badge tone={waits ? "warn" : "info"}>{words(job.state)}</Badge>;
 }

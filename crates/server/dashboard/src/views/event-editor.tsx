@@ -3,7 +3,7 @@ import { fieldText } from "../api/json";
 import type { EventDefinition } from "../api/types";
 import { CategoryLimits } from "../components/category-limits";
 import { DocumentForm } from "../components/document-form";
-import { Fields, integer, ListField, QUEUE_TIMEOUT } from "../components/form";
+import { Fields, type FieldSpec, integer, ListField, QUEUE_TIMEOUT } from "../components/form";
 import { Card, PageHeader } from "../components/layout";
 import { INHERIT_RATES, LimitEditor } from "../components/limit-editor";
 import { ScheduleEditor } from "../components/schedule";
@@ -12,6 +12,13 @@ import { href } from "../state/route";
 import { useIsAdmin } from "../state/session";
 
 const QUOTA = { label: "Quota", placeholder: "None" };
+const ALWAYS: FieldSpec = {
+  label: "If an earlier step fails",
+  options: [
+    [undefined, "Skip this step"],
+    [true, "Always run this step"],
+  ],
+};
 
 function editor(event: EventDefinition, onChange: (event: EventDefinition) => void, text: string) {
   const params = fieldText(text, "params");
@@ -80,7 +87,10 @@ function editor(event: EventDefinition, onChange: (event: EventDefinition) => vo
             )}
             <Fields
               prefix={`nodes[${index}].`}
-              specs={{ quota: QUOTA }}
+              specs={{
+                quota: QUOTA,
+                ...((node.after || node.always) && event.run === "cluster" && { always: ALWAYS }),
+              }}
               value={node}
               onChange={(next) => onChange({ ...event, nodes: nodes.with(index, next) })}
             />

@@ -66,6 +66,13 @@ function Actions({ event }: { event: EventDefinition }) {
   );
 }
 
+function describeOrder(nodes: { always?: boolean }[]) {
+  const rule = "A step runs once those before it have succeeded";
+  return nodes.some(({ always }) => always)
+    ? `${rule}, or with “Always” once they have ended`
+    : rule;
+}
+
 function Details({ event, path }: { event: EventDefinition; path: string }) {
   const { id, run, nodes, schedule_status, warnings } = event;
   return (
@@ -84,11 +91,11 @@ function Details({ event, path }: { event: EventDefinition; path: string }) {
       <EventResults path={path} />
       {schedule_status && <NotRun status={schedule_status} />}
       {run === "cluster" && nodes && (
-        <Card title="Order of steps" aside="A step runs once those before it have succeeded">
+        <Card title="Order of steps" aside={describeOrder(nodes)}>
           <Graph
             nodes={nodes.map((node) => ({
               ...node,
-              detail: `Event ${node.event}`,
+              detail: `${node.always ? "Always: event" : "Event"} ${node.event}`,
               href: href("events", node.event ?? ""),
             }))}
           />

@@ -1,6 +1,8 @@
 import { get, request, resource } from "../api/http";
 import { fieldText } from "../api/json";
 import type { Forecast, Job } from "../api/types";
+import { waitsForChildren } from "../children";
+import { ChildList, ChildSummary } from "../components/children";
 import { Confirm, DialogButton } from "../components/dialog";
 import { EventName } from "../components/event-name";
 import { ForecastView } from "../components/forecast";
@@ -21,12 +23,14 @@ const isWaiting = ({ state }: Job) => state === "queued" || state === "delayed";
 async function load(path: string) {
   const { data: job, text } = await request<Job>("GET", path);
   const why = isWaiting(job) ? await get<Forecast>(`${path}/why`) : undefined;
-  return { job, why, params: fieldText(text, "params") };
+  return { job, why, params: fieldText(text, "params"), value: fieldText(text, "value") };
 }
 
-function describeNoOutput({ executor, ended_at }: Job) {
+function describeNoOutput({ executor, ended_at, child_counts }: Job) {
   if (executor === "caller") return "The output of exec and of a permit stays with its caller.";
-  return ended_at ? "The job reported no output." : "Output appears when the job ends.";
+  return ended_at || child_counts
+    ? "The job reported no output."
+    : "Output appears when the job ends.";
 }
 
 function Output({ job }: { job: Job }) {
@@ -36,6 +40,19 @@ function Output({ job }: { job: Job }) {
         <pre tabIndex={0}>{job.description}</pre>
       ) : (
         <p class="body muted">{describeNoOutput(job)}</p>
+      )}
+    </Card>
+  );
+}
+
+function Value({ text, error }: { text?: string; error?: string | null }) {
+  if (!text && !error) return null;
+  return (
+    <Card title="Value">
+      {text ? (
+        <pre tabIndex={0}>{text}</pre>
+      ) : (
+        <p class="body error-line">The value was not stored: {error}</p>
       )}
     </Card>
   );
@@ -129,9 +146,19 @@ function Details({ job, params }: { job: Job; params?: string }) {
   );
 }
 
-function describeRerun({ run, workflow }: Job) {
+function describeCancel(job: Job) {
+  if (job.run === "cluster") return "Its running steps are told to stop, and no other step starts.";
+  if (waitsForChildren(job))
+    return "Its waiting children are aborted, and its running children are told to stop.";
+  return "A waiting job is aborted. A running job is told to stop, and keeps its slot until it does.";
+}
+
+function describeRerun({ run, workflow, parent, child_counts }: Job) {
   const newRun = "repeats only the steps that did not succeed.";
   if (run === "cluster") return `A new run ${newRun}`;
+  if (parent) return "A rerun of its parent repeats all the children that did not succeed.";
+  if (child_counts)
+    return "Only the children that did not succeed run again, and not the job that spawned them.";
   // A step does not say who runs its workflow.
   if (workflow)
     return `If the cluster runs this step's workflow, a new run ${newRun} Otherwise, a new job repeats this step.`;
@@ -158,7 +185,7 @@ function Reruns({ job: { retry_of, retried_as } }: { job: Job }) {
 export function JobView({ id }: { id: string }) {
   const path = resource("jobs", id);
   const state = usePoll(path, load);
-  const { job, why, params } = state.data ?? {};
+  const { job, why, params, value } = state.data ?? {};
   const isOwned = job != null && ownsJob(job);
   const canCancel = isOwned && !job.ended_at && !job.cancel;
   const mayRerun = isOwned && canRerun(job);
@@ -181,9 +208,7 @@ export function JobView({ id }: { id: string }) {
             done="Cancellation requested"
             onSubmit={() => request("POST", `${path}/cancel`)}
           >
-            {job.run === "cluster"
-              ? "Its running steps are told to stop, and no other step starts."
-              : "A waiting job is aborted. A running job is told to stop, and keeps its slot until it does."}
+            {describeCancel(job)}
           </Confirm>
         )}
         {mayRerun && (
@@ -200,12 +225,17 @@ export function JobView({ id }: { id: string }) {
           {!job.ended_at && " It continues, but will not be retried."}
         </p>
       )}
+      {job?.parent && (
+        <p class="notice info">
+          This job is a child of <Link to="jobs" id={job.parent} />.
+        </p>
+      )}
       {job && <Reruns job={job} />}
       {job?.rerun_error && <p class="notice info">Rerun is unavailable: {job.rerun_error}</p>}
       {state.error?.status === 404 ? (
         <Empty title="Job not found">
-          Finished jobs are removed after the retention period. Check the ID, or{" "}
-          <a href="#/jobs">list all jobs</a>.
+          Finished jobs are removed after the retention period, and a child is listed only by its
+          parent until it is submitted. Check the ID, or <a href="#/jobs">list all jobs</a>.
         </Empty>
       ) : (
         <LoadState {...state} />
@@ -218,6 +248,9 @@ export function JobView({ id }: { id: string }) {
         </Card>
       )}
       {job?.steps && <Steps steps={job.steps} />}
+      {job?.child_counts && <ChildSummary job={job} counts={job.child_counts} />}
+      {job?.child_counts && <ChildList key={id} parent={id} />}
+      <Value text={value} error={job?.value_error} />
       {job && <Output job={job} />}
       {job && <Details job={job} params={params} />}
     </>

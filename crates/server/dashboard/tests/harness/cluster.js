@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const BINARY =
+export const BINARY =
   process.env.FERMATA_BIN ?? join(import.meta.dirname, "../../../../../target/debug/fermata");
 export const TIMEOUT_MS = 30_000;
 
