@@ -137,7 +137,10 @@ export class Job {
         `${name} has no value, because it has not ended; use the job that wait() returns`,
       );
     }
-    const failure = this.succeeded ? undefined : (this.error ?? this.reason ?? `code ${this.code}`);
+    // The watches of older nodes report no `error`.
+    const failure = this.succeeded
+      ? undefined
+      : (this.error ?? this.reason ?? this.description ?? `code ${this.code}`);
     const value = readValue(name, failure, this.#stored);
     const { format } = this.#session;
     if (value !== null || !format || format >= VALUES_FORMAT) return value;
