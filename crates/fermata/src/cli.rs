@@ -54,7 +54,7 @@ enum Command {
     Worker(worker::WorkerArgs),
     /// Run a command or workflow under a concurrency or rate limit
     Exec(exec::ExecArgs),
-    /// Report a cost, a throttle or a final failure from inside a job's command
+    /// Report a value, children, a cost or a throttle from inside a job's command
     Report(report::ReportArgs),
     /// Take units from a rate bucket; for a quota, use `quota take`
     Take(take::TakeArgs),
@@ -277,7 +277,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Backoff(args) => backoff::run(&args, printer),
         Command::Take(args) => take::run(&args, printer),
         Command::Quota(args) => quota::run(&args, printer),
-        Command::Report(args) => report::run(args),
+        Command::Report(args) => report::run(args, format),
         Command::Workers(args) => workers::run(&args, printer),
         Command::Cluster(args) => cluster::run(&args, printer),
         Command::Certs(args) => certs::run(&args, printer),

@@ -199,6 +199,12 @@ impl ListJobsBuilder {
         self
     }
 
+    /// Selects the children of this job, or the steps of this run.
+    pub fn parent(mut self, parent: impl Into<String>) -> Self {
+        self.query.parent = Some(parent.into());
+        self
+    }
+
     /// Selects jobs that ended like this.
     pub fn result(mut self, result: JobResult) -> Self {
         self.query.result = Some(result);

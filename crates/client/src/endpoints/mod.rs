@@ -2,6 +2,7 @@
 
 pub(crate) mod attempts;
 pub(crate) mod batch;
+mod children;
 mod cluster;
 pub(crate) mod credits;
 mod definitions;

@@ -1,4 +1,4 @@
-//! The actual cost, throttle or refusal to retry that accompanies a completion (S65, S67, S188).
+//! The value, actual cost, throttle or refusal to retry that accompanies a completion (S65, S67, S188, S239).
 //!
 //! Invariant: a report never keeps its completion from being recorded. Invalid parts are removed
 //! before it is sent, and a report that the cluster rejects is reduced until nothing is left.
@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fermata_api::bounds::{COSTS_MAX, COUNT_MAX, LONG_BACKOFF_S_MAX};
-use fermata_api::excerpt::excerpt;
+use fermata_api::excerpt::{excerpt, sanitize};
+use fermata_api::params::ReportedValue;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::{CODE_THROTTLED, Throttled};
 use fermata_api::servers::CompletedAttempt;
@@ -17,7 +18,12 @@ use tracing::warn;
 
 use crate::transport::request::seconds_rounded_up;
 
-/// What an attempt actually cost, whether a vendor throttled it, and whether to retry it.
+/// The first format that stores values (S239).
+const VALUE_FORMAT: u32 = 8;
+/// The cluster keeps no more.
+const VALUE_ERROR_BYTES_MAX: usize = 256;
+
+/// What an attempt returned and actually cost, whether a vendor throttled it, and whether to retry it.
 ///
 /// Pass it to [`FinishBuilder::report`](crate::FinishBuilder::report) or
 /// [`Run::report`](crate::worker::Run::report). Numbers are clamped to the API's ranges. Whatever
@@ -28,12 +34,13 @@ use crate::transport::request::seconds_rounded_up;
 /// use fermata_client::api::quotas::Throttled;
 ///
 /// let settled = Report::default().with_cost("rate:llm-tokens", 900);
+/// let returned = Report::default().with_value(&[1, 2, 3]);
 /// let throttled = Report::default().with_throttle(Throttled::new(30));
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     deny_unknown_fields,
-    expecting = "an object with `cost`, `throttled` or `retry`"
+    expecting = "an object with `value`, `cost`, `throttled` or `retry`"
 )]
 #[non_exhaustive]
 pub struct Report {
@@ -46,9 +53,34 @@ pub struct Report {
     /// False ends the job with this attempt: it is neither retried nor requeued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<bool>,
+    /// The job's value, which is stored if the attempt succeeds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<ReportedValue>,
+    /// Why the value cannot be stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_error: Option<String>,
 }
 
 impl Report {
+    /// Sets the job's value. One that is too large or has no JSON form becomes a `value_error`, and
+    /// never fails the job.
+    #[must_use]
+    pub fn with_value(mut self, value: &impl Serialize) -> Self {
+        let json = serde_json::to_string(value);
+        (self.value, self.value_error) = match json.and_then(|it| serde_json::from_str(&it)) {
+            Ok(value) => (Some(value), None),
+            Err(error) => (None, Some(error.to_string())),
+        };
+        self.check_value();
+        self
+    }
+
+    fn check_value(&mut self) {
+        if let Some(Err(cause)) = self.value.as_ref().map(ReportedValue::check) {
+            (self.value, self.value_error) = (None, Some(cause));
+        }
+    }
+
     /// Sets the actual cost for a quota's unit, or a window such as `rate:KEY`.
     #[must_use]
     pub fn with_cost(mut self, window: impl Into<String>, amount: u64) -> Self {
@@ -81,10 +113,28 @@ impl Report {
         self.cost.extend(later.cost);
         self.throttled = later.throttled.or(self.throttled.take());
         self.retry = later.retry.or(self.retry);
+        if later.value.is_some() || later.value_error.is_some() {
+            (self.value, self.value_error) = (later.value, later.value_error);
+        }
     }
 
     /// Removes or clamps what would make the cluster reject the whole request.
-    pub(crate) fn sanitized(mut self, job: &str) -> Self {
+    pub(crate) fn sanitized(mut self, job: &str, code: i32, format: Option<u32>) -> Self {
+        self.check_value();
+        self.value.take_if(|value| value.as_json() == "null");
+        let cause = self.value_error.filter(|_| self.value.is_none());
+        self.value_error = cause.map(|cause| sanitize(&cause, VALUE_ERROR_BYTES_MAX));
+        let is_success = code == 0 && self.throttled.is_none();
+        let stores_values = format >= Some(VALUE_FORMAT);
+        if is_success && !stores_values && self.value.is_some() {
+            warn!(
+                job,
+                "ignoring a value, because the cluster's upgrade is not complete"
+            );
+        }
+        if !is_success || !stores_values {
+            (self.value, self.value_error) = (None, None);
+        }
         let is_valid = |window: &str| {
             let is_valid = is_scope(window);
             if !is_valid {
@@ -114,12 +164,21 @@ impl Report {
 }
 
 pub(crate) fn has_report(completion: &CompletedAttempt) -> bool {
-    !completion.cost.is_empty() || completion.throttled.is_some()
+    !completion.cost.is_empty() || completion.throttled.is_some() || completion.value.is_some()
 }
 
 /// Whether a completion may have been rejected for its report, as for an unknown window.
 pub(crate) fn may_reject_report(code: ErrorCode) -> bool {
     code == ErrorCode::InvalidRequest
+}
+
+/// The last reduction of a rejected report. Returns false if it had no value.
+pub(crate) fn drop_value(value: &mut Option<ReportedValue>, error: &mut Option<String>) -> bool {
+    let had_value = value.take().is_some();
+    if had_value {
+        *error = Some("the cluster rejected the completion that had it".to_owned());
+    }
+    had_value
 }
 
 /// Reduces a rejected report: first to a throttle that names no window, then to

@@ -11,12 +11,13 @@ use tracing::warn;
 
 use super::CODE_WITHDRAWN;
 use crate::description::tail;
-use crate::endpoints::report::{Report, may_reject_report, reduce};
+use crate::endpoints::report::{Report, drop_value, may_reject_report, reduce};
 use crate::error::ClientError;
 use crate::transport::Client;
 
 /// Builds the completion of the job's current attempt.
 pub(super) fn completion(
+    client: &Client,
     job: &Job,
     code: i32,
     description: Option<String>,
@@ -24,10 +25,11 @@ pub(super) fn completion(
 ) -> CompletionReport {
     let mut completed = CompletionReport::new(job.attempt, code);
     completed.description = description.map(tail);
-    let report = report.sanitized(&job.id);
+    let report = report.sanitized(&job.id, code, client.last_seen_format());
     completed.cost = report.cost;
     completed.throttled = report.throttled;
     completed.retry = report.retry;
+    (completed.value, completed.value_error) = (report.value, report.value_error);
     completed
 }
 
@@ -103,10 +105,14 @@ pub(super) async fn send(
             code,
             cost,
             throttled,
+            value,
+            value_error,
             ..
         } = &mut completed;
         let is_reduced = may_reject_report(problem.code)
-            && (drop_unused_windows(job, cost, throttled) || reduce(cost, throttled, code));
+            && (drop_unused_windows(job, cost, throttled)
+                || reduce(cost, throttled, code)
+                || drop_value(value, value_error));
         if !is_reduced {
             return Err(problem.into());
         }

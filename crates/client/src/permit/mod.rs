@@ -195,6 +195,7 @@ impl Drop for Permit {
                 ),
             };
             completion(
+                &self.client,
                 &self.job,
                 code,
                 Some(description.to_owned()),

@@ -17,7 +17,7 @@ use fermata_api::servers::{AttemptRef, CompletedAttempt, JobOffer};
 
 use super::run::Ending;
 use crate::description::tail;
-use crate::endpoints::report::{Report, reduce};
+use crate::endpoints::report::{Report, drop_value, reduce};
 use crate::size::{json_bytes, take_batch};
 
 /// Maximum jobs whose latest start is remembered.
@@ -100,11 +100,13 @@ impl Ledger {
         }
     }
 
+    /// `report` must be [sanitized](Report::sanitized).
     pub(super) fn ended(
         &mut self,
         attempt: &AttemptRef,
         ending: Ending,
         report: Report,
+        children: Option<u32>,
         requeue: bool,
     ) {
         match self.attempts.get_mut(attempt) {
@@ -112,11 +114,12 @@ impl Ledger {
                 let mut completion =
                     CompletedAttempt::new(&attempt.job, attempt.attempt, ending.code);
                 completion.description = ending.description.map(tail);
-                let report = report.sanitized(&attempt.job);
                 completion.cost = report.cost;
                 completion.throttled = report.throttled;
                 completion.requeue = requeue;
                 completion.retry = report.retry;
+                (completion.value, completion.value_error) = (report.value, report.value_error);
+                completion.children = children;
                 *state = AttemptState::Ended(completion);
             }
             Some(AttemptState::Running { .. }) => {
@@ -129,7 +132,10 @@ impl Ledger {
     /// Reduces a report that the cluster rejected. Returns false if there was none.
     pub(super) fn reduce_report(&mut self, attempt: &AttemptRef) -> bool {
         match self.attempts.get_mut(attempt) {
-            Some(AttemptState::Ended(it)) => reduce(&mut it.cost, &mut it.throttled, &mut it.code),
+            Some(AttemptState::Ended(it)) => {
+                reduce(&mut it.cost, &mut it.throttled, &mut it.code)
+                    || drop_value(&mut it.value, &mut it.value_error)
+            }
             _ => false,
         }
     }

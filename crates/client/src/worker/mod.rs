@@ -7,6 +7,7 @@
 //!   Duplicate offers are recognized by job and log position (S13, S14).
 //! - A completion is reported until it is acknowledged. If the cluster rejects its
 //!   [report](Run::report), it is sent without.
+//! - An attempt succeeds only if the cluster has all the children that it [spawned](Run::spawn).
 //! - The lease counts from when the last successful poll was *sent* (S41). Executors are asked to
 //!   stop shortly before it expires, and dropped when it does.
 //! - An executor that ignores an urgent stop for [`STOP_TIME_MAX`] is dropped, so it cannot block a
@@ -56,6 +57,7 @@
 //! - An executor must clean up when dropped; use `kill_on_drop` for child processes. An executor
 //!   that blocks its thread cannot be dropped.
 
+mod children;
 mod event_loop;
 mod handle;
 mod lease;
@@ -64,6 +66,7 @@ mod registration;
 mod run;
 mod shutdown;
 
+pub use children::RunError;
 pub use handle::{Departure, Worker, WorkerError, WorkerHandle, WorkerOptions};
 pub use lease::LeaseEnd;
 pub use run::{CODE_KILLED, Ending, Run, RunControl, STOP_TIME_MAX, Stop, StopSignal};

@@ -10,9 +10,11 @@ use fermata_api::servers::{CODE_INTERRUPTED, JobOffer};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::children::Spawned;
 use super::lease::LeaseEnd;
 use crate::endpoints::report::Report;
 use crate::notify;
+use crate::transport::Client;
 
 /// The exit code of an attempt whose executor panicked or was dropped.
 pub const CODE_KILLED: i32 = -1;
@@ -34,6 +36,8 @@ pub struct Run {
     /// [`STOP_TIME_MAX`] after a stop without grace.
     pub stop: StopSignal,
     pub(super) traceparent: Option<String>,
+    /// Absent in a run for a test.
+    pub(super) client: Option<Client>,
     pub(super) report: SharedReport,
     /// The worker's lease, which is set before any attempt is confirmed.
     pub(super) lease: watch::Receiver<Option<LeaseEnd>>,
@@ -46,12 +50,17 @@ pub(super) struct SharedReport(Arc<ReportState>);
 #[derive(Default)]
 struct ReportState {
     report: Mutex<Report>,
+    spawned: Mutex<Spawned>,
     retry_probe: Mutex<Option<Box<dyn Fn() -> bool + Send>>>,
 }
 
 impl SharedReport {
     pub(super) fn lock(&self) -> MutexGuard<'_, Report> {
         lock(&self.0.report)
+    }
+
+    pub(super) fn spawned(&self) -> MutexGuard<'_, Spawned> {
+        lock(&self.0.spawned)
     }
 
     pub(super) fn declines_retry(&self) -> bool {
@@ -93,13 +102,15 @@ impl Run {
             incarnation,
             stop,
             traceparent: None,
+            client: None,
             report: SharedReport::default(),
             lease,
         }
     }
 
     /// Creates a run for testing an executor without a cluster. It is attempt 1 of job `test`, with
-    /// a 150 s lease. Edit its fields to change other properties.
+    /// a 150 s lease. Edit its fields to change other properties. It has no earlier steps, and discards
+    /// its children.
     ///
     /// ```
     /// use fermata_client::worker::{Ending, Run, Stop};
@@ -140,7 +151,7 @@ impl Run {
         (run, control)
     }
 
-    /// Records the attempt's actual cost or a throttle, to be sent with its completion. Several
+    /// Records the attempt's value, actual cost or throttle, to be sent with its completion. Several
     /// reports are [merged](Report::merge).
     ///
     /// ```

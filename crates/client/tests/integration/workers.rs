@@ -5,6 +5,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use fermata_api::bounds::BODY_BYTES_MAX;
+use fermata_api::children::Child;
 use fermata_api::jobs::Wait;
 use fermata_api::servers::ServerDefinition;
 use fermata_client::worker::{
@@ -1127,5 +1128,78 @@ async fn assert_panic_is_reported(before_future: bool) {
     assert_eq!(
         report.body["completed"],
         json!([{"job": "j", "attempt": 1, "code": CODE_KILLED, "description": "the executor panicked"}])
+    );
+}
+
+/// Starts job `j` in a cluster with this format.
+async fn run_in_format(format: u32) -> (Harness, Execution) {
+    let mut harness = Harness::start().await;
+    let offers = response(&json!({"launches": [offer("j", 1)]}));
+    let poll = harness.long_poll().await;
+    poll.respond_with_format(&harness.node.url, format, &offers);
+    let confirmed = response(&json!({"started": [accepted("j", 1, "active")]}));
+    harness.report().await.respond(200, &confirmed);
+    let execution = harness.running().await;
+    (harness, execution)
+}
+
+#[tokio::test]
+async fn value_is_sent_only_for_a_success_from_format_8() {
+    for (format, code, expected) in [(8, 0, json!([1])), (8, 1, Value::Null), (7, 0, Value::Null)] {
+        let (mut harness, execution) = run_in_format(format).await;
+        execution.run.report(Report::default().with_value(&[1]));
+        execution.end.send(exit(code)).expect("it runs");
+        assert_eq!(
+            harness.report().await.body["completed"][0]["value"],
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn rejected_completion_keeps_its_children_and_explains_its_lost_value() {
+    let (mut harness, mut execution) = run_in_format(8).await;
+    let node = async {
+        for (offset, count) in [(0, 1_000), (1_000, 1)] {
+            let is_part = |it: &Request| it.target == "/v1/jobs/j/children";
+            let part = harness.node.next_matching("children", is_part).await;
+            assert_eq!(part.body["offset"], offset);
+            assert_eq!(part.body["children"].as_array().map(Vec::len), Some(count));
+            part.respond_text(204, "");
+        }
+    };
+    let (spawned, ()) = tokio::join!(execution.run.spawn(vec![Child::new("e"); 1_001]), node);
+    spawned.expect("both parts are accepted");
+    execution
+        .run
+        .report(Report::default().with_value(&1).with_cost("tokens", 1));
+    execution.end.send(exit(0)).expect("it runs");
+    let rejection = response(&json!({"completed": [refused("j", 1, "invalid_request")]}));
+    for expected in [
+        [true, true, false],
+        [false, true, false],
+        [false, false, true],
+    ] {
+        let report = harness.report().await;
+        let completion = &report.body["completed"][0];
+        let has = ["cost", "value", "value_error"].map(|it| completion.get(it).is_some());
+        assert_eq!((has, &completion["children"]), (expected, &json!(1_001)));
+        report.respond(200, &rejection);
+    }
+}
+
+#[tokio::test]
+async fn dropped_spawn_fails_the_attempt() {
+    let (mut harness, mut execution) = run_in_format(8).await;
+    tokio::select! {
+        _ = execution.run.spawn(vec![Child::new("e")]) => panic!("the node has not responded"),
+        _ = harness.node.next_matching("children", |it| it.target != POLL) => {}
+    }
+    assert!(execution.run.spawn(Vec::new()).await.is_err());
+    execution.end.send(exit(0)).expect("it runs");
+    let description = "cannot spawn children: the executor did not wait for `spawn`";
+    assert_eq!(
+        harness.report().await.body["completed"],
+        json!([{"job": "j", "attempt": 1, "code": 1, "description": description}])
     );
 }

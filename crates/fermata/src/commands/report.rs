@@ -1,25 +1,43 @@
-//! `fermata report`: writes a command's actual cost, a throttle or a final failure to its report file.
+//! `fermata report`: records a command's value, children, actual cost, throttle or final failure.
 
-use std::path::PathBuf;
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::ArgGroup;
+use fermata_api::params::ReportedValue;
 use fermata_api::quotas::Throttled;
 use fermata_client::Report;
 
 use crate::config::arguments::as_pool_id;
 use crate::config::cost::actual_cost;
+use crate::config::definitions::{MIB, read_text};
 use crate::config::duration::milliseconds;
 use crate::error::CommandError;
+use crate::output::logging::warn;
+use crate::output::printer::Format;
 use crate::process::report_file::{self, REPORT_VARIABLE};
+use crate::process::spawn_file::{self, SPAWN_VARIABLE};
+use crate::text::error_chain;
+
+/// Far more than a value may have, so that the writer of a pipe does not fail on a large one.
+const VALUE_FILE_BYTES_MAX: usize = 64 * MIB;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    group = ArgGroup::new("report").required(true).multiple(true).args(["cost", "throttled", "no_retry"]),
+    group = ArgGroup::new("report").required(true).multiple(true).args(["value", "spawn", "cost", "throttled", "no_retry"]),
     after_help = "\
 Run this inside a command of `fermata worker` or `fermata exec`. It writes the file named by
 FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
 API key. A later report replaces only the values that it sets.
+
+A value is stored if the attempt succeeds. One that is no JSON or exceeds 64 KiB gets a warning and
+is not stored, but the exit code is 0 and the rest of the report counts.
+
+Each --spawn adds children, up to 100,000 in all. They start if the attempt succeeds, and the job ends
+when they have all ended. A child has `event`, and optionally `params`, `tenant`, `cost`, `priority` and
+`delay_s`. If a line is invalid, the attempt fails even if the command exits with 0. A command of
+`fermata exec` cannot spawn.
 
 After a throttle, the job's quota or windows back off and the job is requeued without using a retry,
 whatever its exit code. This happens at most 10 times per job.
@@ -28,16 +46,25 @@ After --no-retry, the command's exit code is the job's result. A throttle still 
 but the job ends with code 75 instead of being requeued.
 
 A command can also write the file itself:
+  {\"value\": {\"rows\": 12}}
   {\"cost\": {\"tokens\": 900}, \"throttled\": {\"retry_after_s\": 0.35}}
   {\"throttled\": {\"retry_after_s\": 600, \"tenant\": true}, \"retry\": false}
 
 Examples:
+  fermata report --value '{\"rows\": 12}'
+  echo '{\"event\": \"sync\", \"params\": {\"id\": 7}}' | fermata report --spawn -
   fermata report --cost tokens=900
   fermata report --throttled 30
   fermata report --throttled 600 --tenant-only
   fermata report --no-retry; exit 1"
 )]
 pub(crate) struct ReportArgs {
+    /// The job's value, as JSON of up to 64 KiB; @FILE reads a file
+    #[arg(long, value_name = "JSON|@FILE", allow_hyphen_values = true)]
+    value: Option<OsString>,
+    /// File with one child on each line, as JSON; - reads stdin
+    #[arg(long, value_name = "FILE")]
+    spawn: Option<PathBuf>,
     /// Actual cost of this attempt in a unit of its quota, or in one of its windows; may be
     /// repeated
     #[arg(long, value_name = "UNIT=N", value_parser = actual_cost)]
@@ -75,13 +102,22 @@ fn retry_after(text: &str) -> Result<u64, &'static str> {
     }
 }
 
-pub(crate) fn run(args: ReportArgs) -> Result<(), CommandError> {
-    let path = std::env::var_os(REPORT_VARIABLE).filter(|path| !path.is_empty());
-    let path = path.map(PathBuf::from).ok_or(CommandError::Missing {
+pub(crate) fn run(args: ReportArgs, format: Format) -> Result<(), CommandError> {
+    let path = path_in(REPORT_VARIABLE).ok_or(CommandError::Missing {
         name: REPORT_VARIABLE,
         needed: "run this inside a command of `fermata worker` or `fermata exec`",
     })?;
+    // The cost or throttle counts even if the children are invalid.
+    let spawned = args.spawn.map_or(Ok(()), |input| spawn(&input, &path));
     let mut report = Report::default();
+    match args.value.as_deref().map(read_value) {
+        Some(Ok(value)) => report.value = Some(value),
+        Some(Err(cause)) => {
+            warn(format, &format!("the value is not stored: {cause}"));
+            report.value_error = Some(cause);
+        }
+        None => {}
+    }
     report.cost.extend(args.cost);
     report.throttled = args.throttled.map(|retry_after_s| {
         let mut throttled = Throttled::new(retry_after_s);
@@ -90,7 +126,45 @@ pub(crate) fn run(args: ReportArgs) -> Result<(), CommandError> {
         throttled
     });
     report.retry = args.no_retry.then_some(false);
-    report_file::add(&path, report).map_err(|source| CommandError::Unwritable { path, source })
+    report_file::add(&path, report).map_err(|source| CommandError::Unwritable { path, source })?;
+    spawned
+}
+
+fn path_in(variable: &str) -> Option<PathBuf> {
+    std::env::var_os(variable)
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from)
+}
+
+fn read_value(given: &OsStr) -> Result<ReportedValue, String> {
+    let given = given.to_str().ok_or("it is not UTF-8")?;
+    let json = match given.strip_prefix('@') {
+        Some(file) => {
+            read_text(Path::new(file), VALUE_FILE_BYTES_MAX).map_err(|it| error_chain(&it))?
+        }
+        None => given.to_owned(),
+    };
+    let value: ReportedValue =
+        serde_json::from_str(&json).map_err(|error| format!("it is not JSON: {error}"))?;
+    value.check().map(|()| value)
+}
+
+fn spawn(input: &Path, report: &Path) -> Result<(), CommandError> {
+    let read = || {
+        if report_file::is_of_permit(report) {
+            let cause = "a command of `fermata exec` cannot spawn children, because only a worker's job can";
+            return Err(cause.to_owned());
+        }
+        spawn_file::read_input(input)
+    };
+    let added = match path_in(SPAWN_VARIABLE) {
+        Some(path) => spawn_file::add(&path, read)
+            .map_err(|source| CommandError::Unwritable { path, source })?,
+        None => read().and(Err(
+            "this worker cannot spawn children; upgrade it".to_owned()
+        )),
+    };
+    added.map_err(CommandError::Usage)
 }
 
 #[cfg(test)]

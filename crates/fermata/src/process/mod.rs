@@ -5,5 +5,7 @@ pub(crate) mod node;
 pub(crate) mod notify;
 pub(crate) mod open_files;
 pub(crate) mod panics;
+pub(crate) mod private_file;
 pub(crate) mod report_file;
 pub(crate) mod runtime;
+pub(crate) mod spawn_file;

@@ -1,77 +1,74 @@
-//! The file through which a command reports its actual cost, a throttle or a final failure.
+//! The file through which a command reports its value, its actual cost, a throttle or a final failure.
 //!
-//! Each attempt gets a random path in the temporary directory, and only a command that reports
-//! creates the file. Other users can neither guess the path nor have a file of theirs accepted.
+//! Each attempt gets a private path, and only a command that reports creates the file.
 
+use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::io::{self, Seek, Write};
 use std::path::Path;
 
 use fermata_client::Report;
 use fermata_client::api::quotas::Throttled;
-use rustix::fs::OFlags;
-use rustix::process::geteuid;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tracing::warn;
+
+use super::private_file::{PrivatePath, open, read_all};
+use crate::config::definitions::MIB;
 
 /// Holds the path of the file.
 pub(crate) const REPORT_VARIABLE: &str = "FERMATA_REPORT";
-/// Several times the size of the largest valid report.
-const REPORT_BYTES_MAX: u64 = 16 * 1024;
+/// Far more than any valid report, so that an oversized value does not discard the rest.
+const REPORT_BYTES_MAX: usize = 32 * MIB;
+/// Tells `fermata report` that the command holds a permit, even inside a worker's job.
+const PERMIT_PREFIX: &str = "fermata-report-exec-";
 
 /// The report path of one attempt. Dropping it removes the file.
 #[derive(Debug)]
-pub(crate) struct ReportFile {
-    path: String,
-}
+pub(crate) struct ReportFile(PrivatePath);
 
 impl ReportFile {
-    pub(crate) fn new() -> Self {
-        // The command may change its working directory.
-        let directory = std::path::absolute(std::env::temp_dir()).ok();
-        let directory = directory.as_deref().and_then(Path::to_str);
-        let (directory, name) = (directory.unwrap_or("/tmp"), rand::random::<u128>());
-        Self {
-            path: format!("{directory}/fermata-report-{name:032x}.json"),
-        }
+    pub(crate) fn of_job() -> Self {
+        Self(PrivatePath::new("fermata-report-"))
+    }
+
+    pub(crate) fn of_permit() -> Self {
+        Self(PrivatePath::new(PERMIT_PREFIX))
     }
 
     pub(crate) fn path(&self) -> &str {
-        &self.path
+        self.0.as_str()
     }
 
     /// Returns a check of whether the running command has declined a retry. It logs nothing, because
     /// it runs repeatedly and may see a partial write.
     pub(crate) fn retry_probe(&self) -> impl Fn() -> bool + Send + 'static {
-        let path = self.path.clone();
+        let path = self.path().to_owned();
         move || {
-            open(Path::new(&path), false).is_ok_and(|file| {
-                let json = BufReader::new(file.take(REPORT_BYTES_MAX));
-                serde_json::from_reader(json).is_ok_and(|report: Value| report["retry"] == false)
-            })
+            let json = open(&path, false).and_then(|file| read_all(&file, REPORT_BYTES_MAX));
+            json.is_ok_and(|json| field(&json, "retry") == false)
         }
     }
 
     /// Returns what the command reported. Of an invalid report, which is logged, only the throttle
     /// and `retry` count.
     pub(crate) fn into_report(self, job: &str) -> Report {
-        match open(Path::new(&self.path), false).and_then(|file| read(&file)) {
+        match open(self.path(), false).and_then(|file| read(&file)) {
             Ok(report) => report,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Report::default(),
             Err(error) => {
                 warn!(job, %error, "ignoring an invalid report in {REPORT_VARIABLE}");
-                Report::default()
+                with_lost_value(Report::default(), &error)
             }
         }
     }
 }
 
-impl Drop for ReportFile {
-    fn drop(&mut self) {
-        // Usually there is no file.
-        let _ = std::fs::remove_file(&self.path);
-    }
+pub(crate) fn is_of_permit(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| {
+        name.as_encoded_bytes()
+            .starts_with(PERMIT_PREFIX.as_bytes())
+    })
 }
 
 /// Merges a report into the file, which is created if necessary.
@@ -86,47 +83,42 @@ pub(crate) fn add(path: &Path, report: Report) -> io::Result<()> {
     file.write_all(&serde_json::to_vec(&merged)?)
 }
 
-fn open(path: &Path, for_writing: bool) -> io::Result<File> {
-    // Opening a FIFO would otherwise block the worker.
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
-    let file = File::options()
-        .read(true)
-        .write(for_writing)
-        .create(for_writing)
-        .mode(0o600)
-        .custom_flags(flags.bits().cast_signed())
-        .open(path)?;
-    let metadata = file.metadata()?;
-    if !metadata.is_file() || metadata.uid() != geteuid().as_raw() {
-        return Err(io::Error::other("not a regular file of this user"));
-    }
-    Ok(file)
-}
-
 fn read(file: &File) -> io::Result<Report> {
-    let mut json = Vec::new();
-    file.take(REPORT_BYTES_MAX + 1).read_to_end(&mut json)?;
-    if json.len() as u64 > REPORT_BYTES_MAX {
-        let what = format!("the report exceeds {REPORT_BYTES_MAX} bytes");
-        return Err(io::Error::other(what));
-    }
+    let json = read_all(file, REPORT_BYTES_MAX)?;
     if json.trim_ascii().is_empty() {
         return Ok(Report::default());
     }
     serde_json::from_slice(&json).or_else(|error| {
-        let report = recover(&json).ok_or(io::Error::from(error))?;
+        let error = io::Error::from(error);
+        let Some(report) = recover(&json) else {
+            return Err(error);
+        };
         warn!("the report in {REPORT_VARIABLE} is invalid; using only its throttle and `retry`");
-        Ok(report)
+        Ok(with_lost_value(report, &error))
     })
+}
+
+/// An invalid report may have had a value, whose readers must not take it for null.
+fn with_lost_value(mut report: Report, error: &io::Error) -> Report {
+    report.value_error = Some(format!("the report is invalid: {error}"));
+    report
+}
+
+/// Parses only one field, because `Value` rejects some JSON that a job's value may have. Null if absent.
+fn field(json: &[u8], name: &str) -> Value {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(json).unwrap_or_default();
+    let value = fields
+        .get(name)
+        .and_then(|it| serde_json::from_str(it.get()).ok());
+    value.unwrap_or_default()
 }
 
 /// Finds the throttle and `retry` in an invalid report. Without them the job could succeed with its
 /// work undone, or run again although it must not.
 fn recover(json: &[u8]) -> Option<Report> {
-    let invalid: Value = serde_json::from_slice(json).ok()?;
     let mut report = Report::default();
-    report.throttled = invalid.get("throttled").and_then(recover_throttle);
-    report.retry = invalid["retry"].as_bool();
+    report.throttled = recover_throttle(&field(json, "throttled"));
+    report.retry = field(json, "retry").as_bool();
     (report != Report::default()).then_some(report)
 }
 

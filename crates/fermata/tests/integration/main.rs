@@ -12,6 +12,7 @@ mod billing_months;
 mod budgets;
 mod certificate_expiry;
 mod certificates;
+mod children;
 mod compatibility;
 mod concurrent_calls;
 mod credentials;

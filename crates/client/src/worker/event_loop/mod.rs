@@ -286,9 +286,12 @@ where
                 .requeueing
                 .extend(requeue.then(|| attempt.clone()));
         }
-        let report = executor.map(|it| std::mem::take(&mut *it.report.lock()));
+        let shared = executor.map_or_default(|it| it.report);
+        let children = shared.spawned().close(&mut ending);
+        let report = std::mem::take(&mut *shared.lock());
+        let report = report.sanitized(&attempt.job, ending.code, self.client.last_seen_format());
         self.ledger
-            .ended(attempt, ending, report.unwrap_or_default(), requeue);
+            .ended(attempt, ending, report, children, requeue);
         self.shutdown.ends_after(self.executors.is_empty());
         if self.executors.is_empty() && self.shutdown.is_draining() && self.failing_since.is_some()
         {
@@ -314,6 +317,7 @@ where
             self.lease_sender.subscribe(),
         );
         run.traceparent = traces.traceparents.get(&attempt.job).cloned();
+        run.client = Some(self.client.clone());
         let report = run.report.clone();
         let execute = Arc::clone(&self.execute);
         let key = attempt.clone();

@@ -205,6 +205,7 @@ fn details(event: &EventDefinition, quotas: &Quotas, printer: Printer) -> String
         let targets = (!node.targets.is_empty()).then(|| format!("on {}", node.targets.join(", ")));
         let parts = after
             .into_iter()
+            .chain(node.always.then(|| "always".to_owned()))
             .chain(targets)
             .chain(summary(quota, &node.limits))
             .chain(params);

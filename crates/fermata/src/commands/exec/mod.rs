@@ -80,7 +80,7 @@ Environment of the command:
   FERMATA_TENANT        the permit's tenant
   FERMATA_WORKFLOW      the job of the enclosing `exec --event`, which `job submit --node` uses
   FERMATA_ENCLOSING     the enclosing permits and job, whose slots nested permits borrow
-  FERMATA_REPORT        the file for an actual cost or a throttle; see `fermata report --help`
+  FERMATA_REPORT        the file for a value, an actual cost or a throttle; see `fermata report --help`
   FERMATA_API_KEY and fermata's other credential variables are removed.
 
 Signals:
@@ -334,7 +334,7 @@ impl ExecArgs {
         variables: &[(&str, Option<&str>)],
         signals: &mut ForwardedSignals,
     ) -> Result<Next, CommandError> {
-        let report_file = ReportFile::new();
+        let report_file = ReportFile::of_permit();
         let ended = self
             .run_command(permit.as_mut(), variables, &report_file, signals)
             .await;

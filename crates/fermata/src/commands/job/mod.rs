@@ -1,6 +1,7 @@
 //! `fermata job`: submits, lists, watches, promotes, cancels and reruns jobs.
 
 mod cancel;
+mod children;
 mod failures;
 mod filters;
 mod logs;
@@ -50,6 +51,8 @@ The earliest start assumes that nothing else changes. It is exact if the job onl
 time to pass, including the expiry of an override. \"not before\" marks a lower bound: other jobs are
 ahead in the queue or at a bucket, or the job's limits are not resolved yet.
 
+For a job that waits for its children, it shows their progress and explains the first that waits.
+
 Example:
   fermata job why import-2026-03-02";
 
@@ -67,7 +70,7 @@ enum JobAction {
     Submit(submit::SubmitArgs),
     /// List jobs
     List(JobListArgs),
-    /// Show a job with its limits and log
+    /// Show a job with its value, children, limits and log
     #[command(visible_alias = "get")]
     Show {
         /// Job id
@@ -125,6 +128,9 @@ struct JobListArgs {
     /// Only jobs that the API keys of this owner submitted
     #[arg(long, value_parser = id)]
     owner: Option<String>,
+    /// Only the children of this job, or the steps of this run
+    #[arg(long, value_name = "JOB", value_parser = id)]
+    parent: Option<String>,
     #[command(flatten)]
     ended: ResultFilters,
     #[command(flatten)]
@@ -201,6 +207,7 @@ async fn show_list(
     search.event.clone_from(&filters.event);
     search.server.clone_from(&filters.server);
     search.owner.clone_from(&filters.owner);
+    search.parent.clone_from(&filters.parent);
     search.tenant.clone_from(&filters.common.tenant);
     (search.result, search.reason) = (filters.ended.result(), filters.ended.reason);
     (search.since, search.until) = (filters.common.since, filters.common.until);

@@ -32,7 +32,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 A rerun is a new job with the same params, tenant, cost, priority and owner, and it obeys all
 limits. Each job is rerun at most once, so the command is safe to repeat. A submitter reruns only
 its owner's jobs. For a workflow with `run: cluster`, or one of its failed steps, the rerun repeats
-the steps that did not succeed.
+the steps that did not succeed. For a job with children, or one of its failed children, it repeats
+only the children that did not succeed.
 
 If a full queue or a rate leaves no room for some reruns, the exit code is 4. Run the command again
 later, or use --wait with a filter. It is also 4 if every match is a step that a script submitted
@@ -89,6 +90,11 @@ pub(super) async fn run(
         })?;
         for warning in &job.warnings {
             warn(printer.format, warning);
+        }
+        if let Some(whole) = job.retry_of.as_ref().filter(|original| *original != id) {
+            printer.aside(&format!(
+                "note: {id} is part of {whole}, whose rerun repeats only what did not succeed\n"
+            ));
         }
         printer.show_next(&job, |printer| view::line(&job, printer))
     })

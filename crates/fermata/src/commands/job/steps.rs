@@ -2,24 +2,37 @@
 
 use fermata_api::workflows::{Step, StepState};
 
+use super::children;
 use crate::config::time::now;
 use crate::output::printer::{Printer, Tone};
-use crate::output::table::{Cell, cell, maybe, table};
+use crate::output::table::{Cell, cell, maybe, table_of};
 use crate::text::{json_name, printable};
 
 pub(super) fn list(steps: &[Step], printer: Printer) -> String {
+    const CHILDREN_COLUMN: usize = 5;
     let row = |step: &Step| {
-        [
+        let always = if step.always { " (always)" } else { "" };
+        vec![
             cell(&step.node),
             Cell::new(tone(step), json_name(&step.state)),
             maybe(duration(step)),
-            cell(step.after.join(", ")),
+            cell(step.after.join(", ") + always),
             maybe(step.job.as_ref()),
+            maybe(step.child_counts.map(children::summary)),
             cell(details(step).unwrap_or_default()),
         ]
     };
-    let heading = ["STEP", "STATE", "DURATION", "AFTER", "JOB", "DETAILS"];
-    table(printer, heading, &Vec::from_iter(steps.iter().map(row)))
+    let mut heading = vec![
+        "STEP", "STATE", "DURATION", "AFTER", "JOB", "CHILDREN", "DETAILS",
+    ];
+    let mut rows = Vec::from_iter(steps.iter().map(row));
+    if steps.iter().all(|step| step.child_counts.is_none()) {
+        heading.remove(CHILDREN_COLUMN);
+        for row in &mut rows {
+            row.remove(CHILDREN_COLUMN);
+        }
+    }
+    table_of(printer, &heading, &rows)
 }
 
 /// Such as `step report  failed: no rows`.

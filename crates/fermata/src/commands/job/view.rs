@@ -1,10 +1,11 @@
 //! Formats a job as a status line, a table row or a detailed view.
 
+use fermata_api::children::ChildCounts;
 use fermata_api::jobs::{Job, JobState};
 use fermata_api::workflows::Runner;
 use fermata_ids::amount::with_unit;
 
-use super::steps;
+use super::{children, steps};
 use crate::output::limits::limit;
 use crate::output::printer::{Printer, Tone};
 use crate::output::table::{Cell, cell, enabled, fields, maybe};
@@ -33,7 +34,9 @@ pub(super) fn row(job: &Job) -> [Cell; 12] {
         job.replaced_by.as_ref().map(|_| "was replaced".to_owned()),
         job.dismissed.then(|| "dismissed".to_owned()),
     ];
-    let parts = [kind, result(job)].into_iter().chain(links);
+    let awaited = children::awaited(job.state, job.child_counts);
+    let progress = awaited.map(|counts| format!("children: {}", children::summary(counts)));
+    let parts = [kind, progress, result(job)].into_iter().chain(links);
     let outcome: Vec<_> = parts.flatten().collect();
     [
         cell(&job.id),
@@ -42,7 +45,7 @@ pub(super) fn row(job: &Job) -> [Cell; 12] {
         maybe(job.quota.as_ref().or(job.pool.as_ref())),
         cell(job.priority.get()),
         cell(job.attempt),
-        maybe(job.server.as_ref()),
+        maybe(worker(job)),
         cell(job.launched_at),
         maybe(job.tenant.as_ref()),
         maybe(job.event.as_ref()),
@@ -60,9 +63,13 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
             ahead => format!("{ahead} ahead"),
         }),
         JobState::Starting | JobState::Active => {
-            let worker = executor(job.server.as_deref(), job.run);
             let stopping = if job.cancel { ", stop requested" } else { "" };
-            Some(format!("attempt {} on {worker}{stopping}", job.attempt))
+            let activity = activity(
+                job.attempt,
+                executor(worker(job), job.run),
+                job.child_counts,
+            );
+            Some(activity + stopping)
         }
         JobState::Complete | JobState::Aborted => result(job),
     };
@@ -77,6 +84,20 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
     format!("{}  {state_word}{more}{link}\n", job.id)
 }
 
+/// What a job does once it has started.
+pub(super) fn activity(attempt: u32, executor: &str, counts: Option<ChildCounts>) -> String {
+    match counts {
+        Some(counts) => format!("waiting for its children: {}", children::summary(counts)),
+        None => format!("attempt {attempt} on {executor}"),
+    }
+}
+
+/// A waiting parent still names the worker of its attempt, but does not run there.
+fn worker(job: &Job) -> Option<&str> {
+    let is_waiting = children::awaited(job.state, job.child_counts).is_some();
+    job.server.as_deref().filter(|_| !is_waiting)
+}
+
 /// Where an attempt runs.
 pub(super) fn executor(worker: Option<&str>, run: Option<Runner>) -> &str {
     match run {
@@ -87,9 +108,13 @@ pub(super) fn executor(worker: Option<&str>, run: Option<Runner>) -> &str {
 
 pub(super) fn details(job: &Job, printer: Printer) -> String {
     let node = job.workflow.as_ref();
+    let state = match children::awaited(job.state, job.child_counts) {
+        Some(_) => state(job).with_suffix("(waiting for its children)"),
+        None => state(job),
+    };
     let one = [
         ("job", Some(cell(&job.id))),
-        ("state", Some(state(job))),
+        ("state", Some(state)),
         ("code", job.code.map(cell)),
         ("reason", job.reason.map(|reason| cell(json_name(&reason)))),
         ("event", job.event.as_ref().map(cell)),
@@ -104,6 +129,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("borrows slot of", job.borrows.as_ref().map(cell)),
         ("deadlock in", job.deadlock.as_ref().map(cell)),
         ("dedup key", job.dedup_key.as_ref().map(cell)),
+        ("parent", job.parent.as_ref().map(cell)),
         ("rerun of", job.retry_of.as_ref().map(cell)),
         ("rerun as", job.retried_as.as_ref().map(cell)),
         ("replaced by", job.replaced_by.as_ref().map(cell)),
@@ -125,7 +151,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
             "throttles",
             (job.throttles > 0).then(|| cell(job.throttles)),
         ),
-        ("worker", job.server.as_ref().map(cell)),
+        ("worker", worker(job).map(cell)),
         ("stop requested", job.cancel.then(|| cell("yes"))),
         ("scheduled for", job.scheduled_at.map(cell)),
         ("submitted", Some(cell(job.launched_at))),
@@ -140,6 +166,8 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ),
         ("confirm", job.confirm.then(|| cell("yes"))),
         ("params", job.params.as_ref().map(|p| cell(p.as_json()))),
+        ("value", job.value.as_ref().map(|it| cell(it.as_json()))),
+        ("value not stored", job.value_error.as_ref().map(cell)),
         ("inherit_rates", job.inherit_rates.map(enabled)),
     ];
     let costs = job.cost.iter().map(|(name, amount)| {
@@ -154,6 +182,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
         ("limit", Some(cell(text)))
     });
     let mut text = fields(printer, one.into_iter().chain(limits).chain(costs));
+    text.push_str(&children::details(job, printer));
     if !job.steps.is_empty() {
         text.push_str(&format!("\n{}\n", steps::list(&job.steps, printer)));
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fermata_api::bounds::DURATION_S_MAX;
-use fermata_api::jobs::{Job, JobState, Wait};
+use fermata_api::jobs::{Job, Wait};
 use fermata_client::Client;
 use tokio::time::Instant;
 
@@ -108,7 +108,14 @@ pub(super) fn succeeded(job: Job) -> Result<(), CommandError> {
 }
 
 /// The fields whose change triggers a new status line.
-fn status_key(job: &Job) -> (JobState, u32, Option<u64>, Option<&str>, bool) {
-    let worker = job.server.as_deref();
-    (job.state, job.attempt, job.position, worker, job.cancel)
+fn status_key(job: &Job) -> impl PartialEq {
+    let (worker, children) = (job.server.clone(), job.child_counts);
+    (
+        job.state,
+        job.attempt,
+        job.position,
+        worker,
+        job.cancel,
+        children,
+    )
 }

@@ -7,7 +7,7 @@ use fermata_client::{Client, ClientError};
 use fermata_ids as ids;
 use fermata_ids::amount::{number, part};
 
-use super::{steps, view};
+use super::{children, steps, view};
 use crate::commands::impact::unless_refused;
 use crate::config::time::after_s;
 use crate::error::CommandError;
@@ -35,8 +35,36 @@ async fn explain(
     printer: Printer,
 ) -> Result<String, ClientError> {
     let mut text = details(why, printer);
+    if why.child_counts.is_some() {
+        return Ok(text + &explain_children(client, why, printer).await?);
+    }
     let cause = cause_outside_gates(client, why).await?;
     text.extend(cause.map(|cause| held_because(&cause, printer)));
+    Ok(text)
+}
+
+/// The progress of a parent's children, and why one of them has not ended.
+async fn explain_children(
+    client: &Client,
+    why: &Explanation,
+    printer: Printer,
+) -> Result<String, ClientError> {
+    let mut text = children::details(&client.get_job(&why.id).await?, printer);
+    if why.state.is_final() {
+        return Ok(text);
+    }
+    if let Some(child) = children::unfinished(client, &why.id).await? {
+        text.push_str("child ");
+        text += &match unless_refused(client.explain_job(&child.id).await)? {
+            Some(why) => Box::pin(explain(client, &why, printer)).await?,
+            // It is not a job yet.
+            None if child.state == JobState::Delayed => view::line(&child, printer),
+            None => {
+                view::line(&child, printer)
+                    + &held_because("it waits for room in its queue", printer)
+            }
+        };
+    }
     Ok(text)
 }
 
@@ -208,7 +236,10 @@ fn status_line(why: &Explanation, printer: Printer) -> String {
         JobState::Starting | JobState::Active => {
             let worker = view::executor(why.server.as_deref(), why.run);
             let attempt = why.attempt.unwrap_or_default();
-            (Tone::Busy, Some(format!("attempt {attempt} on {worker}")))
+            (
+                Tone::Busy,
+                Some(view::activity(attempt, worker, why.child_counts)),
+            )
         }
         JobState::Complete => {
             let is_success = why.code == Some(0);

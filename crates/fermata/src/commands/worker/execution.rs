@@ -18,12 +18,15 @@ use tracing::{error, info, warn};
 
 use super::echo::Echo;
 use super::journal::Journal;
+use super::steps_file;
 use super::stopping::Stopping;
 use super::tail::Tail;
 use crate::config::trace::TRACEPARENT;
 use crate::error::CommandError;
 use crate::process::enclosing::{ENCLOSING_VARIABLE, Enclosing};
+use crate::process::private_file::PrivatePath;
 use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
+use crate::process::spawn_file::{self, SPAWN_VARIABLE};
 use crate::text::error_chain;
 
 /// How long to retry spawning while system resources are exhausted.
@@ -65,17 +68,9 @@ impl Execution {
             attempt = run.assignment.attempt,
             "job started"
         );
-        let ending = match self.process().await {
-            // This process may have been suspended since the confirmation, so check the lease
-            // immediately before starting.
-            Ok(_) if self.spawner.watchdog().is_expired() => {
-                not_started(&run, "the worker's lease expired before the job started")
-            }
-            Ok(process) => self.supervise(process, &mut run, worker).await,
-            Err(error) => {
-                let error = CommandError::cannot("spawn a process for the command")(error);
-                self.give_up(&run, error)
-            }
+        let ending = match steps_file::write(&run).await {
+            Ok(steps) => self.run_command(&mut run, worker, steps).await,
+            Err(error) => not_started(&run, &format!("cannot read its earlier steps: {error}")),
         };
         if CODES_NOT_EXECUTED.contains(&ending.code)
             && let Err(error) = self.spawner.check_executable()
@@ -95,6 +90,42 @@ impl Execution {
         }
         let (job, attempt) = (&run.assignment.job, run.assignment.attempt);
         info!(job, attempt, code = ending.code, "job finished");
+        ending
+    }
+
+    async fn run_command(
+        &self,
+        run: &mut Run,
+        worker: &WorkerHandle,
+        steps: Option<PrivatePath>,
+    ) -> Ending {
+        let process = match self.process().await {
+            // This process may have been suspended since the confirmation, so check the lease
+            // immediately before starting.
+            Ok(_) if self.spawner.watchdog().is_expired() => {
+                return not_started(run, "the worker's lease expired before the job started");
+            }
+            Ok(process) => process,
+            Err(error) => {
+                let error = CommandError::cannot("spawn a process for the command")(error);
+                return self.give_up(run, error);
+            }
+        };
+        let (report_file, children) = (ReportFile::of_job(), spawn_file::new_path());
+        run.decline_retry_if(report_file.retry_probe());
+        let mut request = request(&self.worker, run, &report_file);
+        request.variable(SPAWN_VARIABLE, Some(children.as_str()));
+        request.variable("FERMATA_STEPS", steps.as_ref().map(PrivatePath::as_str));
+        let (mut ending, is_throttled) = self
+            .supervise(process, &request, report_file, run, worker)
+            .await;
+        if ending.code == 0
+            && !is_throttled
+            && let Err(cause) = upload(run, &children).await
+        {
+            // The journal must have the code that the cluster gets.
+            ending.fail_to_spawn(&cause);
+        }
         ending
     }
 
@@ -119,7 +150,15 @@ impl Execution {
         ending
     }
 
-    async fn supervise(&self, process: Process, run: &mut Run, worker: &WorkerHandle) -> Ending {
+    /// Also returns whether the command has reported a throttle.
+    async fn supervise(
+        &self,
+        process: Process,
+        request: &ExecRequest,
+        report_file: ReportFile,
+        run: &mut Run,
+        worker: &WorkerHandle,
+    ) -> (Ending, bool) {
         let Process {
             mut reaper,
             tree,
@@ -129,10 +168,7 @@ impl Execution {
         let started_at = Instant::now();
         let echo = self.echo.as_ref().map(|it| it.of_job(&run.assignment.job));
         let mut tail = Tail::new(output, echo);
-        let report_file = ReportFile::new();
-        run.decline_retry_if(report_file.retry_probe());
-        let request = request(&self.worker, run, &report_file);
-        let input = feed(input, &request, &run.assignment);
+        let input = feed(input, request, &run.assignment);
         let mut stopping = Stopping::default();
         let waited = {
             let mut input = std::pin::pin!(input);
@@ -151,9 +187,11 @@ impl Execution {
             }
         };
         tree.finish(&waited).await;
-        run.report(report_file.into_report(&run.assignment.job));
+        let report = report_file.into_report(&run.assignment.job);
+        let is_throttled = report.throttled.is_some();
+        run.report(report);
         let output = tail.finish().await;
-        match waited {
+        let ending = match waited {
             Ok(status) if status.signal() == Some(SPAWN_FAILED.as_raw()) => {
                 let why = io::Error::other(output.unwrap_or_default());
                 self.give_up(run, CommandError::cannot("start commands")(why))
@@ -167,7 +205,8 @@ impl Execution {
                 stopping.into_ending(run, worker, status, output).await
             }
             Err(error) => not_started(run, &error_chain(&error)),
-        }
+        };
+        (ending, is_throttled)
     }
 
     /// Handles a stop request or the end of the grace period. Cancel safe.
@@ -191,6 +230,11 @@ impl Execution {
             }
         }
     }
+}
+
+async fn upload(run: &mut Run, children: &PrivatePath) -> Result<(), String> {
+    let children = spawn_file::children(children).await?;
+    run.spawn(children).await.map_err(|error| error.to_string())
 }
 
 /// Builds the job's environment variables.
@@ -220,6 +264,7 @@ fn request(worker: &str, run: &Run, report_file: &ReportFile) -> ExecRequest {
         // `None` removes values that the worker inherited from an outer job.
         ("FERMATA_TENANT", offer.tenant.as_deref()),
         ("FERMATA_SCHEDULED_AT", scheduled_at.as_deref()),
+        ("FERMATA_FIRST_RUN", offer.first_run.as_deref()),
         (TRACEPARENT, run.traceparent()),
         ("TRACESTATE", None),
         ("FERMATA_EVENT", offer.event.as_deref()),

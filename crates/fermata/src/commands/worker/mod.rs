@@ -7,6 +7,7 @@
 mod echo;
 pub(super) mod execution;
 mod journal;
+mod steps_file;
 mod stopping;
 mod tail;
 mod worker_id;
@@ -58,12 +59,17 @@ Input:
                FERMATA_SCHEDULED_AT is the due time of a scheduled job, in its time zone.
                FERMATA_ENCLOSING lets the command's permits borrow the job's slots.
                FERMATA_API_KEY and fermata's other credential variables are removed
+  steps        In a workflow with `run: cluster`, FERMATA_FIRST_RUN is an id that stays the same through
+               reruns, and FERMATA_STEPS names a JSON file with the earlier steps:
+               {NODE: {result, job, error, value, value_error, child_counts, children: [{id, event,
+               tenant, params, result, succeeded, error, value, value_error}]}}
 
 Result:
   The job's code is the command's exit code, 128+N after signal N, 127 if it was not found, 126 if
   it is not executable, or 125 if the worker failed. The job's description is the last 4 KiB of
-  stdout and stderr combined, with a mark if there was more. To report an actual cost, a throttle or
-  a final failure, the command runs `fermata report` or writes the file named by FERMATA_REPORT.
+  stdout and stderr combined, with a mark if there was more. To report a value, an actual cost, a
+  throttle or a final failure, the command runs `fermata report` or writes the file named by
+  FERMATA_REPORT. `fermata report --spawn` adds children.
 
   --echo prints all of the output. If nothing reads the worker's stdout, commands block when they
   write, but the worker keeps its lease and reports the jobs that finish.
