@@ -6,7 +6,7 @@ use fermata_api::auth::{AuthStatus, Denial};
 use fermata_pool::ClusterState;
 use fermata_pool::access::ApiKey;
 use fermata_pool::outcome::Outcome;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::config::AuthMode;
@@ -27,6 +27,17 @@ pub(crate) struct Access {
     /// Held while asking the leader, so that concurrent requests share one round trip.
     pub(crate) syncing: Mutex<()>,
     conditions: watch::Sender<Conditions>,
+    /// Notified when a request begins to watch the conditions.
+    watched: Notify,
+}
+
+impl Access {
+    /// Resolves once some request waits for the end of its access.
+    pub(crate) async fn wait_until_watched(&self) {
+        while self.conditions.is_closed() {
+            self.watched.notified().await;
+        }
+    }
 }
 
 /// Everything besides expiry that can end a sender's access.
@@ -84,6 +95,7 @@ impl AppState {
         // Most requests finish sooner, and so never take a lock here.
         sleep(RECHECK_INTERVAL).await;
         let mut conditions = self.access.conditions.subscribe();
+        self.access.watched.notify_one();
         loop {
             if let Err(error) = self.check_access(principal) {
                 return error;

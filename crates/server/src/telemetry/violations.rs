@@ -8,7 +8,7 @@ use fermata_pool::violations;
 use fermata_replica::NodeId;
 use tokio::time::sleep;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) fn summary(node: NodeId) -> Option<InvariantViolations> {
     let (location, count) = (violations::first_location()?, violations::count());

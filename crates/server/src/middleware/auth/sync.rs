@@ -35,17 +35,24 @@ pub(crate) async fn maintain(app: AppState) {
     // Separate loops, so that an unresponsive leader does not delay the rechecks.
     let recheck = async {
         loop {
+            app.access.wait_until_watched().await;
             app.recheck_access();
             sleep(RECHECK_INTERVAL).await;
         }
     };
     let refresh = async {
+        let mut applied = app.replica.applied();
         loop {
             // A failure is retried in the next round.
             let _ = timeout(SYNC_TIMEOUT, record_requirement(&app)).await;
             let is_due = !app.keys_synced_within(app.key_staleness_max() / SYNCS_PER_LIMIT);
-            if is_due && app.replica.read(|state| state.keys("").next().is_some()) {
+            let has_keys = app.replica.read(|state| state.keys("").next().is_some());
+            if is_due && has_keys {
                 let _ = sync(&app, Instant::now() + SYNC_TIMEOUT).await;
+            }
+            if !has_keys && app.options.auth.is_none() {
+                // Only an entry can add the first key. This fails once the replica has closed.
+                let _ = applied.changed().await;
             }
             sleep(RECHECK_INTERVAL).await;
         }
