@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than the three syncs that a slow disk needs to begin a new log file.
 const WITHDRAW_AFTER: Duration = Duration::from_secs(10);
@@ -15,7 +15,7 @@ const WITHDRAW_AFTER: Duration = Duration::from_secs(10);
 pub(super) async fn probe<D: Disk>(log: D::Log) {
     let syncs = D::syncs(&log);
     loop {
-        if syncs.is_idle_for(PROBE_INTERVAL) {
+        if syncs.idle_time() >= PROBE_INTERVAL {
             let _pending = syncs.start();
             // A disk that keeps failing counts as stalled.
             while let Err(error) = D::probe(&log).await {
@@ -23,15 +23,23 @@ pub(super) async fn probe<D: Disk>(log: D::Log) {
                 sleep(PROBE_INTERVAL).await;
             }
         }
-        sleep(CHECK_INTERVAL).await;
+        sleep(PROBE_INTERVAL.saturating_sub(syncs.idle_time())).await;
     }
 }
 
 pub(super) async fn withdraw_while_hung(core: Arc<Core>) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        // The disk cannot count as hung any sooner.
+        let left = WITHDRAW_AFTER.saturating_sub(core.network.disks.own.waiting());
+        let is_withdrawn = *core.is_withdrawn.borrow();
+        sleep(if is_withdrawn {
+            RECOVERY_CHECK_INTERVAL
+        } else {
+            left
+        })
+        .await;
         let is_hung = core.network.disks.own.waiting() >= WITHDRAW_AFTER;
-        if is_hung == *core.is_withdrawn.borrow() {
+        if is_hung == is_withdrawn {
             continue;
         }
         let (node, data) = (core.node, &core.data_dir);

@@ -56,10 +56,13 @@ impl SyncTracker {
         last.max(self.waiting()).min(STALL_TIME)
     }
 
-    /// Whether no sync has been in progress for `time`.
-    pub(crate) fn is_idle_for(&self, time: Duration) -> bool {
+    /// For how long no sync has been in progress.
+    pub(crate) fn idle_time(&self) -> Duration {
         let state = self.lock();
-        state.pending == 0 && state.progress_at.is_none_or(|at| at.elapsed() >= time)
+        if state.pending > 0 {
+            return Duration::ZERO;
+        }
+        state.progress_at.map_or(Duration::MAX, |at| at.elapsed())
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
