@@ -37,7 +37,7 @@ pub(crate) async fn run(core: &Core, peers: &[String]) {
         }
         if is_registered_voter(core) && led.elapsed() < LEADERLESS_TIMEOUT {
             join = false;
-            sleep(CHECK_INTERVAL).await;
+            core.network.wakeups.sleep_at_most(CHECK_INTERVAL).await;
             continue;
         }
         if leads {

@@ -20,6 +20,7 @@ use crate::format::raft::{NodeId, Vote};
 use crate::format::wire::Purpose;
 use crate::model::timers::Timers;
 use crate::peer::connection::PeerError;
+use crate::platform::wakeups::Wakeups;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use std::io::ErrorKind;
@@ -74,7 +75,7 @@ async fn watch_silence(core: &Core, vote: Vote) {
     let (node, leader) = (core.node, vote.leader_id.voted_for);
     let silence = || core.leader_silence();
     loop {
-        wait_for_silence(core.timers, silence).await;
+        wait_for_silence(core.timers, &core.network.wakeups, silence).await;
         if core.members().voter_ids().any(|voter| voter == node) {
             tracing::info!(node, leader, "the leader is silent; starting an election");
             campaign(core, vote).await;
@@ -87,12 +88,20 @@ async fn watch_silence(core: &Core, vote: Vote) {
 
 /// Resolves once the leader has been silent for a lease of this node's running time. After a pause,
 /// the leader's messages may be waiting in the sockets, or the leader may have been paused too.
-async fn wait_for_silence(timers: Timers, silence: impl Fn() -> Duration) {
+async fn wait_for_silence(timers: Timers, wakeups: &Wakeups, silence: impl Fn() -> Duration) {
+    let (lease, heartbeat) = (timers.lease(), timers.heartbeat());
     let mut observed = Duration::ZERO;
-    while observed < timers.lease() {
-        let interval = timers.heartbeat().min(timers.lease() - observed);
-        sleep(interval).await;
-        observed = (observed + interval).min(silence());
+    while observed < lease {
+        // The first step outlasts the next heartbeat, so its timer never wakes a follower that has a leader.
+        // The last two are short, so that a pause which goes unnoticed cannot use up the lease.
+        let left = lease - observed;
+        let step = left.saturating_sub(heartbeat * 2).max(heartbeat).min(left);
+        let began = Instant::now();
+        wakeups.sleep_at_most(step).await;
+        let slept = began.elapsed();
+        let was_paused = slept > step + heartbeat;
+        let running = step.min(if was_paused { heartbeat } else { slept });
+        observed = (observed + running).min(silence());
     }
 }
 
@@ -196,14 +205,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silence_ends_one_lease_after_the_last_contact() {
         let last_contact = Instant::now() + Duration::from_millis(1_020);
-        wait_for_silence(TIMERS, || last_contact.elapsed()).await;
+        let wakeups = Wakeups::new(TIMERS.heartbeat());
+        wait_for_silence(TIMERS, &wakeups, || last_contact.elapsed()).await;
         assert_eq!(last_contact.elapsed(), TIMERS.lease());
     }
 
     #[tokio::test(start_paused = true)]
     async fn own_pause_counts_as_one_heartbeat_of_silence() {
-        let last_contact = Instant::now();
-        let mut silent = pin!(wait_for_silence(TIMERS, || last_contact.elapsed()));
+        let (last_contact, wakeups) = (Instant::now(), Wakeups::new(TIMERS.heartbeat()));
+        let mut silent = pin!(wait_for_silence(TIMERS, &wakeups, || last_contact.elapsed()));
         assert!(silent.as_mut().now_or_never().is_none());
         tokio::time::advance(TIMERS.lease() * 10).await;
         let resumed = Instant::now();

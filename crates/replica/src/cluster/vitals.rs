@@ -73,7 +73,11 @@ async fn probe(core: &Core, node: NodeId, addresses: &[String]) -> Result<(), Pe
     if let Answer::Hazards(reported) = connection.ask(&Request::Hazards, &[]).await? {
         hazards::record(core, node, reported, demand);
     }
-    for _ in 0..REQUESTS_PER_PROBE {
+    for request in 0..REQUESTS_PER_PROBE {
+        if request > 0 {
+            let pause = PROBE_INTERVAL / REQUESTS_PER_PROBE;
+            core.network.wakeups.sleep_at_most(pause).await;
+        }
         let sent = Instant::now();
         record(
             core,
@@ -81,7 +85,6 @@ async fn probe(core: &Core, node: NodeId, addresses: &[String]) -> Result<(), Pe
             sent,
             connection.ask(&Request::Vitals, &[]).await?,
         );
-        sleep(PROBE_INTERVAL / REQUESTS_PER_PROBE).await;
     }
     Ok(())
 }

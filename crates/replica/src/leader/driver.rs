@@ -34,10 +34,11 @@ use openraft::error::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::{ReadPolicy, ServerState};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 /// Heartbeats do not wait for disks, so only a commit proves that a quorum can write.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -98,7 +99,7 @@ impl Driver {
             ready = self.batcher.ready() => self.stopped = ready.is_none(),
             () = self.core.leader_is_back.notified() => {}
             // A leader timeout raises no event, so poll for it.
-            () = tokio::time::sleep(self.core.timers.lease()) => {}
+            () = self.core.network.wakeups.sleep_at_most(self.core.timers.lease()) => {}
             Some(transfer) = self.transfer_requests.recv() => {
                 // The receiver may have been dropped.
                 let _ = transfer.tried.send(false);
@@ -258,8 +259,8 @@ impl Driver {
     }
 
     async fn drive(&mut self, state: &mut TermState) {
-        let mut ticks = tokio::time::interval(self.core.timers.heartbeat());
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let wakeups = self.core.network.wakeups.clone();
+        let mut tick = pin!(wakeups.sleep_at_most(Duration::ZERO));
         while !self.stopped && self.elected() == Some(state.term.0) {
             let is_idle = state.pipeline.is_empty();
             if let Some(transfer) = state.transfer.take_if(|_| is_idle) {
@@ -287,7 +288,9 @@ impl Driver {
                 Some(transfer) = self.transfer_requests.recv(), if state.transfer.is_none() => {
                     state.transfer = Some(transfer);
                 }
-                _ = ticks.tick() => {
+                () = &mut tick => {
+                    // With some slack, so that the next heartbeat comes before the timer.
+                    tick.set(wakeups.sleep_at_most(self.core.timers.heartbeat() * 5 / 4));
                     // Read the clock even when idle: a step is timed from when it is first seen.
                     self.core.clock_us();
                     state.backing_off = false;

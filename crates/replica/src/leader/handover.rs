@@ -24,7 +24,7 @@ pub(super) fn needed_successor(core: &Core) -> Option<NodeId> {
 /// Runs until cancelled at the end of the term.
 pub(super) async fn when_unfit(core: &Core) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        core.network.wakeups.sleep_at_most(CHECK_INTERVAL).await;
         let Some(to) = needed_successor(core).filter(|_| core.is_serving()) else {
             continue;
         };

@@ -6,7 +6,7 @@
 
 use super::handover::needed_successor;
 use crate::core::Core;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// The length of the grace period, each pause and each probe. An election starts within two leases.
 const PHASE_LEASES: u32 = 3;
@@ -25,6 +25,6 @@ pub(super) async fn pause_heartbeats(core: &Core) {
         let silent = core.quorum_ack_age().unwrap_or_else(|| elected.elapsed());
         let phase = silent.as_millis() / (lease * PHASE_LEASES).as_millis();
         core.network.pause_heartbeats(must_yield || phase % 2 == 1);
-        sleep(lease / 2).await;
+        core.network.wakeups.sleep_at_most(lease / 2).await;
     }
 }

@@ -36,7 +36,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::runtime;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 
 /// Maximum queued leadership transfers.
@@ -172,12 +172,17 @@ pub(crate) async fn open<D: Disk>(
 
 fn watch_disk<D: Disk>(core: &Arc<Core>, log: &D::Log) {
     core.tasks.spawn(disk_watch::probe::<D>(log.clone()));
-    core.tasks
-        .spawn(snapshots::run::<D>(Arc::clone(core), log.clone()));
+    let in_doubt = Arc::<Notify>::default();
+    core.tasks.spawn(snapshots::run::<D>(
+        Arc::clone(core),
+        log.clone(),
+        Arc::clone(&in_doubt),
+    ));
     if let Some(monitor) = D::monitor(log) {
         core.tasks.spawn(snapshots::measure_state_while_in_doubt(
             Arc::clone(core),
             monitor,
+            in_doubt,
         ));
     }
 }

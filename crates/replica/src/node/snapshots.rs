@@ -14,6 +14,7 @@ use crate::store::{Disk, DiskMonitor};
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,16 +27,17 @@ const PURGE_DELAY: Duration = Duration::from_secs(3);
 /// Measuring the state takes at most a quarter of the time.
 const MEASURING_PAUSE_FACTOR: u32 = 3;
 
-/// Runs until Raft stops.
-pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
+/// Runs until Raft stops. Notifies `in_doubt` while the disk may be almost full.
+pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log, in_doubt: Arc<Notify>) {
     let monitor = D::monitor(&log);
     let metrics = core.raft.metrics();
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     let (mut newest, mut seen_at) = (None, Instant::now());
     let mut has_warned = false;
     loop {
-        ticks.tick().await;
         let space = check_disk(&core, monitor.as_ref()).await;
+        if space.is_some_and(may_be_almost_full) {
+            in_doubt.notify_one();
+        }
         let (snapshot, purged) = {
             let metrics = metrics.borrow_watched();
             (metrics.snapshot, metrics.purged)
@@ -71,18 +73,27 @@ pub(super) async fn run<D: Disk>(core: Arc<Core>, log: D::Log) {
         if is_due && lacking.is_none() && core.raft.trigger().snapshot().await.is_err() {
             return;
         }
+        core.network.wakeups.sleep_at_most(CHECK_INTERVAL).await;
     }
 }
 
 /// Measures the state whenever the disk may be almost full. It runs beside [`run`], because a large state
 /// takes longer than a report of the disk stays valid.
-pub(super) async fn measure_state_while_in_doubt(core: Arc<Core>, monitor: DiskMonitor) {
+pub(super) async fn measure_state_while_in_doubt(
+    core: Arc<Core>,
+    monitor: DiskMonitor,
+    in_doubt: Arc<Notify>,
+) {
     loop {
+        in_doubt.notified().await;
         let begun = Instant::now();
-        let is_in_doubt = |space: DiskSpace| space.at_worst().is_almost_full();
-        settled_space(&core, Some(&monitor), is_in_doubt, Pace::Background).await;
-        tokio::time::sleep(CHECK_INTERVAL.max(begun.elapsed() * MEASURING_PAUSE_FACTOR)).await;
+        settled_space(&core, Some(&monitor), may_be_almost_full, Pace::Background).await;
+        tokio::time::sleep(begun.elapsed() * MEASURING_PAUSE_FACTOR).await;
     }
+}
+
+fn may_be_almost_full(space: DiskSpace) -> bool {
+    space.at_worst().is_almost_full()
 }
 
 pub(super) async fn space_for_snapshot(

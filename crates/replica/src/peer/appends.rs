@@ -23,6 +23,7 @@ impl Follower for PeerClient {
         let timers = self.network.dialer.timers;
         // Appends get more than the heartbeat interval, or a slow disk would cause endless resends.
         let timeout = if self.purpose == Purpose::Heartbeats {
+            self.network.wakeups.on_heartbeat();
             if self.network.are_heartbeats_paused() {
                 let why = std::io::Error::other("heartbeats are paused to allow an election");
                 return Err(RPCError::Network(NetworkError::new(&why)));

@@ -14,6 +14,7 @@ use crate::format::raft::{DataMetrics, Membership, Node, NodeId, TypeConfig, Vot
 use crate::format::wire::{
     Answer, Candidacy, PeerStatus, Purpose, Request, SNAPSHOT_PART_BYTES_MAX, SnapshotOutline,
 };
+use crate::platform::wakeups::Wakeups;
 use crate::store::SyncTracker;
 use crate::store::snapshot::SnapshotReader;
 use crate::store::state_machine::Snapshot;
@@ -63,6 +64,7 @@ pub(crate) struct Network {
     pub(crate) repair_guard: RepairGuard,
     pub(crate) presence: Presence,
     pub(crate) disks: Disks,
+    pub(crate) wakeups: Wakeups,
     pub(super) membership: watch::Sender<Membership>,
     /// The last term for which a leader told this node to campaign.
     pub(crate) transfer_term: Arc<AtomicU64>,
@@ -72,6 +74,7 @@ impl Network {
     pub(crate) fn new(dialer: Dialer, syncs: SyncTracker) -> Network {
         Network {
             tie_breaker: PreVoteTieBreaker::new(dialer.own.node, dialer.timers.heartbeat()),
+            wakeups: Wakeups::new(dialer.timers.heartbeat()),
             dialer,
             addresses: Addresses::default(),
             channels: Arc::default(),

@@ -5,3 +5,4 @@ mod dual_stack;
 pub mod environment;
 pub mod runtime;
 pub(crate) mod time;
+pub(crate) mod wakeups;

@@ -113,6 +113,7 @@ pub(super) async fn append(core: &Core, request: Append, sent_us: i64) -> Handle
 /// The leader takes the response only as proof that this node has voted for no successor, and the
 /// vote in memory is never older than the one on disk. Only appends advance the commit index.
 pub(super) async fn heartbeat(core: &Core, request: Append, sent_us: i64) -> Handled {
+    core.network.wakeups.on_heartbeat();
     let (vote, previous, committed) = (request.vote, request.prev_log_id, request.leader_commit);
     let accepted = async {
         let is_accepted = core.raft_state(move |state| {
