@@ -20,7 +20,7 @@ pub(super) const WORKER_KEY: &str = "worker";
 const ACTIONS: u64 = 5;
 const HOUR_S: u64 = 3_600;
 
-fn key(id: &str, role: Role) -> Arc<ApiKey> {
+pub(super) fn key(id: &str, role: Role) -> Arc<ApiKey> {
     Arc::new(ApiKey {
         id: id.into(),
         hash: Sha256::digest(id).into(),

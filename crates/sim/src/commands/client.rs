@@ -76,6 +76,11 @@ impl Client {
             || !self.is_past(OVERTIME) && observer.replay(|it| it.missing().next().is_some())
     }
 
+    /// Whether every job has had time to end.
+    pub(super) fn is_past_drain(&self) -> bool {
+        self.is_past(OVERTIME + DRAIN)
+    }
+
     fn is_past(&self, after_faults: Duration) -> bool {
         turmoil::sim_elapsed().unwrap_or_default() >= self.user.faults_end + after_faults
     }
@@ -133,7 +138,7 @@ impl Client {
     ///
     /// This checks liveness: every permit, nested or not, starts or ends once the faults stop.
     pub(super) async fn wait_for_start(&self, job: &str) -> Option<u32> {
-        while !self.is_past(OVERTIME + DRAIN) {
+        while !self.is_past_drain() {
             match self.read(|state| state.job_status(job))? {
                 JobStatus::Delayed | JobStatus::Queued => sleep(WAIT_INTERVAL).await,
                 JobStatus::Starting { attempt, .. } | JobStatus::Active { attempt, .. } => {

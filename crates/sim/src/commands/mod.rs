@@ -6,6 +6,7 @@
 mod admin;
 mod batches;
 mod billing;
+pub(crate) mod children;
 mod client;
 pub(crate) mod events;
 pub(crate) mod family;
@@ -37,6 +38,7 @@ pub(crate) async fn run_schedules(user: User) -> turmoil::Result {
         biased;
         schedules::run(Client::new(&user, "schedules", user.seed)),
         workflows::run(Client::new(&user, "workflows", user.seed)),
+        children::run(Client::new(&user, "children", user.seed)),
     );
     Ok(())
 }
@@ -58,6 +60,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(events::run(client("events")));
     clients.spawn(schedules::run(client("schedules")));
     clients.spawn(workflows::run(client("workflows")));
+    clients.spawn(children::run(client("children")));
 
     let operator = client("operator");
     for quota in family::QUOTAS {

@@ -13,8 +13,8 @@ use super::events::{holder, put_worker, work};
 
 /// The predecessors of each node.
 pub(crate) const AFTER: [&[u16]; 4] = [&[], &[], &[0, 1], &[2]];
-const WORKFLOW: &str = "workflow";
-const STEP: &str = "step";
+pub(crate) const WORKFLOW: &str = "workflow";
+pub(crate) const STEP: &str = "step";
 const WORKER: &str = "steps";
 
 pub(super) async fn run(client: Client) {

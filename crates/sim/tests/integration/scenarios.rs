@@ -60,6 +60,7 @@ fn each_due_time_becomes_one_job_or_record() {
     let output = assert_all_pass("schedules", "1..2");
     assert!(output.contains(" runs 6 notifications 2"), "{output}");
     assert!(!output.contains(" workflows 0"), "{output}");
+    assert!(output.contains(" children-rerun "), "{output}");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! nothing. It is also restored from its own snapshot far more often than a node, so an index that a
 //! restore rebuilds wrongly makes its digest differ from theirs.
 
+mod children;
 mod events;
 mod readings;
 mod schedules;
@@ -22,6 +23,7 @@ use fermata_pool::snapshot::Restore;
 use fermata_replica::format::decode_entry;
 use openraft::EntryPayload;
 
+use self::children::Children;
 use self::readings::Step;
 use self::schedules::Schedules;
 use self::situations::Situations;
@@ -43,6 +45,7 @@ pub(crate) struct Replay {
     needs_every_command: bool,
     schedules: Schedules,
     workflows: Workflows,
+    children: Children,
     /// The entries that set the time, and so may have moved it back.
     pub(super) time_changes: BTreeSet<u64>,
 }
@@ -57,6 +60,7 @@ impl Replay {
             needs_every_command,
             schedules: Schedules::default(),
             workflows: Workflows::default(),
+            children: Children::default(),
             time_changes: BTreeSet::new(),
         }
     }
@@ -75,7 +79,8 @@ impl Replay {
     /// The violations at the end of a run.
     pub(super) fn check(&self) -> impl Iterator<Item = String> {
         let violations = self.missing().chain(self.schedules.check(&self.state));
-        violations.chain(Workflows::check(&self.state))
+        let violations = violations.chain(Workflows::check(&self.state));
+        violations.chain(self.children.check())
     }
 
     pub(crate) fn summary(&self) -> String {
@@ -122,6 +127,7 @@ impl Replay {
         self.situations.add(&step, &self.state);
         self.schedules.add(&step, &self.state);
         self.workflows.add(&step, &self.state)?;
+        self.children.add(&step, &self.state)?;
         slots::check(&step, &self.state)?;
         events::check(&step, &self.state)?;
         spending::check(&step)?;

@@ -5,16 +5,19 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use fermata_pool::ClusterState;
+use fermata_pool::attribute::find_attribute;
+use fermata_pool::command::Command;
 use fermata_pool::outcome::{JobStatus, Reason};
+use fermata_pool::query::JobView;
 
 use super::readings::{Start, Step, lender_of};
 use crate::commands::family::{self, PARENT, TENANTS};
-use crate::commands::{events, lanes};
+use crate::commands::{children, events, lanes};
 
 type Test = fn(&Step, &ClusterState) -> bool;
 
 /// Each situation's name, and whether an entry has it.
-const SITUATIONS: [(&str, Test); 12] = [
+const SITUATIONS: [(&str, Test); 16] = [
     ("full", |step, _| {
         let mut readings = step.after.values();
         readings.any(|it| it.queued > 0 && it.slots > 0 && it.max == Some(it.slots))
@@ -78,7 +81,45 @@ const SITUATIONS: [(&str, Test); 12] = [
             lanes::is_passer(pool, &moved.job) && matches!(moved.status, JobStatus::Starting { .. })
         }) && lanes::STUCK.iter().all(is_queued)
     }),
+    // A parent's worker reports a failure only after it has spawned.
+    ("children-discarded", |step, pool| {
+        step.commands.iter().any(|command| {
+            matches!(command, Command::Completed { job, code: 1, .. }
+                if is_of_event(pool, job, children::PARENT))
+        })
+    }),
+    ("children-cancelled", |step, pool| {
+        let reason = Reason::Cancelled;
+        let mut jobs = moved_to(step, pool, JobStatus::Aborted { reason });
+        jobs.any(|view| pool.parent_of(view.number).is_some())
+    }),
+    ("children-rerun", |step, pool| {
+        let mut jobs = moved_to(step, pool, JobStatus::Complete { code: 0 });
+        jobs.any(|view| find_attribute!(pool.job_attributes(view.number), FanOut).is_some())
+    }),
+    ("step-after-failure", |step, pool| {
+        let ends = |event, code| {
+            let mut jobs = moved_to(step, pool, JobStatus::Complete { code });
+            jobs.any(|view| view.spec.event.as_deref() == Some(event))
+        };
+        ends(children::SUMMARY, 0) && ends(children::FAN_IN, 1)
+    }),
 ];
+
+fn is_of_event(pool: &ClusterState, job: &str, event: &str) -> bool {
+    let job = pool.job(job);
+    job.is_some_and(|view| view.spec.event.as_deref() == Some(event))
+}
+
+fn moved_to<'a>(
+    step: &Step,
+    pool: &'a ClusterState,
+    status: JobStatus,
+) -> impl Iterator<Item = JobView<'a>> {
+    let moves = step.applied.moves.iter();
+    let moves = moves.filter(move |moved| moved.status == status);
+    moves.filter_map(|moved| pool.job(&moved.job))
+}
 
 fn lender_quota(start: &Start) -> Option<&'static str> {
     Some(family::parse_id(start.lender.as_ref()?)?.0)

@@ -8,7 +8,7 @@ use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::JobStatus;
 
 use super::readings::Step;
-use crate::commands::workflows::AFTER;
+use crate::commands::workflows::{AFTER, STEP, WORKFLOW};
 
 #[derive(Debug, Default)]
 pub(super) struct Workflows {
@@ -22,7 +22,10 @@ pub(super) struct Workflows {
 impl Workflows {
     pub(super) fn add(&mut self, step: &Step, state: &ClusterState) -> Result<(), String> {
         for moved in &step.applied.moves {
-            let Some(number) = state.job(&moved.job).map(|view| view.number) else {
+            let job = state.job(&moved.job);
+            let job =
+                job.filter(|view| matches!(view.spec.event.as_deref(), Some(STEP | WORKFLOW)));
+            let Some(number) = job.map(|view| view.number) else {
                 continue;
             };
             let has_succeeded = moved.status == JobStatus::Complete { code: 0 };
