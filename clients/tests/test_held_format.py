@@ -8,6 +8,7 @@ from harness.installed import CLIENTS
 from harness.scenario import Case, Each
 from harness.spending import Journal, ledger
 from harness.wait import wait_for
+from test_children import App
 
 # A new cluster starts on the newest format, so the node is restored from the release's backup.
 BACKUP = CLIENTS.parent / "crates/replica/tests/fixtures/backups/0.7.0.backup"
@@ -101,8 +102,19 @@ def test_work_in_a_handler_has_its_jobs_tenant(each: Each, cluster):
         wait_for(lambda: ledger(case, quota) == {"acme": 40, None: 5}, "the tenant's bill")
 
 
+def test_value_is_dropped_and_spawn_fails_with_the_cause(each: Each):
+    @each
+    def _(case: Case):
+        app = App(case, "act", limits=[{"type": "queue", "amount": 10}])
+        app.worker()
+        act = app.events["act"]
+        job = act.wait_for(act.submit({"value": 1}))
+        assert job["result"] == "succeeded" and "value" not in job
+        job = act.wait_for(act.submit({"spawn": [app.child()]}))
+        assert job["result"] == "failed" and f"format {FORMAT + 1}" in job["error"]
+
+
 def test_feature_of_the_next_format_fails_with_the_cause(cluster):
-    """No method of the packages needs that format, so the CLI asks for the feature."""
     cluster.api("PUT", "/v1/events/held", {})
     result = cluster.cli("event", "release", "held")
     assert result.returncode != 0
