@@ -26,6 +26,7 @@ const VALUE_FILE_BYTES_MAX: usize = 64 * MIB;
 #[derive(Debug, clap::Args)]
 #[command(
     group = ArgGroup::new("report").required(true).multiple(true).args(["value", "spawn", "cost", "throttled", "no_retry"]),
+    override_usage = "fermata report <OPTIONS>",
     after_help = "\
 Run this inside a command of `fermata worker` or `fermata exec`. It writes the file named by
 FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
