@@ -6,6 +6,8 @@ use std::fmt;
 const PREFIX: &str = "  quotas:";
 
 /// Each counter's name, and its least average per run.
+///
+/// Keep each below a quarter of the measured mean, so that a change of timing or of seeds cannot fail a run.
 const COUNTERS: [(&str, u64); 18] = [
     ("starts", 20),
     ("refunds", 1),
@@ -14,15 +16,15 @@ const COUNTERS: [(&str, u64); 18] = [
     ("overruns", 3),
     ("backoffs", 2),
     ("throttles", 1),
-    ("turns", 5),
+    ("turns", 3),
     ("edits", 2),
     ("permits", 2),
     ("waits", 1),
     ("denials", 2),
-    ("rounds", 1),
-    ("two-gates", 1),
-    ("passes", 2),
-    ("yields", 1),
+    ("rounds", 2),
+    ("two-gates", 2),
+    ("passes", 4),
+    ("yields", 5),
     ("tallies", 5),
     // Only some seeds of one scenario have them, and a test checks one of those.
     ("reruns", 0),

@@ -163,6 +163,12 @@ async fn watch(replica: Replica, node: Node) {
     let mut applied = replica.applied();
     let mut events = replica.events();
     loop {
+        // The entries come first, because a timeline counts the grants that precede each state.
+        while let Ok(event) = events.try_recv() {
+            if let CopyEvent::Applied(entry) = event {
+                node.observer.entry(node.number, &entry);
+            }
+        }
         let status = replica.status();
         let stamp = replica.read(|state| state.stamp().at.us());
         node.observer
@@ -179,11 +185,6 @@ async fn watch(replica: Replica, node: Node) {
             replica.read(|state| node.observer.queues(index, state));
         }
         node.observer.status(status);
-        while let Ok(event) = events.try_recv() {
-            if let CopyEvent::Applied(entry) = event {
-                node.observer.entry(node.number, &entry);
-            }
-        }
         let leadership = replica.leadership();
         node.observer.leads(node.number, &leadership.borrow());
         if applied.changed().await.is_err() {

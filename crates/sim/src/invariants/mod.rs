@@ -172,7 +172,11 @@ impl Observer {
 
     /// Records the result of an entry on a node.
     pub(crate) fn entry(&self, node: u64, entry: &Arc<Applied>) {
-        same_state::entry(&mut self.lock(), node, entry);
+        let mut observed = self.lock();
+        same_state::entry(&mut observed, node, entry);
+        for timeline in observed.timelines.values_mut() {
+            timeline.record_immediate_takes(entry);
+        }
     }
 
     /// Records a node's view of its leadership.

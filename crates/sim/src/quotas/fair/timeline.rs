@@ -6,6 +6,7 @@ use super::plan::{Plan, Tenant};
 use fermata_pool::ClusterState;
 use fermata_pool::job::State;
 use fermata_pool::limits::Style;
+use fermata_pool::outcome::{Applied, JobStatus, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The states of one quota, in log order.
@@ -80,6 +81,27 @@ impl Timeline {
 
     pub(super) fn is_waiting(&self, id: &str) -> bool {
         self.requests.get(id).is_some_and(|it| !it.is_granted)
+    }
+
+    /// Records the takes that passed without waiting. They leave a receipt instead of a job (S119), so no state
+    /// shows them.
+    pub(crate) fn record_immediate_takes(&mut self, applied: &Applied) {
+        for outcome in applied.outcomes.iter().flatten() {
+            if let Outcome::Job(take) = outcome
+                && take.status == (JobStatus::Complete { code: 0 })
+                && let Some(&Request { tenant, cost, .. }) = self.requests.get(&*take.job)
+                && !tenant.needs_slot
+                && !take.repeated
+            {
+                self.requests.remove(&*take.job);
+                let at_us = applied.at.us();
+                self.grants.push(Grant {
+                    tenant,
+                    cost,
+                    at_us,
+                });
+            }
+        }
     }
 
     /// Records the state after an entry that no node had applied before.
