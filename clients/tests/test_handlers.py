@@ -316,7 +316,7 @@ def test_failure_without_both_a_signal_and_a_child_is_ordinary(each: Each, clust
         assert event.wait_for(killed)["code"] == 1
         job = event.running(worker, **{"raise": "bad"})
         worker.process.terminate()
-        worker.wait_for_log("draining 1 jobs")
+        worker.wait_for_log("stop the running jobs (1)")
         event.release()
         assert worker.exit_code() == 0 and cluster.job(job)["code"] == 1
 

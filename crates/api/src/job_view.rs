@@ -200,7 +200,7 @@ pub struct Job {
     /// The ten commonest errors of its children, commonest first; absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub child_failures: Vec<ChildFailures>,
-    /// When its last child is likely to end, at their pace so far.
+    /// When its last child is likely to end, at their pace so far; only in `GET /v1/jobs/{id}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_end_at: Option<Timestamp>,
     /// The pool (S9): `cap:KEY`, `node:NODE@JOB`, `event:ID` or `job:ID`. Absent until the job's

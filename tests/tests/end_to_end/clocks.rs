@@ -55,7 +55,7 @@ async fn make_leader(cluster: &Cluster, node: u64) {
 #[ignore = "needs faketime"]
 async fn f17_skewed_clocks_and_zones_give_the_same_state() {
     let zones = ["Australia/Lord_Howe", "Asia/Kathmandu", "America/St_Johns"];
-    let (mut cluster, _clocks) = start_in_zones(&zones, &[-2, 0, 3]).await;
+    let (cluster, _clocks) = start_in_zones(&zones, &[-2, 0, 3]).await;
     let kinds = [
         json!({"type": "job", "amount": 3, "rate": 2, "window": 1}),
         json!({"type": "job", "rate": 20, "window": 60}),

@@ -66,6 +66,8 @@ pub struct FanOut {
     pub reused: u32,
     /// When the round began.
     pub opened_at: Instant,
+    /// The longest delay among its children, in seconds.
+    pub delay_s_max: u64,
     /// The nominal size of the records, which counts as the parent's.
     pub bytes: u64,
     /// The halves of the UUID from which the IDs of the children count up.

@@ -474,8 +474,7 @@ pub enum Note {
 
 impl Note {
     /// Whether an attempt became active here.
-    #[must_use]
-    pub fn is_confirmation(&self) -> bool {
+    pub(crate) fn is_confirmation(&self) -> bool {
         matches!(self, Note::Confirmed { .. } | Note::ConfirmedInAdvance)
     }
 }

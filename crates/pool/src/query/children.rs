@@ -82,17 +82,18 @@ impl ClusterState {
 
     /// When a parent's last child ends, if they keep their pace so far.
     #[must_use]
-    pub fn expected_end(&self, job: JobNumber) -> Option<Instant> {
+    pub fn expected_end(&self, job: JobNumber, at: Instant) -> Option<Instant> {
         let (_, fan_out) = self.jobs.own_fan_out(job).filter(|(_, it)| it.is_open())?;
         let ended = fan_out.counts.succeeded + fan_out.counts.failed - fan_out.reused;
-        let each_us = self
-            .now()
-            .since_us(fan_out.opened_at)
-            .checked_div(ended.into())?;
-        Some(
-            self.now()
-                .plus_us(each_us.saturating_mul(fan_out.counts.unfinished().into())),
-        )
+        let each_us = at.since_us(fan_out.opened_at).checked_div(ended.into())?;
+        let left_us = each_us.saturating_mul(fan_out.counts.unfinished().into());
+        // A rerun has few delays, if any.
+        let delay_s = if fan_out.round == 0 {
+            fan_out.delay_s_max
+        } else {
+            0
+        };
+        Some(at.plus_us(left_us).max(fan_out.opened_at.plus_s(delay_s)))
     }
 
     /// Whether any child waits to be submitted. It is cheap enough to call after every entry.

@@ -116,7 +116,6 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>, detail: Deta
         }
         State::AwaitsChildren(end) => {
             shown.cancel = end.result.is_err();
-            shown.expected_end_at = cluster_state.expected_end(view.number).map(time);
             show_own_work(&mut shown, end);
         }
     }

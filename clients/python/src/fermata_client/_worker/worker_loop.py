@@ -97,7 +97,7 @@ class WorkerLoop:
         self._signals, self._signalled_at = self._signals + 1, now()
         if self._signals == 1:
             if self._ledger.running:
-                log.warning("draining %d jobs; signal again to stop them", len(self._ledger.running))
+                log.warning("draining; signal again to stop the running jobs (%d)", len(self._ledger.running))
             self.shut_down()
         elif self._signals == 2:
             self.stop("a second signal; signal again to exit at once")

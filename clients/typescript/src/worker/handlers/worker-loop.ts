@@ -231,7 +231,7 @@ export class WorkerLoop {
     this.#signalledAt = now();
     if (++this.#signals === 1) {
       const jobs = this.#calls.size;
-      if (jobs > 0) this.warn(`draining ${jobs} jobs; signal again to stop them`);
+      if (jobs > 0) this.warn(`draining; signal again to stop the running jobs (${jobs})`);
       this.#shutDown();
     } else if (this.#signals === 2) {
       this.#stop("a second signal; signal again to exit at once");

@@ -7,7 +7,7 @@ use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::Attribute;
 use crate::model::command::{CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, Holder};
-use crate::model::job::{CODE_INTERRUPTED, JobNumber, RequeueCause, State};
+use crate::model::job::{CODE_INTERRUPTED, JobNumber, Note, RequeueCause, State};
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::quota::Report;
 use crate::model::validation::truncate;
@@ -82,8 +82,17 @@ impl ClusterState {
 
     /// Makes a starting job active (S13, S87).
     pub(super) fn confirm(&mut self, number: JobNumber, context: &mut ApplyContext) {
+        self.confirm_with(number, |attempt| Note::Confirmed { attempt }, context);
+    }
+
+    pub(super) fn confirm_with(
+        &mut self,
+        number: JobNumber,
+        note: fn(u32) -> Note,
+        context: &mut ApplyContext,
+    ) {
         self.recorder().record_confirmation(number);
-        self.jobs.confirm(number, self.now());
+        self.jobs.confirm(number, note, self.now());
         self.header.stats.confirmed += 1;
         self.notify(number, context);
     }

@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::command::Holder;
-use crate::model::job::{JobNumber, RequeueCause, State};
+use crate::model::job::{JobNumber, Note, RequeueCause, State};
 use crate::model::outcome::{JobStatus, Move, Reason, Refusal};
 
 impl ClusterState {
@@ -18,8 +18,7 @@ impl ClusterState {
         self.schedule(context);
         let mut moves = context.moves[earlier_moves..].iter();
         if let Some(number) = moves.find_map(|it| self.next_job_in(it, &holder.worker)) {
-            self.confirm(number, context);
-            self.jobs.mark_confirmed_in_advance(number);
+            self.confirm_with(number, |_| Note::ConfirmedInAdvance, context);
         }
     }
 

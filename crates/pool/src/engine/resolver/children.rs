@@ -93,7 +93,8 @@ impl Resolver<'_> {
         let (mut request, mut attributes) = child.request.submission(&job_id);
         // Nobody would hold the job of a workflow that needs a caller, so this makes its submission invalid.
         let event = self.gates.definitions.event(&child.request.event);
-        if event.is_some_and(|it| it.event.kind == EventKind::Workflow) {
+        let is_workflow = event.is_some_and(|it| it.event.kind == EventKind::Workflow);
+        if is_workflow {
             request.executor = Some(Executor::Worker);
         }
         let inherited = jobs
@@ -101,12 +102,15 @@ impl Resolver<'_> {
             .iter()
             .filter(|it| it.is_inherited());
         attributes.extend(inherited.cloned().chain([Attribute::Child(id)]));
-        // A run in a shared pool may hold the very slot that its steps' children need.
-        let runs = jobs
-            .enclosing_jobs(parent)
-            .filter(|it| jobs.run(*it).is_some());
-        let mut runs = runs.filter_map(|run| jobs.get(run));
-        let lender = runs.find(|run| jobs.interned(run).rules.cap_key.is_some());
+        // A run may hold the very slot that the child needs: that of a capacity key, or of the child's own workflow.
+        let runs = || {
+            let runs = jobs
+                .enclosing_jobs(parent)
+                .filter(|it| jobs.run(*it).is_some());
+            runs.filter_map(|run| jobs.get(run))
+        };
+        let may_share = is_workflow || runs().any(|run| jobs.interned(run).rules.cap_key.is_some());
+        let lender = runs().next().filter(|_| may_share);
         attributes.extend(lender.map(|run| Attribute::Borrows(Arc::clone(&run.id))));
         Some(ChildSubmission {
             id,

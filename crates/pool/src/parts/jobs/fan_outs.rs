@@ -17,6 +17,7 @@ use alloc::vec::Vec;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::children::{Child, ChildId, ChildRequest, FanOut, FanOutId, Phase};
 use crate::model::job::{End, JobNumber, Note, State};
+use crate::model::limits::DURATION_S_MAX;
 use crate::model::memory::child_bytes;
 use crate::model::outcome::Reason;
 use crate::model::time::Instant;
@@ -98,6 +99,7 @@ impl Jobs {
             (self.tables.children).insert(id.child(fan_out.counts.total), child);
             fan_out.counts.total += 1;
             fan_out.bytes += child_bytes(request);
+            fan_out.delay_s_max = fan_out.delay_s_max.max(request.delay_s.min(DURATION_S_MAX));
         }
         self.resize(id.job, |jobs| jobs.tables.fan_outs.insert(id, fan_out));
     }

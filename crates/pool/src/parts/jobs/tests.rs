@@ -50,7 +50,11 @@ fn indexes_follow_a_job_from_insertion_to_eviction() {
     };
     jobs.start(job, attempt, None);
     assert_eq!(indexed(&mut jobs), (Some(second(9)), 1));
-    jobs.confirm(job, second(6));
+    jobs.confirm(
+        job,
+        |attempt| crate::model::job::Note::Confirmed { attempt },
+        second(6),
+    );
     assert_eq!(indexed(&mut jobs), (None, 1));
 
     jobs.release(job);

@@ -194,8 +194,8 @@ impl Jobs {
         })
     }
 
-    /// Makes a starting job active, which starts its time limit.
-    pub(crate) fn confirm(&mut self, number: JobNumber, now: Instant) {
+    /// Makes a starting job active, which starts its time limit. `note` gets the attempt's number.
+    pub(crate) fn confirm(&mut self, number: JobNumber, note: fn(u32) -> Note, now: Instant) {
         let time_s = self
             .get(number)
             .and_then(|job| self.interner.get(job.spec)?.rules.time_s);
@@ -204,24 +204,10 @@ impl Jobs {
                 attempt.confirmed_at = Some(now);
                 attempt.deadline = time_s.map(|time_s| now.plus_s(time_s.into()));
                 job.state = State::Active(attempt);
-                job.log(
-                    now,
-                    Note::Confirmed {
-                        attempt: job.attempt,
-                    },
-                );
+                job.log(now, note(job.attempt));
             }
         });
         self.begin_attempt_of_run(number);
-    }
-
-    /// Notes that the confirmation just made did not come from the job's worker (S238).
-    pub(crate) fn mark_confirmed_in_advance(&mut self, number: JobNumber) {
-        self.tables.jobs.change(&number, |job| {
-            if let Some(line) = job.meta.last_mut().required() {
-                line.note = Note::ConfirmedInAdvance;
-            }
-        });
     }
 
     /// Makes a job that was confirmed in advance starting again, as if it had never run. The caller then releases it.

@@ -1,6 +1,8 @@
 //! The gate, workers and results of events, pauses, changes to single jobs, schedules,
-//! notifications and workflows (S182–S220).
+//! notifications, workflows and children (S182–S246).
 
+mod child_laws;
+mod children;
 mod chosen_ids;
 mod counts;
 mod dedicated;

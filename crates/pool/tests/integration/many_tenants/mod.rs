@@ -70,7 +70,7 @@ impl Cluster {
         usage.expect("a quota").rates[0].used
     }
 
-    fn change_settings(&mut self, change: impl FnOnce(&mut Settings)) {
+    pub(crate) fn change_settings(&mut self, change: impl FnOnce(&mut Settings)) {
         let mut settings = Box::new(self.state.settings().clone());
         change(&mut settings);
         self.apply(Command::PutSettings {

@@ -207,6 +207,8 @@ fn ordinal(command: &Command) -> usize {
         Command::Declare(_) => 70,
         Command::WorkerBusy { .. } => 71,
         Command::AttemptUnreceived { .. } => 72,
+        Command::Spawn(_) => 73,
+        Command::SubmitChildren { .. } => 74,
     }
 }
 

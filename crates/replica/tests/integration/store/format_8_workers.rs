@@ -34,7 +34,7 @@ pub(super) fn pinned(name: &str, commands: Vec<Command>) -> ClusterState {
     restored_fixture(8, &format!("snapshot-{name}"), state)
 }
 
-fn put(id: &str, event: Event) -> Command {
+pub(super) fn put(id: &str, event: Event) -> Command {
     let event = Box::new(Event {
         id: id.into(),
         enabled: true,
@@ -44,7 +44,7 @@ fn put(id: &str, event: Event) -> Command {
     Command::PutEvent { event, if_revision }
 }
 
-fn submit(id: &str, event: &str) -> Command {
+pub(super) fn submit(id: &str, event: &str) -> Command {
     Command::Submit(Box::new(JobRequest {
         id: id.into(),
         event: Some(event.into()),

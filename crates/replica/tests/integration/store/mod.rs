@@ -28,6 +28,7 @@ mod format_7_nesting;
 mod format_7_replacements;
 mod format_7_triggers;
 mod format_7_workflows;
+mod format_8_children;
 mod format_8_tenants;
 mod format_8_workers;
 mod frozen_fixtures;

@@ -31,6 +31,11 @@ pub(crate) async fn get(
         let view = state.job(&id).filter(|it| visibility.sees_job(state, it))?;
         let mut job = to_api::job(state, &view, Detail::Full(&visibility));
         job.deduplicated = *job.id != *id;
+        if job.child_counts.is_some() {
+            job.expected_end_at = state
+                .expected_end(view.number, app.replica.now())
+                .map(to_api::time);
+        }
         if !job.steps.is_empty() {
             steps::explain_waits(
                 state,

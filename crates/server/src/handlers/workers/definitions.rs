@@ -1,5 +1,7 @@
 //! Worker definitions, drains and departures. Worker polls are in [`super::poll`].
 
+use std::collections::BTreeSet;
+
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
@@ -144,10 +146,10 @@ pub(crate) async fn leave(
         // Draining first keeps a delayed report from taking another job.
         app.propose(deadline, Command::WorkerDraining(holder.clone()))
             .await?;
-        let holds = holds.into_iter().collect();
+        let holds = BTreeSet::from_iter(holds);
         let refunds = app
             .replica
-            .read(|state| drain::unreceived(state, &holder, &holds));
+            .read(|state| drain::unreceived(state, &holder, |it| holds.contains(it)));
         app.propose_all(deadline, refunds).await?;
     }
     // End the abandoned attempts now instead of waiting for the lease to expire.

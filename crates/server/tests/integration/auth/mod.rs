@@ -5,6 +5,7 @@ mod batch;
 mod bindings;
 mod bound_reads;
 mod browsers;
+mod children;
 mod confined_costs;
 mod declarations;
 mod event_controls;

@@ -1,7 +1,5 @@
 //! Turns what a poll says about its worker's drain into commands (S42, S217, S238).
 
-use std::collections::HashSet;
-
 use fermata_api::servers::AttemptRef;
 use fermata_api::servers::{CODE_INTERRUPTED, CompletedAttempt};
 use fermata_pool::ClusterState;
@@ -38,15 +36,15 @@ pub(super) fn commands(
     declines.chain(drain).collect()
 }
 
-/// The commands that refund the attempts which were confirmed in advance and are not in `holds`. The worker must be draining.
+/// The commands that refund the attempts which were confirmed in advance and that the worker does not list. It must be draining.
 pub(in crate::handlers::workers) fn unreceived(
     state: &ClusterState,
     holder: &Holder,
-    holds: &HashSet<AttemptRef>,
+    is_listed: impl Fn(&AttemptRef) -> bool,
 ) -> Vec<Command> {
     let jobs = state.held_by(&holder.worker).map(|view| view.job);
     jobs.filter(|job| {
-        job.is_confirmed_in_advance() && !holds.contains(&attempt_ref(&job.id, job.attempt))
+        job.is_confirmed_in_advance() && !is_listed(&attempt_ref(&job.id, job.attempt))
     })
     .map(|job| Command::AttemptUnreceived {
         job: (*job.id).into(),

@@ -238,7 +238,8 @@ impl AppState {
             .collect();
         // The drain is committed by now, so no further attempt can be confirmed in advance.
         if poll.draining {
-            let unreceived = |state: &_| drain::unreceived(state, &poll.holder, &poll.holds);
+            let unreceived =
+                |state: &_| drain::unreceived(state, &poll.holder, |it| poll.lists(it));
             commands.extend(self.replica.read(unreceived));
         }
         // A rejection means that the attempt has ended in the meantime.

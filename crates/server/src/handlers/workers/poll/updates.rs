@@ -35,6 +35,11 @@ impl Poll {
         })
     }
 
+    /// Whether the worker holds this attempt, or reports its end.
+    pub(super) fn lists(&self, attempt: &AttemptRef) -> bool {
+        self.holds.contains(attempt) || self.ended.contains(attempt)
+    }
+
     /// Returns the attempts that the worker has confirmed and the poll omits, with their confirmation times.
     pub(super) fn unlisted(
         &self,
@@ -49,7 +54,7 @@ impl Poll {
                 }
                 _ => None,
             })
-            .filter(|(active, _)| !self.holds.contains(active) && !self.ended.contains(active))
+            .filter(|(active, _)| !self.lists(active))
             .collect()
     }
 
@@ -95,8 +100,7 @@ impl Poll {
                 _ => continue,
             };
             let offered = attempt_ref(&view.job.id, view.job.attempt);
-            let is_held = self.holds.contains(&offered) || self.ended.contains(&offered);
-            if is_held || actions.is_pending(self.term, &view) {
+            if self.lists(&offered) || actions.is_pending(self.term, &view) {
                 continue;
             }
             params_bytes += view.params.map_or(0, <[u8]>::len);
