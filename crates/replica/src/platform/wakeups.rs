@@ -60,7 +60,7 @@ impl Wakeups {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::time::sleep;
+    use tokio::time::interval;
 
     #[tokio::test(start_paused = true)]
     async fn sleep_ends_at_a_late_heartbeat_or_on_time() {
@@ -70,8 +70,9 @@ mod tests {
         {
             let (wakeups, began) = (Wakeups::new(ms(50)), Instant::now());
             let heartbeats = async {
+                let mut ticks = interval(ms(heartbeats_every));
                 loop {
-                    sleep(ms(heartbeats_every)).await;
+                    ticks.tick().await;
                     wakeups.on_heartbeat();
                 }
             };

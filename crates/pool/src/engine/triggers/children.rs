@@ -52,7 +52,8 @@ impl ClusterState {
         }
         let mut sender = Sender::default();
         // The steps of a child that is a run must be allowed to the key too (S211).
-        let is_run = self.event_graph(&record.request.event).is_some();
+        let of_event = self.definitions.event_attributes(&record.request.event);
+        let is_run = find_attribute!(of_event, Graph).is_some();
         if let Some(key) = find_attribute!(attributes, SubmittedBy).filter(|_| is_run) {
             let with_key = [&attributes[..], &[Attribute::Key(Arc::clone(key))]].concat();
             let allowed = self
