@@ -12,10 +12,15 @@ use super::admin::WORKER_KEY;
 use super::client::{Client, completed, started};
 use crate::protocol::Request;
 
-const ENDINGS: u64 = 8;
+const ENDINGS: usize = 8;
 
 pub(super) async fn run(client: Client) {
-    for ending in (0..).take_while(|_| client.continues()) {
+    let mut was_accepted = [false; ENDINGS];
+    for ending in (0..ENDINGS).cycle().take_while(|_| client.continues()) {
+        // A whole cycle takes most of the overtime, so the endings that a failover has spoiled go first.
+        if client.user.faults_have_ended() && was_accepted[ending] && !client.one_in(8) {
+            continue;
+        }
         client.pause(200..1_000).await;
         let worker = Holder {
             worker: client.new_id().into(),
@@ -27,7 +32,9 @@ pub(super) async fn run(client: Client) {
         if let Some(JobStatus::Starting { attempt, .. }) =
             client.read(|state| state.job_status(&job))
         {
-            execute(&client, &worker, (&job, attempt), ending % ENDINGS).await;
+            let has_all_endings = client.has_format(NEXT_JOBS);
+            let is_accepted = execute(&client, &worker, (&job, attempt), ending).await;
+            was_accepted[ending] |= has_all_endings && is_accepted;
         }
         retire(&client, &worker).await;
         handle_failure(&client, &job).await;
@@ -98,7 +105,13 @@ async fn submit(client: &Client, worker: &str) -> String {
     job
 }
 
-async fn execute(client: &Client, holder: &Holder, (job, attempt): (&str, u32), ending: u64) {
+/// Returns whether every command was accepted.
+async fn execute(
+    client: &Client,
+    holder: &Holder,
+    (job, attempt): (&str, u32),
+    ending: usize,
+) -> bool {
     let start = started(job, attempt, Some(holder));
     let failure = completed(job, attempt, 1, Some(holder));
     let commands = match ending {
@@ -159,8 +172,9 @@ async fn execute(client: &Client, holder: &Holder, (job, attempt): (&str, u32), 
         holder: holder.clone(),
         settings_revision: client.read(|state| state.stored_settings().revision),
     };
+    let mut is_accepted = true;
     for command in [told].into_iter().chain(commands) {
-        client.commit(command).await;
+        is_accepted &= client.commit(command).await.is_some();
     }
     if client.has_format(BUSY_WORKERS) {
         for is_busy in [true, false] {
@@ -168,6 +182,7 @@ async fn execute(client: &Client, holder: &Holder, (job, attempt): (&str, u32), 
             client.commit(Command::WorkerBusy { holder, is_busy }).await;
         }
     }
+    is_accepted
 }
 
 /// Drains a worker, and deletes it once its job has ended.
