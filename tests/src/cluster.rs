@@ -497,7 +497,11 @@ impl Cluster {
                 states.push(node.state_on_disk().await?);
             }
             let status = self.view(self.leader().await).await?;
-            let last = status.nodes.iter().filter_map(|node| node.last_index).max()?;
+            let last = status
+                .nodes
+                .iter()
+                .filter_map(|node| node.last_index)
+                .max()?;
             let are_current = states.iter().all(|(index, _)| *index == last);
             are_current.then_some(states)
         })

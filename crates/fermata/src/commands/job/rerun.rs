@@ -96,6 +96,12 @@ pub(super) async fn run(
                 "note: {id} is part of {whole}, whose rerun repeats only what did not succeed\n"
             ));
         }
+        if job.state.is_final() && !job.has_succeeded() {
+            printer.aside(&format!(
+                "note: this rerun has ended; to try again, rerun {}\n",
+                job.id
+            ));
+        }
         printer.show_next(&job, |printer| view::line(&job, printer))
     })
     .await

@@ -165,7 +165,7 @@ impl Jobs {
             end.value = Some(JobValue::NoRoom);
         } else if bytes > 0 {
             self.resize(parent, |jobs| {
-                jobs.change_fan_out(id.fan_out, |it| it.bytes += bytes)
+                jobs.change_fan_out(id.fan_out, |it| it.bytes += bytes);
             });
         }
         self.end_child(id, end);

@@ -199,7 +199,7 @@ impl Jobs {
             .filter(|(_, it)| it.is_held != is_held)
         {
             self.resize(job, |jobs| {
-                jobs.change_fan_out(id, |it| it.is_held = is_held)
+                jobs.change_fan_out(id, |it| it.is_held = is_held);
             });
         }
     }

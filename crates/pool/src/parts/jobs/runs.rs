@@ -265,7 +265,7 @@ impl Jobs {
                 self.release_reference(job);
             }
             self.change_step(id, |step| {
-                (step.state, step.job) = (StepState::Pending, None)
+                (step.state, step.job) = (StepState::Pending, None);
             });
             self.set_step_output(id, StepOutput::default());
         }

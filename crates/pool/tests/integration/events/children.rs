@@ -165,6 +165,19 @@ fn waiting_parent_holds_no_slot_and_has_no_time_limit() {
 }
 
 #[test]
+fn dedup_and_replacement_treat_a_waiting_parent_as_running() {
+    let mut cluster = cluster(10);
+    let key = || Attribute::DedupKey("k".into());
+    cluster.apply(submit("a1").with(vec![key()]));
+    cluster.fan_out("a1", &[child("b")]);
+    cluster.apply(submit("a2").with(vec![key()]));
+    assert_eq!(&*cluster.state.job("a2").unwrap().job.id, "a2");
+    cluster.apply(submit("a3").with(vec![key(), Attribute::Replace]));
+    cluster.drain_jobs();
+    assert_eq!(cluster.status("a1"), SUCCEEDED);
+}
+
+#[test]
 fn failed_attempt_leaves_no_children_and_a_repeated_part_adds_none() {
     let mut cluster = with_parent(with_retries(), Vec::new());
     cluster.spawn_at("a1", 0, &vec![child("b"); 5]);

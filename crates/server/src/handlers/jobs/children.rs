@@ -181,7 +181,7 @@ fn page(rows: impl Iterator<Item = (u32, Option<Job>)>, limit: Option<u32>) -> P
 
 /// The indexes of the other lists lack the children that have no job.
 fn matches(job: &Job, query: &JobSearch) -> bool {
-    fn allows<T: PartialEq>(wanted: Option<T>, actual: Option<T>) -> bool {
+    fn allows<T: Copy + PartialEq>(wanted: Option<T>, actual: Option<T>) -> bool {
         wanted.is_none() || wanted == actual
     }
     let names = [

@@ -240,7 +240,9 @@ fn plan(
             continue;
         }
         let attributes = state.job_attributes(view.number);
-        let has_run_again = find_attribute!(attributes, RetryOf).is_some() && view.job.attempt > 0;
+        // The rerun of a parent has no attempt of its own.
+        let has_run = view.job.attempt > 0 || state.child_counts(view.number).is_some();
+        let has_run_again = find_attribute!(attributes, RetryOf).is_some() && has_run;
         if find_attribute!(attributes, RetriedAs).is_some() {
             progress.already_retried += 1;
         } else if let Some(newer) = state.superseded_by(view.number) {

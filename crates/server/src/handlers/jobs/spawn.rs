@@ -207,7 +207,11 @@ impl<'a> Spawner<'a> {
             if let Some(refusal) =
                 hidden_refusal(state, &self.visibility_of(key), &request, &HashSet::new())
             {
-                return Err(rejections::refusal(refusal).into());
+                let mut problem = rejections::refusal(refusal);
+                problem
+                    .detail
+                    .push_str(", or the key that submitted the parent may not see it");
+                return Err(problem.into());
             }
             // An admin may have promoted the parent beyond what its key can ask for.
             if let Some(restrictions) = state.restrictions(key).filter(|_| child.priority.is_none())

@@ -70,7 +70,7 @@ impl Children {
             } => {
                 self.tallies
                     .get_mut(&id(job, *attempt)?)?
-                    .has_attempt_succeeded |= *code == 0
+                    .has_attempt_succeeded |= *code == 0;
             }
             _ => {}
         }
