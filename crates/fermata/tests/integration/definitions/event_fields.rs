@@ -21,6 +21,7 @@ fn samples() -> Vec<(&'static str, Value, Value)> {
     let nodes = json!([{"id": "a", "event": "other"}, {"id": "b", "event": "other"}]);
     let scripted = || json!({"type": "workflow", "nodes": nodes});
     let run = || json!({"type": "workflow", "run": "cluster", "nodes": nodes});
+    let chained = || with(&run(), "nodes.after", &json!(["a"]));
     let action = || json!({"on_start": {"url": "http://hook.invalid/a"}});
     let limits = json!([{"type": "queue", "amount": 7}]);
     vec![
@@ -33,6 +34,7 @@ fn samples() -> Vec<(&'static str, Value, Value)> {
         ("node_pools", json!(true), run()),
         ("nodes", nodes.clone(), workflow()),
         ("nodes.after", json!(["a"]), run()),
+        ("nodes.always", json!(true), chained()),
         ("nodes.event", json!("third"), scripted()),
         ("nodes.id", json!("c"), scripted()),
         ("nodes.limits", limits, scripted()),
