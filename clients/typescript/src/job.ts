@@ -114,7 +114,7 @@ export class Job {
     this.code = view.code;
     this.reason = view.reason;
     this.description = view.description;
-    this.error = view.error;
+    this.error = view.error ?? view.error_line;
     this.tenant = view.tenant;
     this.parent = view.parent;
     this.childCounts = view.child_counts;

@@ -90,6 +90,8 @@ export interface JobView {
   description?: string;
   ended_at?: string;
   error?: string;
+  /** What a summary has in place of `error`. */
+  error_line?: string;
   parent?: string;
   reason?: string;
   replaced_by?: string;

@@ -172,9 +172,10 @@ pub struct JobSummary {
     /// Set if it has children.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub child_counts: Option<ChildCounts>,
-    /// Why it failed (S127).
+    /// The `error` of the whole job (S127).
+    // The TypeScript client of 0.7.0 takes a summary with a field `error` for a rejection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
+    pub error_line: Option<String>,
     /// When the job ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Timestamp>,
@@ -208,7 +209,7 @@ impl From<Job> for JobSummary {
             value: job.value,
             value_error: job.value_error,
             tenant: job.tenant,
-            error: job.error,
+            error_line: job.error,
             parent: job.parent,
             child_counts: job.child_counts,
             description: job.description,

@@ -82,6 +82,9 @@ async fn cancelled_jobs_free_the_disk_of_every_idle_node() {
     .await;
     cluster.assert_same_state().await;
     for node in 1..=3 {
+        cluster.kill(node).await;
+    }
+    for node in 1..=3 {
         cluster.start_node(node).await;
     }
     let api = cluster.api(cluster.leader().await);

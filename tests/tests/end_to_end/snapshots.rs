@@ -196,6 +196,9 @@ async fn f22_f07_installed_snapshot_restores_the_exact_state() {
 
     cluster.assert_same_state().await;
     for node in [1, late] {
+        cluster.kill(node).await;
+    }
+    for node in [1, late] {
         cluster.start_node(node).await;
     }
     cluster.leader().await;

@@ -11,7 +11,7 @@ from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._errors import ApiError
 from ._options import integer
-from ._results import ChildCounts, child_counts_of, value_of
+from ._results import ChildCounts, child_counts_of, error_of, value_of
 from ._runtime import now, wait_until
 from ._strict import strict
 
@@ -63,7 +63,7 @@ class _Job:
     @property
     def error(self) -> str | None:
         """Why it did not succeed, in one line."""
-        return self.data.get("error")
+        return error_of(self.data)
 
     @property
     def value(self) -> Any:

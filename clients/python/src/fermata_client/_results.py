@@ -27,6 +27,11 @@ def child_counts_of(data: Json) -> ChildCounts | None:
     return ChildCounts(total=counts["total"], succeeded=counts["succeeded"], failed=counts["failed"])
 
 
+def error_of(data: Json) -> str | None:
+    """A job's summary has it as `error_line`."""
+    return data.get("error") or data.get("error_line")
+
+
 def value_of(data: Json, name: str, cluster_format: int) -> object:
     """Raises unless the value is known, because None would pass for what the handler returned."""
     result = data.get("result")
@@ -34,7 +39,8 @@ def value_of(data: Json, name: str, cluster_format: int) -> object:
         raise FermataError(f"{name} has no value, because it has not ended")
     if result != "succeeded":
         outcome = "failed" if result == "failed" else f"was {result}"
-        raise FermataError(f"{name} {outcome}: {data['error']}" if data.get("error") else f"{name} {outcome}")
+        error = error_of(data)
+        raise FermataError(f"{name} {outcome}: {error}" if error else f"{name} {outcome}")
     if "value_error" in data:
         raise FermataError(f"the value of {name} was not stored: {data['value_error']}")
     if "value" not in data and 0 < cluster_format < VALUES_FORMAT:

@@ -55,7 +55,7 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>) -> JobSummar
             shown.result = result_of(job);
             shown.reason = end.result.err().map(reason);
             shown.description = text(&end.description);
-            shown.error = JobError::of(job).map(|error| error.line);
+            shown.error_line = JobError::of(job).map(|error| error.line);
             (shown.value, shown.value_error) =
                 children::value(cluster_state.job_value(view.number));
             shown.start_index = end.last.as_ref().map(|it| log_place(it.index, it.ordinal));

@@ -3019,8 +3019,8 @@ export interface components {
             /** @description The executor's description of the result. */
             description?: string | null;
             ended_at?: components["schemas"]["Timestamp"] | null;
-            /** @description Why it failed (S127). */
-            error?: string | null;
+            /** @description The `error` of the whole job (S127). */
+            error_line?: string | null;
             /** @description The id. */
             id: string;
             /** @description The job that spawned it (S240). */

@@ -167,6 +167,37 @@ async fn start_jobs(node: &Node, team: &str) {
     }
 }
 
+/// Adds `TEAM-parent`, which waits for a delayed child.
+pub(super) async fn add_parent(node: &Node, team: &str) {
+    let job = json!({"id": "TEAM-parent", "event": "TEAM-solo"});
+    send(node, team, &submitter(team), "POST /v1/jobs", job).await;
+    let child = json!({"event": "TEAM-solo", "params": {"n": "TEAM-child"}, "delay_s": 3600});
+    for (action, body) in [
+        ("started", json!({"attempt": 1})),
+        (
+            "children",
+            json!({"attempt": 1, "offset": 0, "children": [child]}),
+        ),
+        ("completed", json!({"attempt": 1, "code": 0, "children": 1})),
+    ] {
+        let request = format!("POST /v1/jobs/TEAM-parent/{action}");
+        send(node, team, &worker(team), &request, body).await;
+    }
+}
+
+/// Adds `TEAM-run`, with a key of the team that is not bound to events.
+pub(super) async fn add_run(node: &Node, team: &str) {
+    let nodes = json!([{"id": "TEAM-step", "event": "TEAM-solo"}]);
+    let workflow = json!({"type": "workflow", "run": "cluster", "nodes": nodes});
+    send(node, team, ROOT, "PUT /v1/events/TEAM-flow", workflow).await;
+    let unbound = secret(&format!("{team}-unbound"));
+    let key =
+        json!({"id": "TEAM-unbound", "secret": unbound, "role": "submitter", "owner": "TEAM"});
+    send(node, team, ROOT, "POST /v1/keys", key).await;
+    let run = json!({"id": "TEAM-run", "event": "TEAM-flow"});
+    send(node, team, &unbound, "POST /v1/jobs", run).await;
+}
+
 /// What an admin reads of team B, without the fields that change with time or with others' jobs.
 pub(super) async fn state_of_b(node: &Node) -> Vec<Value> {
     let jobs = JOBS.iter().map(|id| format!("jobs/{B}-{id}"));

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 
-use super::teams::{A, B, NOBODY, names, populate, scopes, state_of_b, submitter, worker};
+use super::teams::{
+    A, B, NOBODY, add_parent, add_run, names, populate, scopes, state_of_b, submitter, worker,
+};
 use super::*;
 
 /// Reads in which not even an admin finds a team's name. For any other, the fixture must have one.
@@ -116,7 +118,14 @@ impl<'a> Operation<'a> {
         let is_scope = id["example"].as_str().is_some_and(|it| it.contains(':'));
         let (own, shared) = match is_scope {
             true => (scopes(team), vec!["cap:shared", "cap:plain"]),
-            false => (names(team), vec!["shared"]),
+            false => (
+                [
+                    names(team),
+                    vec![format!("{team}-parent"), format!("{team}-run")],
+                ]
+                .concat(),
+                vec!["shared"],
+            ),
         };
         let shared = shared.into_iter().filter(|_| team == A).map(Into::into);
         own.into_iter().chain(shared).collect()
@@ -348,6 +357,10 @@ async fn no_route_reveals_or_changes_anything_of_another_team() {
     options.metrics_pools = 100;
     let nodes = pair(options.clone(), options).await;
     populate(&nodes[0]).await;
+    for team in [A, B] {
+        add_parent(&nodes[0], team).await;
+        add_run(&nodes[0], team).await;
+    }
     let before = state_of_b(&nodes[0]).await;
     let index = *nodes[0].replica.applied().borrow();
     let mut applied = nodes[1].replica.applied();
