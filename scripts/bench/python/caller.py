@@ -117,7 +117,9 @@ def celery_chord(_url: str) -> None:
 
     for params in turns():
         children = [awaited_task.si(None) for _ in range(params["children"])]
-        assert celery.chord(children)(summary_task.s()).get() == params["children"]
+        # By default, `get` checks every child for an error whenever one ends, which takes quadratic time.
+        result = celery.chord(children)(summary_task.s())
+        assert result.get(follow_parents=False) == params["children"]
 
 
 def limits_hit(url: str) -> None:
