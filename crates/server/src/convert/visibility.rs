@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use fermata_api::problem::ProblemDetails;
 use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::command::Event;
@@ -13,6 +14,8 @@ use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::limits::{Limit, LimitKind};
 use fermata_pool::named_quota::{Quota, pool_of};
 use fermata_pool::query::JobView;
+
+use super::rejections::unknown_job;
 
 /// The names that a list may show, or `None` for all.
 pub(crate) type Names = Option<BTreeSet<String>>;
@@ -66,6 +69,16 @@ impl Visibility {
 
     fn allows(&self, check: impl FnOnce(&Own) -> bool) -> bool {
         self.0.as_ref().is_none_or(check)
+    }
+
+    /// A hidden job gets the same error as one that does not exist.
+    pub(crate) fn find_job<'a>(
+        &self,
+        state: &'a ClusterState,
+        id: &str,
+    ) -> Result<JobView<'a>, ProblemDetails> {
+        let view = state.job(id).filter(|it| self.sees_job(state, it));
+        view.ok_or_else(|| unknown_job(id))
     }
 
     /// A worker also sees the jobs that it is running.

@@ -11,7 +11,7 @@ use fermata_pool::job::State;
 use fermata_pool::named_quota::QuotaUse;
 use fermata_pool::outcome::Refusal;
 
-use crate::convert::rejections::{self, unknown_job};
+use crate::convert::rejections;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
@@ -119,8 +119,7 @@ impl AppState {
     ) -> Result<(), ApiError> {
         let visibility = &principal.visibility();
         let check = |state: &ClusterState, key: &ApiKey| {
-            let view = state.job(job).filter(|it| visibility.sees_job(state, it));
-            let view = view.ok_or_else(|| unknown_job(job))?;
+            let view = visibility.find_job(state, job)?;
             require(
                 state.owns_job(key, view.number),
                 key,
@@ -141,8 +140,7 @@ impl AppState {
     ) -> Result<(), ApiError> {
         let visibility = &principal.visibility();
         let check = |state: &ClusterState, key: &ApiKey| {
-            let view = state.job(job).filter(|it| visibility.sees_job(state, it));
-            let view = view.ok_or_else(|| unknown_job(job))?;
+            let view = visibility.find_job(state, job)?;
             let is_current = attempt.is_none_or(|attempt| attempt == view.job.attempt);
             let is_executor = match (view.spec.executor, view.worker) {
                 (Executor::Caller | Executor::Cluster, _) => state.owns_job(key, view.number),

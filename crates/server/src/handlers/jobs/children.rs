@@ -14,7 +14,6 @@ use fermata_pool::workflow::StepId;
 use http::StatusCode;
 
 use crate::convert::from_api::invalid;
-use crate::convert::rejections::unknown_job;
 use crate::convert::to_api::{self, Detail};
 use crate::convert::visibility::Visibility;
 use crate::convert::{children, steps};
@@ -35,7 +34,7 @@ pub(crate) async fn list(
     Query(query): Query<ChildrenQuery>,
 ) -> Result<Response, ApiError> {
     let page = app.replica.read(|state| {
-        let view = visible_job(state, &visibility, &id)?;
+        let view = visibility.find_job(state, &id)?;
         let parent = match &query.step {
             Some(node) => parent_of_step(state, &view, node)?,
             None => Some(view),
@@ -57,7 +56,7 @@ pub(crate) async fn steps(
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let results = app.replica.read(|state| {
-        let found = steps::readable_steps(state, &visible_job(state, &visibility, &id)?);
+        let found = steps::readable_steps(state, &visibility.find_job(state, &id)?);
         let results =
             found.map_or_default(|(run, positions)| steps::results(state, &run, &positions));
         Ok::<_, ProblemDetails>(results)
@@ -72,7 +71,7 @@ pub(super) fn search(
     parent: &str,
     query: &JobSearch,
 ) -> Result<Page<Job>, ProblemDetails> {
-    let parent = visible_job(state, visibility, parent)?;
+    let parent = visibility.find_job(state, parent)?;
     let matching = |job: Job| Some(job).filter(|job| matches(job, query));
     let Some((_, run)) = state.workflow_run(parent.number) else {
         let all = children_after(state, &parent, query.after.as_deref())?;
@@ -94,15 +93,6 @@ pub(super) fn search(
         )
     });
     Ok(page(jobs, query.limit))
-}
-
-fn visible_job<'a>(
-    state: &'a ClusterState,
-    visibility: &Visibility,
-    id: &str,
-) -> Result<JobView<'a>, ProblemDetails> {
-    let view = state.job(id).filter(|it| visibility.sees_job(state, it));
-    view.ok_or_else(|| unknown_job(id))
 }
 
 fn evicted(whose: &str) -> ProblemDetails {

@@ -78,10 +78,7 @@ impl Runner<'_> {
         app.authorize_cancel(self.principal, &mut self.confirmation, &id)
             .await?;
         let (earlier, job, warning) = app.replica.read(|state| {
-            let view = state
-                .job(&id)
-                .filter(|it| self.visibility.sees_job(state, it));
-            let view = view.ok_or_else(|| unknown_job(&id))?;
+            let view = self.visibility.find_job(state, &id)?;
             let view = steps::job_to_rerun(state, &view);
             self.body_bytes += view.params.map_or(0, <[u8]>::len);
             let earlier = find_attribute!(state.job_attributes(view.number), RetriedAs);
