@@ -37,7 +37,7 @@ export type { Permit } from "./permit";
 export { presets } from "./presets";
 export type { Preset, PresetChoice, PresetName } from "./presets";
 export type { Price, PriceFunction, Prices } from "./prices";
-export type { ChildCounts, Cost, FencingToken, JobResult, JobState } from "./protocol";
+export type { ChildCounts, Cost, FencingToken, JobProgress, JobResult, JobState } from "./protocol";
 export type { ModelUsage } from "./tally";
 export type { Limit, QuotaCounts, Reason, Spending, TenantStatus } from "./tenants";
 export type {

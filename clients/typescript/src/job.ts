@@ -7,6 +7,7 @@ import {
   type ChildCounts,
   type Cost,
   jobPath,
+  type JobProgress,
   type JobResult,
   type JobState,
   type JobView,
@@ -81,7 +82,7 @@ export class Job {
   readonly code: number | undefined;
   /** Why it was aborted, such as `cancelled`. */
   readonly reason: string | undefined;
-  /** The worker's description of the result. */
+  /** The end of its output, or the worker's description of the result. */
   readonly description: string | undefined;
   /** Why it failed, in one line. */
   readonly error: string | undefined;
@@ -90,6 +91,8 @@ export class Job {
   readonly parent: string | undefined;
   /** Set once an attempt that spawned children has succeeded. */
   readonly childCounts: ChildCounts | undefined;
+  /** The latest that it has reported, while it is active. */
+  readonly progress: JobProgress | undefined;
   /** Whether `submit` returned a waiting job with the same `dedupKey`. */
   readonly deduplicated: boolean;
   /** What `submit` logged, such as that it joined a job with other params. */
@@ -118,6 +121,7 @@ export class Job {
     this.tenant = view.tenant;
     this.parent = view.parent;
     this.childCounts = view.child_counts;
+    this.progress = view.progress;
     this.#stored = view;
     this.deduplicated = Boolean(view.deduplicated);
     this.warnings = view.warnings ?? [];

@@ -77,6 +77,12 @@ export interface ChildCounts {
   failed: number;
 }
 
+/** How far a running job has come. `done` may exceed `total`, and `total` may be 0. */
+export interface JobProgress {
+  done: number;
+  total: number;
+}
+
 /** The fields of the HTTP API's job that this package reads. */
 export interface JobView {
   id: string;
@@ -93,6 +99,7 @@ export interface JobView {
   /** What a summary has in place of `error`. */
   error_line?: string;
   parent?: string;
+  progress?: JobProgress;
   reason?: string;
   replaced_by?: string;
   result?: JobResult;

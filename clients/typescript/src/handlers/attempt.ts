@@ -8,6 +8,8 @@ import type { Spawns } from "./spawn";
 /** @internal */
 export interface AttemptListener {
   onRetryReport(retry: boolean): void;
+  onLog(line: string): void;
+  onProgress(done: number, total: number): void;
   /** An error of the job's code that nothing has caught, also after the job's end. */
   onStrayError(error: unknown): void;
   /** A wait for another job has begun or ended. */

@@ -78,6 +78,7 @@ export const CHILD_WINDOW_MS = 1000;
 export type ToHandlers =
   | [type: "run", id: number, call: number, Offer, traceparent: string | undefined]
   | [type: "stop", id: number, call: number, Stop]
+  | [type: "logReleased", id: number, call: number]
   | [type: "halt" | "probe", id: number];
 
 /**
@@ -85,10 +86,13 @@ export type ToHandlers =
  * that has begun. Until then, `failed` can replace a result.
  *
  * `crashed` says that a job, which may have ended, is ending the process.
+ *
+ * `log` and `progress` share the memory of a `SharedLog` or `SharedProgress`.
  */
 export type FromHandlers =
   | [type: "ended", id: number, call: number, Result, cause: Cause | undefined]
   | [type: "retry", id: number, call: number, retry: boolean]
+  | [type: "log" | "progress", id: number, call: number, SharedArrayBuffer]
   | [type: "failed", id: number, call: number, description: string]
   | [type: "settled", id: number, lastCall: number]
   | [type: "crashed", id: number, culprit: [call: number, Result] | undefined]
@@ -97,6 +101,8 @@ export type FromHandlers =
 export const FROM_HANDLERS: ReadonlySet<string> = new Set<FromHandlers[0]>([
   "ended",
   "retry",
+  "log",
+  "progress",
   "failed",
   "settled",
   "crashed",

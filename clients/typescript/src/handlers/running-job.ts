@@ -1,8 +1,9 @@
+import { format } from "node:util";
 import { parseResponse } from "../bigints";
 import { checkCost } from "../cost";
 import { FermataError, shown } from "../errors";
 import { checkBoolean, checkNames } from "../options";
-import type { Cost } from "../protocol";
+import type { Cost, JobProgress } from "../protocol";
 import type { Attempt } from "./attempt";
 import type { Reported } from "./messages";
 import { type SpawnedChild, type SpawnOptions, Spawns } from "./spawn";
@@ -75,6 +76,10 @@ export class RunningJob<Params = AnyParams> {
   readonly firstRun: string | undefined;
   /** What `report` has recorded, in the form of the HTTP API. */
   readonly reported: Reported = {};
+  /** For unit tests: the lines that `log` has recorded. A worker's job sends them instead. */
+  readonly logged: string[] = [];
+  /** For unit tests: the latest `progress`. A worker's job sends it instead. */
+  reportedProgress: JobProgress | undefined;
   readonly #attempt: Attempt | undefined;
   #signal: AbortSignal | undefined;
   #spawns: Spawns | undefined;
@@ -142,6 +147,23 @@ export class RunningJob<Params = AnyParams> {
     this.#spawns.add(event, options);
   }
 
+  /**
+   * Appends a line to the job's output, formatted as by `console.log`. It also works while the event
+   * loop is blocked, and does nothing once the handler has returned.
+   */
+  log(...values: unknown[]): void {
+    if (!this.#attempt) this.logged.push(format(...values).toWellFormed());
+    else if (!this.#attempt.hasReturned) this.#attempt.listener.onLog(format(...values));
+  }
+
+  /** Shows that `done` of `total` units are done. It sends no request, so a tight loop may call it. */
+  progress(done: number, total: number): void {
+    checkCount("done", done);
+    checkCount("total", total);
+    if (!this.#attempt) this.reportedProgress = { done, total };
+    else if (!this.#attempt.hasReturned) this.#attempt.listener.onProgress(done, total);
+  }
+
   /** Throws `JobStopped` once the job must stop. It also works while the event loop is blocked. */
   check(): void {
     this.#attempt?.check();
@@ -179,6 +201,12 @@ export class RunningJob<Params = AnyParams> {
     this.reported.retry = retry;
     this.#attempt?.listener.onRetryReport(retry);
   }
+}
+
+function checkCount(name: string, count: number): void {
+  if (Number.isSafeInteger(count) && count >= 0) return;
+  const message = `invalid ${name}: got ${shown(count)}, expected an integer from 0 to 2^53 - 1`;
+  throw typeof count === "number" ? new RangeError(message) : new TypeError(message);
 }
 
 function delayS(throttled: number | string): number {

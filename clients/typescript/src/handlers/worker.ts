@@ -16,8 +16,10 @@ import { now } from "../time";
 import { Attempt, currentAttempt } from "./attempt";
 import { Children, isChildError } from "./children";
 import { describe, guarded } from "./describe";
+import { Logs } from "./logs";
 import {
   type Cause,
+  type FromHandlers,
   type Offer,
   type Result,
   SharedStopState,
@@ -25,6 +27,7 @@ import {
 } from "./messages";
 import { checkWorker, type Handler, type WorkerOptions } from "./options";
 import { RunningJob } from "./running-job";
+import { SharedProgress } from "./shared-progress";
 import { readSteps } from "./steps";
 import { monitorStrayErrors } from "./stray-errors";
 import { encodeValue } from "./value";
@@ -45,6 +48,7 @@ export class Worker {
   readonly #stopState = new SharedStopState();
   readonly #children = new Children();
   readonly #calls = new Map<number, Call>();
+  readonly #logs = new Logs((call, memory) => postNow(["log", this.#id!, call, memory]));
   readonly #waiting: WaitingHandlers;
   /** The ID of its operation on the worker thread, once it runs. */
   #id: number | undefined;
@@ -163,6 +167,7 @@ export class Worker {
       const scope = new AsyncResource("FermataJob");
       void scope.runInAsyncScope(() => this.#call(reply[2], reply[3], reply[4]));
     } else if (reply[0] === "stop") this.#calls.get(reply[2])?.attempt.stop(reply[3]);
+    else if (reply[0] === "logReleased") this.#logs.release(reply[2]);
     else if (reply[0] === "probe") this.#settle();
     else if (reply[0] === "warning") this.#session.warn(reply[2]);
     // The exit listener then blocks every handler, while the worker thread reports their jobs.
@@ -204,11 +209,14 @@ export class Worker {
   #prepare(call: number, offer: Offer, traceparent: string | undefined): Call {
     const { job: id, event, params, tenant, scheduled_at: due, first_run: firstRun } = offer;
     const readStop = () => this.#stopState.stopOf(call, now());
+    let progress: SharedProgress | undefined;
     const attempt: Attempt = new Attempt(id, traceparent, readStop, {
-      onRetryReport: (retry) => {
-        post(["retry", this.#id!, call, retry]);
-        // The handler may go on to block the event loop.
-        flush();
+      onRetryReport: (retry) => postNow(["retry", this.#id!, call, retry]),
+      onLog: (line) => this.#logs.append(call, line),
+      onProgress: (done, total) => {
+        const isFirst = !progress;
+        (progress ??= new SharedProgress()).set(done, total);
+        if (isFirst) postNow(["progress", this.#id!, call, progress.memory]);
       },
       onStrayError: (error) => this.#onStrayError(call, offer, error),
       onJobWait: (change) => {
@@ -273,6 +281,12 @@ export class Worker {
     post(["ended", this.#id!, call, { ...job.reported, ...result }, cause]);
     this.#settle();
   }
+}
+
+/** Does not wait for the end of the tick, because the handler may go on to block the event loop. */
+function postNow(message: FromHandlers): void {
+  post(message);
+  flush();
 }
 
 /** Passes a variable on to this process's commands, by which Linux shows those whose parent has ended. */

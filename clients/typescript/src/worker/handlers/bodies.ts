@@ -4,18 +4,22 @@ import type { Result } from "../../handlers/messages";
 /** The cluster accepts 8 MiB in a request, but a proxy often only 1 MiB. */
 export const PART_BYTES_MAX = 768 * 1024;
 
+/** The size of the parts of a result that can be large, as JSON. */
+export const variableBytes = ({ value, description }: Result) =>
+  (value ? Buffer.byteLength(value) : 0) +
+  (description ? Buffer.byteLength(JSON.stringify(description)) : 0);
+
 /** Splits items into parts for one request each. */
 export function* inParts<T>(
   items: Iterable<T>,
   countMax: number,
-  jsonOf: (item: T) => string | undefined,
+  bytesOf: (item: T) => number,
 ): Generator<T[], undefined> {
   let part: T[] = [];
   let bytes = 0;
   for (const item of items) {
     part.push(item);
-    const json = jsonOf(item);
-    if (json) bytes += Buffer.byteLength(json);
+    bytes += bytesOf(item);
     if (part.length < countMax && bytes < PART_BYTES_MAX) continue;
     yield part;
     [part, bytes] = [[], 0];

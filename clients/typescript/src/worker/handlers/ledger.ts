@@ -1,10 +1,9 @@
 // Tracks each attempt from its offer until its completion is acknowledged.
 import type { Offer, Result, Stop } from "../../handlers/messages";
 import { ABORTED, type Signal } from "../signal";
-import { inParts, PART_BYTES_MAX } from "./bodies";
+import { inParts, PART_BYTES_MAX, variableBytes } from "./bodies";
 import type { Parents } from "./descendants";
 
-/** Keeps a poll within the cluster's limit on a body, even if every result has a long description. */
 const COMPLETIONS_MAX = 256;
 
 export interface Reference {
@@ -29,7 +28,7 @@ export interface Completion extends Reference, Omit<Result, "spawned"> {
 
 /** Splits completions into those of one poll each. */
 export const inPolls = (completions: Iterable<Completion>) =>
-  inParts(completions, COMPLETIONS_MAX, (it) => it.value);
+  inParts(completions, COMPLETIONS_MAX, variableBytes);
 
 export const keyOf = ({ job, attempt }: Reference) => `${attempt} ${job}`;
 const referenceTo = ({ job, attempt }: Reference) => ({ job, attempt });
@@ -53,6 +52,9 @@ export class Ledger {
   readonly #sent = new Set<string>();
   /** Attempts that began and will get no result. The cluster might refund one that is not listed. */
   readonly #abandoned: Reference[] = [];
+
+  /** `onForgotten` learns of each completion that is acknowledged or dropped. */
+  constructor(private readonly onForgotten: (key: string) => void) {}
 
   get isEmpty(): boolean {
     return this.offers.size + this.running.size + this.ended.size === 0;
@@ -82,10 +84,13 @@ export class Ledger {
     return running?.attempt === attempt ? running : undefined;
   }
 
+  has(attempt: Reference): boolean {
+    const key = keyOf(attempt);
+    return this.offers.has(key) || this.ended.has(key) || this.runningOf(attempt) !== undefined;
+  }
+
   addOffer(offer: Offer): void {
-    const key = keyOf(offer);
-    if (this.offers.has(key) || this.ended.has(key) || this.runningOf(offer)) return;
-    this.offers.set(key, offer);
+    if (!this.has(offer)) this.offers.set(keyOf(offer), offer);
   }
 
   /** Whether a confirmed offer is new, and no handler of its job still runs. */
@@ -130,7 +135,7 @@ export class Ledger {
     for (const [key, result] of this.ended) {
       if (completed.length === COMPLETIONS_MAX || bytes >= PART_BYTES_MAX) break;
       if (!this.#isDue(key)) continue;
-      if (result.value) bytes += Buffer.byteLength(result.value);
+      bytes += variableBytes(result);
       this.#sent.add(key);
       const takesNext = mayTakeNext && this.#takingNext.has(key);
       completed.push(takesNext ? { ...result, take_next: true } : result);
@@ -174,7 +179,7 @@ export class Ledger {
 
   forget(key: string): void {
     this.takeOffer(key);
-    this.ended.delete(key);
+    if (this.ended.delete(key)) this.onForgotten(key);
     this.#sent.delete(key);
     this.#takingNext.delete(key);
     this.withheld.delete(key);

@@ -1,7 +1,7 @@
 // Sends a worker's polls, and keeps its lease.
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Offer, WorkerSettings } from "../../handlers/messages";
-import { decodeError } from "../../protocol";
+import { type ApiRequest, decodeError } from "../../protocol";
 import { now } from "../../time";
 import { type Answer, isSuccess, rejection } from "../answer";
 import { USABLE_SHARE } from "../renewal";
@@ -9,7 +9,8 @@ import { Failure, RESPONSE_MS } from "../retry";
 import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
 import { pollBody } from "./bodies";
-import { keyOf, type Ledger, type Reference } from "./ledger";
+import { type Completion, inPolls, keyOf, type Ledger, type Reference } from "./ledger";
+import type { Follow, Live } from "./live";
 import { workerPath, type Warn } from "./registration";
 
 const WAIT_MS_MAX = 10_000;
@@ -37,6 +38,7 @@ export interface PollResponse {
   started: AttemptResult[];
   completed: AttemptResult[];
   stop: (Reference & { reason: string })[];
+  follow?: Follow[];
   traceparents?: Record<string, string>;
   drain?: boolean;
   standby?: boolean;
@@ -89,6 +91,7 @@ export class Polls {
     private readonly settings: WorkerSettings,
     readonly workerId: string,
     private readonly ledger: Ledger,
+    private readonly live: Live,
     private readonly listener: Listener,
   ) {}
 
@@ -112,9 +115,21 @@ export class Polls {
     return this.sender.format >= STATUS_FORMAT;
   }
 
-  body(): object {
+  /** The polls that another process sends for this one, without reading their responses. */
+  finalReports(completions: Completion[]): ApiRequest[] {
+    return [...inPolls(completions)].flatMap((completed) => {
+      const { output } = this.live.takeFields(completed);
+      // A rejection of the output must not lose the completions, and repeating them is harmless.
+      const variants = output ? [{ output }, {}] : [{}];
+      return variants.map((fields) => this.#request({ ...fields, wait_ms: 0 }, completed));
+    });
+  }
+
+  #request(fields: object, completed: Completion[] | undefined): ApiRequest {
     const { incarnation } = this;
-    return { incarnation, number: ++this.#number, holds: this.ledger.holds(), ...this.#status() };
+    const own = { incarnation, number: ++this.#number, holds: this.ledger.holds() };
+    const body = pollBody({ ...own, ...this.#status(), ...fields }, completed);
+    return { method: "POST", path: `${workerPath(this.workerId)}/poll`, body };
   }
 
   /** Whether the worker takes jobs, and what the cluster must do if it is killed during its drain. */
@@ -157,19 +172,24 @@ export class Polls {
     const status = JSON.stringify(this.#status());
     const canBegin = !this.isDraining && !this.isBusy && now() < this.usableUntil;
     const reports = isReport ? this.ledger.reports(canBegin && this.acceptsStatus) : undefined;
-    const body = pollBody(
-      { ...this.body(), started: reports?.started, wait_ms: waitMs },
-      reports?.completed,
-    );
+    const live = this.live.takeFields(reports?.completed);
+    const fields = { started: reports?.started, wait_ms: waitMs, ...live };
+    const request = this.#request(fields, reports?.completed);
     // A report waits for a commit.
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
     const responseMs = intervalMs ? Math.min(timeoutMsMax, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
-    const answer = await this.sender.attempt(
-      { method: "POST", path: `${workerPath(this.workerId)}/poll`, body },
-      { signal, responseMs: waitMs + responseMs, isLongPoll: waitMs > 0 },
-    );
+    const answer = await this.sender.attempt(request, {
+      signal,
+      responseMs: waitMs + responseMs,
+      isLongPoll: waitMs > 0,
+    });
     if (answer instanceof Failure) return this.#noteFailure(answer.message);
     this.epoch = answer.epoch;
+    if (live.output && [400, 413].includes(answer.status)) {
+      // The output may be the only cause, so the repeat has the same completions.
+      this.live.forgetFollows();
+      return true;
+    }
     if (!isSuccess(answer)) return this.#onRejection(answer, reports?.completed ?? []);
     const response = answer.body as PollResponse;
     if (!this.#renew(response, answer.sentAt)) return false;
@@ -185,6 +205,11 @@ export class Polls {
     const bringsJobs = response.launches.length + response.started.length > 0;
     const quietUntil = bringsJobs ? now() + QUIET_MS : -Infinity;
     this.#longPollAt = isReport ? quietUntil : Math.max(this.#longPollAt, quietUntil);
+    if (response.follow?.length) {
+      this.live.follow(response.follow);
+      this.#longPollAt = -Infinity;
+      return true;
+    }
     return hasChanges || isFirstResponse || wasFailing || isStatusReport;
   }
 

@@ -8,19 +8,16 @@ import type { Sender } from "../sender";
 import { Signal } from "../signal";
 import { inParts, withJson } from "./bodies";
 import { type Completion, keyOf, type Ledger } from "./ledger";
+import type { Live } from "./live";
 import type { Warn } from "./registration";
 
 const PART_CHILDREN_MAX = 1000;
-
-/** Only a success has a value. */
-function fail(completion: Completion, code: number, description: string): void {
-  Object.assign(completion, { code, description, value: undefined, value_error: undefined });
-}
 
 export class Uploads {
   constructor(
     private readonly sender: Sender,
     private readonly ledger: Ledger,
+    private readonly live: Live,
     private readonly wake: () => void,
     private readonly warn: Warn,
   ) {}
@@ -32,7 +29,7 @@ export class Uploads {
     this.ledger.uploading.set(key, signal);
     try {
       let offset = 0;
-      for (const part of inParts(children, PART_CHILDREN_MAX, (json) => json)) {
+      for (const part of inParts(children, PART_CHILDREN_MAX, (json) => Buffer.byteLength(json))) {
         const body = withJson({ attempt, offset }, "children", `[${part.join()}]`);
         const request = { method: "POST", path: `${jobPath(job)}/children`, body } as const;
         const answer = await this.sender.send(request, { signal, epoch, persistMs: Infinity });
@@ -44,7 +41,7 @@ export class Uploads {
     } catch (error) {
       if (signal.reason) return;
       const description = `cannot spawn: ${messageOf(error)}`;
-      fail(completion, 1, description);
+      this.#fail(completion, 1, description);
       this.warn(`job ${job} failed: ${description}`);
     }
     this.ledger.uploading.delete(key);
@@ -54,7 +51,13 @@ export class Uploads {
   /** Interrupts the attempt. Returns false if it has no upload. */
   stop(key: string, stop: Stop): boolean {
     const completion = this.ledger.endUpload(key);
-    if (completion) fail(completion, CODE_INTERRUPTED, `stopped: ${STOP_REASONS[stop]}`);
+    if (completion) this.#fail(completion, CODE_INTERRUPTED, `stopped: ${STOP_REASONS[stop]}`);
     return completion !== undefined;
+  }
+
+  #fail(completion: Completion, code: number, description: string): void {
+    // Only a success has a value.
+    Object.assign(completion, { code, description, value: undefined, value_error: undefined });
+    this.live.finish(completion);
   }
 }

@@ -12,9 +12,9 @@ import type {
   ToHandlers,
   WorkerSettings,
 } from "../../handlers/messages";
-import { CHILD_WINDOW_MS, CODE_INTERRUPTED } from "../../handlers/messages";
+import { CHILD_WINDOW_MS } from "../../handlers/messages";
 import { forHandler, SharedStopState, STOP_REASONS } from "../../handlers/messages";
-import { type ApiRequest, VALUES_FORMAT } from "../../protocol";
+import type { ApiRequest } from "../../protocol";
 import { now } from "../../time";
 import { bodyOf } from "../answer";
 import { ENDED_CODES } from "../renewal";
@@ -22,12 +22,13 @@ import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
 import { until } from "../tasks";
 import { Admission, BLOCKED_MS } from "./admission";
-import { pollBody } from "./bodies";
 import type { ForcedExit } from "./forced-exit";
-import { inPolls, keyOf, Ledger, type Reference, type Running } from "./ledger";
+import { keyOf, Ledger, type Reference, type Running } from "./ledger";
+import { Live } from "./live";
 import { Orphans } from "./orphans";
 import { type AttemptResult, type PollResponse, Polls } from "./polls";
 import { register, workerPath, type Warn } from "./registration";
+import { completionOf, hasSucceeded, isOwn, resultAtExit } from "./results";
 import { Unsettled } from "./unsettled";
 import { Uploads } from "./uploads";
 
@@ -44,18 +45,8 @@ const LINGER_MS = 1;
 /** A wrapper such as npm forwards a signal, so that it arrives twice. */
 const DEBOUNCE_MS = 200;
 
-/** The cluster has not asked for these. */
-const isOwn = (stop: Stop) => stop === "shutdown" || stop === "lease";
-
-function resultAtExit({ stop, declinesRetry }: Running): Result {
-  const description = stop
-    ? "the handler did not stop, so its worker exited"
-    : "the process exited";
-  return { code: 1, description, retry: declinesRetry ? false : undefined };
-}
-
 export class WorkerLoop {
-  readonly #ledger = new Ledger();
+  readonly #ledger = new Ledger((key) => this.#live.forget(key));
   readonly #admission = new Admission(this.#ledger, () => this.post(["probe", this.id]));
   readonly #unsettled = new Unsettled((call, result, cause) => {
     const end = () => {
@@ -66,6 +57,7 @@ export class WorkerLoop {
     if (atRisk?.size && !this.#isExiting) this.#orphans.end(atRisk, end);
     else end();
   });
+  readonly #live: Live;
   readonly #orphans: Orphans;
   readonly #uploads: Uploads;
   readonly #stopState: SharedStopState;
@@ -105,7 +97,8 @@ export class WorkerLoop {
   ) {
     this.#stopState = new SharedStopState(memory);
     this.#orphans = new Orphans(forcedExit.settings.ancestorMark);
-    this.#uploads = new Uploads(sender, this.#ledger, () => this.#wake(), warn);
+    this.#live = new Live(this.#ledger, sender, (call) => post(["logReleased", id, call]));
+    this.#uploads = new Uploads(sender, this.#ledger, this.#live, () => this.#wake(), warn);
   }
 
   receive(message: FromHandlers): void {
@@ -114,6 +107,11 @@ export class WorkerLoop {
         return this.#unsettled.add(message[2], message[3], message[4]);
       case "failed":
         return this.#unsettled.fail(message[2], message[3]);
+      case "log":
+      case "progress": {
+        const running = this.#calls.get(message[2]);
+        return running && this.#live.attach(message[0], running, message[3]);
+      }
       case "crashed":
         this.#crash = { culprit: message[2] };
         return;
@@ -147,7 +145,8 @@ export class WorkerLoop {
       if (error !== ABORTED) throw error;
     });
     if (!workerId) return;
-    const polls = (this.#polls = new Polls(this.sender, this.settings, workerId, this.#ledger, {
+    const { sender, settings } = this;
+    const polls = (this.#polls = new Polls(sender, settings, workerId, this.#ledger, this.#live, {
       apply: (response, forgotten) => this.#apply(response, forgotten),
       register: () => define(workerId),
       wake: () => this.#wake(),
@@ -276,11 +275,9 @@ export class WorkerLoop {
       const requeue = requeueInterrupted && isOwn(running.stop ?? "shutdown");
       return { job: running.job, attempt: running.attempt, ...resultAtExit(running), requeue };
     });
+    for (const completion of interrupted) this.#live.finish(completion);
     this.#stopUploads();
-    const reports = inPolls([...this.#ledger.ended.values(), ...interrupted]).map((completed) => {
-      const body = pollBody({ ...polls.body(), wait_ms: 0 }, completed);
-      return { method: "POST", path: `${workerPath(polls.workerId)}/poll`, body } as const;
-    });
+    const reports = polls.finalReports([...this.#ledger.ended.values(), ...interrupted]);
     this.#killAt = Infinity;
     void this.forcedExit.killAndReport([...reports, this.#leaveRequest()], polls.killedBy);
   }
@@ -447,32 +444,19 @@ export class WorkerLoop {
   #onEnd(call: number, result: Result, cause: Cause | undefined): void {
     const running = this.#calls.get(call);
     if (!running) return;
-    const { job, attempt } = running;
     this.#remove(running);
     const interruptedBy = cause === "child" ? undefined : cause;
-    if (interruptedBy && result.code === 0) {
-      result.code = CODE_INTERRUPTED;
-      result.description = `stopped: ${STOP_REASONS[interruptedBy]}`;
-    } else if (result.throttled && result.code === 0) {
-      // It is the job's error if the cluster cannot requeue it.
-      result.description = "refused by the vendor";
-    }
     const key = keyOf(running);
-    const hasSucceeded = result.code === 0 && !result.throttled;
-    const { spawned } = result;
-    const completion = { job, attempt, ...result };
-    if (spawned) delete completion.spawned;
-    if (!hasSucceeded || this.sender.format < VALUES_FORMAT) {
-      completion.value = completion.value_error = undefined;
-    }
+    const completion = completionOf(running, result, interruptedBy, this.sender.format);
+    this.#live.finish(completion);
     this.#ledger.ended.set(key, completion);
     if (running.isStale) this.#ledger.forget(key);
     else if (interruptedBy && isOwn(interruptedBy)) this.#interrupt(key);
     else if (cause === "child" && (!running.stop || isOwn(running.stop))) {
       if (this.#isShuttingDown) this.#interrupt(key);
       else this.#ledger.withheld.set(key, now() + CHILD_WINDOW_MS);
-    } else if (spawned && hasSucceeded)
-      void this.#uploads.send(completion, spawned, this.#polls.epoch);
+    } else if (result.spawned && hasSucceeded(completion))
+      void this.#uploads.send(completion, result.spawned, this.#polls.epoch);
   }
 
   #stopUploads(): void {

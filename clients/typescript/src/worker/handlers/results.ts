@@ -1,0 +1,37 @@
+// Turns the end of a handler into its attempt's completion.
+import { CODE_INTERRUPTED, type Result, type Stop, STOP_REASONS } from "../../handlers/messages";
+import { VALUES_FORMAT } from "../../protocol";
+import type { Completion, Reference, Running } from "./ledger";
+
+/** The cluster has not asked for these. */
+export const isOwn = (stop: Stop) => stop === "shutdown" || stop === "lease";
+
+export const hasSucceeded = ({ code, throttled }: Completion) => code === 0 && !throttled;
+
+export function resultAtExit({ stop, declinesRetry }: Running): Result {
+  const description = stop
+    ? "the handler did not stop, so its worker exited"
+    : "the process exited";
+  return { code: 1, description, retry: declinesRetry ? false : undefined };
+}
+
+export function completionOf(
+  { job, attempt }: Reference,
+  result: Result,
+  interruptedBy: Stop | undefined,
+  format: number,
+): Completion {
+  const completion = { job, attempt, ...result };
+  if (result.spawned) delete completion.spawned;
+  if (interruptedBy && result.code === 0) {
+    completion.code = CODE_INTERRUPTED;
+    completion.description = `stopped: ${STOP_REASONS[interruptedBy]}`;
+  } else if (result.throttled && result.code === 0) {
+    // It is the job's error if the cluster cannot requeue it.
+    completion.description = "refused by the vendor";
+  }
+  if (!hasSucceeded(completion) || format < VALUES_FORMAT) {
+    completion.value = completion.value_error = undefined;
+  }
+  return completion;
+}
