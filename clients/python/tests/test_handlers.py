@@ -11,7 +11,7 @@ from conftest import wait_for
 
 from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
 from fermata_client._worker import options
-from fermata_client._worker.errors import describe
+from fermata_client._worker.errors import TRACEBACK_BYTES_MAX, describe
 from fermata_client._worker.handlers import Execution, Threads
 from fermata_client._worker.tasks import Tasks
 
@@ -113,14 +113,14 @@ def caused(error, cause):
         (ValueError(), "ValueError"),
         (caused(OSError("a"), caused(TypeError("b"), KeyError("c"))), "OSError: a, caused by KeyError: 'c'"),
         (KeyError("a"), "KeyError: 'a'"),
-        (ValueError("first\nsecond" + "é" * 9000), "ValueError: first"),
+        (ValueError("first\nsecond" + "é" * 90_000), "ValueError: first"),
         (ValueError("\ud800"), "ValueError: ?"),
         (SyntaxError("bad", ("a.py", 1, 1, "x =")), "SyntaxError: bad"),
     ],
 )
 def test_description_fits_and_ends_with_the_exception(error, line):
     description = describe(error)
-    assert description.splitlines()[-1] == line and len(description.encode()) <= 4096
+    assert description.splitlines()[-1] == line and len(description.encode()) <= TRACEBACK_BYTES_MAX
 
 
 class BadAttributes(Exception):

@@ -6,7 +6,7 @@ import inspect
 import pytest
 
 import fermata_client
-from fermata_client import Fermata, RunningJob, presets
+from fermata_client import Fermata, JobLogHandler, RunningJob, presets
 
 EXPORTS = [getattr(module, name) for module in (fermata_client, presets) for name in module.__all__]
 CLASSES = {it for it in EXPORTS if inspect.isclass(it) and it.__module__.startswith("fermata_client")}
@@ -15,6 +15,8 @@ METHODS = {
     for cls in sorted(CLASSES, key=str)
     for name, method in inspect.getmembers(cls, inspect.isfunction)
     if not issubclass(cls, Exception) and (name in ("__init__", "__call__") or not name.startswith("_"))
+    # Its methods are those of the standard library.
+    if cls is not JobLogHandler
     # Its keywords are the quota's units.
     if name != "settle"
 }

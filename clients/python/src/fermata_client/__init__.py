@@ -6,10 +6,11 @@ from ._errors import ApiError, FermataError, JobStopped, LeaseLost, QueueFull, Q
 from ._fencing import FencingToken
 from ._inline_limits import InlineLimit, JobLimit, QueueLimit, RateLimit, RetryLimit, TimeLimit
 from ._job import AsyncJob, Job
+from ._log_handler import JobLogHandler
 from ._options import NO_TENANT
 from ._permit import AsyncPermit, Permit
 from ._quota import AsyncQuota, Quota
-from ._results import ChildCounts
+from ._results import ChildCounts, JobProgress
 from ._running_job import RunningJob
 from ._steps import Step
 from ._submission import WorkflowStep
@@ -34,6 +35,8 @@ __all__ = [
     "InlineLimit",
     "Job",
     "JobLimit",
+    "JobLogHandler",
+    "JobProgress",
     "JobStopped",
     "LeaseLost",
     "Limit",

@@ -7,6 +7,7 @@ from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from ._errors import JobStopped
+from ._output import Output, OutputBuffer
 from ._runtime import now
 
 T = TypeVar("T")
@@ -37,6 +38,9 @@ class Attempt:
         self.has_subtasks = False
         self.subtask_error: BaseException | None = None
         """It fails the job, whether or not the handler awaits that task."""
+        self.buffer = OutputBuffer()
+        self.output: Output = self.buffer
+        """The buffer, except while the handler runs in a child process."""
 
     def stop(self, reason: str) -> None:
         if self.stop_reason is None:
@@ -47,6 +51,10 @@ class Attempt:
     def end(self) -> None:
         """A task that outlives the handler does not depend on the worker's lease."""
         self.has_ended, self.usable_until = True, lambda: math.inf
+        self.output.close()
+
+    def log(self, text: str) -> None:
+        self.output.write(f"{text}\n".encode(errors="replace"))
 
     def count_job_wait(self, change: int) -> None:
         self.job_waits += change

@@ -11,7 +11,7 @@ from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._errors import ApiError
 from ._options import integer
-from ._results import ChildCounts, child_counts_of, error_of, value_of
+from ._results import ChildCounts, JobProgress, child_counts_of, error_of, progress_of, value_of
 from ._runtime import now, wait_until
 from ._strict import strict
 
@@ -83,6 +83,11 @@ class _Job:
     def child_counts(self) -> ChildCounts | None:
         """Set once an attempt that spawned children has succeeded."""
         return child_counts_of(self.data)
+
+    @property
+    def progress(self) -> JobProgress | None:
+        """Set while it is active and has reported any. `client.job(id)` reads it anew."""
+        return progress_of(self.data)
 
     @property
     def deduplicated(self) -> bool:

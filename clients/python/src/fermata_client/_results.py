@@ -27,6 +27,21 @@ def child_counts_of(data: Json) -> ChildCounts | None:
     return ChildCounts(total=counts["total"], succeeded=counts["succeeded"], failed=counts["failed"])
 
 
+@strict
+@dataclass(frozen=True, kw_only=True)
+class JobProgress:
+    """What a running job has last reported. `done` may exceed `total`, and `total` may be 0."""
+
+    done: int
+    total: int
+
+
+def progress_of(data: Json) -> JobProgress | None:
+    if not (progress := data.get("progress")):
+        return None
+    return JobProgress(done=progress["done"], total=progress["total"])
+
+
 def error_of(data: Json) -> str | None:
     """A job's summary has it as `error_line`."""
     return data.get("error") or data.get("error_line")

@@ -8,18 +8,22 @@ import time
 from collections.abc import Mapping
 from datetime import datetime
 from types import EllipsisType
-from typing import Any, TypeVar
+from typing import Any, SupportsFloat, TypeVar
 
 from . import _costs
 from ._attempt import Attempt
 from ._call import Json, present
 from ._options import DURATION_MAX_S, boolean
 from ._refusals import http_date
+from ._results import JobProgress
 from ._spawned import Spawned, encode_child
 from ._steps import Steps
 from ._strict import strict
 
 C = TypeVar("C", bound=type)
+
+# The largest integer that every JSON parser keeps exact.
+COUNT_MAX = 2**53 - 1
 
 
 def _noting_spawn_errors(cls: C) -> C:
@@ -90,6 +94,28 @@ class RunningJob:
         """For unit tests: what `spawn` has recorded, in the form of the HTTP API."""
         return [json.loads(child) for child in self._spawned.children]
 
+    @property
+    def logged(self) -> list[str]:
+        """For unit tests: the lines in the last 256 KiB that `log` has recorded."""
+        return self._attempt.output.read(0)[1].split("\n")[:-1]
+
+    @property
+    def reported_progress(self) -> JobProgress | None:
+        """For unit tests: what `progress` has last recorded."""
+        progress = self._attempt.output.progress()
+        return JobProgress(done=progress[0], total=progress[1]) if progress else None
+
+    def log(self, text: object) -> None:
+        """Appends a line to the job's output, without a request. Once the attempt has ended, it does nothing.
+
+        Readers can follow the output while the job runs, and the job's result stores its end.
+        """
+        self._attempt.log(str(text))
+
+    def progress(self, done: SupportsFloat, total: SupportsFloat) -> None:
+        """Records how far the job is, in whole numbers from 0. It is cheap, because it sends no request."""
+        self._attempt.output.set_progress(_count("done", done), _count("total", total))
+
     def spawn(
         self,
         event: str,
@@ -143,6 +169,14 @@ class RunningJob:
             retry=None if retry is None else boolean("retry", retry),
         )
         self._attempt.on_report()
+
+
+def _count(field: str, value: Any) -> int:
+    if not _costs.is_number(value):
+        raise TypeError(f"{field}: expected a whole number, got {value!r}")
+    if not (value % 1 == 0 and 0 <= int(value) <= COUNT_MAX):
+        raise ValueError(f"{field}: expected a whole number from 0 to 2**53 - 1, got {value!r}")
+    return int(value)
 
 
 def _delay(throttled: float | str) -> float:

@@ -5,12 +5,13 @@ import traceback
 from collections.abc import Callable
 
 from .children import CAUSES_MAX
+from .descriptions import tail
 
-DESCRIPTION_BYTES_MAX = 4096
+# It must not push the handler's last lines out of the output.
+TRACEBACK_BYTES_MAX = 64 * 1024
 SUMMARY_LENGTH_MAX = 500
 # Leaves room for the cause, by which the failure is grouped too.
 WRAPPER_LENGTH_MAX = 80
-CUT_MARK = b"[earlier output was cut]\n"
 
 # Python 3.10 has none.
 _GROUP = getattr(builtins, "BaseExceptionGroup", ())
@@ -39,10 +40,7 @@ def describe(error: BaseException) -> str:
     summary = (or_empty(lambda: _summary(error)) or _line(error))[:SUMMARY_LENGTH_MAX]
     if not text.endswith(f"\n{summary}"):
         text += f"\n{summary}"
-    encoded = text.encode(errors="replace")
-    if len(encoded) > DESCRIPTION_BYTES_MAX:
-        encoded = CUT_MARK + encoded[len(CUT_MARK) - DESCRIPTION_BYTES_MAX :]
-    return encoded.decode(errors="ignore")
+    return tail(text, TRACEBACK_BYTES_MAX)
 
 
 def _summary(error: BaseException) -> str:

@@ -32,7 +32,7 @@ BUFFER_BYTES = 256 * 1024
 # A request and a child's number, or a child's number and its exit code.
 _RECORD = struct.Struct("qq")
 
-Serve = Callable[[Connection], None]
+Serve = Callable[[Connection, int], None]
 
 
 class _Request(enum.IntEnum):
@@ -42,7 +42,7 @@ class _Request(enum.IntEnum):
 
 
 class ForkServer:
-    """The worker's side. Each child calls `serve` with its connection."""
+    """The worker's side. Each child calls `serve` with its connection and the descriptor of its output."""
 
     def __init__(self, serve: Serve) -> None:
         self.socket, theirs = socket.socketpair()
@@ -59,7 +59,7 @@ class ForkServer:
             _Server(theirs, worker, serve).run()
         theirs.close()
 
-    def start(self) -> tuple[int, Connection]:
+    def start(self, output_fd: int) -> tuple[int, Connection]:
         """Returns the child's number. The connection can be used at once."""
         ours, theirs = socket.socketpair()
         self._last_number += 1
@@ -67,7 +67,8 @@ class ForkServer:
             for end in (ours, theirs):
                 end.setblocking(True)
                 end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, BUFFER_BYTES)
-            socket.send_fds(self.socket, [_RECORD.pack(_Request.START, self._last_number)], [theirs.fileno()])
+            record = _RECORD.pack(_Request.START, self._last_number)
+            socket.send_fds(self.socket, [record], [theirs.fileno(), output_fd])
             return self._last_number, Connection(ours.detach())
 
     def kill(self, number: int) -> None:
@@ -123,7 +124,7 @@ class _Server:
         while os.getppid() == self._worker:
             sentinels = [child.sentinel for child in self._children.values()]
             if self._control in wait([self._control, *sentinels], CHECK_INTERVAL_S):
-                record, fds, _, _ = socket.recv_fds(self._control, _RECORD.size, 1)
+                record, fds, _, _ = socket.recv_fds(self._control, _RECORD.size, 2)
                 if not record:
                     return
                 request, number = _RECORD.unpack(record)
@@ -137,21 +138,23 @@ class _Server:
 
     def _start(self, number: int, fds: list[int]) -> None:
         try:
-            # A process at its limit of open files receives no descriptor.
-            with Connection(fds[0]) as connection:
-                os.set_inheritable(connection.fileno(), False)
-                child = multiprocessing.get_context("fork").Process(target=self._be_child, args=[connection])
-                child.start()
+            # A process at its limit of open files receives fewer descriptors.
+            child = multiprocessing.get_context("fork").Process(target=self._be_child, args=[fds[0], fds[1]])
+            child.start()
             self._children[number] = child
         except (IndexError, OSError):
             traceback.print_exc()
             self._control.sendall(_RECORD.pack(number, NOT_STARTED))
+        finally:
+            for fd in fds:
+                os.close(fd)
 
-    def _be_child(self, connection: Connection) -> None:
+    def _be_child(self, connection_fd: int, output_fd: int) -> None:
         os.setsid()
         self._control.close()
         multiprocessing.set_start_method(self._start_method, force=True)
-        self._serve(connection)
+        os.set_inheritable(connection_fd, False)
+        self._serve(Connection(connection_fd), output_fd)
 
     def _reap(self) -> None:
         for number, child in list(self._children.items()):

@@ -25,6 +25,7 @@ from . import descendants, inherited, signals
 from .children import WINDOW_S, Children
 from .fork_server import flush_output
 from .handlers import Execution, Handlers, Threads
+from .shared_output import SharedOutput, map_file
 
 
 class Start(NamedTuple):
@@ -73,9 +74,10 @@ class SharedLease:
 
 class JobProcess:
     def __init__(
-        self, connection: Connection, handlers: Handlers, cluster: Cluster, lease: SharedLease
+        self, connection: Connection, output_fd: int, handlers: Handlers, cluster: Cluster, lease: SharedLease
     ) -> None:
         self._connection, self._cluster, self._lease = connection, cluster, lease
+        self._memory = map_file(output_fd)
         self._threads = Threads(handlers)
         self._children = Children()
         self._execution: Execution | None = None
@@ -117,6 +119,7 @@ class JobProcess:
     def _start(self, start: Start) -> None:
         execution = Execution.of(start.offer, self._cluster, self._lease.usable_until, self._on_end)
         execution.attempt.stop_reason = start.stop_reason
+        execution.attempt.output = SharedOutput(self._memory)
         execution.attempt.on_report = lambda: self._send(execution, Reported(execution.job.reported))
         execution.attempt.on_job_wait = lambda: self._send(execution, Waiting(execution.attempt.job_waits))
         self._execution = execution

@@ -5,14 +5,16 @@ import math
 from collections.abc import Iterable
 from itertools import islice
 
-from .._call import Json
-from . import values
+from .._call import Json, encode
+from .._output import Output, OutputBuffer
+from . import descriptions, values
 from .handlers import Execution
 
-# Keeps a poll within the cluster's limit on a body, even if every result has a long description.
 COMPLETIONS_MAX = 256
-# In one poll. Proxies commonly limit a body to 1 MiB.
-VALUES_BYTES_MAX = 512 * 1024
+# Of the values and descriptions in one poll. Proxies commonly limit a body to 1 MiB.
+RESULTS_BYTES_MAX = 512 * 1024
+# Holds a job's error, in a last poll that has no room for whole descriptions.
+SHORT_DESCRIPTION_BYTES_MAX = 2048
 
 Key = tuple[str, int]
 
@@ -25,12 +27,20 @@ def references(keys: list[Key]) -> list[Json]:
     return [{"job": job, "attempt": attempt} for job, attempt in keys]
 
 
+def size_of(completion: Json) -> int:
+    """The bytes of JSON in its value and description."""
+    description = completion.get("description")
+    return len(completion.get("value", b"")) + (len(encode(description)) if description else 0)
+
+
 class Ledger:
     def __init__(self) -> None:
         self.offers: dict[Key, Json] = {}
         self.running: dict[str, Execution] = {}
         """By job, because a job's next attempt waits for the handler of its last."""
         self.ended: dict[Key, Json] = {}
+        self.buffers: dict[Key, OutputBuffer] = {}
+        """The output of those in `ended`."""
         self.withheld: dict[Key, float] = {}
         """Failures in `ended` that a signal may yet turn into interruptions, and until when."""
         self.uploads: dict[Key, asyncio.Task[None]] = {}
@@ -57,6 +67,20 @@ class Ledger:
 
     def has_begun(self, key: Key) -> bool:
         return key in self.ended or self.execution(key) is not None
+
+    def is_held(self, key: Key) -> bool:
+        return key in self.offers or self.has_begun(key)
+
+    def output(self, key: Key) -> Output | None:
+        """None until the attempt has begun."""
+        execution = self.execution(key)
+        return execution.attempt.output if execution else self.buffers.get(key)
+
+    def end(self, key: Key, completion: Json, buffer: OutputBuffer, cluster_format: int) -> None:
+        """The completion's description is why the attempt has ended, which follows the handler's log."""
+        self.ended[key], self.buffers[key] = completion, buffer
+        if buffer.end() or "description" in completion:
+            descriptions.finish_output(completion, buffer, cluster_format)
 
     def _room(self, width: float) -> float:
         """How many more jobs may be on their way to a handler."""
@@ -98,16 +122,20 @@ class Ledger:
         return {"started": references(started), "completed": completed}
 
     def _fitting(self, keys: Iterable[Key]) -> list[Key]:
-        """Skips the completions whose values do not fit in one poll."""
-        fitting, room = [], VALUES_BYTES_MAX
+        """Skips the completions that do not fit in one poll."""
+        fitting, room = [], RESULTS_BYTES_MAX
         for key in keys:
-            if (size := len(self.ended[key].get("value", b""))) <= room:
+            if (size := size_of(self.ended[key])) <= room:
                 room -= size
                 fitting.append(key)
         return fitting
 
     def last_completions(self) -> list[Json]:
         """All of them, for a poll that no other can follow."""
+        if len(self._fitting(self.ended)) < len(self.ended):
+            for completion in self.ended.values():
+                if text := completion.get("description"):
+                    completion["description"] = descriptions.tail(text, SHORT_DESCRIPTION_BYTES_MAX)
         for key in self.ended.keys() - self._fitting(self.ended):
             values.drop_value(self.ended[key], "its worker had to exit before it could send it")
         return list(self.ended.values())
@@ -138,6 +166,8 @@ class Ledger:
     def forget(self, key: Key) -> None:
         self.take_offer(key)
         self.ended.pop(key, None)
+        if buffer := self.buffers.pop(key, None):
+            buffer.release()
         self.withheld.pop(key, None)
         if upload := self.uploads.pop(key, None):
             upload.cancel()
@@ -145,12 +175,13 @@ class Ledger:
         for forgotten in self.watchers:
             forgotten.add(key)
 
-    def fail_upload(self, key: Key, code: int, description: str) -> None:
+    def fail_upload(self, key: Key, code: int, cause: str, cluster_format: int) -> None:
         self.uploads.pop(key).cancel()
         completion = self.ended[key]
         for name in ("value", "value_error", "children"):
             completion.pop(name, None)
-        completion.update(code=code, description=description)
+        completion.update(code=code, description=cause)
+        descriptions.finish_output(completion, self.buffers[key], cluster_format)
 
     def drop_value(self, key: Key) -> bool:
         return values.drop_value(self.ended.get(key, {}), "the request that reported it was rejected")

@@ -14,6 +14,7 @@ from .._runtime import log, now, spawn
 from .._sender import Sender
 from .admission import Admission
 from .ledger import Key, Ledger, key_of, references
+from .live import Live
 from .options import Settings
 from .registration import register
 from .values import encode_poll
@@ -28,8 +29,10 @@ QUIET_S = 0.005
 SLOW_REPORT_S = 0.25
 # Another node may accept a key that is being replaced.
 DENIALS_MAX = 5
-# The first whose polls may have `busy`, `requeue`, `no_retry` and `take_next`, and whose `leave` has `holds`.
+# The first whose polls may have `busy`, `requeue` and `no_retry`, and whose `leave` has `holds`.
 STATUS_FORMAT = 8
+# The first whose completions may have `take_next`.
+TAKE_NEXT_FORMAT = 8
 
 # Applies a response, except for the attempts given. Returns whether it changed anything.
 OnResponse = Callable[[Json, set[Key]], bool]
@@ -68,6 +71,7 @@ class Polls:
         """Why the worker cannot go on."""
         self._sender, self._settings, self._ledger = sender, settings, ledger
         self._admission, self._on_response, self._wake = admission, on_response, wake
+        self._live = Live(ledger)
         self._tasks: dict[PollKind, asyncio.Task[None]] = {}
         self._pauses = dict.fromkeys(PollKind, 0.0)
         self._long_poll_at = -math.inf
@@ -92,17 +96,18 @@ class Polls:
         for task in self._tasks.values():
             task.cancel()
 
-    def body(self) -> Json:
+    def body(self, reports: Json) -> Json:
         self.number += 1
         holds = references(self._ledger.holds())
-        return {"incarnation": self.incarnation, "number": self.number, "holds": holds, **self._status()}
+        body = {"incarnation": self.incarnation, "number": self.number, "holds": holds, **self._status()}
+        return body | reports | self._live.fields(reports.get("completed", []), self._sender.cluster_format)
 
-    def accepts_status(self) -> bool:
+    def can_report_busy(self) -> bool:
         return self._sender.cluster_format >= STATUS_FORMAT
 
     def _status(self) -> Json:
         """Whether the worker takes jobs, and what the cluster must do if it is killed during its drain."""
-        if not self.accepts_status():
+        if self._sender.cluster_format < STATUS_FORMAT:
             return {"draining": self.is_draining}
         if not self.is_draining:
             return {"draining": False, "busy": True} if self.is_busy else {"draining": False}
@@ -111,7 +116,7 @@ class Polls:
 
     def _reports(self) -> Json:
         can_begin = not (self.is_draining or self.is_busy) and now() < self.usable_until
-        takes_next = can_begin and self.accepts_status()
+        takes_next = can_begin and self._sender.cluster_format >= TAKE_NEXT_FORMAT
         return self._ledger.reports(self._admission.next_jobs_width() if takes_next else 0)
 
     async def _poll(self, kind: PollKind) -> None:
@@ -138,7 +143,7 @@ class Polls:
         # After a failure, the lease needs a quick renewal.
         wait = 0 if is_report or self._failing_since < math.inf else interval
         status_sent = self._status()
-        body = self.body() | {"wait_ms": round(wait * 1000)} | (self._reports() if is_report else {})
+        body = self.body(self._reports() if is_report else {}) | {"wait_ms": round(wait * 1000)}
         call = Call("POST", path("servers", self.worker_id, "poll"), encode_poll(body), hold=wait)
         # The worker's jobs belong to this cluster, and not to one that replaces it.
         call.epoch, call.may_be_applied = self.epoch, True
@@ -167,6 +172,9 @@ class Polls:
         if is_report and made_progress:
             has_jobs = response["launches"] or response["started"]
             self._long_poll_at = now() + (QUIET_S if has_jobs else 0)
+        if follow := response.get("follow"):
+            self._live.follow(follow)
+            self._long_poll_at, made_progress = now(), True
         return made_progress
 
     def _renew(self, response: Json, sent_at: float) -> bool:
@@ -182,7 +190,7 @@ class Polls:
         return True
 
     async def _on_rejection(self, error: FermataError, body: Json, sent_at: float) -> bool:
-        if isinstance(error, ApiError) and self._reduce_results(error, body):
+        if isinstance(error, ApiError) and self._reduce_poll(error, body):
             return True
         if not isinstance(error, ApiError) or error.status == 413 or error.status >= 500:
             return self._note_failure(error)
@@ -198,10 +206,13 @@ class Polls:
             return self._note_failure(error)
         raise error
 
-    def _reduce_results(self, error: ApiError, body: Json) -> bool:
+    def _reduce_poll(self, error: ApiError, body: Json) -> bool:
         """Drops what may have got a whole poll rejected. Returns false if there is nothing to drop."""
         keys = [key_of(result) for result in body.get("completed", ())]
-        if error.status == 400 and sum(map(self._ledger.drop_cost, keys)):
+        if error.status in (400, 413) and "output" in body:
+            self._live.forget_follows()
+            log.warning("repeating a poll without the output of its jobs: %s", error)
+        elif error.status == 400 and sum(map(self._ledger.drop_cost, keys)):
             log.warning("reporting results without their costs: %s", error)
         elif error.status in (400, 413) and sum(map(self._ledger.drop_value, keys)):
             log.warning("reporting results without their values: %s", error)

@@ -2,6 +2,8 @@
 
 worker ──► fork server ──► a child for each place
    └────── jobs, stops, reports and results ──┘
+
+A job's output and progress are in memory that the worker shares with its child.
 """
 
 import asyncio
@@ -19,12 +21,14 @@ from .fork_server import NOT_STARTED, ForkServer
 from .handlers import Execution, Executor, Handlers
 from .job_process import Ended, JobProcess, Reported, SharedLease, Start, Stop, Waiting
 from .options import Settings
+from .shared_output import SharedOutput, create_file, map_file
 
 
 @dataclass
 class _Child:
     number: int
     connection: Connection
+    output: SharedOutput
     execution: Execution | None = None
     has_result: bool = False
     is_killed: bool = False
@@ -37,7 +41,9 @@ class Processes(Executor):
     def __init__(self, handlers: Handlers, cluster: Cluster, settings: Settings) -> None:
         self._settings = settings
         lease = self._lease = SharedLease()
-        self._server = ForkServer(lambda connection: JobProcess(connection, handlers, cluster, lease).run())
+        self._server = ForkServer(
+            lambda connection, output_fd: JobProcess(connection, output_fd, handlers, cluster, lease).run()
+        )
         self._children: dict[int, _Child] = {}
         self._idle: dict[int, _Child] = {}
         self._busy: dict[Execution, _Child] = {}
@@ -55,6 +61,8 @@ class Processes(Executor):
             # The child that ran last has the warmest caches and connections.
             child = self._busy[execution] = self._idle.popitem()[1]
             child.execution = execution
+            child.output.reset()
+            execution.attempt.output = child.output
             execution.attempt.on_stop.add(functools.partial(self._stop, execution))
             _send(child, Start(execution.offer, execution.attempt.stop_reason))
 
@@ -78,7 +86,9 @@ class Processes(Executor):
         self._server.close()
 
     def _add_child(self) -> None:
-        child = _Child(*self._server.start())
+        output_fd = create_file()
+        number, connection = self._server.start(output_fd)
+        child = _Child(number, connection, SharedOutput(map_file(output_fd)))
         self._children[child.number] = self._idle[child.number] = child
         loop().add_reader(child.connection.fileno(), self._read, child)
 
@@ -122,7 +132,7 @@ class Processes(Executor):
         else:
             child.execution = None
             self._idle[child.number] = self._busy.pop(execution)
-            execution.end()
+            _end(execution)
 
     def _on_exit(self) -> None:
         ended = self._server.read_exit()
@@ -136,7 +146,7 @@ class Processes(Executor):
             del self._busy[execution]
             if not child.has_result:
                 self._fail(execution, ended[1], child.is_killed or now() >= self._lease.exit_at())
-            execution.end()
+            _end(execution)
         if self._all_ended and not self._children:
             resolve(self._all_ended)
 
@@ -153,6 +163,15 @@ class Processes(Executor):
             execution.has_child_error = -code in (signal.SIGTERM, signal.SIGINT)
         job = execution.job
         log.error("job %s of event %r failed: %s", job.id, job.event, execution.result["description"])
+
+
+def _end(execution: Execution) -> None:
+    """Saves the output, because the child's next job reuses the shared memory."""
+    attempt = execution.attempt
+    if attempt.output.end():
+        attempt.buffer.copy_from(attempt.output)
+    attempt.output = attempt.buffer
+    execution.end()
 
 
 def _send(child: _Child, message: Start | Stop) -> None:

@@ -16,7 +16,7 @@ from typing import NoReturn
 from .. import _green
 from .._call import Call, Json, path
 from .._config import Config
-from .._errors import FermataError
+from .._errors import ApiError, FermataError
 from .._runtime import Blocked, log, loop, spawn
 from .._sender import Sender
 from . import descendants
@@ -102,11 +102,18 @@ def report() -> NoReturn:
     settings, worker_id, poll = pickle.load(sys.stdin.buffer)
     done = Blocked()
 
+    def call() -> Call:
+        return Call("POST", path("servers", worker_id, "poll"), encode_poll(poll | {"wait_ms": 0}))
+
     async def send() -> None:
         sender = Sender(settings.load())
-        await sender.send(
-            Call("POST", path("servers", worker_id, "poll"), encode_poll(poll | {"wait_ms": 0}))
-        )
+        try:
+            await sender.send(call())
+        except ApiError as error:
+            # Rejected output must not take the results with it.
+            if error.status not in (400, 413) or not poll.pop("output", None):
+                raise
+            await sender.send(call())
         await leave(sender, worker_id, poll["incarnation"], poll["holds"])
 
     loop().post(lambda: spawn(send()).add_done_callback(lambda _: done.complete(None, None)))

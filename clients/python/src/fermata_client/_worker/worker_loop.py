@@ -12,6 +12,7 @@ from .._call import Json
 from .._cluster import Cluster
 from .._completion import ENDED_CODES
 from .._errors import FermataError
+from .._output import Budget
 from .._results import VALUES_FORMAT
 from .._runtime import log, loop, now, resolve, spawn, wait_until
 from .._sender import Sender
@@ -45,6 +46,7 @@ class WorkerLoop:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._ledger = Ledger()
+        self._budget = Budget()
         self._wakeup: asyncio.Future[None] | None = None
         self._registering: asyncio.Task[str] | None = None
         self._drain_ends: float | None = None
@@ -155,7 +157,7 @@ class WorkerLoop:
             self._children.observe()
             self._stall.observe(ledger.running.values(), now())
             next_at = min(self._enforce_deadlines(), self._ledger.release_withheld(now()))
-            next_at = min(next_at, self._admission.update(polls.accepts_status(), bool(self._grace_ends)))
+            next_at = min(next_at, self._admission.update(polls.can_report_busy(), bool(self._grace_ends)))
             polls.is_draining, polls.is_busy = self._drain_ends is not None, self._admission.is_busy()
             gives_up = polls.error or (self._reports_end is not None and now() >= self._reports_end)
             if polls.is_draining and (ledger.is_empty() or (gives_up and not ledger.running)):
@@ -211,11 +213,12 @@ class WorkerLoop:
                 whose = "the handler" if execution in overdue else "another handler"
                 execution.result = {"code": 1, "description": f"{whose} did not stop, so its worker exited"}
                 execution.attempt.is_interrupted = True
+                execution.attempt.output.close()
                 self._on_end(execution)
             self._interrupt_uploads()
             polls = self._polls
             polls.is_draining = True
-            report = polls.body() | {"completed": self._ledger.last_completions()}
+            report = polls.body({"completed": self._ledger.last_completions()})
             shutdown.exit_and_report(why, self._config, polls.worker_id, report)
 
     def _tell(self, execution: Execution, reason: str) -> bool:
@@ -314,6 +317,7 @@ class WorkerLoop:
             functools.partial(loop().post, self._on_return),
         )
         execution.attempt.on_report = lambda: loop().post(self._wake)
+        execution.attempt.buffer.budget = self._budget
         return execution
 
     def _on_stop_order(self, order: Json) -> bool:
@@ -324,7 +328,7 @@ class WorkerLoop:
                 self._stale.add(execution)
             return self._tell(execution, _STOP_REASONS.get(reason, reason))
         if key in self._ledger.uploads and not is_stale:
-            self._ledger.fail_upload(key, CODE_INTERRUPTED, f"stopped: {_STOP_REASONS.get(reason, reason)}")
+            self._fail_upload(key, CODE_INTERRUPTED, f"stopped: {_STOP_REASONS.get(reason, reason)}")
             return True
         # Only the completion's result says whether the job was requeued.
         if not is_stale or self._ledger.awaits_requeue(key):
@@ -354,7 +358,8 @@ class WorkerLoop:
         elif self._sender.cluster_format < VALUES_FORMAT:
             result = {name: it for name, it in result.items() if name not in ("value", "value_error")}
         key = job.id, job.attempt
-        self._ledger.ended[key] = job.reported | {"job": job.id, "attempt": job.attempt} | result
+        completion = job.reported | {"job": job.id, "attempt": job.attempt} | result
+        self._ledger.end(key, completion, attempt.buffer, self._sender.cluster_format)
         if execution in self._stale:
             self._stale.remove(execution)
             self._ledger.forget(key)
@@ -376,14 +381,17 @@ class WorkerLoop:
             await upload(self._sender, self._polls.epoch, key, children)
         except Exception as error:
             log.error("job %s failed, because its children were rejected: %s", key[0], error)
-            self._ledger.fail_upload(key, 1, f"cannot spawn: {one_line(error)}")
+            self._fail_upload(key, 1, f"cannot spawn: {one_line(error)}")
         else:
             del self._ledger.uploads[key]
         self._wake()
 
+    def _fail_upload(self, key: Key, code: int, cause: str) -> None:
+        self._ledger.fail_upload(key, code, cause, self._sender.cluster_format)
+
     def _interrupt_uploads(self) -> None:
         for key in list(self._ledger.uploads):
-            self._ledger.fail_upload(key, CODE_INTERRUPTED, f"stopped: {SHUTDOWN}")
+            self._fail_upload(key, CODE_INTERRUPTED, f"stopped: {SHUTDOWN}")
             self._interrupt(key)
 
     def _suspects_child(self, execution: Execution) -> bool:

@@ -1,0 +1,23 @@
+"""Sends the records of `logging` to the output of jobs."""
+
+import logging
+
+from . import _origin
+from ._runtime import is_on_loop, log
+
+
+class JobLogHandler(logging.Handler):
+    """Writes each record to the job whose handler has logged it, and drops any other.
+
+    It must run on the thread that logs, so add it to a logger, and not to a `QueueListener`.
+    """
+
+    def emit(self, record: logging.LogRecord) -> None:
+        attempt = _origin.current().attempt
+        # The client logs in a job's context too, as when its handler fails. That is for the operator.
+        if attempt is None or record.name == log.name or is_on_loop():
+            return
+        try:
+            attempt.log(self.format(record))
+        except Exception:
+            self.handleError(record)

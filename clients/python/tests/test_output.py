@@ -1,0 +1,217 @@
+"""What `log` and `progress` record, and the buffers that keep it."""
+
+import contextvars
+import logging
+import os
+import threading
+from fractions import Fraction
+from unittest.mock import Mock
+
+import httpx2
+import pytest
+
+from fermata_client import Fermata, JobLogHandler, JobProgress, RunningJob, _output
+from fermata_client._output import KEPT_BYTES_MAX, KEPT_OVER_BUDGET_BYTES_MAX, Budget, OutputBuffer
+from fermata_client._runtime import loop
+from fermata_client._worker import shared_output
+from fermata_client._worker.descriptions import finish_output
+from fermata_client._worker.handlers import Execution
+from fermata_client._worker.shared_output import SharedOutput
+
+CUT = "[earlier output was cut]\n"
+
+
+def new_shared_output(kind=SharedOutput):
+    output = kind(shared_output.map_file(shared_output.create_file()))
+    output.reset()
+    return output
+
+
+@pytest.fixture(params=[OutputBuffer, new_shared_output])
+def output(request):
+    return request.param()
+
+
+def test_made_up_job_records_lines_and_progress():
+    job = RunningJob()
+    assert (job.logged, job.reported_progress) == ([], None)
+    for text in ("é", 7, None, "", "a\nb", "\ud800"):
+        job.log(text)
+    job.progress(1, 3)
+    job.progress(4.0, Fraction(0))
+    assert job.logged == ["é", "7", "None", "", "a", "b", "?"]
+    assert repr(job.reported_progress) == "JobProgress(done=4, total=0)"
+
+
+@pytest.mark.parametrize(
+    ("value", "error"),
+    [
+        *((value, TypeError) for value in ("1", None, True)),
+        *((value, ValueError) for value in (-1, 1.5, 2**53, 10**400, float("nan"), float("inf"))),
+    ],
+)
+def test_bad_progress_names_the_field(value, error):
+    job = RunningJob()
+    with pytest.raises(error, match="done: expected a whole number"):
+        job.progress(value, 1)
+    with pytest.raises(error, match="total: expected a whole number"):
+        job.progress(1, value)
+    assert job.reported_progress is None
+
+
+def test_submitted_job_has_its_progress(node):
+    fields = {"id": "a", "state": "active"}
+    node.intercept = lambda *_: httpx2.Response(200, json=fields)
+    assert Fermata().job("a").progress is None
+    fields["progress"] = {"done": 0, "total": 3}
+    assert Fermata().job("a").progress == JobProgress(done=0, total=3)
+
+
+def test_read_returns_whole_characters_from_the_offset(output):
+    assert output.read(0) == (0, "")
+    output.write("a€b".encode())
+    assert [output.read(offset) for offset in (0, 1, 2, 5, 9)] == [
+        (0, "a€b"),
+        (1, "€b"),
+        (4, "b"),
+        (5, ""),
+        (5, ""),
+    ]
+    assert [output.read(0, size) for size in (0, 3, 4)] == [(5, ""), (4, "b"), (1, "€b")]
+
+
+@pytest.mark.parametrize("repeats", [100, 7000, 100_000])
+def test_only_the_newest_bytes_are_kept(output, repeats):
+    stream = b""
+    for number in range(400_000 // repeats):
+        line = f"{number}{'€' * repeats}\n".encode()
+        output.write(line)
+        stream += line
+    offset, text = output.read(0)
+    assert text.encode() == stream[offset:] and 0 <= KEPT_BYTES_MAX - (len(stream) - offset) < 3
+
+
+def test_closed_output_ignores_writes(output):
+    output.set_progress(1, 2)
+    output.close()
+    output.write(b"late")
+    output.set_progress(2, 2)
+    assert (output.read(0), output.progress()) == ((0, ""), (1, 2))
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_process_that_a_handler_forks_cannot_write():
+    output = new_shared_output()
+    if not (pid := os.fork()):
+        output.write(b"forked")
+        output.set_progress(1, 2)
+        os._exit(0)
+    os.waitpid(pid, 0)
+    assert (output.read(0), output.progress()) == ((0, ""), None)
+
+
+def test_lines_of_threads_stay_whole(output):
+    def write(letter):
+        for _ in range(1000):
+            output.write(letter * 50 + b"\n")
+
+    threads = [threading.Thread(target=write, args=[letter]) for letter in (b"a", b"b", b"c")]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    assert sorted(output.read(0)[1].split()) == [letter * 50 for letter in "abc" for _ in range(1000)]
+
+
+def test_shared_bytes_that_change_during_a_read_are_omitted():
+    class Overtaken(SharedOutput):
+        def end(self):
+            end = super().end()
+            if end == KEPT_BYTES_MAX:
+                self.write(b"b" * 100_000)
+            return end
+
+    output = new_shared_output(Overtaken)
+    output.write(b"a" * KEPT_BYTES_MAX)
+    assert output.read(0) == (100_000, "a" * (KEPT_BYTES_MAX - 100_000))
+
+
+def test_copy_has_the_same_offsets_and_no_partial_character():
+    shared, buffer = new_shared_output(), OutputBuffer()
+    # As if the child was killed in the middle of a write.
+    shared.write(("€" * 100_000).encode()[:-1])
+    buffer.copy_from(shared)
+    buffer.add_cause("killed")
+    assert buffer.read(299_994) == (299_994, "€\nkilled\n")
+
+
+def test_buffers_over_their_budget_keep_less(monkeypatch):
+    monkeypatch.setattr(_output, "BUDGET_BYTES", KEPT_BYTES_MAX - 1)
+    budget, first, second = Budget(), OutputBuffer(), OutputBuffer()
+    for buffer in (first, second):
+        buffer.budget = budget
+        buffer.write(b"a" * 300_000)
+    assert budget.used_bytes == KEPT_BYTES_MAX + KEPT_OVER_BUDGET_BYTES_MAX
+    assert second.read(0)[0] == 300_000 - KEPT_OVER_BUDGET_BYTES_MAX
+    first.release()
+    second.write(b"a" * 300_000)
+    assert budget.used_bytes == len(second.read(0)[1]) == KEPT_BYTES_MAX
+
+
+def description_of(log, cluster_format=8, **completion):
+    buffer = OutputBuffer()
+    buffer.write(log.encode())
+    finish_output(completion, buffer, cluster_format)
+    return completion.get("description")
+
+
+def test_description_has_the_log_and_then_the_cause():
+    assert description_of("\n", code=0) is None
+    assert description_of("a\nb\n", code=0) == "a\nb"
+    assert description_of("", code=1, description="why") == "why"
+    assert description_of("a\n", code=1, description="why") == "a\nwhy"
+
+
+@pytest.mark.parametrize(("code", "cluster_format", "size"), [(0, 8, 4096), (1, 8, 16384), (1, 7, 4096)])
+def test_description_is_cut_within_its_limit(code, cluster_format, size):
+    assert description_of("a" * size + "\n", cluster_format, code=code) == "a" * size
+    assert description_of("a" * size + "b\n", cluster_format, code=code) == CUT + "a" * (size - 26) + "b"
+    for suffix in ("", "a", "aa"):
+        cut = description_of(f"{'€' * size}{suffix}\n", cluster_format, code=code)
+        assert cut == CUT + "€" * ((size - len(CUT + suffix)) // 3) + suffix
+
+
+@pytest.fixture
+def logger():
+    handler = JobLogHandler()
+    handler.setFormatter(logging.Formatter("%(levelname)s %(message)s"))
+    logging.getLogger().addHandler(handler)
+    yield logging.getLogger("application")
+    logging.getLogger().removeHandler(handler)
+
+
+def lines_of(handler):
+    execution = Execution(RunningJob(), Mock(), lambda _: None)
+
+    def call():
+        with execution:
+            handler()
+
+    contextvars.copy_context().run(call)
+    return execution.job.logged
+
+
+def test_log_handler_writes_only_to_the_current_job(logger):
+    logger.warning("outside")
+    assert lines_of(lambda: logger.warning("row %d", 1)) == ["WARNING row 1"]
+    assert lines_of(lambda: logger.error("other")) == ["ERROR other"]
+
+
+def test_log_handler_omits_what_the_client_logs(logger):
+    def handler():
+        logged = threading.Event()
+        loop().post(lambda: (logger.warning("on the client's thread"), logged.set()))
+        assert logged.wait(20)
+        raise KeyError
+
+    assert lines_of(handler) == []
