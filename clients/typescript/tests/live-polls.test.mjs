@@ -1,0 +1,166 @@
+// Output and progress in a worker's polls, with a node whose responses the test decides.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Fermata, RunningJob } from "fermata-client";
+import { eventually, node, problem } from "./stand-in.mjs";
+import { working } from "./working.mjs";
+
+const KIB = 1024;
+const follow = (job, offset = 0) => ({ job, attempt: 1, offset });
+const entry = (job, offset, text) => ({ job, attempt: 1, offset, text });
+
+/** Runs a job of each name until `end(name)`. `ask` returns the poll that answers a `follow`. */
+async function running(t, names, options) {
+  const [jobs, ends] = [{}, {}];
+  const handler = (job) => new Promise((end) => ([jobs[job.id], ends[job.id]] = [job, end]));
+  t.after(() => Object.values(ends).forEach((end) => end()));
+  const it = await working(t, Object.fromEntries(names.map((name) => [name, handler])), options);
+  const longPolls = () => it.polls().filter((poll) => poll.wait_ms);
+  await eventually(() => names.every((name) => jobs[name]) && longPolls().length);
+  const ask = async (...follows) => {
+    const count = longPolls().length;
+    await it.update({ follow: follows });
+    return eventually(() => longPolls()[count]);
+  };
+  const reports = () => it.polls().filter((poll) => poll.completed?.length);
+  return { ...it, jobs, ask, reports, end: (name, value) => ends[name](value) };
+}
+
+test("made-up job records its log and progress", () => {
+  const job = new RunningJob();
+  assert.equal(job.log("%d rows of", 12, { a: 1 }, "\ud800"), undefined);
+  job.log();
+  assert.deepEqual(job.logged, ["12 rows of { a: 1 } \ufffd", ""]);
+  job.progress(3, 0);
+  for (const bad of [-1, 0.5, NaN, Infinity, 2 ** 53]) {
+    assert.throws(() => job.progress(bad, 1), /^RangeError: invalid done: got .*an integer from 0/);
+  }
+  for (const bad of ["1", 1n, undefined, null]) {
+    assert.throws(() => job.progress(1, bad), /^TypeError: invalid total/);
+  }
+  assert.deepEqual(job.reportedProgress, { done: 3, total: 0 });
+});
+
+test("submitted job shows its progress", async (t) => {
+  const views = [{}, { progress: { done: 1, total: 3 } }];
+  const cluster = await node(t, () => [200, { id: "a", state: "active", ...views.shift() }]);
+  const fermata = new Fermata(cluster.url);
+  assert.equal((await fermata.job("a")).progress, undefined);
+  assert.deepEqual((await fermata.job("a")).progress, { done: 1, total: 3 });
+});
+
+test("output is sent once for each follow, and again with the completion", async (t) => {
+  const { jobs, ask, end, reports, result, finish } = await running(t, ["a"]);
+  assert.deepEqual((await ask(follow("a"), follow("unknown"))).output, [entry("a", 0, "")]);
+  jobs.a.log("\ud800");
+  jobs.a.log("two");
+  await eventually(async () => (await ask(follow("a"))).output[0].text);
+  assert.deepEqual((await ask(follow("a", 4))).output, [entry("a", 4, "two\n")]);
+  assert.equal((await ask()).output, undefined);
+  jobs.a.log("three");
+  end("a");
+  assert.equal((await result("a")).description, "\ufffd\ntwo\nthree");
+  assert.deepEqual(reports()[0].output, [entry("a", 4, "two\nthree\n")]);
+  jobs.a.log("late");
+  jobs.a.progress(1, 1);
+  await finish();
+});
+
+test("follow applies to an offer of the same response", async (t) => {
+  const { update, end, polls, result, finish } = await running(t, ["a"]);
+  await update({ launches: [{ job: "b", event: "a", attempt: 1 }], follow: [follow("b")] });
+  assert.deepEqual(await eventually(() => polls().find((it) => it.output)?.output), [
+    entry("b", 0, ""),
+  ]);
+  await update({ stop: [{ job: "b", attempt: 1, reason: "stale" }] });
+  end("a");
+  assert.equal((await result("a")).description, undefined);
+  await finish();
+});
+
+test("large outputs share what the small ones leave, and send their newest bytes", async (t) => {
+  const names = ["a", "b", "c", "quiet"];
+  const { jobs, ask, end, finish } = await running(t, names);
+  for (const name of ["a", "b", "c"]) jobs[name].log("x".repeat(300 * KIB - 1));
+  jobs.quiet.log("y".repeat(2 * KIB - 1));
+  const output = await eventually(async () => {
+    const { output } = await ask(...names.map((name) => follow(name)));
+    return output.every((it) => it.text) && output;
+  });
+  assert.deepEqual(
+    Object.fromEntries(output.map((it) => [it.job, [it.offset / KIB, it.text.length / KIB]])),
+    { quiet: [0, 2], a: [130, 170], b: [130, 170], c: [130, 170] },
+  );
+  names.forEach((name) => end(name));
+  await finish();
+});
+
+for (const status of [400, 413, 503]) {
+  test(`completion is repeated whole after a ${status} for a poll with output`, async (t) => {
+    let rejections = 0;
+    const respond = ({ body }) =>
+      body?.completed?.length && rejections++ === 0 && problem(status, "invalid_request");
+    const { jobs, ask, end, reports, finish } = await running(t, ["a"], { respond });
+    await ask(follow("a"));
+    jobs.a.log("line");
+    jobs.a.report({ cost: { tokens: 1 } });
+    end("a", 12);
+    const repeat = await eventually(() => reports()[1]);
+    const { cost, value, description } = repeat.completed[0];
+    assert.deepEqual([cost, value, description], [{ tokens: 1 }, 12, "line"]);
+    assert.deepEqual(repeat.output, status === 503 ? [entry("a", 0, "line\n")] : undefined);
+    await finish();
+  });
+}
+
+test("answer to a follow lists the progress of all running attempts", async (t) => {
+  const { jobs, ask, end, result, finish } = await running(t, ["a", "b", "c"]);
+  jobs.a.progress(1, 2);
+  jobs.b.progress(2 ** 53 - 1, 0);
+  jobs.a.progress(2, 2);
+  const expected = [
+    { job: "a", attempt: 1, done: 2, total: 2 },
+    { job: "b", attempt: 1, done: 2 ** 53 - 1, total: 0 },
+  ];
+  await eventually(async () => (await ask(follow("c"))).progress?.length === 2);
+  assert.deepEqual((await ask(follow("c"))).progress, expected);
+  end("a");
+  await result("a");
+  assert.deepEqual((await ask(follow("c"))).progress, expected.slice(1));
+  // Without a reader, a poll lists it again after a second.
+  await eventually(async () => (await ask()).progress);
+  ["b", "c"].forEach((name) => end(name));
+  await finish();
+});
+
+test("format 7 gets no progress, and 4 KiB of a failure", async (t) => {
+  const { jobs, ask, end, polls, result, finish } = await running(t, ["a"], { format: 7 });
+  jobs.a.progress(1, 2);
+  jobs.a.log("x".repeat(20 * KIB));
+  await eventually(async () => (await ask(follow("a"))).output[0].text);
+  end("a", Promise.reject(new Error("boom")));
+  const { description } = await result("a");
+  assert.equal(Buffer.byteLength(description), 4 * KIB);
+  assert.match(description, /^\[earlier output was cut]\nx+\nError: boom\n.*\nError: boom$/s);
+  assert.ok(polls().every((poll) => !poll.progress));
+  await finish();
+});
+
+test("rejected children are the last line after the log", async (t) => {
+  const respond = ({ path }) => path.endsWith("/children") && problem(400, "invalid_request");
+  const parent = (job) => (job.log("spawning"), job.spawn("child"));
+  const { result, finish } = await working(t, { parent }, { respond });
+  assert.match((await result("parent")).description, /^spawning\ncannot spawn: .*$/);
+  await finish();
+});
+
+test("long descriptions are spread over polls of under 1 MiB", async (t) => {
+  const names = Array.from({ length: 30 }, (_, index) => `job${index}`);
+  const { jobs, end, cluster, result, finish } = await running(t, names);
+  // JSON has 6 bytes for each of these.
+  for (const name of names) jobs[name].log("\x01".repeat(16 * KIB));
+  for (const name of names) end(name, Promise.reject(new Error("boom")));
+  for (const name of names) await result(name);
+  assert.ok(cluster.exchanges.every(({ text }) => Buffer.byteLength(text) < KIB * KIB));
+  await finish();
+});
