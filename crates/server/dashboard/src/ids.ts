@@ -4,6 +4,20 @@ import type { QuotaRate } from "./api/types";
 /** What the server sends in place of a name that the key may not see. */
 export const REDACTED = "<redacted>";
 
+/** Whether the text can be the ID of an event, a job or a worker. */
+export const isId = (text: string) => /^[\w.:-]{1,64}$/.test(text);
+
+/** Whether the text can be the name of a tenant, a quota or a key. */
+export const isKey = (text: string) =>
+  /^\P{Cc}+$/u.test(text) && new TextEncoder().encode(text).length <= 128;
+
+export function isPoolId(text: string) {
+  const [, kind, name = ""] = /^(cap|event|job|node):(.*)$/s.exec(text) ?? [];
+  if (kind !== "node") return kind === "cap" ? isKey(name) : isId(name);
+  const parts = name.split("@");
+  return parts.length === 2 && parts.every(isId);
+}
+
 /** A bucket has a window, but no jobs of its own. */
 export const isBucket = (id: string) => id.startsWith("rate:") || id.startsWith("quota:");
 

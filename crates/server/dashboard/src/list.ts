@@ -1,6 +1,6 @@
-/** Splits names at commas, and ignores empty ones. */
-export const parseList = (text: string) =>
+/** Splits names at commas or another separator, and ignores empty ones. */
+export const parseList = (text: string, separator = ",") =>
   text
-    .split(",")
+    .split(separator)
     .map((name) => name.trim())
     .filter(Boolean);

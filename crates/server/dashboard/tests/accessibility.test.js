@@ -32,7 +32,7 @@ const PAGES = {
     ["events", /^sync$/, "New event"],
     ["events/sync", "Running and waiting", "Pause", "Resume", "Submit job"],
     ["events/sync/edit", "Job limit"],
-    ["cluster", /^echo$/, "Make leader", "Drain"],
+    ["cluster", /^echo$/, "Make leader", "Limit events", "Drain"],
     ["system", "Submitted", "Reset statistics", "Reset all windows"],
     ["system/settings", /^Save$/, "Change budget", "Change retention"],
     ["system/audit", "Save quota"],

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import type { Warned } from "../api/types";
 import { Form, type FormProps } from "./form";
+import { reveal } from "./reveal";
 import { messagesOf, Warnings } from "./warnings";
 
 /** A form that shows the server's warnings about `draft`, and then needs a second click. */
@@ -34,6 +35,3 @@ export function CheckedForm({
     </Form>
   );
 }
-
-// Enter submits from any field, which can be far above the warnings.
-const reveal = (element: HTMLElement | null) => void element?.scrollIntoView({ block: "center" });

@@ -13,11 +13,14 @@ export function Filter({
 }) {
   const applied = route.use().query[name] ?? "";
   const [text, setText] = useState(applied);
-  useLayoutEffect(() => setText(applied), [applied]);
+  // The box keeps the space before a next word, which the parameter lacks.
+  useLayoutEffect(() => setText((text) => (text.trim() === applied ? text : applied)), [applied]);
   useLayoutEffect(() => {
-    if (text === applied) return;
+    const value = text.trim();
+    if (text === applied || value === applied) return;
     const timer = setTimeout(
-      () => setQuery({ [name]: text, page: undefined, ...(replaces && { [replaces]: undefined }) }),
+      () =>
+        setQuery({ [name]: value, page: undefined, ...(replaces && { [replaces]: undefined }) }),
       200,
     );
     return () => clearTimeout(timer);

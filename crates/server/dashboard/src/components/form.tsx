@@ -8,14 +8,18 @@ import { lengthInput, parseLength } from "../length";
 import { parseList } from "../list";
 import { dollars, dollarsInput, MONEY } from "../money";
 import { refresh } from "../state/poll";
+import { reveal } from "./reveal";
 
 const FormError = createContext<ApiError | undefined>(undefined);
+const FormLocked = createContext(false);
 
 export interface FormProps {
   submit: string;
   onSubmit: () => Promise<unknown>;
   danger?: boolean;
   readOnly?: boolean;
+  /** Keeps the fields editable during `onSubmit`, which must then preserve the later edits. */
+  staysEditable?: boolean;
   /** An error from elsewhere than submitting, such as a preview. */
   error?: ApiError;
   buttons?: ComponentChildren;
@@ -43,7 +47,10 @@ export function Form(props: FormProps) {
   const error = busy ? undefined : (failure ?? props.error);
   // Fields see a new error only after this component has rendered.
   useEffect(() => {
-    if (failure) form.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus();
+    if (!failure || !error) return;
+    const field = form.current?.querySelector<HTMLElement>("[aria-invalid=true]");
+    field?.focus({ preventScroll: true });
+    reveal(field ?? form.current?.querySelector(".form-error"));
   }, [error]);
   function submit(event: Event) {
     event.preventDefault();
@@ -60,9 +67,11 @@ export function Form(props: FormProps) {
   return (
     <form ref={form} onSubmit={submit} onInput={() => setFailure(undefined)} class="stack">
       <FormError.Provider value={error}>
-        <fieldset class="stack" disabled={props.readOnly}>
-          {props.children}
-        </fieldset>
+        <FormLocked.Provider value={busy && !props.staysEditable}>
+          <fieldset class="stack" disabled={props.readOnly}>
+            {props.children}
+          </fieldset>
+        </FormLocked.Provider>
       </FormError.Provider>
       {error && (
         <p class="notice bad form-error" role="alert">
@@ -104,7 +113,9 @@ interface FieldProps extends FieldSpec {
 }
 
 /** Text that is no number stays as typed, and is reported when the form is submitted. */
-function parse(kind: FieldSpec["kind"], text: string) {
+function parse(kind: FieldSpec["kind"], typed: string) {
+  // A pasted name often has a space at its end, which would make it another name.
+  const text = kind === "json" ? typed : typed.trim();
   if (!text) return undefined;
   const parser = parserOf(kind);
   if (parser) return parser(text).count ?? text;
@@ -120,13 +131,14 @@ function format(kind: FieldSpec["kind"], value: Scalar) {
 export function Field(props: FieldProps) {
   const { name, alias, label, kind, options, suggestions, hint, value, onChange, ...rest } = props;
   const id = useId();
-  // Keeps the zeros of "00" while "100" is edited into "200".
+  // Keeps the zeros of "00" while "100" is edited into "200", and the space before a next word.
   const [typed, setTyped] = useState("");
   const error = useContext(FormError);
+  const isLocked = useContext(FormLocked);
   const path = alias && error?.field === alias ? alias : name;
   const invalid = error?.field === path || error?.field?.replace(/\[\d+\]$/, "") === path;
   const isMoney = kind === "money" && typeof value === "number";
-  const shown = typed && parse(kind, typed) === value ? typed : format(kind, value);
+  const shown = value != null && parse(kind, typed) === value ? typed : format(kind, value);
   // Long runs of zeros are hard to count, and a suffix is easy to mistype.
   const grouped =
     !options &&
@@ -141,6 +153,8 @@ export function Field(props: FieldProps) {
     ...common,
     ...rest,
     value: shown,
+    // Unlike a disabled field, it keeps the focus.
+    readOnly: isLocked,
     spellcheck: false,
     "data-kind": kind,
     onInput({ currentTarget: { value } }: { currentTarget: { value: string } }) {
@@ -153,6 +167,7 @@ export function Field(props: FieldProps) {
     control = (
       <select
         {...common}
+        disabled={isLocked}
         value={String(value ?? "")}
         onInput={(event) => onChange(options[event.currentTarget.selectedIndex]?.[0])}
       >
@@ -168,6 +183,7 @@ export function Field(props: FieldProps) {
       <input
         {...common}
         type="checkbox"
+        disabled={isLocked}
         checked={Boolean(value)}
         onInput={(event) => onChange(event.currentTarget.checked)}
       />

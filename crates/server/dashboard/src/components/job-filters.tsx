@@ -2,6 +2,7 @@ import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import type { Query } from "../api/http";
 import type { Schemas } from "../api/types";
 import { words } from "../format";
+import { isId, isKey, isPoolId } from "../ids";
 import { clockSteps, inSeconds, serverNow } from "../state/clock";
 import { route, setQuery } from "../state/route";
 import { Filter } from "./filter";
@@ -62,9 +63,24 @@ export type JobFilter = ReturnType<typeof useJobFilter>;
 export const isFailedTab = ({ result, state }: Pick<JobFilter, "result" | "state">) =>
   result === "failed" && !state;
 
-/** The server rejects such a range. */
-export const isReversed = ({ since, until }: Pick<JobFilter, "since" | "until">) =>
-  Boolean(since && until && since >= until);
+const NAMED: [name: keyof JobFilter, isValid: (text: string) => boolean, advice: string][] = [
+  ["event", isId, "is not an event's ID. The Events page shows each ID next to its title."],
+  ["tenant", isKey, "is not a tenant's name."],
+  ["quota", isKey, "is not a quota's name."],
+  ["pool", isPoolId, "is not a pool's ID, such as cap:salesforce or event:sync."],
+  ["server", isId, "is not a worker's ID."],
+];
+
+/** Why no job can match the filter. The server would reject it. */
+export function whyImpossible(filter: Partial<JobFilter>) {
+  const { since, until } = filter;
+  if (since && until && since >= until)
+    return { title: "The range is empty", advice: "Set Until to a later time than Since." };
+  for (const [name, isValid, advice] of NAMED) {
+    const text = filter[name];
+    if (text && !isValid(text)) return { title: "No jobs match", advice: `“${text}” ${advice}` };
+  }
+}
 
 type Choices = [value: string, label: string][];
 

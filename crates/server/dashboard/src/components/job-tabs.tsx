@@ -2,7 +2,7 @@ import { withQuery } from "../api/http";
 import { words } from "../format";
 import { useJobCounts } from "../state/job-counts";
 import { route } from "../state/route";
-import { isFailedTab, isReversed, type JobFilter, STATES } from "./job-filters";
+import { isFailedTab, type JobFilter, STATES, whyImpossible } from "./job-filters";
 import { Count } from "./values";
 
 /** The filters that leaving the Failed tab removes, since they would hide every other job. */
@@ -18,7 +18,7 @@ export function JobTabs({ filter: { state, result, ...others } }: { filter: JobF
   const { query } = route.use();
   const showsFailed = isFailedTab({ result, state });
   const filter = { ...others, ...(showsFailed ? OF_FAILURES : { result }) };
-  const counts = useJobCounts(isReversed(filter) ? undefined : filter, STATES);
+  const counts = useJobCounts(whyImpossible(filter) ? undefined : filter, STATES);
   const current = showsFailed ? "failed" : (state ?? "all");
   // The counted list has the failures that the tab lists only without these filters.
   const isNarrowed =

@@ -6,7 +6,7 @@ import { count, Fields, integer, inUnit, LENGTH, type Specs } from "./form";
 
 /** Forms write money as `$`, because `usd` and `dollars` are valid names of other units. */
 export const showUnit = (unit: string) => (unit === MONEY ? "$" : unit);
-export const readUnit = (text: string) => (text.trim() === "$" ? MONEY : text);
+export const readUnit = (text: string) => (text === "$" ? MONEY : text);
 
 function rateSpecs({ unit, period, style }: QuotaRate, path: string): Specs {
   return {

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import type { Case, EventDefinition, ScheduleStatus } from "../api/types";
 import { list, number, words } from "../format";
+import { parseList } from "../list";
 import { needsScript } from "../workflow";
 import { Field, Fields } from "./form";
 import { Card } from "./layout";
@@ -65,7 +66,7 @@ export function ScheduleEditor({
   const [text, setText] = useState(event.schedule?.join("; ") ?? "");
   function type(typed = "") {
     setText(typed);
-    const expressions = typed.split(";").filter((it) => it.trim());
+    const expressions = parseList(typed, ";");
     onChange({ ...event, schedule: expressions.length ? expressions : null });
   }
   // The cluster keeps these fields when a request omits them.

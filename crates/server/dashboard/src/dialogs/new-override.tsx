@@ -50,7 +50,7 @@ export function NewOverrideDialog() {
   ];
   async function proceed() {
     const opened = dialog.get();
-    const id = await resolve(name.trim());
+    const id = await resolve(name);
     const current = await getUnless<Schemas["OverrideView"]>(404, resource("overrides", id));
     if (dialog.get() === opened) dialog.set(<OverrideDialog id={id} current={current?.override} />);
   }

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { ApiError, get, request, resource } from "../api/http";
-import type { Impact, Override, Warned } from "../api/types";
+import type { Impact, LimitOverride, LimitUsage, Override, Warned } from "../api/types";
 import { Confirm, FormDialog, LoadingDialog } from "../components/dialog";
 import { count, EXPIRIES, Fields } from "../components/form";
 import { showWarnings, Warnings } from "../components/warnings";
@@ -9,7 +9,7 @@ import { inSeconds } from "../state/clock";
 import { impactPath, useImpact } from "../state/impact";
 import { usePoll, useSettled } from "../state/poll";
 import { useStream } from "../state/stream";
-import { QuotaOverrideDialog } from "./quota-override";
+import { limitKey, QuotaOverrideDialog } from "./quota-override";
 
 const CONFLICT = new ApiError("The override changed after you opened this. Close and reopen it.");
 
@@ -34,16 +34,21 @@ interface Props {
   current?: Override | null;
 }
 
-/** An ID of a quota gets the quota's dialog, which names each limit. */
-export function OverrideDialog({ id, current }: Props) {
+/**
+ * An ID of a quota gets the quota's dialog, which names each limit. `limit` chooses between its
+ * `max` and its first rate, which have the same ID.
+ */
+export function OverrideDialog({ id, current, limit }: Props & { limit?: LimitOverride }) {
   const bucket = parseQuotaBucket(id);
   // An idle quota has no row in the stream, so only the server can tell it from a capacity key.
   const mayBeQuota = keyOfPool(id) != null;
   const { data, error } = usePoll<Impact>(mayBeQuota ? impactPath(id) : undefined);
   if (mayBeQuota && !data) return <LoadingDialog title="Override" error={error} />;
   const quota = bucket?.quota ?? data?.quota;
+  const isEdited = ({ window, rate }: LimitUsage) =>
+    window === id && (!limit || limitKey(rate) === limitKey(limit.rate));
   return quota ? (
-    <QuotaOverrideDialog name={quota} tenant={bucket?.tenant} />
+    <QuotaOverrideDialog name={quota} tenant={bucket?.tenant} edits={isEdited} />
   ) : (
     <PoolOverrideDialog id={id} current={current} />
   );

@@ -51,18 +51,29 @@ export function ClearLimit({ name, override }: { name: string; override: LimitOv
   );
 }
 
+interface Props extends Scope {
+  /** Selects the limit whose override, if it has one, fills the form. */
+  edits?: (limit: LimitUsage) => boolean;
+}
+
 function OverrideForm({
   title,
   name,
   tenant,
+  edits,
   limits,
-}: Scope & { title: string; limits: LimitUsage[] }) {
+}: Props & { title: string; limits: LimitUsage[] }) {
   const current = limits.flatMap((limit) => limit.override ?? []);
-  const [values, setValues] = useState<Record<string, Scalar>>({});
+  // The other overrides stay out of the request, so that they keep their own expiry and note.
+  const initial = limits.find((limit) => limit.override && edits?.(limit))?.override;
+  const [values, setValues] = useState<Record<string, Scalar>>(
+    initial ? { [limitKey(initial.rate)]: initial.value } : {},
+  );
   // Editing a timed override must not make it permanent by default.
-  const ends = current.find((it) => it.expires_at)?.expires_at;
+  const ends = (initial ?? current.find((it) => it.expires_at))?.expires_at;
   const [options, setOptions] = useState<{ expires_at?: number | string; note?: string }>({
     expires_at: ends ?? undefined,
+    note: initial?.note ?? undefined,
   });
   const rates = limits.flatMap((limit) => limit.rate ?? []);
   const isEdited = (rate?: QuotaRate) => values[limitKey(rate)] != null;
@@ -138,11 +149,10 @@ function OverrideForm({
   );
 }
 
-export function QuotaOverrideDialog({ name, tenant }: Scope) {
+export function QuotaOverrideDialog(props: Props) {
+  const { name, tenant } = props;
   const title = `Override ${describeScope(name, tenant)}`;
   const { data, error } = usePoll(title, () => loadUsage(name, tenant));
   if (!data) return <LoadingDialog title={title} error={error} />;
-  return (
-    <OverrideForm title={title} name={name} tenant={tenant} limits={limitsOf(data, name, tenant)} />
-  );
+  return <OverrideForm {...props} title={title} limits={limitsOf(data, name, tenant)} />;
 }

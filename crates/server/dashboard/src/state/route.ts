@@ -1,5 +1,6 @@
 import { type Query, resource, withQuery } from "../api/http";
 import { createStore } from "./store";
+import { mayLeave } from "./unsaved";
 
 /** The pools and the quotas were each once the home page, and bookmarks have their parameters. */
 function homePath(query: Query) {
@@ -28,7 +29,11 @@ function parse() {
 }
 
 export const route = createStore(parse());
-addEventListener("hashchange", () => route.set(parse()));
+addEventListener("hashchange", ({ oldURL }) => {
+  if (mayLeave()) route.set(parse());
+  // The browser has moved already. Replacing its entry would lose the page that Back leads to.
+  else history.pushState(null, "", oldURL);
+});
 
 export const href = (section: string, id: string) => `#/${resource(section, id)}`;
 

@@ -5,11 +5,11 @@ import type { Job } from "../api/types";
 import { DialogButton } from "../components/dialog";
 import { FailureGroups } from "../components/failures";
 import {
-  isReversed,
   type JobFilter,
   JobFilters,
   UNFINISHED,
   useJobFilter,
+  whyImpossible,
 } from "../components/job-filters";
 import { JobTable } from "../components/job-table";
 import { JobTabs } from "../components/job-tabs";
@@ -154,7 +154,7 @@ function Groups({
 export function JobsView() {
   const query = useJobFilter();
   const { state } = query;
-  const reversed = isReversed(query);
+  const impossible = whyImpossible(query);
   // Behind a large backlog, the jobs that run or start next are the old ones.
   const order =
     route.use().query.order ?? (state && UNFINISHED.includes(state) ? "oldest" : "newest");
@@ -180,11 +180,11 @@ export function JobsView() {
       <div class="card">
         <JobFilters filter={query} order={order} />
       </div>
-      {!reversed && <Groups {...query} />}
+      {!impossible && <Groups {...query} />}
       <div class="card jobs">
-        {reversed ? (
-          <Empty title="The range is empty">
-            Set Until to a later time than Since.
+        {impossible ? (
+          <Empty title={impossible.title}>
+            {impossible.advice}
             <Heartbeat />
           </Empty>
         ) : (

@@ -18,7 +18,7 @@ export function LoginView() {
   const [draft, setDraft] = useState<{ key?: string; duration_s?: number }>({});
   async function logIn() {
     try {
-      await request("POST", "session", { ...draft, key: draft.key?.trim() });
+      await request("POST", "session", draft);
     } catch (error) {
       const { status, field } = toApiError(error);
       if (field === "duration_s" && status === 400) {

@@ -8,10 +8,14 @@ import { Card, PageHeader } from "../components/layout";
 import { NEW_RATE, QuotaEditor } from "../components/quota-editor";
 import { checkQuota } from "../state/quota";
 import { href } from "../state/route";
+import { releaseEdits, useUnsavedEdits } from "../state/unsaved";
+
+const INITIAL: Quota = { rates: [NEW_RATE] };
 
 // One request creates the whole quota: an empty one would lift the limits of a busy pool (S80).
 export function NewQuota() {
-  const [draft, setDraft] = useState<Quota>({ rates: [NEW_RATE] });
+  const [draft, setDraft] = useState(INITIAL);
+  useUnsavedEdits(draft !== INITIAL);
   const name = draft.name ?? "";
   async function create() {
     try {
@@ -21,6 +25,7 @@ export function NewQuota() {
       throw new ApiError("A quota with this name already exists.", 412, "name");
     }
     notify("Quota created");
+    releaseEdits();
     location.hash = href("quotas", name);
   }
   return (

@@ -84,11 +84,11 @@ const OVERRIDE_COLUMNS: Column<Row>[] = [
 const OVERRIDE_ACTIONS: Column<Row> = {
   title: "Actions",
   kind: "buttons",
-  cell({ id, override, part, quota }) {
+  cell({ id, override, limits, part, quota }) {
     return (
       <>
         <DialogButton label="Edit">
-          <OverrideDialog id={id} current={override} />
+          <OverrideDialog id={id} current={override} limit={limits?.[0]} />
         </DialogButton>
         {quota && part ? (
           <ClearLimit name={quota} override={part} />
