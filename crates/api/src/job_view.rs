@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 use crate::children::{ChildCounts, ChildFailures};
 use crate::integer;
 use crate::limits::SourcedLimit;
+use crate::live::Progress;
 use crate::params::Params;
 use crate::priority::Priority;
 use crate::time::Timestamp;
@@ -182,9 +183,12 @@ pub struct Job {
     /// Why an `aborted` job ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<AbortReason>,
-    /// The executor's description of the result.
+    /// The executor's description of the result. Lists have only its last 4 KiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// What its running attempt has reported. It is up to a heartbeat old, and absent from stale reads and streams.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Progress>,
     /// What it returned, if it succeeded; absent in lists (S239).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<Params>,

@@ -52,6 +52,7 @@ mod job_view;
 pub mod jobs;
 pub mod leader;
 pub mod limits;
+pub mod live;
 pub mod named_quotas;
 mod object;
 pub mod params;

@@ -30,6 +30,8 @@ pub const BATCH: &str = "/v1/batch";
 pub const JOB: &str = "/v1/jobs/{id}";
 /// Why a job waits: `GET`.
 pub const JOB_WHY: &str = "/v1/jobs/{id}/why";
+/// `GET`: a long poll for a job's output.
+pub const JOB_OUTPUT: &str = "/v1/jobs/{id}/output";
 /// `GET`: a job's children with their values. `POST`: adds children to its running attempt.
 pub const JOB_CHILDREN: &str = "/v1/jobs/{id}/children";
 /// `GET`: the results of a run's steps, or of the steps before a step.

@@ -28,6 +28,7 @@ use utoipa::ToSchema;
 use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX, SERVER_EVENTS_MAX};
 use crate::costs::costs;
 use crate::jobs::{JobState, LogPlace, Priority};
+use crate::live::{OutputChunk, OutputRequest, ProgressReport};
 use crate::params::{Params, ReportedValue};
 use crate::problem::ErrorCode;
 use crate::quotas::Throttled;
@@ -189,6 +190,20 @@ pub struct WorkerPoll {
     /// cluster's upgrade is complete, and in a poll without `number`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub busy: bool,
+    /// The answers to `follow`, and the last output of each completed attempt that was ever followed.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>"
+    )]
+    pub output: Vec<OutputChunk>,
+    /// The progress of running attempts. Send it at most once a second, and only once the cluster's upgrade is complete.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>"
+    )]
+    pub progress: Vec<ProgressReport>,
 }
 
 impl WorkerPoll {
@@ -255,7 +270,7 @@ pub struct CompletedAttempt {
     pub attempt: u32,
     /// The exit code; 0 is success.
     pub code: i32,
-    /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
+    /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes, or 16 KiB if `code` is not 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
     /// The actual cost of the attempt, by unit or window id (S65).
@@ -339,6 +354,9 @@ pub struct PollResponse {
     /// Attempts that the worker does not hold, and that are `starting` or were confirmed in advance.
     #[serde(default)]
     pub launches: Vec<JobOffer>,
+    /// Attempts whose output someone reads. The next poll answers in `output`. A worker may ignore this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub follow: Vec<OutputRequest>,
 }
 
 /// An attempt that is offered to a worker.

@@ -101,8 +101,6 @@ mod transport;
 pub mod worker;
 
 pub use batches::split_batches;
-#[doc(hidden)]
-pub use description::CUT_MARK;
 pub use endpoints::attempts::CompleteBuilder;
 pub use endpoints::batch::BatchBuilder;
 pub use endpoints::credits::CreditBuilder;

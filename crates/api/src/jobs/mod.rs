@@ -186,7 +186,7 @@ pub struct CompletionReport {
     pub attempt: u32,
     /// The exit code; 0 is success.
     pub code: i32,
-    /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes.
+    /// A description of the result, at most [`bounds::DESCRIPTION_BYTES_MAX`] bytes, or 16 KiB if `code` is not 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
     /// The actual cost of the attempt, by unit or window id (S65).

@@ -11,6 +11,7 @@ pub(crate) mod jobs;
 mod keys;
 pub(crate) mod long_poll;
 mod named_quotas;
+mod output;
 mod pauses;
 mod pools;
 mod quota_controls;

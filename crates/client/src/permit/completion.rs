@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
 use fermata_api::jobs::{CompletionReport, Job, JobState};
 use fermata_api::limits::Limit;
 use fermata_api::problem::ErrorCode;
@@ -24,7 +25,7 @@ pub(super) fn completion(
     report: Report,
 ) -> CompletionReport {
     let mut completed = CompletionReport::new(job.attempt, code);
-    completed.description = description.map(tail);
+    completed.description = description.map(|text| tail(text, DESCRIPTION_BYTES_MAX));
     let report = report.sanitized(&job.id, code, client.last_seen_format());
     completed.cost = report.cost;
     completed.throttled = report.throttled;

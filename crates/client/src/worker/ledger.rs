@@ -16,7 +16,6 @@ use fermata_api::jobs::LogPlace;
 use fermata_api::servers::{AttemptRef, CompletedAttempt, JobOffer};
 
 use super::run::Ending;
-use crate::description::tail;
 use crate::endpoints::report::{Report, drop_value, reduce};
 use crate::size::{json_bytes, take_batch};
 
@@ -113,7 +112,7 @@ impl Ledger {
             Some(state @ AttemptState::Running { is_reported: true }) => {
                 let mut completion =
                     CompletedAttempt::new(&attempt.job, attempt.attempt, ending.code);
-                completion.description = ending.description.map(tail);
+                completion.description = ending.description;
                 completion.cost = report.cost;
                 completion.throttled = report.throttled;
                 completion.requeue = requeue;

@@ -59,9 +59,11 @@
 
 mod children;
 mod event_loop;
+mod followed;
 mod handle;
 mod lease;
 mod ledger;
+mod log;
 mod registration;
 mod run;
 mod shutdown;
@@ -69,5 +71,6 @@ mod shutdown;
 pub use children::RunError;
 pub use handle::{Departure, Worker, WorkerError, WorkerHandle, WorkerOptions};
 pub use lease::LeaseEnd;
+pub use log::JobLog;
 pub use run::{CODE_KILLED, Ending, Run, RunControl, STOP_TIME_MAX, Stop, StopSignal};
 pub use shutdown::REPORT_TIME_MAX;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fermata_api::jobs::LogPlace;
+use fermata_api::live::Progress;
 use fermata_api::params::Params;
 use fermata_api::servers::{CODE_INTERRUPTED, JobOffer};
 use tokio::sync::watch;
@@ -12,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::children::Spawned;
 use super::lease::LeaseEnd;
+use super::log::JobLog;
 use crate::endpoints::report::Report;
 use crate::notify;
 use crate::transport::Client;
@@ -39,6 +41,7 @@ pub struct Run {
     /// Absent in a run for a test.
     pub(super) client: Option<Client>,
     pub(super) report: SharedReport,
+    pub(super) log: JobLog,
     /// The worker's lease, which is set before any attempt is confirmed.
     pub(super) lease: watch::Receiver<Option<LeaseEnd>>,
 }
@@ -52,7 +55,11 @@ struct ReportState {
     report: Mutex<Report>,
     spawned: Mutex<Spawned>,
     retry_probe: Mutex<Option<Box<dyn Fn() -> bool + Send>>>,
+    progress: Mutex<Option<Progress>>,
+    progress_probe: Mutex<Option<ProgressProbe>>,
 }
+
+type ProgressProbe = Box<dyn Fn() -> Option<Progress> + Send>;
 
 impl SharedReport {
     pub(super) fn lock(&self) -> MutexGuard<'_, Report> {
@@ -61,6 +68,13 @@ impl SharedReport {
 
     pub(super) fn spawned(&self) -> MutexGuard<'_, Spawned> {
         lock(&self.0.spawned)
+    }
+
+    pub(super) fn progress(&self) -> Option<Progress> {
+        let probed = lock(&self.0.progress_probe)
+            .as_ref()
+            .and_then(|probe| probe());
+        probed.or(*lock(&self.0.progress))
     }
 
     pub(super) fn declines_retry(&self) -> bool {
@@ -88,6 +102,7 @@ pub struct RunControl {
     stop: watch::Sender<Option<Stop>>,
     lease: watch::Sender<Option<LeaseEnd>>,
     report: SharedReport,
+    log: JobLog,
 }
 
 impl Run {
@@ -96,6 +111,7 @@ impl Run {
         incarnation: u64,
         stop: StopSignal,
         lease: watch::Receiver<Option<LeaseEnd>>,
+        log: JobLog,
     ) -> Self {
         Self {
             assignment,
@@ -104,6 +120,7 @@ impl Run {
             traceparent: None,
             client: None,
             report: SharedReport::default(),
+            log,
             lease,
         }
     }
@@ -140,12 +157,14 @@ impl Run {
         };
         offer.pool = "job:test".to_owned();
         offer.params = params;
-        let run = Self::new(offer, 1, StopSignal::new(signal), leased);
+        let log = JobLog::default();
+        let run = Self::new(offer, 1, StopSignal::new(signal), leased, log.clone());
         let report = run.report.clone();
         let control = RunControl {
             stop,
             lease,
             report,
+            log,
         };
         control.set_lease_end(Instant::now() + TEST_LEASE);
         (run, control)
@@ -165,6 +184,30 @@ impl Run {
     /// ```
     pub fn report(&self, report: Report) {
         self.report.lock().merge(report);
+    }
+
+    /// Adds a line to the job's output, which `fermata job logs -f` follows. The completion stores the
+    /// end of the output, followed by [`Ending::description`].
+    pub fn log(&self, line: impl fmt::Display) {
+        self.log.write_line(&line.to_string());
+    }
+
+    /// Returns a handle to the job's output, for other tasks and for text that is not in lines.
+    #[must_use]
+    pub fn output(&self) -> JobLog {
+        self.log.clone()
+    }
+
+    /// Sets the progress that the job shows from the next heartbeat on.
+    pub fn progress(&self, done: u64, total: u64) {
+        *lock(&self.report.0.progress) = Some(Progress { done, total });
+    }
+
+    /// Lets the worker ask for the progress of work that reports elsewhere. The probe runs on the
+    /// worker's task, so it must be quick.
+    #[doc(hidden)]
+    pub fn read_progress_with(&self, probe: impl Fn() -> Option<Progress> + Send + 'static) {
+        *lock(&self.report.0.progress_probe) = Some(Box::new(probe));
     }
 
     /// Lets a draining worker ask whether work that reports elsewhere has declined a retry. The probe
@@ -230,6 +273,18 @@ impl RunControl {
         self.report.lock().clone()
     }
 
+    /// Returns the end of what was passed to [`Run::log`].
+    #[must_use]
+    pub fn output(&self) -> String {
+        self.log.tail()
+    }
+
+    /// Returns what was last passed to [`Run::progress`].
+    #[must_use]
+    pub fn progress(&self) -> Option<Progress> {
+        self.report.progress()
+    }
+
     /// Sets the time that [`Run::lease_ends`] returns.
     pub fn set_lease_end(&self, ends: Instant) {
         self.lease
@@ -242,8 +297,8 @@ impl RunControl {
 pub struct Ending {
     /// The exit code; 0 is success.
     pub code: i32,
-    /// A description of the result. Beyond [`fermata_api::bounds::DESCRIPTION_BYTES_MAX`] bytes, a
-    /// mark replaces its beginning.
+    /// A description of the result, which follows the job's output. The last 4 KiB of both are stored,
+    /// or 16 KiB if the code is not 0.
     pub description: Option<String>,
 }
 

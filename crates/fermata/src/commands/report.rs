@@ -1,10 +1,11 @@
-//! `fermata report`: records a command's value, children, actual cost, throttle or final failure.
+//! `fermata report`: records a command's progress, value, children, actual cost, throttle or final failure.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::ArgGroup;
+use fermata_api::live::Progress;
 use fermata_api::params::ReportedValue;
 use fermata_api::quotas::Throttled;
 use fermata_client::Report;
@@ -16,6 +17,7 @@ use crate::config::duration::milliseconds;
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::Format;
+use crate::process::progress_file::{self, PROGRESS_VARIABLE};
 use crate::process::report_file::{self, REPORT_VARIABLE};
 use crate::process::spawn_file::{self, SPAWN_VARIABLE};
 use crate::text::error_chain;
@@ -25,12 +27,14 @@ const VALUE_FILE_BYTES_MAX: usize = 64 * MIB;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    group = ArgGroup::new("report").required(true).multiple(true).args(["value", "spawn", "cost", "throttled", "no_retry"]),
+    group = ArgGroup::new("report").required(true).multiple(true).args(["progress", "value", "spawn", "cost", "throttled", "no_retry"]),
     override_usage = "fermata report <OPTIONS>",
     after_help = "\
 Run this inside a command of `fermata worker` or `fermata exec`. It writes the file named by
 FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
 API key. A later report replaces only the values that it sets.
+
+Unlike the rest, --progress shows while a worker's command runs, from the worker's next heartbeat on.
 
 A value is stored if the attempt succeeds. One that is no JSON or exceeds 64 KiB gets a warning and
 is not stored, but the exit code is 0 and the rest of the report counts.
@@ -52,6 +56,7 @@ A command can also write the file itself:
   {\"throttled\": {\"retry_after_s\": 600, \"tenant\": true}, \"retry\": false}
 
 Examples:
+  fermata report --progress 3/180
   fermata report --value '{\"rows\": 12}'
   echo '{\"event\": \"sync\", \"params\": {\"id\": 7}}' | fermata report --spawn -
   fermata report --cost tokens=900
@@ -60,6 +65,9 @@ Examples:
   fermata report --no-retry; exit 1"
 )]
 pub(crate) struct ReportArgs {
+    /// How much of the job is done, such as 3/180
+    #[arg(long, value_name = "DONE/TOTAL", value_parser = progress_file::parse)]
+    progress: Option<Progress>,
     /// The job's value, as JSON of up to 64 KiB; @FILE reads a file
     #[arg(long, value_name = "JSON|@FILE", allow_hyphen_values = true)]
     value: Option<OsString>,
@@ -108,6 +116,12 @@ pub(crate) fn run(args: ReportArgs, format: Format) -> Result<(), CommandError> 
         name: REPORT_VARIABLE,
         needed: "run this inside a command of `fermata worker` or `fermata exec`",
     })?;
+    // The same script may run under `fermata exec`, where nobody could see its progress.
+    if let Some((progress, path)) = args.progress.zip(path_in(PROGRESS_VARIABLE))
+        && let Err(error) = progress_file::write(&path, progress)
+    {
+        warn(format, &format!("the progress is not shown: {error}"));
+    }
     // The cost or throttle counts even if the children are invalid.
     let spawned = args.spawn.map_or(Ok(()), |input| spawn(&input, &path));
     let mut report = Report::default();
@@ -127,7 +141,10 @@ pub(crate) fn run(args: ReportArgs, format: Format) -> Result<(), CommandError> 
         throttled
     });
     report.retry = args.no_retry.then_some(false);
-    report_file::add(&path, report).map_err(|source| CommandError::Unwritable { path, source })?;
+    if report != Report::default() {
+        report_file::add(&path, report)
+            .map_err(|source| CommandError::Unwritable { path, source })?;
+    }
     spawned
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod notify;
 pub(crate) mod open_files;
 pub(crate) mod panics;
 pub(crate) mod private_file;
+pub(crate) mod progress_file;
 pub(crate) mod report_file;
 pub(crate) mod runtime;
 pub(crate) mod spawn_file;

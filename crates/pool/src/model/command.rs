@@ -474,6 +474,8 @@ pub const CODE_NOT_BEGUN: i32 = 125;
 
 /// Maximum length of a result description, in bytes (S11).
 pub const DESCRIPTION_BYTES_MAX: usize = 4_096;
+/// The same for a completion whose code is not 0, from [`LIVE_OUTPUT`](crate::format::LIVE_OUTPUT) on.
+pub const FAILED_DESCRIPTION_BYTES_MAX: usize = 16_384;
 
 /// Upper bound for the `params_bytes_max` setting (S11).
 pub const PARAMS_BYTES_MAX: usize = 65_536;

@@ -1,5 +1,6 @@
 //! Converts pool state and outcomes to API responses.
 
+use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
 use fermata_api::events::{self, Algorithm, EventDefinition, EventType};
 use fermata_api::jobs::{self, Job, JobState, LogPlace, Priority};
 use fermata_api::params::Params;
@@ -118,6 +119,10 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>, detail: Deta
             shown.cancel = end.result.is_err();
             show_own_work(&mut shown, end);
         }
+    }
+    // A page of 1,000 failures must stay within what clients and forwarding accept.
+    if let (Detail::Brief, Some(text)) = (detail, &mut shown.description) {
+        text.drain(..text.ceil_char_boundary(text.len().saturating_sub(DESCRIPTION_BYTES_MAX)));
     }
     shown
 }

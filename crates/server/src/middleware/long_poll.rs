@@ -37,6 +37,7 @@ use crate::protocol::request::BoxedRequest;
 use crate::protocol::response::{self, ApiError};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
+use crate::state::progress::may_have_progress;
 
 const WAIT_S_DEFAULT: u64 = 30;
 
@@ -274,7 +275,11 @@ impl AppState {
                 });
                 // Only the leader's response describes the submission.
                 let of_submission = (known.deduplicated, known.warnings.clone());
+                let (attempt, progress) = (known.attempt, known.progress);
                 let mut view = view.unwrap_or(known);
+                // Only the leader knows a newer one.
+                view.progress =
+                    progress.filter(|_| view.attempt == attempt && may_have_progress(&view));
                 (view.deduplicated, view.warnings) = of_submission;
                 return match has_come {
                     true => WaitOutcome::Reached(view),

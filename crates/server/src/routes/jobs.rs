@@ -10,13 +10,14 @@ use fermata_api::jobs::{
     JobQuery, JobSearch, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, PromoteOptions,
     StartedRequest,
 };
+use fermata_api::live::{JobOutput, OutputQuery};
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
 use fermata_pool::format::FAN_OUTS;
 
 use super::route::{Route, get, post};
 use crate::handlers::jobs::{
-    attempts, bulk_cancel, children, failures, promote, read, rerun, spawn, submit, why,
+    attempts, bulk_cancel, children, failures, output, promote, read, rerun, spawn, submit, why,
 };
 use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer, Worker};
 use crate::middleware::generated_ids;
@@ -103,6 +104,13 @@ pub(super) fn routes() -> Vec<Route> {
             .describe("cancel_job", "Cancel a job", |it| {
                 it.optional_body(&[of::<CancelOptions>], r#"{"force": false}"#)
                     .ok(&[of::<Job>])
+            }),
+        get(routes::JOB_OUTPUT, Viewer, output::get)
+            .filtered()
+            .long_poll()
+            .background()
+            .describe("get_output", "Follow a job's output", |it| {
+                it.query(inline::<OutputQuery>).ok(&[of::<JobOutput>])
             }),
         get(routes::JOB_WHY, Viewer, why::get).filtered().describe(
             "explain_job",

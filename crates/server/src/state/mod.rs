@@ -10,7 +10,9 @@ pub(crate) mod format;
 mod full_disks;
 pub(crate) mod metrics;
 pub(crate) mod notifications;
+pub(crate) mod outputs;
 pub(crate) mod polls;
+pub(crate) mod progress;
 pub(crate) mod rejections;
 pub(crate) mod start_actions;
 pub(crate) mod take_leases;
@@ -49,7 +51,9 @@ use crate::state::certificates::PeerCertificates;
 use crate::state::denials::PendingDenials;
 use crate::state::metrics::Metrics;
 use crate::state::notifications::Notifications;
+use crate::state::outputs::Outputs;
 use crate::state::polls::Polls;
+use crate::state::progress::ProgressTable;
 use crate::state::start_actions::StartActions;
 
 /// How long a proposal still counts against its owner after the deadline of its request.
@@ -71,6 +75,8 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     peer_certificates: PeerCertificates,
     pub(crate) polls: Polls,
+    pub(crate) outputs: Outputs,
+    pub(crate) progress: ProgressTable,
     pub(crate) start_actions: StartActions,
     /// Becomes true at shutdown, which ends all long polls.
     pub(crate) closing: watch::Receiver<bool>,
@@ -99,6 +105,8 @@ impl AppState {
             options,
             peer_certificates: PeerCertificates::default(),
             polls: Polls::new(),
+            outputs: Outputs::new(),
+            progress: ProgressTable::default(),
             start_actions: StartActions::default(),
             closing,
         }))

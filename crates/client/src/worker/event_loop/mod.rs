@@ -1,5 +1,6 @@
 //! The worker's event loop: runs executors, enforces the lease and shuts down.
 
+mod live;
 mod polling;
 
 use std::collections::HashMap;
@@ -17,9 +18,11 @@ use tracing::{error, info, warn};
 use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::denial::Denials;
+use crate::worker::followed::Followed;
 use crate::worker::handle::{Departure, Recovery, WorkerError, WorkerOptions};
 use crate::worker::lease::{Lease, LeaseEnd, Stage};
 use crate::worker::ledger::Ledger;
+use crate::worker::log::{JobLog, LoggedBytes};
 use crate::worker::run::{self, CODE_KILLED, Ending, Run, SharedReport, Stop, StopSignal};
 use crate::worker::shutdown::{self, Phase, Shutdown};
 
@@ -42,6 +45,10 @@ pub(super) struct EventLoop<F> {
     /// Maps tasks to attempts, because a panic reports only the task id.
     attempts: HashMap<Id, AttemptRef>,
     executors: HashMap<AttemptRef, Executor>,
+    followed: Followed,
+    logged: LoggedBytes,
+    /// When a poll last had the attempts' progress.
+    progress_sent: Option<Instant>,
     lease: Option<Lease>,
     lease_sender: watch::Sender<Option<LeaseEnd>>,
     /// The long-poll duration, known after the first response.
@@ -97,6 +104,7 @@ struct Executor {
     signal: StopSignal,
     task: AbortHandle,
     report: SharedReport,
+    log: JobLog,
 }
 
 impl<F, E> EventLoop<F>
@@ -123,6 +131,9 @@ where
             tasks: JoinSet::new(),
             attempts: HashMap::new(),
             executors: HashMap::new(),
+            followed: Followed::default(),
+            logged: LoggedBytes::default(),
+            progress_sent: None,
             lease: None,
             lease_sender,
             wait: Duration::ZERO,
@@ -286,8 +297,9 @@ where
                 .requeueing
                 .extend(requeue.then(|| attempt.clone()));
         }
-        let shared = executor.map_or_default(|it| it.report);
+        let (shared, log) = executor.map_or_default(|it| (it.report, it.log));
         let children = shared.spawned().close(&mut ending);
+        self.describe(attempt, &log, &mut ending);
         let report = std::mem::take(&mut *shared.lock());
         let report = report.sanitized(&attempt.job, ending.code, self.client.last_seen_format());
         self.ledger
@@ -310,11 +322,13 @@ where
         let (stop, signal) = watch::channel(told);
         let overdue = run::overdue(signal.clone());
         let signal = StopSignal::new(signal);
+        let log = JobLog::new(self.logged.clone());
         let mut run = Run::new(
             offer,
             self.options.incarnation,
             signal.clone(),
             self.lease_sender.subscribe(),
+            log.clone(),
         );
         run.traceparent = traces.traceparents.get(&attempt.job).cloned();
         run.client = Some(self.client.clone());
@@ -343,6 +357,7 @@ where
             signal,
             task,
             report,
+            log,
         };
         self.executors.insert(attempt.clone(), executor);
         self.shutdown.ends_after(false);

@@ -84,7 +84,8 @@ where
         poll
     }
 
-    fn send_poll(&mut self, kind: PollKind, poll: WorkerPoll, pause: Duration) {
+    fn send_poll(&mut self, kind: PollKind, mut poll: WorkerPoll, pause: Duration) {
+        self.add_live(&mut poll);
         let client = self.client.clone();
         let server = self.options.server.clone();
         let options = client.options();
@@ -147,6 +148,11 @@ where
                 }
                 let had_news = self.shutdown.acknowledged(poll);
                 self.on_response(sent, answer, &traces) || was_failing || had_news
+            }
+            // Escaping can make output too large for a proxy, which must not hold up the reports.
+            Err(error) if !poll.output.is_empty() && is_too_large(&error) => {
+                self.followed.retain(|_| false);
+                true
             }
             Err(error) => match error.into_problem() {
                 Ok(problem)
@@ -318,7 +324,7 @@ where
         if !self.shutdown.is_draining() {
             made_progress |= self.ledger.offered(answer.launches);
         }
-        made_progress
+        made_progress | self.follow(answer.follow)
     }
 
     fn takes(&self, offer: &JobOffer) -> bool {
@@ -380,6 +386,12 @@ where
             _ => false,
         }
     }
+}
+
+/// A proxy's rejection has no error code.
+fn is_too_large(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::BodyTooLarge)
+        || matches!(error, ClientError::Unexpected { status: 413, .. })
 }
 
 fn millis(time: Duration) -> u64 {

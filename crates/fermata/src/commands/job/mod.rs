@@ -8,6 +8,7 @@ mod logs;
 mod rerun;
 mod steps;
 mod submit;
+mod transcript;
 mod view;
 mod watch;
 mod why;

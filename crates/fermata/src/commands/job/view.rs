@@ -2,6 +2,7 @@
 
 use fermata_api::children::ChildCounts;
 use fermata_api::jobs::{Job, JobState};
+use fermata_api::live::Progress;
 use fermata_api::workflows::Runner;
 use fermata_ids::amount::with_unit;
 
@@ -36,6 +37,7 @@ pub(super) fn row(job: &Job) -> [Cell; 12] {
     ];
     let awaited = children::awaited(job.state, job.child_counts);
     let progress = awaited.map(|counts| format!("children: {}", children::summary(counts)));
+    let progress = progress.or(job.progress.map(bar));
     let parts = [kind, progress, result(job)].into_iter().chain(links);
     let outcome: Vec<_> = parts.flatten().collect();
     [
@@ -69,7 +71,8 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
                 executor(worker(job), job.run),
                 job.child_counts,
             );
-            Some(activity + stopping)
+            let progress = job.progress.map_or_default(|it| format!("  {}", bar(it)));
+            Some(activity + stopping + &progress)
         }
         JobState::Complete | JobState::Aborted => result(job),
     };
@@ -82,6 +85,14 @@ pub(super) fn line(job: &Job, printer: Printer) -> String {
         (None, None) => String::new(),
     };
     format!("{}  {state_word}{more}{link}\n", job.id)
+}
+
+/// Such as `[###-------] 3/10`.
+fn bar(Progress { done, total }: Progress) -> String {
+    const WIDTH: usize = 10;
+    let filled = (u128::from(done.min(total)) * WIDTH as u128).checked_div(total.into());
+    let filled = "#".repeat(filled.unwrap_or(0) as usize);
+    format!("[{filled:-<WIDTH$}] {done}/{total}")
 }
 
 /// What a job does once it has started.
@@ -115,6 +126,7 @@ pub(super) fn details(job: &Job, printer: Printer) -> String {
     let one = [
         ("job", Some(cell(&job.id))),
         ("state", Some(state)),
+        ("progress", job.progress.map(bar).map(cell)),
         ("code", job.code.map(cell)),
         ("reason", job.reason.map(|reason| cell(json_name(&reason)))),
         ("event", job.event.as_ref().map(cell)),

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use fermata_api::bounds::DURATION_S_MAX;
-use fermata_api::jobs::{Job, Wait};
+use fermata_api::jobs::{Job, JobState, Wait};
+use fermata_api::live::OutputQuery;
 use fermata_client::Client;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::view;
 use crate::config::arguments::id;
@@ -33,13 +34,13 @@ pub(super) struct WaitTimeout {
 }
 
 impl WaitTimeout {
-    fn left(self, since: Instant) -> Duration {
+    pub(super) fn left(self, since: Instant) -> Duration {
         self.timeout.map_or(Duration::MAX, |timeout_s| {
             Duration::from_secs(timeout_s).saturating_sub(since.elapsed())
         })
     }
 
-    fn timed_out(self, job: &Job) -> CommandError {
+    pub(super) fn timed_out(self, job: &Job) -> CommandError {
         CommandError::WaitTimedOut {
             id: job.id.clone(),
             state: job.state,
@@ -65,6 +66,9 @@ pub(super) async fn run(
             if left.is_zero() {
                 return Err(args.wait_timeout.timed_out(&job));
             }
+            if job.state == JobState::Active && job.server.is_some() {
+                hasten_progress(client, &job).await;
+            }
             let hold = left.min(POLL_INTERVAL);
             let now = client
                 .wait_for_job(&args.id, Wait::End)
@@ -76,6 +80,14 @@ pub(super) async fn run(
             }
         };
     }
+}
+
+/// A worker sends progress every second while someone reads the output, and otherwise with its heartbeat.
+async fn hasten_progress(client: &Client, job: &Job) {
+    let mut query = OutputQuery::default();
+    (query.attempt, query.offset, query.wait_ms) = (Some(job.attempt), Some(u64::MAX), Some(0));
+    // If this fails, the progress is only older.
+    let _ = timeout(POLL_INTERVAL, client.job_output(&job.id, query)).await;
 }
 
 /// Waits for the job to start or finish, and leaves its last known state in `job`.
@@ -117,5 +129,6 @@ fn status_key(job: &Job) -> impl PartialEq {
         worker,
         job.cancel,
         children,
+        job.progress,
     )
 }

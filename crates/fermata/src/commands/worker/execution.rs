@@ -25,6 +25,7 @@ use crate::config::trace::TRACEPARENT;
 use crate::error::CommandError;
 use crate::process::enclosing::{ENCLOSING_VARIABLE, Enclosing};
 use crate::process::private_file::PrivatePath;
+use crate::process::progress_file::{self, PROGRESS_VARIABLE};
 use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
 use crate::process::spawn_file::{self, SPAWN_VARIABLE};
 use crate::text::error_chain;
@@ -113,7 +114,10 @@ impl Execution {
         };
         let (report_file, children) = (ReportFile::of_job(), spawn_file::new_path());
         run.decline_retry_if(report_file.retry_probe());
+        let progress = PrivatePath::new("fermata-progress-");
+        run.read_progress_with(progress_file::probe(&progress));
         let mut request = request(&self.worker, run, &report_file);
+        request.variable(PROGRESS_VARIABLE, Some(progress.as_str()));
         request.variable(SPAWN_VARIABLE, Some(children.as_str()));
         request.variable("FERMATA_STEPS", steps.as_ref().map(PrivatePath::as_str));
         let (mut ending, is_throttled) = self
@@ -167,7 +171,7 @@ impl Execution {
         } = process;
         let started_at = Instant::now();
         let echo = self.echo.as_ref().map(|it| it.of_job(&run.assignment.job));
-        let mut tail = Tail::new(output, echo);
+        let mut tail = Tail::new(output, echo, run.output());
         let input = feed(input, request, &run.assignment);
         let mut stopping = Stopping::default();
         let waited = {
@@ -190,10 +194,10 @@ impl Execution {
         let report = report_file.into_report(&run.assignment.job);
         let is_throttled = report.throttled.is_some();
         run.report(report);
-        let output = tail.finish().await;
+        let has_notice = tail.finish().await;
         let ending = match waited {
             Ok(status) if status.signal() == Some(SPAWN_FAILED.as_raw()) => {
-                let why = io::Error::other(output.unwrap_or_default());
+                let why = io::Error::other(run.output().tail());
                 self.give_up(run, CommandError::cannot("start commands")(why))
             }
             Ok(status) => {
@@ -202,7 +206,7 @@ impl Execution {
                 if exit_code(status) == CODE_SIGKILL && has_expired {
                     stopping.killed.get_or_insert(Stop::LeaseExpired);
                 }
-                stopping.into_ending(run, worker, status, output).await
+                stopping.into_ending(run, worker, status, has_notice).await
             }
             Err(error) => not_started(run, &error_chain(&error)),
         };

@@ -66,10 +66,10 @@ Input:
 
 Result:
   The job's code is the command's exit code, 128+N after signal N, 127 if it was not found, 126 if
-  it is not executable, or 125 if the worker failed. The job's description is the last 4 KiB of
-  stdout and stderr combined, with a mark if there was more. To report a value, an actual cost, a
-  throttle or a final failure, the command runs `fermata report` or writes the file named by
-  FERMATA_REPORT. `fermata report --spawn` adds children.
+  it is not executable, or 125 if the worker failed. `fermata job logs -f` follows its stdout and
+  stderr, and its description keeps their last 4 KiB, or 16 KiB after a failure. To report a value,
+  an actual cost, a throttle or a final failure, the command runs `fermata report` or writes the
+  file named by FERMATA_REPORT. `fermata report` also shows progress and adds children.
 
   --echo prints all of the output. If nothing reads the worker's stdout, commands block when they
   write, but the worker keeps its lease and reports the jobs that finish.

@@ -31,15 +31,14 @@ pub(super) struct Stopping {
 
 impl Stopping {
     /// `status` is that of the reaper, which has a signal only if the reaper itself was killed.
+    /// `has_notice` says whether the output ended with [`TERMINATED_NOTICE`].
     pub(super) async fn into_ending(
         self,
         run: &Run,
         worker: &WorkerHandle,
         status: ExitStatus,
-        output: Option<String>,
+        has_notice: bool,
     ) -> Ending {
-        let output = output.unwrap_or_default();
-        let before_notice = output.strip_suffix(TERMINATED_NOTICE).map(str::trim_end);
         let has_abandoned_work = status.signal() == Some(WORK_ABANDONED.as_raw());
         let (code, own_signal) = if has_abandoned_work {
             run.report(Report::default().without_retry());
@@ -47,7 +46,7 @@ impl Stopping {
         } else {
             (exit_code(status), status.signal())
         };
-        let was_terminated = before_notice.is_some()
+        let was_terminated = has_notice
             || own_signal
                 .and_then(Signal::from_named_raw)
                 .is_some_and(is_termination);
@@ -58,8 +57,9 @@ impl Stopping {
             // A service manager has signalled every process, so even exit code 0 is no success.
             is_interrupted = was_terminated || is_shutdown;
         }
-        let output = before_notice.unwrap_or(&output);
-        if output
+        if run
+            .output()
+            .tail()
             .lines()
             .next_back()
             .is_some_and(|line| line.contains(LEFTOVER_WARNING))
@@ -78,8 +78,6 @@ impl Stopping {
             }
             _ => own_signal.map(killed_notice),
         };
-        let lines = [output, cause.as_deref().unwrap_or_default()];
-        let lines = Vec::from_iter(lines.into_iter().filter(|line| !line.is_empty()));
         if is_interrupted {
             run.mark_interrupted();
         }
@@ -89,7 +87,7 @@ impl Stopping {
         Ending {
             // The journal must have the code that the cluster gets.
             code: stop.map_or(code.into(), |stop| stop.exit_code(code.into())),
-            description: (!lines.is_empty()).then(|| lines.join("\n")),
+            description: cause,
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Reads a command's output, echoes it if asked to, and keeps its end for the job's description.
+//! Reads a command's output into its job's log, and echoes it if asked to.
 
 use std::time::Duration;
 
-use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
-use fermata_client::CUT_MARK;
+use fermata_client::worker::JobLog;
+use fermata_supervisor::TERMINATED_NOTICE;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::time::timeout;
@@ -15,23 +15,23 @@ use super::echo::JobEcho;
 const OUTPUT_WAIT_MAX: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 16 * 1024;
 
-/// The last bytes of a command's output.
 pub(super) struct Tail {
     output: Receiver,
     echo: Option<JobEcho>,
-    bytes: Vec<u8>,
-    is_cut: bool,
+    log: JobLog,
+    /// What may be the beginning of a character, or of the reaper's notice.
+    withheld: Vec<u8>,
     has_exited: bool,
     pub(super) is_eof: bool,
 }
 
 impl Tail {
-    pub(super) fn new(output: Receiver, echo: Option<JobEcho>) -> Self {
+    pub(super) fn new(output: Receiver, echo: Option<JobEcho>, log: JobLog) -> Self {
         Self {
             output,
             echo,
-            bytes: Vec::new(),
-            is_cut: false,
+            log,
+            withheld: Vec::new(),
             has_exited: false,
             is_eof: false,
         }
@@ -51,24 +51,61 @@ impl Tail {
         }
     }
 
-    /// Reads what the exited command left in the pipe, and returns the text. The mark of a cut and
-    /// the replacement of invalid UTF-8 lengthen it, so the worker loop truncates it again.
-    pub(super) async fn finish(mut self) -> Option<String> {
+    /// Reads what the exited command left in the pipe. Returns whether it ended with
+    /// [`TERMINATED_NOTICE`], which is not logged.
+    pub(super) async fn finish(mut self) -> bool {
         self.has_exited = true;
         let _ = timeout(OUTPUT_WAIT_MAX, self.read()).await;
-        let mark = if self.is_cut { CUT_MARK } else { "" };
-        let text = format!("{mark}{}", String::from_utf8_lossy(&self.bytes));
-        let text = text.trim_end();
-        (!text.is_empty()).then(|| text.to_owned())
+        let has_notice = self.withheld.trim_ascii_end() == TERMINATED_NOTICE.as_bytes();
+        if !has_notice {
+            self.log.write(&String::from_utf8_lossy(&self.withheld));
+        }
+        has_notice
     }
 
     fn keep(&mut self, bytes: &[u8]) {
         if let Some(echo) = &mut self.echo {
             echo.write(bytes);
         }
-        self.bytes.extend_from_slice(bytes);
-        let surplus = self.bytes.len().saturating_sub(DESCRIPTION_BYTES_MAX);
-        self.is_cut |= surplus > 0;
-        self.bytes.drain(..surplus);
+        self.withheld.extend_from_slice(bytes);
+        let logged = self.withheld.len() - undecided_len(&self.withheld);
+        self.log
+            .write(&String::from_utf8_lossy(&self.withheld[..logged]));
+        self.withheld.drain(..logged);
+    }
+}
+
+/// How many bytes at the end cannot be logged before more have been read.
+fn undecided_len(output: &[u8]) -> usize {
+    let notice = TERMINATED_NOTICE.as_bytes();
+    if output
+        .strip_suffix(b"\n")
+        .is_some_and(|it| it.ends_with(notice))
+    {
+        return notice.len() + 1;
+    }
+    let of_notice = (1..=notice.len()).rfind(|length| output.ends_with(&notice[..*length]));
+    of_notice.unwrap_or_else(|| {
+        let last = &output[output.len().saturating_sub(char::MAX_LEN_UTF8)..];
+        last.utf8_chunks().last().map_or(0, |it| it.invalid().len())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_split_character_or_notice_is_withheld() {
+        let notice = format!("done\n{TERMINATED_NOTICE}\n");
+        for (output, expected) in [
+            (&b"done\n"[..], 0),
+            ("a😀".as_bytes(), 0),
+            (&"a😀".as_bytes()[..4], 3),
+            (b"done\nfermata: the", 12),
+            (notice.as_bytes(), notice.len() - 5),
+        ] {
+            assert_eq!(undecided_len(output), expected, "{output:?}");
+        }
     }
 }

@@ -6,7 +6,9 @@
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::Attribute;
-use crate::model::command::{CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, Holder};
+use crate::model::command::{
+    CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, FAILED_DESCRIPTION_BYTES_MAX, Holder,
+};
 use crate::model::job::{CODE_INTERRUPTED, JobNumber, Note, RequeueCause, State};
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::quota::Report;
@@ -107,7 +109,13 @@ impl ClusterState {
         match &self.jobs.get(number).ok_or(Refusal::UnknownJob)?.state {
             State::Ended(_) | State::AwaitsChildren(_) => Ok(PendingOutcome::repeated(number)),
             State::Active(attempt) => {
-                let description = truncate(completion.description, DESCRIPTION_BYTES_MAX).into();
+                let has_failed = completion.code != 0;
+                let bytes_max = if has_failed && self.features().keeps_more_of_failures() {
+                    FAILED_DESCRIPTION_BYTES_MAX
+                } else {
+                    DESCRIPTION_BYTES_MAX
+                };
+                let description = truncate(completion.description, bytes_max).into();
                 if completion.code == 0 && attempt.stop.is_none() {
                     self.end_successful_attempt(number, description, attributes, context);
                 } else {

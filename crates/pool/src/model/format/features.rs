@@ -5,10 +5,10 @@
 
 use super::{
     ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS, FAILED_JOBS, FAIR_SCHEDULING,
-    FAN_OUTS, LANES, LEDGER, LIMIT_OVERRIDES, MEMORY_BUDGET, MISSED_START, NAMED_QUOTAS,
-    QUOTA_CONTROLS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS,
-    SHARED_PARAMS, STOPPED_EXIT_CODE, URGENT_DUPLICATES, USAGE_BY_UNIT, USAGE_HISTORY,
-    VENDOR_CALLS, WORKER_CHURN,
+    FAN_OUTS, LANES, LEDGER, LIMIT_OVERRIDES, LIVE_OUTPUT, MEMORY_BUDGET, MISSED_START,
+    NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
+    SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, URGENT_DUPLICATES, USAGE_BY_UNIT,
+    USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
     CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DECLARED_LIMITS, DEDICATED_EVENTS,
@@ -486,5 +486,10 @@ impl Features {
     /// A job records the limited key that submitted it, and a run the ID that outlasts its reruns (S245, S246).
     pub(crate) fn has_fan_outs(self) -> bool {
         self.format >= FAN_OUTS
+    }
+
+    /// A completion whose code is not 0 may have a longer description (S11).
+    pub(crate) fn keeps_more_of_failures(self) -> bool {
+        self.format >= LIVE_OUTPUT
     }
 }

@@ -242,6 +242,9 @@ pub(crate) const NODE_TARGETS: u32 = 8;
 /// From this format on, jobs have values and children, and a step can run after failures (S239–S246).
 pub const FAN_OUTS: u32 = 8;
 
+/// From this format on, a failed job keeps more output (S11), and all nodes accept output and progress in polls.
+pub const LIVE_OUTPUT: u32 = 8;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

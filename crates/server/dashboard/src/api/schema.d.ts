@@ -688,6 +688,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/jobs/{id}/output": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Follow a job's output
+         * @description Role: viewer.
+         */
+        get: operations["get_output"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/jobs/{id}/promote": {
         parameters: {
             query?: never;
@@ -1985,6 +2005,12 @@ export interface components {
              * @description The jobs that this step aborted or asked to stop.
              */
             cancelled: number;
+            /**
+             * Format: int64
+             * @description The `launch_number` of the cluster's newest job. After a dry run, begin with this plus 1 as `before`
+             *     to leave later jobs alone.
+             */
+            newest?: number;
         };
         /** @description One step of a bulk cancellation. It needs `pool`, `event` or `tenant`. A job must match all filters. */
         CancelRequest: {
@@ -1998,7 +2024,7 @@ export interface components {
             /** @description The event's id. */
             event?: string | null;
             /**
-             * @description The ids of up to 100 jobs to leave alone. The first step fails unless all are unfinished, and have the
+             * @description The ids of up to 100 jobs to leave alone. A step without `before` fails unless all exist, and have the
              *     filter's event and tenant.
              */
             except?: string[];
@@ -2207,7 +2233,7 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
-            /** @description A description of the result, at most 4096 bytes. */
+            /** @description A description of the result, at most 4096 bytes, or 16 KiB if `code` is not 0. */
             description?: string | null;
             refused?: components["schemas"]["VendorRefusal"] | null;
             /** @description False ends the job with this attempt: it is neither retried nor requeued (S188). */
@@ -2245,7 +2271,7 @@ export interface components {
             cost?: {
                 [key: string]: number;
             };
-            /** @description A description of the result, at most 4096 bytes. */
+            /** @description A description of the result, at most 4096 bytes, or 16 KiB if `code` is not 0. */
             description?: string | null;
             /** @description The job. */
             job: string;
@@ -2985,6 +3011,25 @@ export interface components {
              */
             window?: number | null;
         };
+        /** @description The next part of a job's output. */
+        JobOutput: {
+            /**
+             * Format: int32
+             * @description The attempt that wrote `text`, or that is awaited.
+             */
+            attempt: number;
+            /** @description Whether this is the last part. The job has ended, or waits for its children. */
+            ended?: boolean;
+            /** @description Whether output is missing before `text`. */
+            gap?: boolean;
+            /**
+             * Format: int64
+             * @description Where the next part begins.
+             */
+            offset: number;
+            /** @description The output, without colour codes. It may end within a line. If none of an ended attempt was read, it is the job's `description`. */
+            text: string;
+        };
         /**
          * @description How a job ended (S98).
          * @enum {string}
@@ -3084,7 +3129,7 @@ export interface components {
             dedup_key?: string | null;
             /** @description Whether the request's submission joined this job instead of creating one; absent if not (S101). */
             deduplicated?: boolean;
-            /** @description The executor's description of the result. */
+            /** @description The executor's description of the result. Lists have only its last 4 KiB. */
             description?: string | null;
             /** @description Whether its failure was dismissed; absent if not. */
             dismissed?: boolean;
@@ -3136,6 +3181,7 @@ export interface components {
             position?: number | null;
             /** @description The priority. */
             priority: components["schemas"]["Priority"];
+            progress?: components["schemas"]["Progress"] | null;
             /**
              * Format: int64
              * @description Its queue timeout in seconds, from the submission or the event (S88).
@@ -3783,6 +3829,38 @@ export interface components {
          * @enum {string}
          */
         OnFailure: "abort" | "continue";
+        /** @description The newest output of an attempt, from its worker. */
+        OutputChunk: {
+            /**
+             * Format: int32
+             * @description The attempt.
+             */
+            attempt: number;
+            /** @description The job. */
+            job: string;
+            /**
+             * Format: int64
+             * @description Where `text` begins. It is later than requested if the worker no longer has that part, or has no room for it.
+             */
+            offset: number;
+            /** @description The output, which may be empty. */
+            text: string;
+        };
+        /** @description Asks a worker for the output of an attempt that someone reads. */
+        OutputRequest: {
+            /**
+             * Format: int32
+             * @description The attempt.
+             */
+            attempt: number;
+            /** @description The job. */
+            job: string;
+            /**
+             * Format: int64
+             * @description The first byte that the leader lacks.
+             */
+            offset: number;
+        };
         /** @description An override of a pool or `rate:KEY` (S33): the body of `PUT /v1/overrides/{id}`. */
         Override: {
             /**
@@ -3933,6 +4011,8 @@ export interface components {
             completed?: components["schemas"]["AttemptResult"][];
             /** @description Asks the worker to stop accepting jobs, finish the running ones and leave. */
             drain?: boolean;
+            /** @description Attempts whose output someone reads. The next poll answers in `output`. A worker may ignore this. */
+            follow?: components["schemas"]["OutputRequest"][];
             /** @description Attempts that the worker does not hold, and that are `starting` or were confirmed in advance. */
             launches?: components["schemas"]["Offer"][];
             /**
@@ -3996,6 +4076,10 @@ export interface components {
              *     flight.
              */
             number?: number | null;
+            /** @description The answers to `follow`, and the last output of each completed attempt that was ever followed. */
+            output?: components["schemas"]["OutputChunk"][];
+            /** @description The progress of running attempts. Send it at most once a second, and only once the cluster's upgrade is complete. */
+            progress?: components["schemas"]["ProgressReport"][];
             /**
              * @description With `draining`: if the worker is lost or restarts before it has reported its attempts, they are
              *     requeued as interrupted (S217). Ignored until the cluster's upgrade is complete.
@@ -4125,6 +4209,39 @@ export interface components {
             status: number;
             title: string;
             type: string;
+        };
+        /** @description How much of its work a running job has done, in units of its own choice. */
+        Progress: {
+            /**
+             * Format: int64
+             * @description The units that are done. It may exceed `total`.
+             */
+            done: number;
+            /**
+             * Format: int64
+             * @description The units in all.
+             */
+            total: number;
+        };
+        /** @description The progress of an attempt, from its worker. */
+        ProgressReport: {
+            /**
+             * Format: int32
+             * @description The attempt.
+             */
+            attempt: number;
+            /**
+             * Format: int64
+             * @description The units that are done.
+             */
+            done: number;
+            /** @description The job. */
+            job: string;
+            /**
+             * Format: int64
+             * @description The units in all.
+             */
+            total: number;
         };
         /** @description The optional body of `POST /v1/jobs/{id}/promote` (S187). */
         PromoteOptions: {
@@ -7782,6 +7899,47 @@ export interface operations {
             409: components["responses"]["Status409"];
             413: components["responses"]["Status413"];
             415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    get_output: {
+        parameters: {
+            query?: {
+                /** @description The `attempt` of the last response. Without it, the response has what the current attempt has written so far. */
+                attempt?: number;
+                /** @description The `offset` of the last response. */
+                offset?: number;
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+                /** @description How long to wait for more output, in milliseconds: up to 30,000, by default 10,000. */
+                wait_ms?: number;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobOutput"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            413: components["responses"]["Status413"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];

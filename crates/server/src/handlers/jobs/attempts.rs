@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
+use fermata_api::bounds::{DESCRIPTION_BYTES_MAX, FAILED_DESCRIPTION_BYTES_MAX};
 use fermata_api::jobs::{
     AttemptAnswer, CancelOptions, CompletionReport, HeartbeatRequest, JobState, StartedRequest,
 };
@@ -14,6 +14,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Term};
+use fermata_pool::format::LIVE_OUTPUT;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobView;
@@ -173,7 +174,12 @@ impl Runner<'_> {
         let (app, principal, attempt) = (self.app, self.principal, body.attempt);
         app.authorize_attempt(principal, &mut self.confirmation, &job, Some(attempt))
             .await?;
-        let description = description("description", body.description)?;
+        let description = description(
+            "description",
+            body.description,
+            body.code,
+            app.replica.applied_format(),
+        )?;
         let (tenant_only, vendor) = (
             reports::tenant_only(body.throttled.as_ref()),
             reports::vendor(body.vendor),
@@ -392,11 +398,21 @@ fn start_action_pending() -> ApiError {
 }
 
 /// Checks the length of a description (S11), and removes its colour codes, which no reader renders.
-pub(crate) fn description(field: &str, given: Option<String>) -> Result<Box<str>, ProblemDetails> {
+pub(crate) fn description(
+    field: &str,
+    given: Option<String>,
+    code: i32,
+    format: u32,
+) -> Result<Box<str>, ProblemDetails> {
     let text = given.unwrap_or_default();
-    if text.len() > DESCRIPTION_BYTES_MAX {
+    let bytes_max = if code != 0 && format >= LIVE_OUTPUT {
+        FAILED_DESCRIPTION_BYTES_MAX
+    } else {
+        DESCRIPTION_BYTES_MAX
+    };
+    if text.len() > bytes_max {
         let detail = format!(
-            "invalid {field}: got {} bytes, expected at most {DESCRIPTION_BYTES_MAX}",
+            "invalid {field}: got {} bytes, expected at most {bytes_max}",
             text.len()
         );
         return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));

@@ -33,7 +33,7 @@ pub(crate) async fn list(
     Id(id): Id,
     Query(query): Query<ChildrenQuery>,
 ) -> Result<Response, ApiError> {
-    let page = app.replica.read(|state| {
+    let mut page = app.replica.read(|state| {
         let view = visibility.find_job(state, &id)?;
         let parent = match &query.step {
             Some(node) => parent_of_step(state, &view, node)?,
@@ -46,6 +46,7 @@ pub(crate) async fn list(
         let all = all.map(|it| (it.position, Some(children::whole(state, &parent, &it))));
         Ok::<_, ProblemDetails>(page(all, query.limit))
     })?;
+    app.progress.show(&mut page.items);
     Ok(json(StatusCode::OK, &page))
 }
 

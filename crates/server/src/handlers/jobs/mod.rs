@@ -9,6 +9,7 @@ pub(super) mod bulk;
 pub(crate) mod bulk_cancel;
 pub(crate) mod children;
 pub(crate) mod failures;
+pub(crate) mod output;
 mod params;
 pub(crate) mod promote;
 pub(crate) mod read;

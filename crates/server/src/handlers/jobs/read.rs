@@ -47,7 +47,8 @@ pub(crate) async fn get(
         }
         Some(job)
     });
-    let job = job.ok_or_else(|| unknown_job(&id))?;
+    let mut job = job.ok_or_else(|| unknown_job(&id))?;
+    app.progress.show([&mut job]);
     if take_leases::is_leased(&job) {
         Box::pin(app.renew_takes(&[&job.id])).await;
     }
@@ -63,9 +64,10 @@ pub(crate) async fn list(
     let after = pagination::after(query.after.as_deref())?.map(JobNumber);
     let mut filter = selector(&query)?;
     if let Some(parent) = &query.parent {
-        let page = app
+        let mut page = app
             .replica
             .read(|state| super::children::search(state, &visibility, parent, &query))?;
+        app.progress.show(&mut page.items);
         return Ok(json(StatusCode::OK, &page));
     }
     if let Some(own) = visibility.owner() {
@@ -78,7 +80,7 @@ pub(crate) async fn list(
         }
         filter.owner = Some(Box::from(&**own));
     }
-    let page = app.replica.read(|state| {
+    let mut page = app.replica.read(|state| {
         let page = state.select_jobs(&filter, after, items_max, ROWS_MAX);
         Page {
             items: page
@@ -89,5 +91,6 @@ pub(crate) async fn list(
             after: page.next.map(|JobNumber(number)| number.to_string()),
         }
     });
+    app.progress.show(&mut page.items);
     Ok(json(StatusCode::OK, &page))
 }

@@ -1,7 +1,7 @@
 //! The worker poll: heartbeat, reports and job delivery in one request (S13, S14, S41, S42).
 //!
 //! A poll renews the lease, commits its confirmations and completions ([`reports`]), and waits
-//! until there are attempts to offer or stop ([`updates`]). An idle poll renews the lease just
+//! until there are attempts to offer or stop ([`updates`]), or output to ask for ([`live`]). An idle poll renews the lease just
 //! before the response. By then a quorum has usually confirmed the leader anyway, so thousands of
 //! idle workers cause no extra round trips.
 //!
@@ -26,6 +26,7 @@
 //! - Each notification scans all of the worker's attempts, up to 100,000, under the replica's lock.
 
 pub(super) mod drain;
+mod live;
 mod reports;
 mod standby;
 mod updates;
@@ -106,6 +107,7 @@ pub(crate) async fn poll(
         draining: body.draining,
         worker,
     };
+    app.receive_live(&poll, &body.output, &body.progress);
     let sender = |attributes: &_| app.reporter_attribute(&principal, attributes);
     let mut completed = body.completed;
     if completed.iter().any(|it| it.requeue) {
@@ -208,8 +210,9 @@ impl AppState {
             None => Box::pin(self.renew_lease(poll)).await?,
         };
         self.polls.record_sent(poll, &updates, Instant::now());
-        let body = TracedPoll::new(self, renewal.into_body(updates));
-        Ok(json(StatusCode::OK, &body))
+        let mut body = renewal.into_body(updates);
+        body.follow = self.ask_for_output(poll, &body.launches);
+        Ok(json(StatusCode::OK, &TracedPoll::new(self, body)))
     }
 
     /// Renews the worker's lease at the end of a long poll (S41).
@@ -279,6 +282,9 @@ impl AppState {
             }
             let now = Instant::now();
             let is_new = !updates.is_empty() && self.polls.is_new(poll, &updates, now);
+            let until = self
+                .time_to_ask(poll, now)
+                .map_or(until, |at| at.min(until));
             if is_new || self.is_offline(poll) || now >= until || *closing.borrow() {
                 return Ok(updates);
             }

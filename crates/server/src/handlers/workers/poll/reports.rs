@@ -107,7 +107,12 @@ impl Reports {
                 job: from_api::id(&format!("{field}.job"), &ended.job)?,
                 attempt: attempt.attempt,
                 code: ended.code,
-                description: description(&format!("{field}.description"), ended.description)?,
+                description: description(
+                    &format!("{field}.description"),
+                    ended.description,
+                    ended.code,
+                    format,
+                )?,
                 from: Some(poll.holder.clone()),
             };
             let command = command.with(attributes);
