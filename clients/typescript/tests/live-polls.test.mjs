@@ -30,7 +30,8 @@ test("made-up job records its log and progress", () => {
   const job = new RunningJob();
   assert.equal(job.log("%d rows of", 12, { a: 1 }, "\ud800"), undefined);
   job.log();
-  assert.deepEqual(job.logged, ["12 rows of { a: 1 } \ufffd", ""]);
+  job.log("a\nb");
+  assert.deepEqual(job.logged, ["12 rows of { a: 1 } \ufffd", "", "a", "b"]);
   job.progress(3, 0);
   for (const bad of [-1, 0.5, NaN, Infinity, 2 ** 53]) {
     assert.throws(() => job.progress(bad, 1), /^RangeError: invalid done: got .*an integer from 0/);

@@ -152,8 +152,10 @@ export class RunningJob<Params = AnyParams> {
    * loop is blocked, and does nothing once the handler has returned.
    */
   log(...values: unknown[]): void {
-    if (!this.#attempt) this.logged.push(format(...values).toWellFormed());
-    else if (!this.#attempt.hasReturned) this.#attempt.listener.onLog(format(...values));
+    if (this.#attempt?.hasReturned) return;
+    const text = format(...values);
+    if (this.#attempt) this.#attempt.listener.onLog(text);
+    else for (const line of text.toWellFormed().split("\n")) this.logged.push(line);
   }
 
   /** Shows that `done` of `total` units are done. It sends no request, so a tight loop may call it. */
