@@ -42,6 +42,7 @@ export async function request<T>(
   path: string,
   body?: object | string,
   headers?: Record<string, string>,
+  signal?: AbortSignal,
 ): Promise<Reply<T>> {
   let response, text;
   try {
@@ -54,7 +55,7 @@ export async function request<T>(
       },
       body: typeof body === "object" ? JSON.stringify(body) : body,
       cache: "no-store",
-      signal: AbortSignal.timeout(TIMEOUT_MS),
+      signal: AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])]),
     });
     text = await response.text();
   } catch {

@@ -25,6 +25,7 @@ export type Forecast = With<Schemas["WhyView"], "gates">;
 export type Gate = Schemas["GateView"];
 export type Impact = Schemas["ImpactView"];
 export type Job = With<Schemas["JobView"], "limits">;
+export type JobOutput = Schemas["JobOutput"];
 export type LeaderChange = Schemas["LeaderChange"];
 export type LimitOverride = Schemas["LimitOverride"];
 export type LimitUsage = Schemas["LimitUsage"];

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import type { Job } from "../api/types";
 import { waitsForChildren } from "../children";
 import { CancelSelectedDialog } from "../dialogs/bulk";
@@ -8,6 +8,7 @@ import { href } from "../state/route";
 import { ownsJob } from "../state/session";
 import { DialogButton } from "./dialog";
 import { EventName } from "./event-name";
+import { JobProgress } from "./job-progress";
 import { byId, type Column, Table } from "./table";
 import { Ago, Costs, JobDuration, JobLink, JobState, Link, TenantLink } from "./values";
 
@@ -25,6 +26,7 @@ const COLUMNS: Column<Job>[] = [
     cell: (job) => (
       <>
         <JobState job={job} />
+        {job.progress && <JobProgress progress={job.progress} />}
         {job.dismissed && <small>Dismissed</small>}
         {job.retry_of && (
           <small>
@@ -90,23 +92,42 @@ export const jobColumns = (...titles: string[]) =>
 
 const mayCancel = (job: Job) => !job.ended_at && !job.cancel && ownsJob(job);
 
+/** The IDs of the ticked jobs, and their setter. */
+export const useSelection = () => useState<string[]>([]);
+export type Selection = ReturnType<typeof useSelection>;
+
 /** A table whose unfinished jobs can be selected and cancelled. */
 export function JobTable({
   jobs,
   empty,
   hasOneEvent,
   actions,
+  selection,
 }: {
   jobs: Job[];
   empty?: ComponentChildren;
   hasOneEvent?: boolean;
   /** Buttons for the whole list. They get the IDs of the selected jobs. */
   actions?: (selected: string[]) => ComponentChildren;
+  /** Keeps the ticks of a list that has several pages. */
+  selection?: Selection;
 }) {
-  const [ticked, setTicked] = useState<string[]>([]);
+  const ownSelection = useSelection();
+  const [selected, setSelected] = selection ?? ownSelection;
+  function tick(ids: string[], isTicked: boolean) {
+    setSelected((old) => [...old.filter((id) => !ids.includes(id)), ...(isTicked ? ids : [])]);
+  }
   const selectable = jobs.filter(mayCancel).map(({ id }) => id);
-  // A ticked job that has ended or left the page must not be cancelled unseen.
-  const selected = selectable.filter((id) => ticked.includes(id));
+  // A job that leaves the page stays ticked, or "all except selected" would cancel it.
+  const offPage = selected.filter((id) => !jobs.some((job) => job.id === id));
+  const ending = jobs.filter((job) => selected.includes(job.id) && !mayCancel(job));
+  useLayoutEffect(() => {
+    if (ending.length)
+      tick(
+        ending.map(({ id }) => id),
+        false,
+      );
+  });
   const name: Column<Job> = {
     title: "Job",
     cell: ({ id }) => (
@@ -116,9 +137,7 @@ export function JobTable({
             type="checkbox"
             aria-label={`Select ${id}`}
             checked={selected.includes(id)}
-            onChange={({ currentTarget: { checked } }) =>
-              setTicked(checked ? [...selected, id] : selected.filter((it) => it !== id))
-            }
+            onChange={({ currentTarget }) => tick([id], currentTarget.checked)}
           />
         )}
         <JobLink id={id} />
@@ -129,24 +148,30 @@ export function JobTable({
   const columns = COLUMNS.filter(({ title }) => !hasOneEvent || title !== "Event");
   return (
     <>
-      {(selectable.length > 0 || buttons) && (
+      {(selectable.length > 0 || selected.length > 0 || buttons) && (
         <div class="actions toolbar">
           {selectable.length > 0 && (
             <label class="checkbox ticked">
               <input
                 type="checkbox"
-                checked={selected.length === selectable.length}
-                onChange={({ currentTarget }) => setTicked(currentTarget.checked ? selectable : [])}
+                checked={selectable.every((id) => selected.includes(id))}
+                onChange={({ currentTarget }) => tick(selectable, currentTarget.checked)}
               />
               Select all on this page
             </label>
           )}
           {selected.length > 0 && (
             <DialogButton label={`Cancel ${number(selected.length)} selected`}>
-              <CancelSelectedDialog ids={selected} />
+              <CancelSelectedDialog ids={selected} onDone={() => tick(selected, false)} />
             </DialogButton>
           )}
           {buttons}
+          {offPage.length > 0 && (
+            <>
+              <span class="muted">{number(offPage.length)} selected not on this page</span>
+              <button onClick={() => setSelected([])}>Clear selection</button>
+            </>
+          )}
         </div>
       )}
       <Table rows={jobs} columns={[name, ...columns]} rowKey={byId} empty={empty} />

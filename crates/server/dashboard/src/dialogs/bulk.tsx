@@ -1,4 +1,5 @@
 // Bulk actions. Each is a series of requests, which a dry run previews with the same filter.
+// The action leaves out the jobs that were submitted, or that failed, after the preview began.
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, request, resource, toApiError } from "../api/http";
@@ -8,6 +9,8 @@ import { Field } from "../components/form";
 import { Bar, Link, Time } from "../components/values";
 import { number, plural, words } from "../format";
 import { byPool } from "../ids";
+import { reveal } from "../components/reveal";
+import { inSeconds } from "../state/clock";
 import { refresh } from "../state/poll";
 import { useIsAdmin } from "../state/session";
 
@@ -25,6 +28,8 @@ interface Progress {
   problems?: Retried["problems"];
   /** What the next request needs; absent after the last. */
   cursor?: object;
+  /** Of a preview: the cursor that starts the action on the jobs that were counted. */
+  counted?: Record<string, number>;
 }
 
 type Step = (dryRun: boolean, previous?: Progress) => Promise<Progress>;
@@ -38,10 +43,9 @@ function useSteps(step: Step) {
   }>({ phase: "idle" });
   const series = useRef(0);
   useEffect(() => () => void series.current++, []);
-  async function start(dryRun: boolean) {
+  async function start(dryRun: boolean, progress?: Progress) {
     const own = ++series.current;
-    let progress: Progress | undefined;
-    setState({ phase: "busy" });
+    setState({ progress, phase: "busy" });
     try {
       do {
         progress = await step(dryRun, progress);
@@ -53,7 +57,7 @@ function useSteps(step: Step) {
     }
     if (!dryRun) refresh();
   }
-  return { ...state, start: (dryRun: boolean) => void start(dryRun) };
+  return { ...state, start: (dryRun: boolean, from?: Progress) => void start(dryRun, from) };
 }
 
 function Selection({ filter }: { filter: Filter }) {
@@ -68,6 +72,18 @@ function Selection({ filter }: { filter: Filter }) {
             </div>
           ),
       )}
+    </dl>
+  );
+}
+
+/** The ticked jobs, which may be on other pages of the list. */
+function JobIds({ label, ids }: { label: string; ids: string[] }) {
+  return (
+    <dl class="plain job-ids">
+      <div>
+        <dt>{label}</dt>
+        <dd tabIndex={0}>{ids.join(", ")}</dd>
+      </div>
     </dl>
   );
 }
@@ -111,12 +127,23 @@ function BulkDialog(props: {
   const { progress, error } = started ? run : preview;
   const [count, total] = [progress?.count ?? 0, preview.progress?.count ?? 0];
   const ready = preview.phase === "done" && total > 0 && run.phase === "idle";
-  let status = `${plural(count, "job")} ${participle}${run.phase === "done" ? "." : " so far."}`;
-  if (!started) {
-    status =
-      preview.phase === "done"
-        ? `${plural(count, "job")} will be ${participle}.`
-        : `Counting… ${number(count)}`;
+  // A request that failed, as during a failover, may have taken effect without being counted.
+  const [isLowerBound, setLowerBound] = useState(false);
+  function act() {
+    if (run.error) setLowerBound(true);
+    run.start(false, run.progress ?? { count: 0, cursor: preview.progress?.counted });
+  }
+  function describeStatus() {
+    const jobs = plural(count, "job");
+    if (preview.error) return "The jobs could not be counted.";
+    if (preview.phase !== "done") return `Counting… ${number(count)}`;
+    if (!started) return `${jobs} will be ${participle}.`;
+    const isUncertain = (isLowerBound || run.error) && count < total;
+    if (run.phase !== "done")
+      return `${isUncertain ? "At least " : ""}${jobs} ${participle} so far.`;
+    return isUncertain
+      ? `Finished: ${jobs} ${participle}, plus any that the interrupted request ${participle}.`
+      : `${jobs} ${participle}.`;
   }
   return (
     <Dialog title={`${verb} jobs`}>
@@ -126,26 +153,31 @@ function BulkDialog(props: {
         {props.children({ preview: preview.progress, started })}
         <div>
           <p
-            class={`notice ${run.phase === "done" && count >= total ? "good" : "warn"}`}
+            class={`notice ${run.phase === "done" && (count >= total || isLowerBound) ? "good" : "warn"}`}
             role="status"
           >
-            {status}
+            {describeStatus()}
           </p>
-          {started && <Bar label="Progress" value={count} max={total} tone="info" />}
+          {started && (
+            <Bar
+              label="Progress"
+              value={run.phase === "done" && isLowerBound ? total : count}
+              max={total}
+              tone="info"
+            />
+          )}
         </div>
         {progress && <Skipped {...progress} />}
         {error && (
-          <p class="notice bad" role="alert">
-            {error.message} {started && "It is safe to repeat this."}
+          <p class="notice bad" role="alert" ref={reveal}>
+            {error.message} {started && "It is safe to continue."}
           </p>
         )}
         <div class="actions end">
           <button onClick={closeDialog}>{run.phase === "busy" ? "Stop" : "Close"}</button>
+          {preview.error && <button onClick={() => preview.start(true)}>Count again</button>}
           {ready && (
-            <button
-              class={verb === "Cancel" ? "danger" : "primary"}
-              onClick={() => run.start(false)}
-            >
+            <button class={verb === "Cancel" ? "danger" : "primary"} onClick={act}>
               {started ? "Continue" : `${verb} ${plural(total, "job")}`}
             </button>
           )}
@@ -159,6 +191,12 @@ function BulkDialog(props: {
 const given = (filter: Filter) =>
   Object.fromEntries(Object.entries(byPool(filter)).filter(([, value]) => value));
 
+/** The filter, without the jobs that end after the dialog has opened. */
+function useEndedSoFar(filter: Filter) {
+  const [now] = useState(() => inSeconds(0));
+  return { ...given(filter), until: filter.until && filter.until < now ? filter.until : now };
+}
+
 const FAILED_AGAIN = "Reruns that failed too, and are left alone";
 
 /** With `errorLine`, it reruns a group, whose total includes reruns that failed too. */
@@ -166,8 +204,9 @@ export function RetryJobsDialog({ filter, errorLine }: { filter: Filter; errorLi
   const admin = useIsAdmin();
   const isGroup = errorLine != null;
   const [again, setAgain] = useState(isGroup);
+  const ended = useEndedSoFar(filter);
   const step: Step = async (dry_run, previous) => {
-    const body = { ...given(filter), again, dry_run, ...previous?.cursor };
+    const body = { ...ended, again, dry_run, ...previous?.cursor };
     const { data } = await request<Retried>("POST", "retry", body);
     const skipped = Object.entries({
       "Already rerun": data.already_retried,
@@ -181,6 +220,7 @@ export function RetryJobsDialog({ filter, errorLine }: { filter: Filter; errorLi
       skipped: Object.fromEntries(skipped),
       problems: [...(previous?.problems ?? []), ...(data.problems ?? [])].slice(0, PROBLEMS_MAX),
       cursor: data.after == null ? undefined : { after: data.after, through: data.through },
+      counted: { through: data.through },
     };
   };
   return (
@@ -215,8 +255,9 @@ export function RetryJobsDialog({ filter, errorLine }: { filter: Filter; errorLi
 
 export function DismissGroupDialog(props: { filter: Filter; errorLine: string }) {
   const admin = useIsAdmin();
+  const ended = useEndedSoFar(props.filter);
   const step: Step = async (dry_run, previous) => {
-    const body = { ...given(props.filter), dry_run, ...previous?.cursor };
+    const body = { ...ended, dry_run, ...previous?.cursor };
     const { data } = await request<Schemas["DismissProgress"]>("POST", "failures/dismiss", body);
     return {
       count: (previous?.count ?? 0) + data.dismissed,
@@ -236,7 +277,7 @@ export function DismissGroupDialog(props: { filter: Filter; errorLine: string })
   );
 }
 
-export function CancelSelectedDialog({ ids }: { ids: string[] }) {
+export function CancelSelectedDialog({ ids, onDone }: { ids: string[]; onDone: () => void }) {
   async function cancel() {
     for (const id of ids) {
       await request("POST", `${resource("jobs", id)}/cancel`).catch((error) => {
@@ -244,6 +285,7 @@ export function CancelSelectedDialog({ ids }: { ids: string[] }) {
         if (![404, 409].includes(toApiError(error).status)) throw error;
       });
     }
+    onDone();
   }
   const jobs = plural(ids.length, "job");
   return (
@@ -255,21 +297,23 @@ export function CancelSelectedDialog({ ids }: { ids: string[] }) {
       danger
     >
       <p>Waiting jobs are aborted. Running jobs are told to stop.</p>
+      <JobIds label="Jobs" ids={ids} />
     </FormDialog>
   );
 }
 
+/** Without a cursor, the server takes a kept job that has ended for a mistyped ID, and rejects it. */
+const FROM_NEWEST = { before: Number.MAX_SAFE_INTEGER };
+
 export function CancelJobsDialog({ filter, except = [] }: { filter: Filter; except?: string[] }) {
   const running = filter.state === "starting" || filter.state === "active";
   const step: Step = async (dry_run, previous) => {
-    const body = {
-      ...given(filter),
-      ...(except.length && { except }),
-      dry_run,
-      ...previous?.cursor,
-    };
+    const body = { ...given(filter), except, dry_run, ...(previous?.cursor ?? FROM_NEWEST) };
     const { data } = await request<Schemas["CancelProgress"]>("POST", "cancel", body);
+    // The steps go from the newest job to the oldest, so the first that counts one has the bound.
+    const bound = data.newest ? { before: data.newest + 1 } : undefined;
     return {
+      counted: previous?.counted ?? bound,
       count: (previous?.count ?? 0) + data.cancelled,
       cursor: data.before == null ? undefined : { before: data.before },
     };
@@ -278,15 +322,19 @@ export function CancelJobsDialog({ filter, except = [] }: { filter: Filter; exce
     <BulkDialog
       verb="Cancel"
       participle="cancelled"
-      filter={{ ...filter, state: filter.state ?? "queued or delayed", except: except.join(", ") }}
+      filter={{ ...filter, state: filter.state ?? "queued or delayed" }}
       step={step}
     >
       {() => (
-        <p class="muted">
-          {running
-            ? "Each job is told to stop, and keeps its slot until it does."
-            : "The jobs are aborted. Running jobs continue."}
-        </p>
+        <>
+          {except.length > 0 && <JobIds label="Except" ids={except} />}
+          <p class="muted">
+            {running
+              ? "Each job is told to stop, and keeps its slot until it does."
+              : "The jobs are aborted. Running jobs continue."}{" "}
+            Jobs that are submitted after the count are not cancelled.
+          </p>
+        </>
       )}
     </BulkDialog>
   );

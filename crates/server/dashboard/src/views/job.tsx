@@ -6,6 +6,8 @@ import { ChildList, ChildSummary } from "../components/children";
 import { Confirm, DialogButton } from "../components/dialog";
 import { EventName } from "../components/event-name";
 import { ForecastView } from "../components/forecast";
+import { JobOutput } from "../components/job-output";
+import { JobProgress } from "../components/job-progress";
 import { describeWorker } from "../components/job-table";
 import { Card, Empty, Facts, LoadState, PageHeader } from "../components/layout";
 import { Steps } from "../components/steps";
@@ -24,25 +26,6 @@ async function load(path: string) {
   const { data: job, text } = await request<Job>("GET", path);
   const why = isWaiting(job) ? await get<Forecast>(`${path}/why`) : undefined;
   return { job, why, params: fieldText(text, "params"), value: fieldText(text, "value") };
-}
-
-function describeNoOutput({ executor, ended_at, child_counts }: Job) {
-  if (executor === "caller") return "The output of exec and of a permit stays with its caller.";
-  return ended_at || child_counts
-    ? "The job reported no output."
-    : "Output appears when the job ends.";
-}
-
-function Output({ job }: { job: Job }) {
-  return (
-    <Card title="Output">
-      {job.description ? (
-        <pre tabIndex={0}>{job.description}</pre>
-      ) : (
-        <p class="body muted">{describeNoOutput(job)}</p>
-      )}
-    </Card>
-  );
 }
 
 function Value({ text, error }: { text?: string; error?: string | null }) {
@@ -251,7 +234,14 @@ export function JobView({ id }: { id: string }) {
       {job?.child_counts && <ChildSummary job={job} counts={job.child_counts} />}
       {job?.child_counts && <ChildList key={id} parent={id} />}
       <Value text={value} error={job?.value_error} />
-      {job && <Output job={job} />}
+      {job?.progress && (
+        <Card title="Progress">
+          <div class="body">
+            <JobProgress progress={job.progress} />
+          </div>
+        </Card>
+      )}
+      {job && <JobOutput job={job} />}
       {job && <Details job={job} params={params} />}
     </>
   );

@@ -11,13 +11,14 @@ import {
   useJobFilter,
   whyImpossible,
 } from "../components/job-filters";
-import { JobTable } from "../components/job-table";
+import { JobTable, type Selection, useSelection } from "../components/job-table";
 import { JobTabs } from "../components/job-tabs";
 import { Empty, LoadState, PageHeader } from "../components/layout";
 import { PAGE_SIZE, Pager, usePages } from "../components/table";
 import { CancelJobsDialog, RetryJobsDialog } from "../dialogs/bulk";
 import { byPool } from "../ids";
 import { canRerun } from "../rerun";
+import { useProgress } from "../state/progress";
 import { href, route } from "../state/route";
 import { useCanRetry, useIsAdmin } from "../state/session";
 import { Heartbeat, useStream } from "../state/stream";
@@ -25,6 +26,7 @@ import { Heartbeat, useStream } from "../state/stream";
 interface ListProps {
   filter: JobFilter;
   empty: VNode;
+  selection: Selection;
 }
 
 /** The filter for a bulk rerun, if that route has all the filters in use and so matches the list. */
@@ -56,6 +58,7 @@ function Listing({
   pager,
   filter,
   empty,
+  selection,
 }: ListProps & { jobs: Job[]; pager: Parameters<typeof Pager>[0] }) {
   const [admin, mayRerun] = [useIsAdmin(), useCanRetry()];
   const hasOtherPages = Boolean(pager.next ?? pager.previous);
@@ -80,7 +83,12 @@ function Listing({
   const gap = <Empty title="No matches on this page">Try another page, or the other order.</Empty>;
   return (
     <>
-      <JobTable jobs={jobs} actions={actions} empty={hasOtherPages ? gap : empty} />
+      <JobTable
+        jobs={jobs}
+        selection={selection}
+        actions={actions}
+        empty={hasOtherPages ? gap : empty}
+      />
       <Pager {...pager} />
     </>
   );
@@ -90,6 +98,7 @@ function NewestFirst(props: ListProps) {
   const [cursors, setCursors] = useState<number[]>([]);
   const before = cursors.at(-1);
   const { jobs } = useStream(["jobs"], { ...byPool(props.filter), before, limit: PAGE_SIZE });
+  const items = useProgress(jobs?.items ?? [], byPool(props.filter));
   if (!jobs) return <LoadState />;
   const next = jobs.before;
   const pager = {
@@ -97,7 +106,7 @@ function NewestFirst(props: ListProps) {
     previous: before ? () => setCursors(cursors.slice(0, -1)) : undefined,
     next: next ? () => setCursors([...new Set([...cursors, next])]) : undefined,
   };
-  return <Listing {...props} jobs={jobs.items} pager={pager} />;
+  return <Listing {...props} jobs={items} pager={pager} />;
 }
 
 function OldestFirst(props: ListProps) {
@@ -109,6 +118,12 @@ function OldestFirst(props: ListProps) {
       {page.data && <Listing {...props} jobs={page.data.items} pager={pager} />}
     </>
   );
+}
+
+/** Change its `key` with the filter, which clears the ticks and returns to the first page. */
+function List({ order, ...props }: Omit<ListProps, "selection"> & { order: string }) {
+  const Ordered = order === "oldest" ? OldestFirst : NewestFirst;
+  return <Ordered {...props} selection={useSelection()} />;
 }
 
 function openJob(event: Event) {
@@ -158,7 +173,6 @@ export function JobsView() {
   // Behind a large backlog, the jobs that run or start next are the old ones.
   const order =
     route.use().query.order ?? (state && UNFINISHED.includes(state) ? "oldest" : "newest");
-  const List = order === "oldest" ? OldestFirst : NewestFirst;
   const empty = Object.values(query).some(Boolean) ? (
     <Empty title="No jobs match">
       Filters match whole IDs. Change them, or <a href="#/jobs">show all jobs</a>.
@@ -188,7 +202,7 @@ export function JobsView() {
             <Heartbeat />
           </Empty>
         ) : (
-          <List key={JSON.stringify(query)} filter={query} empty={empty} />
+          <List key={JSON.stringify(query)} filter={query} order={order} empty={empty} />
         )}
       </div>
     </>
