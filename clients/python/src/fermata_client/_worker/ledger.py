@@ -166,7 +166,7 @@ class Ledger:
     def forget(self, key: Key) -> None:
         self.take_offer(key)
         self.ended.pop(key, None)
-        if buffer := self.buffers.pop(key, None):
+        if (buffer := self.buffers.pop(key, None)) and buffer.end():
             buffer.release()
         self.withheld.pop(key, None)
         if upload := self.uploads.pop(key, None):
