@@ -34,9 +34,10 @@ def test_workers_run_a_job_with_a_worker_key(cluster, shell):
         shell.run(command)
     key = (shell.directory / "worker.key").read_text()
     for worker in ("python3 worker.py", "python3 processes.py", "node worker.mjs"):
-        with shell.start(worker, FERMATA_API_KEY=key) as log:
-            assert "code 0" in shell.run(submit)
-            assert "account 42" in log.read_text()
+        with shell.start(worker, FERMATA_API_KEY=key):
+            ended = shell.run(submit)
+            assert "code 0" in ended
+            assert "account 42" in shell.run(f"fermata job logs {ended.split()[0]}")
             (stored,) = [it for it in cluster.api("GET", "/v1/servers")["items"] if it["online"]]
             shell.run(f"fermata workers drain {stored['id']} --wait")
 

@@ -106,7 +106,7 @@ pub struct CancelRequest {
     /// The jobs were submitted before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
-    /// The ids of up to 100 jobs to leave alone. A step without `before` fails unless all exist, and have the
+    /// The ids of up to 100 jobs to leave alone. A step without `before` fails unless all are unfinished, and have the
     /// filter's event and tenant.
     #[serde(
         skip_serializing_if = "Vec::is_empty",
@@ -124,8 +124,8 @@ pub struct CancelRequest {
 pub struct CancelProgress {
     /// The jobs that this step aborted or asked to stop.
     pub cancelled: u64,
-    /// The `launch_number` of the cluster's newest job. After a dry run, begin with this plus 1 as `before`
-    /// to leave later jobs alone.
+    /// The `launch_number` of the newest job that this step selected, or 0. After a dry run, begin with the
+    /// highest of these plus 1 as `before`, to leave later jobs alone.
     #[serde(default)]
     pub newest: u64,
     /// The cursor for the next step; absent after the last.

@@ -33,6 +33,7 @@ mod import;
 mod incidents;
 mod jobs;
 mod leftover_processes;
+mod live_output;
 mod multiple_items;
 mod named_quotas;
 mod node_settings;

@@ -26,6 +26,7 @@ mod forwarding;
 mod harness;
 mod http_details;
 mod jobs;
+mod live_output;
 mod memory;
 mod metrics;
 mod minimal;

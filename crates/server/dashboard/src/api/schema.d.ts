@@ -2007,8 +2007,8 @@ export interface components {
             cancelled: number;
             /**
              * Format: int64
-             * @description The `launch_number` of the cluster's newest job. After a dry run, begin with this plus 1 as `before`
-             *     to leave later jobs alone.
+             * @description The `launch_number` of the newest job that this step selected, or 0. After a dry run, begin with the
+             *     highest of these plus 1 as `before`, to leave later jobs alone.
              */
             newest?: number;
         };
@@ -2024,7 +2024,7 @@ export interface components {
             /** @description The event's id. */
             event?: string | null;
             /**
-             * @description The ids of up to 100 jobs to leave alone. A step without `before` fails unless all exist, and have the
+             * @description The ids of up to 100 jobs to leave alone. A step without `before` fails unless all are unfinished, and have the
              *     filter's event and tenant.
              */
             except?: string[];

@@ -13,7 +13,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
-use fermata_pool::job::JobNumber;
+use fermata_pool::job::{self, JobNumber};
 use fermata_pool::outcome::Outcome;
 use fermata_pool::query::{JobSelector, JobView, StateKind};
 use fermata_pool::rerun::BulkKind;
@@ -39,7 +39,7 @@ pub(crate) async fn step(
     app.confirm(deadline).await?;
     let mut progress = CancelProgress::default();
     let commands: Vec<Command> = app.replica.read(|state| {
-        // By a later step, a spared job may have expired.
+        // By a later step, a spared job may have ended.
         if before.is_none() {
             check_exceptions(state, &body)?;
         }
@@ -50,12 +50,12 @@ pub(crate) async fn step(
         );
         let page = state.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
         progress.before = page.next.map(|number| number.0);
-        progress.newest = state.last_job_number().0;
         let jobs = page
             .jobs
             .iter()
             .filter(|it| filter.state.is_some() || is_waiting(it))
             .filter(|it| !spared.contains(&it.number));
+        progress.newest = jobs.clone().next().map_or(0, |it| it.number.0);
         let commands = jobs.map(|it| Command::Cancel {
             job: Box::from(&*it.job.id),
         });
@@ -85,6 +85,9 @@ fn check_exceptions(state: &ClusterState, body: &CancelRequest) -> Result<(), Pr
     for (at, id) in body.except.iter().enumerate() {
         let (code, fault) = match state.job(id) {
             None => (ErrorCode::UnknownJob, "not found"),
+            Some(view) if matches!(view.job.state, job::State::Ended(_)) => {
+                (ErrorCode::InvalidRequest, "has ended")
+            }
             Some(view)
                 if differs(&body.event, view.spec.event.as_deref())
                     || differs(

@@ -157,6 +157,9 @@ impl<'a> Operation<'a> {
             } else {
                 "topics=pools,jobs"
             });
+        } else if self.path.ends_with("/output") {
+            query.retain(|it| !it.starts_with("wait_ms="));
+            query.push("wait_ms=0");
         } else if query.iter().any(|it| it.starts_with("wait=")) {
             query.push("timeout_s=0");
         }
