@@ -16,7 +16,7 @@ use crate::time::Timestamp;
 #[serde(deny_unknown_fields, expecting = "a pause: an object")]
 #[non_exhaustive]
 pub struct PauseRequest {
-    /// The operator's reason. It replaces the note of an earlier pause.
+    /// The operator's reason. It replaces the note of an earlier pause, unless that one ends later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
     /// Seconds after which the pause ends; by default it has no end. A pause that ends later stays in effect.

@@ -60,7 +60,7 @@ pub(super) fn of_workflow(state: &ClusterState, run: JobNumber) -> Option<Reason
 }
 
 /// Such as `quota "vendor" is paused by ops until it is resumed (note: "incident 7")`.
-pub(super) fn message(state: &ClusterState, id: &str, pause: &Pause, names_author: bool) -> String {
+pub(crate) fn message(state: &ClusterState, id: &str, pause: &Pause, names_author: bool) -> String {
     let by = text(&pause.author)
         .filter(|_| names_author)
         .map(|actor| format!(" by {}", author(&actor)));

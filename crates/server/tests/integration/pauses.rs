@@ -20,10 +20,15 @@ async fn only_a_resume_lifts_a_pause() {
     let fields = json!(["id", "quota", "note", "until"].map(|it| &pause[it]));
     assert_eq!(fields, json!(["cap:vendor", "vendor", "incident 7", null]));
     let shorter = node
-        .call(200, "PUT /v1/pauses/vendor", json!({"for_s": 60}))
+        .call(
+            200,
+            "PUT /v1/pauses/vendor",
+            json!({"for_s": 60, "note": "deploy"}),
+        )
         .await;
     assert_eq!(shorter.get("until"), None);
-    assert!(shorter["warnings"].to_string().contains("lasts longer"));
+    let warning = shorter["warnings"][0].as_str().unwrap();
+    assert!(warning.contains("lasts longer") && warning.contains("incident 7"));
     assert_eq!(node.get("/v1/pauses").await.json()["items"], json!([pause]));
 
     submit(&node, "a", json!({"event": "stock"})).await;

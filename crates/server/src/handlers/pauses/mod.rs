@@ -13,6 +13,7 @@ use fermata_api::quota_controls::ClearQuery;
 use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
 use fermata_pool::id::ScopeId;
+use fermata_pool::scope::Pause;
 use fermata_pool::time::Instant;
 use http::StatusCode;
 
@@ -37,18 +38,40 @@ pub(crate) async fn pause(
     app.confirm(deadline).await?;
     let id = target::resolve(&app, &name, body.tenant.as_deref(), Intent::Pause)?;
     let at = app.replica.now();
-    let warnings = app
-        .replica
-        .read(|state| warnings(state, &id, body.for_s, at));
-    let command = Command::Pause {
-        scope: id.as_str().into(),
-        for_s: body.for_s,
-        note: body.note.unwrap_or_default().into(),
+    let (mut warnings, earlier) = app.replica.read(|state| {
+        let earlier = state.pause(&id, at).map(|pause| {
+            let message = pauses::message(state, &id, pause, true);
+            (pause.clone(), message)
+        });
+        (Vec::from_iter(unknown_key(state, &id, at)), earlier)
+    });
+    let outlasts_request = |(pause, _): &&(Pause, String)| {
+        let requested = body.for_s.map(|for_s| at.plus_s(for_s));
+        requested.is_some_and(|requested| pause.until.is_none_or(|end| end > requested))
     };
-    app.propose_by(actor, deadline, command).await?;
-    let read =
-        |state: &ClusterState| pauses::of_scope(state, &id, &Visibility::ALL, state.stamp().at);
-    let mut view = app.replica.read(read).ok_or_else(|| {
+    if let Some((_, message)) = earlier.as_ref().filter(outlasts_request) {
+        // The command would replace the note and the author, who might then end the longer pause.
+        warnings.push(format!(
+            "nothing changed: an earlier pause lasts longer, and this one does not shorten it; {message}"
+        ));
+    } else {
+        let command = Command::Pause {
+            scope: id.as_str().into(),
+            for_s: body.for_s,
+            note: body.note.unwrap_or_default().into(),
+        };
+        app.propose_by(actor, deadline, command).await?;
+    }
+    let view = app.replica.read(|state| {
+        let at = state.stamp().at;
+        let author = &state.pause(&id, at)?.author;
+        let replaced = earlier.filter(|(pause, _)| pause.author != *author);
+        warnings.extend(replaced.map(|(_, message)| {
+            format!("a resume also ends the earlier pause that this one replaces: {message}")
+        }));
+        pauses::of_scope(state, &id, &Visibility::ALL, at)
+    });
+    let mut view = view.ok_or_else(|| {
         let detail = format!("{id} was paused, but that pause has already ended or been resumed");
         ProblemDetails::new(ErrorCode::RevisionConflict, detail)
     })?;
@@ -56,19 +79,13 @@ pub(crate) async fn pause(
     Ok(json(StatusCode::OK, &view))
 }
 
-fn warnings(state: &ClusterState, id: &str, for_s: Option<u64>, at: Instant) -> Vec<String> {
-    // The ID is accepted, because the key of an inline limit is unknown while it is idle.
+/// Such an ID is accepted, because the key of an inline limit is unknown while it is idle.
+fn unknown_key(state: &ClusterState, id: &str, at: Instant) -> Option<String> {
     let is_unknown = matches!(
         ScopeId::parse(id),
         Some(scope @ (ScopeId::Capacity(_) | ScopeId::Rate(_))) if !target::exists(state, scope, at)
     );
-    let unknown = format!("no quota, event or job uses {id} now; check its spelling");
-    let earlier = for_s.zip(state.pause(id, at));
-    let is_longer =
-        earlier.is_some_and(|(for_s, it)| it.until.is_none_or(|end| end > at.plus_s(for_s)));
-    let longer = "an earlier pause lasts longer, and this one does not shorten it".to_owned();
-    let all = [is_unknown.then_some(unknown), is_longer.then_some(longer)];
-    all.into_iter().flatten().collect()
+    is_unknown.then(|| format!("no quota, event or job uses {id} now; check its spelling"))
 }
 
 pub(crate) async fn resume(
