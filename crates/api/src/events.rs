@@ -154,7 +154,7 @@ pub struct EventDefinition {
     /// targets (S218). Absent if not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dedicated: bool,
-    /// Its jobs in `queued`, in up to 1,000 lanes.
+    /// Its jobs in `queued`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queued: Option<u64>,
     /// Its pause (S183).

@@ -18,7 +18,7 @@ impl ClusterState {
     /// The number of an event's queued jobs. Only its first 1,000 queues count.
     #[must_use]
     pub fn event_queued(&self, event: &str) -> u64 {
-        self.waiters.queued_of_event(&event.into(), |_| true)
+        self.waiters.queued_of_event(&event.into(), None)
     }
 
     /// How many jobs of other events go before a queued job in its pool, and the first of them. They are

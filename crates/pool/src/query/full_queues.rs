@@ -57,10 +57,8 @@ impl ClusterState {
             queued: view.waiting_under(number, None),
             tenant: tenant.map(|name| (name, view.waiting_under(number, Some(&name.into())))),
             event: self.largest_event(&pools).map(|event| {
-                let queued = self
-                    .waiters
-                    .queued_of_event(event, |it| pools.contains(&it));
-                (&**event, queued)
+                let in_pool = |pool: &ScopeNumber| self.waiters.queued_of_event(event, Some(*pool));
+                (&**event, pools.iter().map(in_pool).sum())
             }),
             descendant: descendants.max_by_key(|(_, jobs)| *jobs),
         }

@@ -72,6 +72,11 @@ pub(crate) fn pool(
         .map(|it| nested_window(state, it, at, calendar));
     shown.backoff_until = state.backoff_until(name, at).map(time);
     shown.pause = pauses::of_scope(state, name, visibility, at);
+    // The pause of an event holds its jobs in every pool, such as that of its capacity key.
+    if let Some(event) = shown.pause.as_ref().and_then(|pause| pause.event.as_ref()) {
+        shown.running = state.event_running(event).into();
+        shown.waiting = state.event_queued(event);
+    }
     shown.tenants = state.tenant_count(name);
     shown.waits_for_tenant_slot = matches!(view.head, Some((_, scope::Gate::TenantSlot)));
     let label = WindowLabel::of(state, name);

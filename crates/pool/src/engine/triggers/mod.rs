@@ -38,7 +38,7 @@ impl ClusterState {
             .triggers
             .schedule(id)
             .is_some_and(|it| it.job.is_some());
-        let has_queued = self.waiters.queued_of_event(&id.into(), |_| true) > 0;
+        let has_queued = self.waiters.queues_of_event(&id.into()).next().is_some();
         let stored = self.definitions.event(id);
         let old_event = stored
             .filter(|_| (has_job || has_queued) && self.features().supersedes_due_times())

@@ -5,30 +5,17 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::collections::sorted::SortedMap;
 use crate::model::job::ScopeNumber;
 use crate::model::queue::QueueKey;
 use crate::model::resource::Resource;
 use crate::parts::waiters::{Scheduler, Waiters};
 
-/// Bounds the time of a read.
-const QUEUES_COUNTED_MAX: usize = 1_000;
-
 impl Waiters {
-    pub(crate) fn queued_of_event(
-        &self,
-        event: &Arc<str>,
-        in_pool: impl Fn(ScopeNumber) -> bool,
-    ) -> u64 {
-        let count = |queue: &QueueKey| match queue.owner.predates_lanes() {
-            true => (self.event_queues.get(&(Arc::clone(event), queue.clone())))
-                .map_or(0, |count| *count),
-            false => self.jobs_in(queue).map_or(0, |jobs| jobs.len() as u64),
-        };
-        let queues = self.queues_of_event(event).take(QUEUES_COUNTED_MAX);
-        queues
-            .filter(|queue| queue.owner.pool().is_none_or(&in_pool))
-            .map(count)
-            .sum()
+    /// The queued jobs of an event in one shared pool, or with `None` in all pools.
+    pub(crate) fn queued_of_event(&self, event: &Arc<str>, pool: Option<ScopeNumber>) -> u64 {
+        let count = self.event_backlogs.get(&(Arc::clone(event), pool));
+        count.copied().unwrap_or(0)
     }
 
     /// The queues that have jobs of an event.
@@ -46,17 +33,25 @@ impl Waiters {
         len: usize,
         waits: bool,
     ) {
+        count(&mut self.event_backlogs, (Arc::clone(event), None), waits);
+        if let pool @ Some(_) = queue.owner.pool() {
+            count(&mut self.event_backlogs, (Arc::clone(event), pool), waits);
+        }
         // A queue of format 5 mixes events, so each of its jobs counts.
-        if len != usize::from(waits) && !queue.owner.predates_lanes() {
-            return;
+        if len == usize::from(waits) || queue.owner.predates_lanes() {
+            let key = (Arc::clone(event), queue.clone());
+            count(&mut self.event_queues, key, waits);
         }
-        let key = (Arc::clone(event), queue.clone());
-        match self.event_queues.get_mut(&key) {
-            Some(count) if waits => *count += 1,
-            Some(count @ 2..) => *count -= 1,
-            Some(_) => drop(self.event_queues.remove(&key)),
-            None => drop(self.event_queues.insert(key, 1)),
-        }
+    }
+}
+
+/// Adds or subtracts 1. A key whose count is 0 is absent.
+fn count<K: Ord>(counts: &mut SortedMap<K, u64>, key: K, adds: bool) {
+    match counts.get_mut(&key) {
+        Some(count) if adds => *count += 1,
+        Some(count @ 2..) => *count -= 1,
+        Some(_) => drop(counts.remove(&key)),
+        None => drop(counts.insert(key, 1)),
     }
 }
 

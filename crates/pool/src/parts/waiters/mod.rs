@@ -112,6 +112,8 @@ pub(crate) struct Waiters {
     lanes: SortedSet<(ScopeNumber, Option<Arc<str>>, QueueOwner)>,
     /// The queues that have jobs of each event. Only one of format 5 can count more than 1.
     event_queues: SortedMap<(Arc<str>, QueueKey), u64>,
+    /// The queued jobs of each event by shared pool, and under `None` in all pools.
+    event_backlogs: SortedMap<(Arc<str>, Option<ScopeNumber>), u64>,
     /// The number of jobs in `other_queues`.
     flow_sizes: SortedMap<FlowKey, u64>,
     queued_total: u64,
