@@ -274,7 +274,13 @@ pub struct ServerRoom {
     pub online: bool,
     /// Whether it accepts new jobs.
     pub enabled: bool,
-    /// Free weight units; 0 if it is offline, disabled or draining, and absent if unlimited.
+    /// Whether it is finishing its jobs before it exits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub draining: bool,
+    /// Whether it has said that it cannot begin jobs for now (S232).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub busy: bool,
+    /// Free weight units; 0 if it is offline, disabled, draining or busy, and absent if unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<u64>,
     /// Additional weight units that the job would need.

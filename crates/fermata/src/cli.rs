@@ -269,7 +269,7 @@ fn run(command: Command, format: Format) -> Result<ExitCode, CommandError> {
         Command::Apply(args) => apply::run(&args, printer),
         Command::Export(args) => export::run(&args, printer),
         Command::Event(args) => event::run(&args, printer),
-        Command::Job(args) => job::run(&args, printer),
+        Command::Job(args) => job::run(args, printer),
         Command::Pool(args) => pool::run(&args, printer),
         Command::Pause(args) => pause::pause(&args, printer),
         Command::Resume(args) => pause::resume(&args, printer),

@@ -84,6 +84,21 @@ pub fn is_id(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().fold(true, |good, byte| good & allowed(byte))
 }
 
+/// Whether `id` is a generated job ID that ends with `short`, as tables show it. An ID that a caller
+/// chose has no short form, so that `7` never stands for `order-7`.
+#[must_use]
+pub fn has_short_id(id: &str, short: &str) -> bool {
+    let begins_like = |shape: &str| {
+        let fits = |(byte, wanted): (u8, u8)| {
+            byte == wanted || (wanted == b'x' && byte.is_ascii_hexdigit())
+        };
+        id.len() >= shape.len() && id.bytes().zip(shape.bytes()).all(fits)
+    };
+    id.ends_with(short)
+        && (begins_like("xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx")
+            || begins_like("key-xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"))
+}
+
 /// Whether the text has 1 to 128 bytes and no control characters.
 #[must_use]
 #[inline]

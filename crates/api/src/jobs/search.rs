@@ -71,6 +71,9 @@ pub struct JobSearch {
     /// submitted, or whose job has expired, has only its main fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
+    /// Jobs with a generated ID that ends with this text. It has no index, so a page may be empty and not the last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_id: Option<String>,
 }
 
 impl From<JobsQuery> for JobSearch {

@@ -232,6 +232,7 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
 
 fn row(worker: &Server) -> [Cell; 9] {
     let online = match worker.failing {
+        _ if worker.draining && is_drained(worker) => Cell::new(Tone::Faint, "left"),
         _ if !worker.online => Cell::new(Tone::Bad, "no"),
         _ if worker.draining => Cell::new(Tone::Busy, "draining"),
         Some(count) => Cell::new(Tone::Bad, format!("failing ({count} in a row)")),

@@ -7,6 +7,9 @@ use fermata_ids::amount::{MONEY, part};
 
 use crate::text::json_name;
 
+/// What the unit `requests` counts. The cluster does not see the calls that a job makes.
+pub(crate) const REQUESTS_COUNTED: &str = "1 per job, permit or take, unless it has a cost";
+
 /// For example `5 concurrent, 30 per 10 s (fixed, utc)`.
 pub(crate) fn limit(limit: &Limit) -> String {
     let (is_enabled, text) = match limit {

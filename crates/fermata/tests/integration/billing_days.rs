@@ -80,7 +80,7 @@ fn billing_day_is_shown_and_audited() {
     );
     let shown = output(&cluster, "quota show org");
     assert!(
-        shown.contains("BILLING DAY\n") && shown.ends_with(" 17\n"),
+        shown.contains("BILLING DAY  STATUS\n") && shown.ends_with(" 17           -\n"),
         "{shown}"
     );
     ok(&cluster, "audit --values", "starts_on: null -> 17");

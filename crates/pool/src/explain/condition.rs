@@ -65,6 +65,7 @@ impl<'a> Conditions<'a> {
             self.add_quota_reasons(id, quota, tenant, at, &mut reasons);
             return reasons;
         }
+        self.add_suspension(id, at, &mut reasons);
         if let Some(window) = QuotaWindow::parse(id)
             && let Some(quota) = self.query.quota(&window.quota)
         {
@@ -137,12 +138,12 @@ impl<'a> Conditions<'a> {
     }
 
     fn add_suspension(self, id: &str, at: Instant, reasons: &mut Vec<StatusReason>) {
-        let reason = self
-            .gates
-            .windows
-            .number(id)
-            .and_then(|scope| self.stalls().suspension(scope, at));
-        reasons.extend(reason.filter(|reason| !reasons.contains(reason)));
+        let scope = self.gates.windows.number(id);
+        for reason in scope.map_or_default(|scope| self.stalls().suspensions(scope, at)) {
+            if !reasons.contains(&reason) {
+                reasons.push(reason);
+            }
+        }
     }
 
     fn rate_reason(

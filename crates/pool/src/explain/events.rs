@@ -23,7 +23,7 @@ pub(super) fn event_reasons<'s>(
     let tenant = gates.definitions.event_triggers(event).tenant;
     let numbers = scopes.filter_map(|id| gates.windows.number(id));
     for scope in numbers.flat_map(|number| gates.definitions.lineage(number)) {
-        reasons.extend(stalls.suspension(scope, at));
+        reasons.extend(stalls.suspensions(scope, at));
         if let Some((stored, tenant)) = gates.definitions.quota_at(scope).zip(tenant) {
             let id = QuotaWindow::whole_tenant(&stored.quota.name, tenant);
             reasons.extend(stalls.pause_reason(&id, at));

@@ -208,6 +208,8 @@ impl<'a> Predictor<'a> {
                     id: &worker.definition.id,
                     online: worker.online,
                     enabled: worker.definition.enabled,
+                    is_draining: worker.draining,
+                    is_busy: worker.is_busy,
                     room: (room < u32::MAX).then_some(room),
                     missing: weight.saturating_sub(room),
                 }

@@ -104,6 +104,10 @@ pub struct WorkerRoom<'a> {
     pub online: bool,
     /// Whether the worker is enabled.
     pub enabled: bool,
+    /// Whether it is finishing its jobs before it exits.
+    pub is_draining: bool,
+    /// Whether it cannot begin jobs for now (S232).
+    pub is_busy: bool,
     /// Free capacity, or `None` if unlimited. 0 while offline, disabled or draining.
     pub room: Option<u32>,
     /// The additional capacity that this job needs.

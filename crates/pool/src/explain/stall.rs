@@ -277,6 +277,14 @@ impl<'a> Stalls<'a> {
             .or_else(plain)
     }
 
+    /// The suspension of a scope, and its backoff, which may outlast a pause or an override.
+    pub(super) fn suspensions(self, number: ScopeNumber, at: Instant) -> Vec<StatusReason> {
+        let backoff = (self.query.scope_name(number)).and_then(|id| self.backoff_reason(id, at));
+        let mut reasons = Vec::from_iter(self.suspension(number, at).into_iter().chain(backoff));
+        reasons.dedup();
+        reasons
+    }
+
     /// The pause or backoff of a scope.
     pub(super) fn suspension(self, number: ScopeNumber, at: Instant) -> Option<StatusReason> {
         let scope = self.gates.windows.scope(number)?;

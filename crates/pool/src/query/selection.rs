@@ -4,6 +4,8 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use fermata_ids::has_short_id;
+
 use crate::engine::ClusterState;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::failure::JobError;
@@ -19,8 +21,8 @@ use crate::parts::jobs::{
 use crate::query::QueryView;
 use crate::query::jobs::{JobView, JobsPage, StateKind};
 
-/// Selects the jobs that match all given fields. All are indexed, except the worker, error, dismissal and which
-/// unfinished state a job is in.
+/// Selects the jobs that match all given fields. All are indexed, except the worker, error, dismissal, short ID
+/// and which unfinished state a job is in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobSelector {
     /// The state.
@@ -51,6 +53,8 @@ pub struct JobSelector {
     pub error_group: Option<u32>,
     /// Whether it was dismissed.
     pub dismissed: Option<bool>,
+    /// The end of its generated ID.
+    pub short_id: Option<Box<str>>,
     /// Selects only failures that count in their pool's status, however old.
     pub is_open_failure: bool,
 }
@@ -178,6 +182,13 @@ impl ClusterState {
         counts.filter(|(_, count)| *count > 0)
     }
 
+    /// The [recent failures](ClusterState::recent_failures) of an event, in any pool.
+    #[must_use]
+    pub fn recent_failures_of_event(&self, event: &str, at: Instant) -> u64 {
+        let failures = self.jobs.event_failures().pools.get(event);
+        failures.map_or(0, |it| failures_since(it, recent_since(at)))
+    }
+
     /// The recent failures of all pools, including those of a single job.
     #[must_use]
     pub fn recent_failures_total(&self, at: Instant) -> u64 {
@@ -282,6 +293,7 @@ impl<'a> QueryView<'a> {
         };
         let at = listed_time(view.job);
         selector.wants(class)
+            && (selector.short_id.as_deref()).is_none_or(|it| has_short_id(&view.job.id, it))
             && selector
                 .state
                 .is_none_or(|it| it == StateKind::of(&view.job.state))

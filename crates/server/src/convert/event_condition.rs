@@ -36,7 +36,11 @@ pub(crate) fn condition(
         reader.note_spared_steps(event, reason);
     }
     found.extend(reader.of_steps(event, is_triggered));
-    found.extend(reader.last_failure(event));
+    let last_failure = reader.last_failure(event);
+    let failures = reader.open_failures(event);
+    // The count adds nothing if it is only of the last job.
+    let failures = failures.filter(|it| last_failure.is_none() || it.count > Some(1));
+    found.extend(last_failure.into_iter().chain(failures));
     found.extend(reader.of_notify_target(event));
     if !event.enabled {
         let mut disabled = reason("disabled", State::Paused, Severity::Info);
@@ -239,6 +243,17 @@ impl Reader<'_> {
         Some(format!(
             "no notification arrives at event \"{id}\": {cause}"
         ))
+    }
+
+    /// A later success does not do the work of the jobs that failed before it.
+    fn open_failures(self, event: &Event) -> Option<Reason> {
+        let count = self.state.recent_failures_of_event(&event.id, self.at);
+        // The count includes the jobs of every owner.
+        (count > 0 && self.visibility.is_all()).then(|| {
+            let mut shown = reason("failures", State::Failing, Severity::Warning);
+            (shown.count, shown.message) = (Some(count), reasons::failed(count, "job"));
+            shown
+        })
     }
 
     fn last_failure(self, event: &Event) -> Option<Reason> {

@@ -263,8 +263,8 @@ pub(crate) fn message(state: &ClusterState, reason: &Reason) -> String {
         Cause::RunningOut(it) => format!("{} is at {}", limit(), part(unit, it.used, it.limit)),
         Cause::UsedUp if rate.is_none() => "the rate is used up".to_owned(),
         Cause::UsedUp => limit() + " is used up",
-        Cause::Failing(jobs) => plural(*jobs, "job") + " failed in the last 24 hours",
-        Cause::FailedPermits(jobs) => plural(*jobs, "permit") + " failed in the last 24 hours",
+        Cause::Failing(jobs) => failed(*jobs, "job"),
+        Cause::FailedPermits(jobs) => failed(*jobs, "permit"),
         Cause::Denials(1) => "1 request was denied in the last minute".to_owned(),
         Cause::Denials(count) => format!("{count} requests were denied in the last minute"),
         Cause::TenantMemoryFull => {
@@ -282,6 +282,10 @@ pub(crate) fn message(state: &ClusterState, reason: &Reason) -> String {
         }
         _ => limit() + " spreads its starts evenly while tenants compete for it",
     }
+}
+
+pub(super) fn failed(count: u64, noun: &str) -> String {
+    plural(count, noun) + " failed in the last 24 hours"
 }
 
 fn stalled(state: &ClusterState, id: &str, stall: &Stall) -> String {

@@ -59,6 +59,7 @@ pub(crate) fn selector(search: &JobSearch) -> Result<JobSelector, ProblemDetails
         event: id("event", search.event.as_deref())?,
         worker: id("server", search.server.as_deref())?,
         owner: id("owner", search.owner.as_deref())?,
+        short_id: id("short_id", search.short_id.as_deref())?,
         tenant: search.tenant.as_deref().map(Box::from),
         result: search.result.and_then(result),
         reason: search.reason.and_then(reason),

@@ -402,6 +402,8 @@ fn room(worker: &why::WorkerRoom<'_>) -> ServerRoom {
         id: worker.id.to_owned(),
         online: worker.online,
         enabled: worker.enabled,
+        draining: worker.is_draining,
+        busy: worker.is_busy,
         room: worker.room.map(u64::from),
         missing: worker.missing.into(),
     }

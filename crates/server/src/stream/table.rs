@@ -294,7 +294,9 @@ impl Selection {
         let (order, rows) = (self.order, [a, b]);
         match self.sort {
             Sort::Id => order.compare(rows.map(|row| Some(&row.id))),
-            Sort::Status => order.compare(rows.map(|row| Some((row.status, Reverse(row.queued))))),
+            Sort::Status => order.compare(
+                rows.map(|row| Some((row.condition.severity, row.status, Reverse(row.queued)))),
+            ),
             Sort::Event => order.compare(rows.map(|row| row.event.as_ref())),
             Sort::Usage => order.compare(rows.map(usage_ppm)),
             Sort::Window => order.compare(rows.map(window_s)),

@@ -44,6 +44,7 @@ mod retries;
 mod reverse_proxy;
 mod schedules;
 mod start_actions;
+mod statuses;
 mod stream;
 mod tenant_bills;
 mod threads;

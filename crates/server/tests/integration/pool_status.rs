@@ -176,10 +176,10 @@ async fn pool_with_only_failures_left_is_listed() {
     let detail = first(&node, "pool", "pool=cap:crm").await;
     assert_eq!(detail["row"]["recent_failures"], 1);
 
-    // A backlog sorts above failures, and its reason replaces them as the status.
+    // Failures need a person, so they sort above a backlog, whose reason replaces them as the status.
     submit(&node, "z", 2, json!({"limits": slots("z", 1)})).await;
     let ids = paged(&node, "pools?sort=status", "id").await;
-    assert_eq!(ids, ["cap:z", "cap:crm"]);
+    assert_eq!(ids, ["cap:crm", "cap:z"]);
     submit(&node, "w", 6, json!({"limits": slots("crm", 5)})).await;
     let pool = get(&node, "pools/cap:crm").await;
     assert_eq!(pool["status"], "saturated");

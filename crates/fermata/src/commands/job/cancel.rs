@@ -37,7 +37,7 @@ Examples:
 pub(super) struct CancelArgs {
     /// Job ids
     #[arg(value_parser = id, conflicts_with_all = ["pool", "event", "state", "tenant", "since", "until", "except", "dry_run"])]
-    id: Vec<String>,
+    pub(super) id: Vec<String>,
     /// End running jobs and free their slots at once, although their work may go on; needs the admin
     /// role
     #[arg(long, requires = "id", conflicts_with_all = ["pool", "event", "tenant"])]
@@ -55,7 +55,7 @@ pub(super) struct CancelArgs {
     filters: CommonFilters,
     /// Leave these jobs alone, up to 100; may be repeated
     #[arg(long, value_name = "ID,…", value_delimiter = ',', value_parser = id)]
-    except: Vec<String>,
+    pub(super) except: Vec<String>,
     /// Only count the jobs that would be cancelled
     #[arg(long)]
     dry_run: bool,

@@ -6,6 +6,7 @@ mod failures;
 mod filters;
 mod logs;
 mod rerun;
+mod short_ids;
 mod steps;
 mod submit;
 mod transcript;
@@ -111,6 +112,19 @@ enum JobAction {
     Dismiss(failures::DismissArgs),
 }
 
+impl JobAction {
+    /// The arguments that name existing jobs.
+    fn job_ids(&mut self) -> Vec<&mut String> {
+        match self {
+            Self::Show { id } | Self::Why { id } | Self::Promote { id, .. } => vec![id],
+            Self::List(list) => list.parent.iter_mut().collect(),
+            Self::Rerun(rerun) => rerun.id.iter_mut().collect(),
+            Self::Cancel(cancel) => cancel.id.iter_mut().chain(&mut cancel.except).collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
 /// A job must match all given filters.
 #[derive(Debug, clap::Args)]
 struct JobListArgs {
@@ -172,9 +186,10 @@ impl From<StateFilter> for JobState {
     }
 }
 
-pub(crate) fn run(args: &JobArgs, printer: Printer) -> Result<(), CommandError> {
+pub(crate) fn run(mut args: JobArgs, printer: Printer) -> Result<(), CommandError> {
     let client = args.remote.client().map(with_inherited_trace)?;
     block_on(async {
+        short_ids::expand(&client, args.action.job_ids()).await?;
         match &args.action {
             JobAction::Submit(submit) => submit::run(&client, submit, printer).await,
             JobAction::List(list) => show_list(&client, list, printer).await,

@@ -50,7 +50,7 @@ pub(super) struct RerunArgs {
     #[arg(value_parser = id, conflicts_with_all = [
         "pool", "event", "tenant", "since", "until", "failed", "result", "reason", "group", "again", "dry_run", "wait",
     ])]
-    id: Vec<String>,
+    pub(super) id: Vec<String>,
     #[command(flatten)]
     ended: ResultFilters,
     /// Only jobs of this quota or pool

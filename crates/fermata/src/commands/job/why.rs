@@ -208,7 +208,12 @@ fn lacks_worker(why: &Explanation) -> bool {
     let has_none = |gate: &GateStatus| match &gate.what {
         GateDetail::Server {
             servers: workers, ..
-        } => !gate.open && !workers.iter().any(|it| it.online && it.enabled),
+        } => {
+            !gate.open
+                && !workers
+                    .iter()
+                    .any(|it| it.online && it.enabled && !it.draining)
+        }
         _ => false,
     };
     why.state == JobState::Queued && (has_cause(why, "no_server") || why.gates.iter().any(has_none))
@@ -441,8 +446,12 @@ fn room(worker: &ServerRoom) -> String {
     } = worker;
     if !worker.online {
         format!("{id} is offline")
+    } else if worker.draining {
+        format!("{id} is draining")
     } else if !worker.enabled {
         format!("{id} is disabled")
+    } else if worker.busy {
+        format!("{id} cannot begin jobs for now")
     } else if *room == Some(0) {
         format!("{id} is full")
     } else if *missing > 0 {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use fermata_api::flow::PoolStatus;
 use fermata_api::incidents::ImpactView;
+use fermata_api::named_quotas::UNIT_DEFAULT;
 use fermata_api::pools::{Gate, LimitsInForce, Pool, RateInForce, Window};
 use fermata_api::query::PageQuery;
 use fermata_api::quotas::TenantView;
@@ -21,7 +22,7 @@ use crate::commands::pagination::{ListArgs, quoted, show_page};
 use crate::config::time::after_s;
 use crate::error::CommandError;
 use crate::output::flow;
-use crate::output::limits::{counted, length};
+use crate::output::limits::{REQUESTS_COUNTED, counted, length};
 use crate::output::pauses::{REASON_PAUSE, paused};
 use crate::output::printer::{Format, Printer, Tone};
 use crate::output::table::{Cell, cell, fields, maybe, of, table};
@@ -70,8 +71,19 @@ pub(super) async fn show_list(
             "DRAINS IN",
             "WAITS FOR",
         ];
-        table(printer, heading, &rows) + &paused
+        table(printer, heading, &rows)
+            + &paused
+            + &unit_note(page.items.iter().flat_map(|it| &it.window))
     })
+}
+
+/// The line below a table that has a count of requests.
+fn unit_note<'a>(mut windows: impl Iterator<Item = &'a Window>) -> String {
+    if windows.any(|it| it.unit.as_deref() == Some(UNIT_DEFAULT)) {
+        format!("requests are counted as {REQUESTS_COUNTED}\n")
+    } else {
+        String::new()
+    }
 }
 
 /// Replaces the first window of a quota with the one that its head waits for.
@@ -123,7 +135,7 @@ pub(super) async fn show(
         impact = unless_refused(client.impact(id).await)?;
     }
     printer.show(&pool, |printer| {
-        let details = details(&pool, impact.as_ref(), printer);
+        let details = details(&pool, impact.as_ref(), printer) + &unit_note(pool.window.iter());
         match tenants.is_empty() {
             true => details,
             false => format!("{details}\n{}", tenant_table(&tenants, printer)),
@@ -152,7 +164,7 @@ pub(super) async fn show_windows(
             "BACKOFF UNTIL",
             "OVERRIDE",
         ];
-        table(printer, heading, &rows)
+        table(printer, heading, &rows) + &unit_note(page.items.iter())
     })
 }
 

@@ -1,10 +1,12 @@
 //! The table of the limits in effect for a quota or tenant.
 
 use fermata_api::condition::LimitUsage;
+use fermata_api::named_quotas::UNIT_DEFAULT;
 use fermata_ids::amount::number;
 
 use super::overrides::subject;
 use crate::config::quota_rate::format_rate;
+use crate::output::limits::REQUESTS_COUNTED;
 use crate::output::printer::Printer;
 use crate::output::table::{Cell, amount_of, cell, maybe, table};
 
@@ -37,6 +39,7 @@ fn row(limit: &LimitUsage) -> [Cell; 7] {
             .and_then(|it| it.limit)
             .map(|most| format!("vendor allows at most {most}")),
         vendor.map(|it| format!("paced at {} until {}", it.count, it.until)),
+        (usage.unit == UNIT_DEFAULT).then(|| REQUESTS_COUNTED.to_owned()),
     ];
     [
         cell(limit.rate.as_ref().map_or(limit.name.clone(), format_rate)),

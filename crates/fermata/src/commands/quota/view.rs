@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
+use fermata_api::condition::{Condition, Severity};
 use fermata_api::named_quotas::{
     Quota, QuotaRate, QuotaUsage, RateUsage, TenantLimits, TenantUsage, UNIT_DEFAULT,
 };
@@ -231,10 +232,11 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
     let limits = limits.filter(|it| it.rate.is_some() || Some(&it.quota) != quota.name.as_ref());
     parts.extend(limit_table(limits, printer));
     if !tenants.items.is_empty() {
+        let mut ranked = Vec::from_iter(&tenants.items);
+        ranked.sort_by_key(|it| own_condition(it).severity.min(Severity::Info));
         let rows = Vec::from_iter(
-            tenants
-                .items
-                .iter()
+            ranked
+                .into_iter()
                 .map(|it| tenant_row(it, &quota.limits_of(it.plan.as_deref()))),
         );
         let heading = [
@@ -246,6 +248,7 @@ fn details(shown: &Shown, described: &[String], printer: Printer) -> String {
             "BACKOFF UNTIL",
             "PAUSE",
             "BILLING DAY",
+            "STATUS",
         ];
         parts.push(table(printer, heading, &rows));
     }
@@ -296,7 +299,20 @@ fn units<'a>(quota: &'a Quota, usage: &'a QuotaUsage) -> impl Iterator<Item = St
     })
 }
 
-fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 8] {
+/// Leaves out what holds all tenants, which is the quota's status.
+fn own_condition(usage: &TenantUsage) -> Condition {
+    let all = usage.condition.iter().flat_map(|it| &it.reasons);
+    let own = all.filter(|it| it.tenant.as_ref() == Some(&usage.tenant));
+    let mut condition = Condition::default();
+    if let Some(worst) = own.min_by_key(|it| it.severity) {
+        (condition.state, condition.severity) = (worst.state, worst.severity);
+        condition.reasons.push(worst.clone());
+    }
+    condition
+}
+
+fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 9] {
+    let condition = own_condition(usage);
     [
         cell(&usage.tenant),
         of(usage.running, limits.max),
@@ -306,5 +322,6 @@ fn tenant_row(usage: &TenantUsage, limits: &TenantLimits) -> [Cell; 8] {
         maybe(usage.backoff_until),
         maybe(usage.pause.as_ref().map(pauses::job_status)),
         maybe(usage.starts_on),
+        flow::status((!condition.reasons.is_empty()).then_some(&condition)),
     ]
 }

@@ -48,6 +48,10 @@ impl Jobs {
         &self.reported_failures
     }
 
+    pub(crate) fn event_failures(&self) -> &OpenFailures {
+        &self.event_failures
+    }
+
     /// Whether a job has failed, and was neither rerun nor dismissed.
     pub(crate) fn is_open_failure(&self, number: JobNumber, job: &Job) -> bool {
         let (State::Ended(end), Some(JobResult::Failed)) = (&job.state, JobResult::of(job)) else {
@@ -124,6 +128,9 @@ impl Jobs {
             let (at, is_in_total) = (listed.summary.latest, !listed.has_failed_in_step);
             self.open_failures
                 .insert(pool.as_deref(), at, number, is_in_total);
+            let event = self.event_of(number).cloned();
+            self.event_failures
+                .insert(event.as_deref(), at, number, false);
             if !listed.is_plain_permit {
                 self.reported_failures
                     .insert(pool.as_deref(), at, number, is_in_total);
@@ -140,6 +147,9 @@ impl Jobs {
         if let Some(pool) = listed.open_failure {
             self.open_failures
                 .remove(pool.as_deref(), listed.summary.latest, number);
+            let event = self.event_of(number).cloned();
+            self.event_failures
+                .remove(event.as_deref(), listed.summary.latest, number);
             if !listed.is_plain_permit {
                 self.reported_failures
                     .remove(pool.as_deref(), listed.summary.latest, number);

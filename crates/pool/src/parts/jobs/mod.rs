@@ -99,6 +99,8 @@ pub(crate) struct Jobs {
     open_failures: OpenFailures,
     /// The open failures that make a pool `failing`: those of events, and of other jobs that workers execute.
     reported_failures: OpenFailures,
+    /// The open failures by event, whatever their pool. It has no total.
+    event_failures: OpenFailures,
     /// Waiting jobs by the hash of their owner, event and `dedup_key`.
     dedup_keys: SortedSet<(u64, JobNumber)>,
     /// The jobs that a replacement concerns, by the hash of the same and their tenant.

@@ -187,6 +187,7 @@ fn matches(job: &Job, query: &JobSearch) -> bool {
     names
         .iter()
         .all(|(wanted, actual)| allows(wanted.as_ref(), actual.as_ref()))
+        && (query.short_id.as_deref()).is_none_or(|it| fermata_ids::has_short_id(&job.id, it))
         && allows(query.state, Some(job.state))
         && allows(query.result, job.result)
         && allows(query.reason, job.reason)

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::condition::Severity;
 use fermata_api::flow::{PoolSort, PoolsQuery};
 use fermata_api::pools;
 use fermata_api::query::{Page, PageQuery};
@@ -86,11 +85,11 @@ fn sort_key(state: &ClusterState, id: String, at: Instant) -> SortKey {
         return (UNRANKED, Reverse(0), id);
     }
     let (status, _, condition) = status::status(state, &id, None, &Visibility::ALL, at);
-    // A spent budget has the same `status` as a rate that is merely full.
-    let is_critical = condition.is_some_and(|it| it.severity == Severity::Critical);
+    // The severity comes first, because a spent budget has the same `status` as a rate that is merely full.
+    let severity = condition.map_or_default(|it| it.severity);
     let waiting = state.pool(&id, at).map_or(0, |view| view.waiting);
     (
-        status.map_or(UNRANKED, |it| 2 * it as u64 + u64::from(!is_critical)),
+        status.map_or(UNRANKED, |it| 10 * severity as u64 + it as u64),
         Reverse(waiting),
         id,
     )

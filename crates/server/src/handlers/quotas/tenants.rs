@@ -74,7 +74,7 @@ pub(crate) async fn list(
     let view = |state: &ClusterState, tenant: &str| {
         named_quotas::tenant(state, &name, tenant, &visibility, at)
     };
-    let page = match (sort, text) {
+    let mut page = match (sort, text) {
         (TenantSort::Backlog | TenantSort::Assigned, Some(_)) => {
             return Err(unsupported_search().into());
         }
@@ -107,6 +107,13 @@ pub(crate) async fn list(
             app.page(&query, tenants, |it: &TenantUsage| it.tenant.clone())
         }
     };
+    // Takes the read lock for each tenant, so that a long page does not hold up the log.
+    let pool = pool_of(&name);
+    for view in &mut page.items {
+        (_, _, view.condition) = app
+            .replica
+            .read(|state| status::status(state, &pool, Some(&view.tenant), &visibility, at));
+    }
     Ok(json(StatusCode::OK, &page))
 }
 
