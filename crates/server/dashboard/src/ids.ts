@@ -21,6 +21,8 @@ export function isPoolId(text: string) {
 /** A bucket has a window, but no jobs of its own. */
 export const isBucket = (id: string) => id.startsWith("rate:") || id.startsWith("quota:");
 
+export const isEventPool = (id?: string | null) => Boolean(id?.startsWith("event:"));
+
 /** Splits `quota:NAME/UNIT/LENGTH[/TENANT]`. */
 export function parseQuotaBucket(id: string) {
   const [, name, rate = "", tenant] = /^quota:([^/]+)\/([^/]+\/[^/]+)(?:\/(.+))?$/s.exec(id) ?? [];

@@ -27,7 +27,7 @@ export const EVENT_COLUMNS: Column<EventDefinition>[] = [
   {
     title: "Status",
     kind: "wide",
-    cell: ({ condition }) => <Status condition={condition} scope={{}} />,
+    cell: ({ id, condition }) => <Status condition={condition} scope={{ event: id }} />,
   },
   {
     title: "Last result",

@@ -28,7 +28,7 @@ function whyNotDraining(flow: Flow): string {
   return "jobs arrive at least as fast as they start";
 }
 
-export function DrainTile({ flow }: { flow?: Flow | null }) {
+export function DrainTile({ flow, queued }: { flow?: Flow | null; queued: number }) {
   if (flow?.drain === "not_draining") {
     return (
       <Tile label="Time to drain" value="Not draining">
@@ -42,7 +42,7 @@ export function DrainTile({ flow }: { flow?: Flow | null }) {
         <>
           around <Time at={flow.drains_at} />
         </>
-      ) : flow?.drain ? (
+      ) : flow?.drain || queued ? (
         "unknown until more jobs start"
       ) : (
         "nothing is queued"
@@ -70,19 +70,25 @@ export function QueuedTile(props: {
   );
 }
 
+/** `failures` is absent while it is unknown. */
 export function FailedTile({ scope, failures }: { scope: JobScope; failures?: number }) {
   return (
     <Tile
       label="Failed"
-      value={failures ? <a href={failuresHref(scope)}>{number(failures)}</a> : 0}
+      value={failures ? <a href={failuresHref(scope)}>{number(failures)}</a> : failures}
     >
       in 24 hours, not rerun or dismissed
     </Tile>
   );
 }
 
-export function FlowTiles(props: { scope: JobScope; flow?: Flow | null; failures?: number }) {
-  const { scope, flow, failures } = props;
+export function FlowTiles(props: {
+  scope: JobScope;
+  flow?: Flow | null;
+  queued: number;
+  failures?: number;
+}) {
+  const { scope, flow, queued, failures } = props;
   const [arrivals, starts] = rates(flow);
   return (
     <>
@@ -90,8 +96,8 @@ export function FlowTiles(props: { scope: JobScope; flow?: Flow | null; failures
         sustained, without bursts
       </Tile>
       <Tile label="Start rate" value={starts} />
-      <DrainTile flow={flow} />
-      <FailedTile scope={scope} failures={failures} />
+      <DrainTile flow={flow} queued={queued} />
+      <FailedTile scope={scope} failures={failures ?? 0} />
     </>
   );
 }

@@ -101,9 +101,11 @@ function GateUsage({ gate, quota }: { gate: Gate; quota?: string | null }) {
     case "rate":
       return <RateUsage gate={gate} quota={quota} />;
     case "server": {
-      const workers = (gate.servers ?? []).map(({ id, online, enabled, room }) => {
+      const workers = (gate.servers ?? []).map(({ id, online, enabled, draining, busy, room }) => {
         const name = workerName(id);
-        if (!online || !enabled) return `${name} is ${online ? "disabled" : "offline"}`;
+        if (!online) return `${name} is offline`;
+        if (draining || !enabled) return `${name} is ${draining ? "draining" : "disabled"}`;
+        if (busy) return `${name} cannot begin jobs for now`;
         return room == null ? `${name} has room` : `${name} has ${number(room)} free`;
       });
       return (

@@ -2,7 +2,7 @@ import type { Condition, LimitUsage } from "../api/types";
 import { figure, quantity, ratePer, unitName } from "../format";
 import { OverrideText } from "./limit-override";
 import { limitTone } from "./status";
-import { Bar, Countdown, Ratio } from "./values";
+import { Bar, Countdown, Ratio, UnitNote } from "./values";
 
 function VendorNote({ rate, override, vendor, unit }: LimitUsage) {
   // A token bucket's `limit` is its burst, and the vendor's count is per window.
@@ -47,6 +47,7 @@ export function LimitMeter(props: {
         max={limit.limit}
         tone={limitTone(limit, condition)}
       />
+      {!bare && <UnitNote unit={unit} />}
       {credit ? <small>Includes a credit of {quantity(credit, unit)}</small> : null}
       {override && brief && <small>Overridden from {figure(override.defined ?? 0, unit)}</small>}
       {override && !brief && (

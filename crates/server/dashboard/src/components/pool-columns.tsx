@@ -1,5 +1,6 @@
 import type { Pool } from "../api/stream-types";
 import type { LimitOverride } from "../api/types";
+import { CreditReason, spentOf } from "../dialogs/credit";
 import { OverrideDialog } from "../dialogs/override";
 import { ResumeReason } from "../dialogs/pause";
 import { ResetDialog } from "../dialogs/reset";
@@ -153,6 +154,7 @@ function Actions(pool: Pool) {
   return (
     <>
       {noSlots && <ResumeReason reason={noSlots} />}
+      <CreditReason reason={spentOf(pool.condition)} />
       {pool.window && (
         <DialogButton label="Reset">
           <ResetDialog pool={pool} />

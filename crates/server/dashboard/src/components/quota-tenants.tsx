@@ -19,12 +19,7 @@ export function QuotaTenants({ quota, overrides, recent }: Props) {
   const admin = useIsAdmin();
   const { query } = route.use();
   const selection = { search: query.tenant?.trim() ?? "", page: parseInt(query.page ?? "") || 0 };
-  const { state, rows, page, pages, partial } = useTenants(
-    quota.name,
-    selection,
-    overrides,
-    recent,
-  );
+  const { state, rows, page, pages, partial } = useTenants(quota, selection, overrides, recent);
   const hasMore = partial || (!selection.search && recent?.history.incomplete);
   const columns = useTenantColumns(quota, rows, recent);
   const empty = selection.search ? (

@@ -1,9 +1,11 @@
 import type { ComponentChildren } from "preact";
 import type { Reason, Spending, StoredQuota } from "../api/types";
+import { CreditReason, spentOf } from "../dialogs/credit";
 import { arrange, type Member } from "../family";
 import { list, unitName } from "../format";
 import { MONEY } from "../money";
 import { amountOf, jobsMax, limitsOf, scarcestRate } from "../rates";
+import { useIsAdmin } from "../state/session";
 import { spendingUnit, useSpendingOf } from "../state/spending";
 import { LimitMeter } from "./limit-meter";
 import { QuotaLinks } from "./quota-links";
@@ -130,7 +132,18 @@ const COLUMNS: Column<Row>[] = [
   },
 ];
 
+const ACTIONS: Column<Row> = {
+  title: "Actions",
+  kind: "buttons",
+  optional: true,
+  cell({ quota: { name, usage } }) {
+    const reason = spentOf(usage.condition);
+    return reason?.quota === name && <CreditReason reason={reason} />;
+  },
+};
+
 export function QuotaTree({ quotas, empty }: { quotas: StoredQuota[]; empty: ComponentChildren }) {
+  const admin = useIsAdmin();
   const members = arrange(quotas, ({ usage }) => urgency(usage.condition));
   const tops = members.filter(({ quota, above }) => !above.length && quota.usage.children);
   const reports = useSpendingOf(tops.map(({ quota }) => quota.name));
@@ -138,5 +151,12 @@ export function QuotaTree({ quotas, empty }: { quotas: StoredQuota[]; empty: Com
     const top = member.above[0] ?? member.quota;
     return { ...member, spending: reports?.find(({ quota }) => quota === top.name) };
   });
-  return <Table columns={COLUMNS} rows={rows} rowKey={({ quota }) => quota.name} empty={empty} />;
+  return (
+    <Table
+      columns={[...COLUMNS, admin && ACTIONS]}
+      rows={rows}
+      rowKey={({ quota }) => quota.name}
+      empty={empty}
+    />
+  );
 }

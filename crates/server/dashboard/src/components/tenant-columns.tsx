@@ -1,17 +1,18 @@
 import type { StoredQuota } from "../api/types";
 import { AssignPlanDialog } from "../dialogs/assign-plan";
 import { CancelJobsDialog } from "../dialogs/bulk";
+import { CreditReason, spentOf } from "../dialogs/credit";
 import { nameRate, unitName, words } from "../format";
 import { amountOf, isRate, limitsOf, planNames } from "../rates";
 import { usePoll } from "../state/poll";
 import type { RecentUsage } from "../state/quota";
 import { useCanBackOff, useIsAdmin } from "../state/session";
 import { loadSpending, SPENDING_INTERVAL_MS, spendingUnit } from "../state/spending";
-import type { TenantRow } from "../state/tenants";
+import { ownReasons, type TenantRow } from "../state/tenants";
 import { DialogButton } from "./dialog";
 import { LimitMeter } from "./limit-meter";
 import { QuotaControls } from "./quota-controls";
-import { conditionOf, Status } from "./status";
+import { Status } from "./status";
 import type { Column } from "./table";
 import { Ratio, Share, TenantLink } from "./values";
 
@@ -62,17 +63,18 @@ function rateColumns(quota: StoredQuota, rows: TenantRow[]) {
     cell(row) {
       const limit = ratesOf(row).find((limit) => limit.name === name);
       const condition = row.live?.condition;
-      if (!limit) return condition && <span class="muted">No limit</span>;
+      if (!limit) return row.live?.limits && <span class="muted">No limit</span>;
       return <LimitMeter limit={limit} condition={condition} bare />;
     },
   }));
 }
 
-/** What holds all tenants is at the top of the page, so a row has only its pause or first reason. */
-function ownCondition({ tenant, live }: TenantRow) {
-  const own = live?.condition?.reasons?.filter((reason) => reason.tenant === tenant);
-  const reason = own?.find(({ code }) => code === "pause") ?? own?.[0];
-  return reason && conditionOf(reason);
+/** A row has its own holds, or else its first reason. */
+function ownCondition(row: TenantRow) {
+  const own = ownReasons(row);
+  const holds = own.filter(({ state }) => state === "paused" || state === "spent");
+  const reasons = holds.length ? holds : own.slice(0, 1);
+  return reasons[0] && { ...reasons[0], reasons };
 }
 
 export function useTenantColumns(
@@ -106,12 +108,12 @@ export function useTenantColumns(
     {
       title: "Running",
       kind: "numeric",
-      cell: (row) => <Ratio value={row.live?.running ?? 0} max={limit(row, "max")} />,
+      cell: (row) => (row.live ? <Ratio value={row.live.running} max={limit(row, "max")} /> : "–"),
     },
     {
       title: "Queued",
       kind: "numeric",
-      cell: (row) => <Ratio value={row.live?.queued ?? 0} max={limit(row, "queue")} />,
+      cell: (row) => (row.live ? <Ratio value={row.live.queued} max={limit(row, "queue")} /> : "–"),
     },
     canPause && {
       title: "Actions",
@@ -132,6 +134,7 @@ export function useTenantColumns(
               />
             </DialogButton>
           )}
+          <CreditReason reason={spentOf(ownCondition(row))} />
           {row.live && <QuotaControls quota={quota} of={row.live} />}
         </>
       ),

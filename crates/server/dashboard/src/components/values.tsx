@@ -185,11 +185,19 @@ export function Bar({
   );
 }
 
+/** Says what `requests` counts, because the cluster does not see the calls that a job makes. */
+export function UnitNote({ unit }: { unit?: string }) {
+  return unit === "requests" ? (
+    <small title="Unless it has a cost in requests">1 per job, permit or take</small>
+  ) : null;
+}
+
 export function Usage(props: { label: string; value: number; max: number; unit?: string }) {
   return (
     <div class="usage">
       <Ratio {...props} />
       <Bar {...props} />
+      <UnitNote unit={props.unit} />
     </div>
   );
 }

@@ -4,8 +4,9 @@ import type { Reason, Schemas } from "../api/types";
 import { Confirm, dialog, DialogButton, FormDialog, ResultDialog } from "../components/dialog";
 import { Fields, type Options } from "../components/form";
 import { Status } from "../components/status";
+import { showWarnings } from "../components/warnings";
 import { describeScope, duration } from "../format";
-import { quotaPool } from "../ids";
+import { isEventPool, quotaPool } from "../ids";
 import { useIsAdmin } from "../state/session";
 import { clearQuotaBackoff, DURATIONS_S } from "./quota-backoff";
 
@@ -35,13 +36,17 @@ const describe = ({ id, quota, tenant }: PauseTarget) =>
 function PauseDialog(target: PauseTarget) {
   const [draft, setDraft] = useState({ tenant: target.tenant });
   const scope = describe({ ...target, ...draft });
+  async function submit() {
+    const { data } = await request<Schemas["PauseView"]>(
+      "PUT",
+      resource("pauses", target.id),
+      draft,
+    );
+    const warnings = data.warnings?.map((message) => ({ code: "pause", message }));
+    showWarnings(`The pause of ${scope}`, { warnings });
+  }
   return (
-    <FormDialog
-      title={`Pause ${scope}`}
-      submit="Pause"
-      done={`Paused ${scope}`}
-      onSubmit={() => request("PUT", resource("pauses", target.id), draft)}
-    >
+    <FormDialog title={`Pause ${scope}`} submit="Pause" done={`Paused ${scope}`} onSubmit={submit}>
       <p class="muted">
         {target.quota ? "Its jobs, permits and takes" : "Its jobs"} wait until the pause ends, and
         new ones that cannot wait are refused. Running jobs continue. A longer pause stays in
@@ -83,10 +88,16 @@ export function PauseButtons({ paused, ...target }: PauseTarget & { paused: bool
   );
 }
 
-function StillHeld({ title, reasons }: { title: string; reasons: Reason[] }) {
+function StillHeld({ target, reasons }: { target: PauseTarget; reasons: Reason[] }) {
+  const isOfPart = ({ tenant, scope }: Reason) =>
+    tenant ? !target.tenant && !isEventPool(target.id) : scope !== target.id && isEventPool(scope);
   return (
-    <ResultDialog title={title}>
-      <p>Its work is still stopped:</p>
+    <ResultDialog title={`Ended the pause of ${describe(target)}`}>
+      <p>
+        {reasons.every(isOfPart)
+          ? "Its work has resumed, except for:"
+          : "These still hold some or all of its work:"}
+      </p>
       <Status condition={{ ...reasons[0]!, reasons }} scope={{}} />
     </ResultDialog>
   );
@@ -112,8 +123,7 @@ export function Resume(target: PauseTarget) {
   const scope = describe(target);
   async function submit() {
     const reasons = await resume(target);
-    if (reasons?.length)
-      dialog.set(<StillHeld title={`Ended the pause of ${scope}`} reasons={reasons} />);
+    if (reasons?.length) dialog.set(<StillHeld target={target} reasons={reasons} />);
   }
   return (
     <Confirm label="Resume" title={`Resume ${scope}?`} done={`Resumed ${scope}`} onSubmit={submit}>

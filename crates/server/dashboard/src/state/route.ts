@@ -42,8 +42,8 @@ export const editorHref = (event: string) => `${href("events", event)}/edit`;
 export const tenantHref = (quota: string, tenant: string) =>
   `${href("quotas", quota)}/${resource("tenants", tenant)}`;
 
-/** The jobs of a pool, a quota or a tenant. */
-export type JobScope = { pool?: string; quota?: string; tenant?: string };
+/** The jobs of an event, a pool, a quota or a tenant. */
+export type JobScope = { event?: string; pool?: string; quota?: string; tenant?: string };
 
 export const scopeOf = ({ id, quota }: { id: string; quota?: string }): JobScope =>
   quota ? { quota } : { pool: id };

@@ -1,4 +1,5 @@
 // A quota can have a million tenants, so its table merges a few bounded lists.
+import { useRef } from "preact/hooks";
 import { ApiError, get, type Query, resource, withQuery } from "../api/http";
 import type { LimitOverride, Page, StoredQuota, TenantUsage } from "../api/types";
 import { REDACTED } from "../ids";
@@ -33,11 +34,13 @@ async function find(quota: string, search: string) {
   return { items, partial: Boolean(after) };
 }
 
-async function loadActive(quota: string) {
+/** `named` are the tenants in the quota's status, which no bounded list needs to include. */
+async function loadActive(quota: string, named: string[]) {
   const { items, after } = await list(quota, { limit: BY_NAME_MAX });
   if (!after) return { items, partial: false };
   const waiting = await list(quota, { limit: BY_BACKLOG_MAX, sort: "backlog" });
-  return { items: [...items, ...waiting.items], partial: true };
+  const troubled = await Promise.all(named.map((tenant) => loadTenant(quota, tenant)));
+  return { items: [...items, ...waiting.items, ...troubled], partial: true };
 }
 
 /** Browsers resolve dots as path segments, even when escaped. */
@@ -56,7 +59,13 @@ export const loadTenant = async (quota: string, tenant: string) =>
 export const loadUsage = async (quota: string, tenant?: string) =>
   tenant ? loadTenant(quota, tenant) : (await get<StoredQuota>(resource("quotas", quota))).usage;
 
-const isPaused = ({ live }: TenantRow) => Boolean(live?.pause ?? live?.backoff_until);
+/** Leaves out what holds all tenants, which is the quota's status. */
+export const ownReasons = ({ tenant, live }: TenantRow) =>
+  live?.condition?.reasons?.filter((reason) => reason.tenant === tenant) ?? [];
+
+/** A tenant that is spent, paused or blocked. It uses nothing, and would sink to the last page. */
+const isHeld = (row: TenantRow) =>
+  ownReasons(row).some(({ state }) => ["spent", "paused", "blocked"].includes(state));
 
 function rank(active: TenantUsage[], overrides: LimitOverride[], recent?: RecentUsage) {
   const rows = new Map<string, TenantRow>();
@@ -71,25 +80,28 @@ function rank(active: TenantUsage[], overrides: LimitOverride[], recent?: Recent
   }
   return [...rows.values()].sort(
     (a, b) =>
-      // A paused tenant uses nothing, and would sink to the last page.
-      Number(isPaused(b)) - Number(isPaused(a)) ||
+      Number(isHeld(b)) - Number(isHeld(a)) ||
       (b.amount ?? 0) - (a.amount ?? 0) ||
       (b.live?.queued ?? 0) - (a.live?.queued ?? 0) ||
       a.tenant.localeCompare(b.tenant),
   );
 }
 
-/** One page of the tenants whose names contain `search`, the largest user first. */
+/** One page of the tenants whose names contain `search`, those that are held first, and then the largest user. */
 export function useTenants(
-  quota: string,
+  { name: quota, usage }: StoredQuota,
   selection: { search: string; page: number },
   overrides: LimitOverride[],
   recent?: RecentUsage,
 ) {
   const { search } = selection;
+  const reasons = usage.condition?.reasons ?? [];
+  // The poll keeps its first callback, so that reads the current names from here.
+  const named = useRef<string[]>([]);
+  named.current = [...new Set(reasons.flatMap(({ tenant }) => tenant ?? []))].filter(isAddressable);
   const state = usePoll(
     `${quota} ${search}`,
-    () => (search ? find(quota, search) : loadActive(quota)),
+    () => (search ? find(quota, search) : loadActive(quota, named.current)),
     search ? 15_000 : undefined,
   );
   const { items = [], partial } = state.data ?? {};

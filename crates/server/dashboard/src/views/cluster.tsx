@@ -82,8 +82,20 @@ function LeaderChanges({ changes = [] }: { changes?: LeaderChange[] }) {
   );
 }
 
-function workerStatus({ id, draining, enabled, failing, online }: WorkerView) {
+const isIdle = ({ online, active, starting }: WorkerView) => !online && active + starting === 0;
+
+function workerStatus(worker: WorkerView) {
+  const { id, draining, enabled, failing, online } = worker;
   if (draining && online) return <Badge tone="warn">Draining</Badge>;
+  if (draining && isIdle(worker)) {
+    return (
+      <>
+        <Badge>Left</Badge>
+        {!enabled && <small>Gets no jobs until it is enabled</small>}
+      </>
+    );
+  }
+  if (!online && !enabled) return <Badge>Disabled, offline</Badge>;
   if (!enabled) return <Badge>Disabled</Badge>;
   if (online && failing) {
     return (
@@ -125,31 +137,48 @@ const WORKER_COLUMNS: Column<WorkerView>[] = [
   { title: "Last poll", kind: "numeric", cell: (worker) => <Ago at={worker.seen_at} /> },
 ];
 
+function DrainOrEnable({ id, enabled, groups, max_jobs, revision }: WorkerView) {
+  const path = resource("servers", id);
+  return enabled ? (
+    <Confirm
+      label="Drain"
+      title={`Drain ${id}?`}
+      done="Drain requested"
+      onSubmit={() => request("POST", `${path}/drain`)}
+    >
+      The worker gets no new jobs. It finishes the running ones and exits.
+    </Confirm>
+  ) : (
+    <Confirm
+      label="Enable"
+      title={`Enable ${id}?`}
+      done="Worker enabled"
+      onSubmit={() => request("PUT", path, { groups, max_jobs, revision, enabled: true })}
+    >
+      The worker gets jobs again once it is running.
+    </Confirm>
+  );
+}
+
 const WORKER_ACTIONS: Column<WorkerView> = {
   title: "Actions",
   kind: "buttons",
-  cell({ id, enabled, groups, max_jobs, revision }) {
-    const path = resource("servers", id);
-    return enabled ? (
-      <Confirm
-        label="Drain"
-        title={`Drain ${id}?`}
-        done="Drain requested"
-        onSubmit={() => request("POST", `${path}/drain`)}
-      >
-        The worker gets no new jobs. It finishes the running ones and exits.
-      </Confirm>
-    ) : (
-      <Confirm
-        label="Enable"
-        title={`Enable ${id}?`}
-        done="Worker enabled"
-        onSubmit={() => request("PUT", path, { groups, max_jobs, revision, enabled: true })}
-      >
-        The worker gets jobs again once it is running.
-      </Confirm>
-    );
-  },
+  cell: (worker) => (
+    <>
+      <DrainOrEnable {...worker} />
+      {isIdle(worker) && (
+        <Confirm
+          label="Remove"
+          title={`Remove ${worker.id}?`}
+          done="Worker removed"
+          onSubmit={() => request("DELETE", resource("servers", worker.id))}
+        >
+          Its groups and other settings are deleted. If it starts again, it registers as a new,
+          enabled worker.
+        </Confirm>
+      )}
+    </>
+  ),
 };
 
 function Summary({ cluster }: { cluster: Cluster }) {

@@ -78,7 +78,7 @@ function Details({ event, path }: { event: EventDefinition; path: string }) {
   return (
     <>
       <section class="event-status" aria-label="Status">
-        <Status condition={event.condition} scope={{}} />
+        <Status condition={event.condition} scope={{ event: id }} />
       </section>
       <Warnings messages={warnings} />
       {needsScript(event) && (

@@ -14,12 +14,13 @@ import {
 import { JobTable, type Selection, useSelection } from "../components/job-table";
 import { JobTabs } from "../components/job-tabs";
 import { Empty, LoadState, PageHeader } from "../components/layout";
+import { OpenJob } from "../components/open-job";
 import { PAGE_SIZE, Pager, usePages } from "../components/table";
 import { CancelJobsDialog, RetryJobsDialog } from "../dialogs/bulk";
 import { byPool } from "../ids";
 import { canRerun } from "../rerun";
 import { useProgress } from "../state/progress";
-import { href, route } from "../state/route";
+import { route } from "../state/route";
 import { useCanRetry, useIsAdmin } from "../state/session";
 import { Heartbeat, useStream } from "../state/stream";
 
@@ -126,12 +127,6 @@ function List({ order, ...props }: Omit<ListProps, "selection"> & { order: strin
   return <Ordered {...props} selection={useSelection()} />;
 }
 
-function openJob(event: Event) {
-  event.preventDefault();
-  const id = new FormData(event.target as HTMLFormElement).get("id") as string;
-  location.hash = href("jobs", id.trim());
-}
-
 /** The groups are shown only if they can follow all the filters. */
 function Groups({
   state,
@@ -185,10 +180,7 @@ export function JobsView() {
   return (
     <>
       <PageHeader title="Jobs">
-        <form class="actions" onSubmit={openJob}>
-          <input name="id" aria-label="Job ID" placeholder="Job ID" required />
-          <button>Open</button>
-        </form>
+        <OpenJob />
       </PageHeader>
       <JobTabs filter={query} />
       <div class="card">

@@ -1,8 +1,8 @@
 // What ran, what failed, what is next and what waits. The windows themselves are under Pools.
-import { get, withQuery } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
-import type { EventDefinition, Page, StoredQuota } from "../api/types";
-import { EVENT_COLUMNS, pauseOf, ResumeEvent, STATUS_QUERY } from "../components/event-columns";
+import type { EventDefinition, StoredQuota } from "../api/types";
+import { EVENT_COLUMNS, pauseOf, ResumeEvent } from "../components/event-columns";
+import { type EventSummary, summarizeEvents } from "../components/event-summary";
 import { FailedTile } from "../components/flow";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { POOL_ACTIONS, POOL_COLUMNS, type PoolRow, withBlockers } from "../components/pool-columns";
@@ -10,6 +10,7 @@ import { NextRun } from "../components/schedule";
 import { urgency } from "../components/status";
 import { byId, type Column, Table } from "../components/table";
 import { JobTiles } from "../components/totals";
+import { CreditReason, spentOf } from "../dialogs/credit";
 import { number } from "../format";
 import { jobsMax, limitsOf, scarcestRate } from "../rates";
 import { usePoll } from "../state/poll";
@@ -19,7 +20,6 @@ import { useIsAdmin, useReadsAll } from "../state/session";
 import { useStream } from "../state/stream";
 
 const STREAMED_MAX = 200;
-const EVENTS_READ_MAX = 1000;
 /** Events, pools and quotas each have this many rows, so that none can crowd out the others. */
 const ROWS_PER_KIND_MAX = 25;
 
@@ -91,7 +91,8 @@ function Limits({ pools }: { pools?: Topics["pools"] }) {
     quotaRows(quotas.data?.items ?? [], streamed),
   ].map((rows) => rows.filter(holdsUpWork));
   const rows = kinds.flatMap((kind) => kind.slice(0, ROWS_PER_KIND_MAX));
-  const isLoaded = pools && (quotas.data ?? quotas.error);
+  // Without the quotas, an empty table would not mean that nothing is held up.
+  const isLoaded = pools && (quotas.data ?? (rows.length > 0 && quotas.error));
   const others = (
     <>
       <a href="#/pools">All pools</a>
@@ -120,41 +121,28 @@ function Limits({ pools }: { pools?: Topics["pools"] }) {
   );
 }
 
-const endedMs = ({ last_result }: EventDefinition) =>
-  last_result ? Date.parse(last_result.ended_at) : 0;
-
-const nextMs = ({ schedule_status }: EventDefinition) =>
-  Date.parse(schedule_status?.next_runs[0] ?? "") || Infinity;
-
-const isScheduled = (event: EventDefinition) => Number(nextMs(event) < Infinity);
-
-/** By severity and backlog. Scheduled events come next, since nobody watched them run. */
-const byInterest = (a: EventDefinition, b: EventDefinition) =>
-  urgency(b.condition) - urgency(a.condition) ||
-  (b.queued ?? 0) - (a.queued ?? 0) ||
-  isScheduled(b) - isScheduled(a) ||
-  endedMs(b) - endedMs(a);
-
 const EVENT_ACTIONS: Column<EventDefinition> = {
   title: "Actions",
   kind: "buttons",
   optional: true,
-  cell: (event) => pauseOf(event) && <ResumeEvent event={event} />,
+  cell: (event) =>
+    (pauseOf(event) ?? spentOf(event.condition)) && (
+      <>
+        <ResumeEvent event={event} />
+        <CreditReason reason={spentOf(event.condition)} />
+      </>
+    ),
 };
 
-function Events({ items, after }: Page<EventDefinition>) {
+function Events({ worst, total }: EventSummary) {
   const admin = useIsAdmin();
-  const rows = items.toSorted(byInterest).slice(0, ROWS_PER_KIND_MAX);
   return (
     <div class="events">
       <Card title="Events" aside={<a href="#/events">All events</a>}>
-        <Table columns={[...EVENT_COLUMNS, admin && EVENT_ACTIONS]} rows={rows} rowKey={byId} />
-        {rows.length < items.length && (
+        <Table columns={[...EVENT_COLUMNS, admin && EVENT_ACTIONS]} rows={worst} rowKey={byId} />
+        {worst.length < total && (
           <footer>
-            <p class="muted">
-              These rows need the most attention, of {after && "the first "}
-              {number(items.length)} events.
-            </p>
+            <p class="muted">These rows need the most attention, of {number(total)} events.</p>
           </footer>
         )}
       </Card>
@@ -162,15 +150,15 @@ function Events({ items, after }: Page<EventDefinition>) {
   );
 }
 
-function NextRunTile({ events }: { events: EventDefinition[] }) {
-  const [next] = events.filter(isScheduled).sort((a, b) => nextMs(a) - nextMs(b));
+function NextRunTile({ events }: { events?: EventSummary }) {
+  const next = events?.next;
   const status = next?.schedule_status;
   return (
     <Tile label="Next run" value={status && <NextRun status={status} />}>
       {next ? (
         <a href={href("events", next.id)}>{next.title ?? next.id}</a>
       ) : (
-        "Nothing is scheduled"
+        events && "Nothing is scheduled"
       )}
     </Tile>
   );
@@ -182,19 +170,18 @@ export function OverviewView() {
     sort: "status",
     limit: STREAMED_MAX,
   });
-  const path = withQuery("events", { ...STATUS_QUERY, limit: EVENTS_READ_MAX });
-  const events = usePoll<Page<EventDefinition>>(path, get);
-  const isUnused = events.data?.items.length === 0 && pools?.total === 0;
+  const events = usePoll("events", () => summarizeEvents(ROWS_PER_KIND_MAX));
+  const isUnused = events.data?.total === 0 && pools?.total === 0;
   return (
     <>
       <PageHeader title="Overview" />
       <div class="tiles">
-        <FailedTile scope={{}} failures={pools?.recent_failures} />
+        <FailedTile scope={{}} failures={pools && (pools.recent_failures ?? 0)} />
         {readsAll && <JobTiles {...stats} />}
-        <NextRunTile events={events.data?.items ?? []} />
+        <NextRunTile events={events.data} />
       </div>
       <LoadState {...events} />
-      {events.data?.items[0] && <Events {...events.data} />}
+      {events.data?.worst[0] && <Events {...events.data} />}
       <Limits pools={pools} />
       {isUnused && (
         <Empty title="No events yet" command="fermata event set nightly --schedule '0 2 * * *'">

@@ -2,6 +2,7 @@ import { resource, withQuery } from "../api/http";
 import type { Pool, Topics } from "../api/stream-types";
 import type { Impact, Job, StoredQuota } from "../api/types";
 import { DialogButton } from "../components/dialog";
+import { EventBacklog } from "../components/event-backlog";
 import { FlowTiles, QueuedTile } from "../components/flow";
 import { History } from "../components/history";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
@@ -17,6 +18,7 @@ import {
   Link,
   Ratio,
   TenantLink,
+  UnitNote,
   WindowLink,
 } from "../components/values";
 import { Warnings } from "../components/warnings";
@@ -38,6 +40,7 @@ const JOBS_MAX = 25;
 function Summary({ pool, blocker }: { pool: Pool; blocker?: Pool | null }) {
   const { window, limits, unit, period } = blocker ?? pool;
   const rate = window ?? limits.rate;
+  const event = pool.pause?.event;
   return (
     <div class="tiles">
       <Tile
@@ -55,6 +58,7 @@ function Summary({ pool, blocker }: { pool: Pool; blocker?: Pool | null }) {
         {rate
           ? `${words(rate.style)}, ${limits.rate?.burst ? figure(limits.rate.count, unit) : ""} ${per(rate.window_s, period)}`
           : noRate(pool.id)}
+        <UnitNote unit={unit} />
       </Tile>
       <Tile label="Expires in" value={<Countdown at={window?.expires_at} />}>
         {window ? "until the full allowance is back" : "No open window"}
@@ -66,13 +70,18 @@ function Summary({ pool, blocker }: { pool: Pool; blocker?: Pool | null }) {
         }
       />
       <QueuedTile
-        scope={isBucket(pool.id) ? undefined : scopeOf(pool)}
+        scope={isBucket(pool.id) ? undefined : event ? { event } : scopeOf(pool)}
         queued={pool.queued}
         max={pool.limits.queue}
       >
         {number(pool.delayed)} delayed
       </QueuedTile>
-      <FlowTiles scope={scopeOf(pool)} flow={pool.flow} failures={pool.recent_failures} />
+      <FlowTiles
+        scope={scopeOf(pool)}
+        flow={pool.flow}
+        queued={pool.queued}
+        failures={pool.recent_failures}
+      />
     </div>
   );
 }
@@ -171,6 +180,8 @@ export function PoolView({ id }: { id: string }) {
   const blocker = useBlocker(pool?.row);
   const impact = useImpact(id, pool?.row?.override);
   const quota = pool?.row?.quota ?? impact?.quota ?? parseQuotaBucket(id)?.quota;
+  // The pause of an event holds its jobs in other pools too, and the row counts them.
+  const pausedEvent = pool?.row?.pause?.event;
   const definition = usePoll<StoredQuota>(
     pool?.row?.quota && resource("quotas", pool.row.quota),
   ).data;
@@ -183,7 +194,13 @@ export function PoolView({ id }: { id: string }) {
           </a>
         )}
         {!isBucket(id) && (
-          <a class="button" href={withQuery("#/jobs", scopeOf({ id, quota }))}>
+          <a
+            class="button"
+            href={withQuery(
+              "#/jobs",
+              pausedEvent ? { event: pausedEvent } : scopeOf({ id, quota }),
+            )}
+          >
             All jobs
           </a>
         )}
@@ -231,6 +248,8 @@ export function PoolView({ id }: { id: string }) {
                 }
               />
             </Card>
+          ) : pausedEvent ? (
+            <EventBacklog event={pausedEvent} />
           ) : (
             <Jobs {...pool} />
           )}

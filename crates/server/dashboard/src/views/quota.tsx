@@ -80,8 +80,8 @@ function Overview({ quota, live }: { quota: StoredQuota; live?: Topics["pool"] }
         <QueuedTile scope={{ quota: name }} queued={usage.queued} max={quota.queue}>
           {arrivals} arriving
         </QueuedTile>
-        <DrainTile flow={usage.flow} />
-        <FailedTile scope={{ quota: name }} failures={usage.recent_failures} />
+        <DrainTile flow={usage.flow} queued={usage.queued} />
+        <FailedTile scope={{ quota: name }} failures={usage.recent_failures ?? 0} />
       </div>
       {quota.rates.length > 0 && (
         <div class="columns">
