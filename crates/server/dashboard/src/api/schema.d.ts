@@ -2481,7 +2481,7 @@ export interface components {
             queue_timeout_s?: number | null;
             /**
              * Format: int64
-             * @description Its jobs in `queued`, in up to 1,000 lanes.
+             * @description Its jobs in `queued`.
              */
             queued?: number | null;
             /** @description The quota under which its jobs run (S79). */
@@ -3912,7 +3912,7 @@ export interface components {
              * @description Seconds after which the pause ends; by default it has no end. A pause that ends later stays in effect.
              */
             for_s?: number | null;
-            /** @description The operator's reason. It replaces the note of an earlier pause. */
+            /** @description The operator's reason. It replaces the note of an earlier pause, unless that one ends later. */
             note?: string | null;
             /** @description Pauses only this tenant of a quota. */
             tenant?: string | null;
@@ -4984,6 +4984,10 @@ export interface components {
         };
         /** @description A candidate worker and its free capacity. */
         ServerRoom: {
+            /** @description Whether it has said that it cannot begin jobs for now (S232). */
+            busy?: boolean;
+            /** @description Whether it is finishing its jobs before it exits. */
+            draining?: boolean;
             /** @description Whether it accepts new jobs. */
             enabled: boolean;
             /** @description Its id. */
@@ -4997,7 +5001,7 @@ export interface components {
             online: boolean;
             /**
              * Format: int64
-             * @description Free weight units; 0 if it is offline, disabled or draining, and absent if unlimited.
+             * @description Free weight units; 0 if it is offline, disabled, draining or busy, and absent if unlimited.
              */
             room?: number | null;
         };
@@ -7492,6 +7496,8 @@ export interface operations {
                 retried?: boolean;
                 /** @description Jobs whose current or last attempt is on this worker. */
                 server?: string;
+                /** @description Jobs with a generated ID that ends with this text. It has no index, so a page may be empty and not the last. */
+                short_id?: string;
                 /** @description Jobs that ended at this time or later. For an unfinished job, its submission counts. */
                 since?: components["schemas"]["Timestamp"];
                 /** @description Jobs in this state. */
