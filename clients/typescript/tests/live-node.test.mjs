@@ -8,12 +8,10 @@ import { eventually } from "./stand-in.mjs";
 
 const KIB = 1024;
 const CUT = "[earlier output was cut]\n";
-const skip = !process.env.FERMATA_BIN && "FERMATA_BIN is not set";
 let node;
 let events = 0;
 
 before(async () => {
-  if (skip) return;
   node = await startNode();
   // The node's sample worker would take the jobs.
   await api("PUT", "/v1/servers/dev", { enabled: false });
@@ -85,7 +83,7 @@ async function start(t, handler, options = {}) {
   return { submit, exited, release: () => child.stdin.write("x") };
 }
 
-test("log and progress show while the handler runs", { skip }, async (t) => {
+test("log and progress show while the handler runs", async (t) => {
   const { submit, release } = await start(t, async (job, gate) => {
     console.log("private");
     job.log("fetched %d", 12, { of: "é" });
@@ -103,7 +101,7 @@ test("log and progress show while the handler runs", { skip }, async (t) => {
   assert.deepEqual([ended.description, ended.progress], [reader.text.trimEnd(), undefined]);
 });
 
-test("log and progress show while the event loop is blocked", { skip }, async (t) => {
+test("log and progress show while the event loop is blocked", async (t) => {
   const { submit, release } = await start(t, (job, gate) => {
     job.log("first");
     gate.block();
@@ -120,7 +118,7 @@ test("log and progress show while the event loop is blocked", { skip }, async (t
   assert.equal(await reader.toEnd(), "first\nsecond\n");
 });
 
-test("failure stores 16 KiB, with the log before the stack trace", { skip }, async (t) => {
+test("failure stores 16 KiB, with the log before the stack trace", async (t) => {
   const { submit, release } = await start(t, async (job, gate) => {
     job.log("x".repeat(20_000));
     await gate.released();
@@ -135,7 +133,7 @@ test("failure stores 16 KiB, with the log before the stack trace", { skip }, asy
   assert.equal(error, "RangeError: boom");
 });
 
-test("last lines of a cancelled job arrive", { skip }, async (t) => {
+test("last lines of a cancelled job arrive", async (t) => {
   const { submit } = await start(t, async (job) => {
     job.log("working");
     await new Promise((done) => job.signal.addEventListener("abort", done));
@@ -147,7 +145,7 @@ test("last lines of a cancelled job arrive", { skip }, async (t) => {
   assert.equal(await reader.toEnd(), "working\ncleaned up\nstopped: it was cancelled\n");
 });
 
-test("last lines before a forced exit arrive", { skip }, async (t) => {
+test("last lines before a forced exit arrive", async (t) => {
   const deaf = (job, gate) => {
     job.log("working");
     try {
@@ -167,7 +165,7 @@ test("last lines before a forced exit arrive", { skip }, async (t) => {
   assert.deepEqual(await exited, [null, "SIGKILL"]);
 });
 
-test("synchronous flood has gaps, and a quiet job beside it has none", { skip }, async (t) => {
+test("synchronous flood has gaps, and a quiet job beside it has none", async (t) => {
   const { submit } = await start(t, async (job) => {
     if (job.params.floods) {
       for (;;) {
@@ -188,7 +186,7 @@ test("synchronous flood has gaps, and a quiet job beside it has none", { skip },
   assert.deepEqual([quiet.reader.text, quiet.reader.hasGap], ["quiet\nstill here\n", false]);
 });
 
-test("success stores 4 KiB, cut between characters", { skip }, async (t) => {
+test("success stores 4 KiB, cut between characters", async (t) => {
   const { submit } = await start(t, (job) => job.log("😀".repeat(100_000), "\ud800"));
   const { job, reader } = await submit();
   const { description } = await job.wait();
