@@ -1,24 +1,32 @@
-import { randomUUID } from "node:crypto";
-import { stringifyExactly } from "./bigints";
 import { CLIENT_OPTIONS, type FermataOptions } from "./config";
-import { checkWorkOptions, type Context, inContext, runInContext } from "./context";
+import { checkWorkOptions, type Context, runInContext } from "./context";
 import type { QuotaDefinition } from "./definition";
+import { type FermataError, shown } from "./errors";
 import type { FetchOptions } from "./fetch";
+import { requireJob } from "./handlers/current-job";
 import type { Handler, WorkerOptions } from "./handlers/options";
+import type { RunningJob } from "./handlers/running-job";
 import { Worker } from "./handlers/worker";
-import { chooseTenant } from "./inherited-tenant";
-import { checkSubmitOptions, encodeSubmission, Job, type SubmitOptions } from "./job";
+import { isWorkerOptions, readWorkload } from "./handlers/workload";
+import { Job, type JobSubmission, type SubmitOptions } from "./job";
 import type { QuotaChoice } from "./limiter";
-import { checkNames, checkNoOptions, isLiteral } from "./options";
+import { checkBoolean, checkNames, checkNoOptions, isLiteral } from "./options";
 import type { PresetChoice } from "./presets";
-import { decodeError, isFailed, jobPath, type JobView } from "./protocol";
+import { jobPath, type JobView } from "./protocol";
 import { FETCH_OPTIONS, Quota } from "./quota";
 import { Session } from "./session";
-import { briefJob } from "./worker/answer";
+import { Submitter } from "./submitter";
+import type { TaskChanges } from "./tasks/changes";
+import type { AnyTask } from "./tasks/definition";
+import type { TaskOptions } from "./tasks/options";
+import { TaskRegistry } from "./tasks/registry";
+import { createTask, defineTask, type Task, type TaskHandler } from "./tasks/task";
 
 /** A client for one cluster. It connects on first use and does not need to be closed. */
 export class Fermata {
   readonly #session: Session;
+  readonly #tasks: TaskRegistry;
+  readonly #submitter: Submitter;
 
   constructor(options?: string | readonly string[] | FermataOptions);
   constructor(options: string | readonly string[] | FermataOptions = {}, misplaced?: unknown) {
@@ -30,6 +38,8 @@ export class Fermata {
     const isUrl = typeof options === "string" || Array.isArray(options);
     if (!isUrl) checkNames(options, CLIENT_OPTIONS);
     this.#session = new Session(isUrl ? { url: options } : (options as FermataOptions));
+    this.#tasks = new TaskRegistry(this.#session);
+    this.#submitter = new Submitter(this.#session, this.#tasks);
   }
 
   /** Names a quota, without a request. With limits, its first use creates it or lowers it to them. */
@@ -63,25 +73,59 @@ export class Fermata {
   }
 
   /** Submits an event as a job for the cluster's workers. */
-  async submit(event: string, options: SubmitOptions = {}): Promise<Job> {
-    checkSubmitOptions(options);
-    const id = options.id ?? randomUUID();
-    const quota = options.quota ?? "";
-    const spec = inContext(options);
-    const tenant = chooseTenant(this.#session, quota, spec.tenant);
-    const body = stringifyExactly(encodeSubmission(id, event, spec, tenant));
-    return this.#session.declared.withQuota(quota, async () => {
-      const outcome = await this.#session.submit(body, id === options.id);
-      if (typeof outcome === "string") return new Job(this.#session, briefJob(id, outcome));
-      if (isFailed(outcome)) throw decodeError(outcome.error);
-      for (const text of outcome.warnings ?? []) this.#session.warn(`event "${event}": ${text}`);
-      return new Job(this.#session, outcome);
+  submit(event: string, options: SubmitOptions = {}): Promise<Job> {
+    return this.#submitter.submit(event, options);
+  }
+
+  /** Submits jobs in batches. Returns the job or the error of each, in order. */
+  submitMany(jobs: Iterable<JobSubmission>): Promise<(Job | FermataError)[]>;
+  async submitMany(jobs: Iterable<JobSubmission>, options?: unknown) {
+    checkNoOptions(options);
+    return this.#submitter.submitMany("jobs", jobs, ({ event, ...rest }) => {
+      if (typeof event === "string" && event) return [event, rest];
+      throw new TypeError(`invalid event: got ${shown(event)}, expected the ID of an event`);
     });
   }
 
-  /** Creates a worker with a function for each event. It sends no request until it is run. */
-  worker(handlers: Record<string, Handler>, options: WorkerOptions = {}): Worker {
-    return new Worker(this.#session, handlers, options);
+  /** Declares an event together with its handler, without a request. */
+  task<Params extends object | void = void, Result = void>(
+    name: string,
+    handler: TaskHandler<Params, Result>,
+  ): Task<Params, Result>;
+  task<Params extends object | void = void, Result = void>(
+    name: string,
+    options: TaskOptions,
+    handler: TaskHandler<Params, Result>,
+  ): Task<Params, Result>;
+  task(name: string, second: unknown, third?: unknown): unknown {
+    const [options, handler] = third === undefined ? [{}, second] : [second, third];
+    const definition = defineTask(this.#session, name, options as TaskOptions, handler);
+    this.#tasks.add(definition);
+    return createTask(definition, this.#submitter);
+  }
+
+  /** Makes the events of all tasks what the code declares. Needs an admin key. */
+  async defineTasks(options: { dryRun?: boolean } = {}): Promise<TaskChanges> {
+    checkNames(options, ["dryRun"]);
+    return this.#tasks.define(checkBoolean("dryRun", options.dryRun) ?? false);
+  }
+
+  /** The job of the task or handler that is running. Throws outside of one. */
+  currentJob(): RunningJob;
+  currentJob(options?: unknown): RunningJob {
+    checkNoOptions(options);
+    return requireJob("currentJob()");
+  }
+
+  /** Creates a worker for all tasks of this client. It sends no request until it is run. */
+  worker(options?: WorkerOptions): Worker;
+  /** Creates a worker for these tasks, or with a function for each event. */
+  worker(work: readonly AnyTask[] | Record<string, Handler>, options?: WorkerOptions): Worker;
+  worker(first?: unknown, second?: WorkerOptions): Worker {
+    const hasOnlyOptions = second === undefined && isWorkerOptions(first);
+    const [work, options = {}] = hasOnlyOptions ? [undefined, first] : [first, second];
+    const workload = readWorkload(work, this.#tasks.all);
+    return new Worker(this.#session, this.#tasks, workload, options);
   }
 
   /** Reads a job. */

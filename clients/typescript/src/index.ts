@@ -30,7 +30,7 @@ export type {
   RetryLimit,
   TimeLimit,
 } from "./inline-limits";
-export type { Job, SubmitOptions, WorkflowStep } from "./job";
+export type { Job, JobSubmission, SubmitOptions, WorkflowStep } from "./job";
 export type { QuotaChoice } from "./limiter";
 export type { Refusal, VendorRequest, VendorResponse } from "./messages";
 export type { Permit } from "./permit";
@@ -39,6 +39,16 @@ export type { Preset, PresetChoice, PresetName } from "./presets";
 export type { Price, PriceFunction, Prices } from "./prices";
 export type { ChildCounts, Cost, FencingToken, JobProgress, JobResult, JobState } from "./protocol";
 export type { ModelUsage } from "./tally";
+export type { TaskChanges, TaskResult } from "./tasks/changes";
+export type { AnyTask } from "./tasks/definition";
+export type { TaskOptions } from "./tasks/options";
+export type {
+  Task,
+  TaskHandler,
+  TaskSpawnOptions,
+  TaskSubmitOptions,
+  TaskSubmitter,
+} from "./tasks/task";
 export type { Limit, QuotaCounts, Reason, Spending, TenantStatus } from "./tenants";
 export type {
   Assignment,

@@ -53,7 +53,13 @@ export interface SubmitOptions {
   queueTimeoutMs?: number;
 }
 
-const SUBMIT_OPTIONS =
+/** One job of `submitMany`. */
+export interface JobSubmission extends SubmitOptions {
+  event: string;
+}
+
+/** @internal */
+export const SUBMIT_OPTIONS =
   "id dedupKey replace params limits workflow quota cost tenant priority targets delayMs delayMaxMs queueTimeoutMs".split(
     " ",
   );
@@ -70,7 +76,7 @@ type StoredValue = Pick<JobView, "value" | "value_error">;
 const CHILDREN_PAGE = 1000;
 
 /** A job as it was when it was read. */
-export class Job {
+export class Job<Value = AnyValue> {
   readonly id: string;
   readonly state: JobState;
   readonly ended: boolean;
@@ -134,7 +140,7 @@ export class Job {
    * What its handler returned, or null. Throws if the job has not succeeded, or the value was not
    * stored. Logging or spreading a job leaves it out.
    */
-  get value(): AnyValue {
+  get value(): Value {
     const name = `job ${this.id}`;
     if (!this.ended && !this.succeeded) {
       throw new FermataError(
@@ -147,7 +153,7 @@ export class Job {
       : (this.error ?? this.reason ?? this.description ?? `code ${this.code}`);
     const value = readValue(name, failure, this.#stored);
     const { format } = this.#session;
-    if (value !== null || !format || format >= VALUES_FORMAT) return value;
+    if (value !== null || !format || format >= VALUES_FORMAT) return value as Value;
     throw new FermataError(
       `the value of ${name} was not stored: that needs cluster format ${VALUES_FORMAT}, and the cluster has ${format}`,
     );
@@ -161,15 +167,15 @@ export class Job {
   }
 
   /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
-  async wait(options: { signal?: AbortSignal } = {}): Promise<Job> {
+  async wait(options: { signal?: AbortSignal } = {}): Promise<Job<Value>> {
     checkNames(options, ["signal"]);
     const { signal } = options;
     return new Job(this.#session, await this.#session.call("wait", [this.id], signal));
   }
 
   /** Cancels the job unless it has ended. A running job ends once its worker has stopped it. */
-  cancel(): Promise<Job>;
-  async cancel(options?: unknown): Promise<Job> {
+  cancel(): Promise<Job<Value>>;
+  async cancel(options?: unknown): Promise<Job<Value>> {
     checkNoOptions(options);
     return this.#afterChange(this.#session.call("cancel", [this.id]));
   }
@@ -178,7 +184,7 @@ export class Job {
    * Moves a waiting job to the front of its queue and ends its delay. All limits still apply.
    * With `priority`, it goes to the front of that priority. A job that has started stays as it is.
    */
-  async promote(options: { priority?: number } = {}): Promise<Job> {
+  async promote(options: { priority?: number } = {}): Promise<Job<Value>> {
     checkOptions(options, ["priority"]);
     const priority = options.priority ?? undefined;
     // JSON would turn NaN and Infinity into null, which means no priority.
@@ -189,7 +195,7 @@ export class Job {
     return this.#afterChange(this.#session.request({ method: "POST", path, body }));
   }
 
-  async #afterChange(change: Promise<JobView>): Promise<Job> {
+  async #afterChange(change: Promise<JobView>): Promise<Job<Value>> {
     const view = await change.catch((error) => {
       // The job has ended, perhaps after an attempt whose response was lost.
       if (!(error instanceof ApiError && error.code === "final")) throw error;
@@ -199,8 +205,8 @@ export class Job {
   }
 
   /** Reruns a job that did not succeed, and returns the new job. A repeat returns the same one. */
-  retry(): Promise<Job>;
-  async retry(options?: unknown): Promise<Job> {
+  retry(): Promise<Job<Value>>;
+  async retry(options?: unknown): Promise<Job<Value>> {
     checkNoOptions(options);
     const path = `${jobPath(this.id)}/retry`;
     return new Job(this.#session, await this.#session.request({ method: "POST", path }));

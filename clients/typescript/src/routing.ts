@@ -1,5 +1,6 @@
 // Sends clients without a URL to the newest test node. `startNode()` maintains this state.
 import type { QuotaDefinition } from "./definition";
+import type { ApiRequest } from "./protocol";
 
 /** @internal */
 export interface Route {
@@ -20,9 +21,33 @@ export interface Routing {
   cleanups?: (() => Promise<void>)[];
 }
 
+/**
+ * The latest task of its name that a client without a URL has declared.
+ * @internal
+ */
+export interface RoutedTask {
+  registry: { create(names: string[]): Promise<void> };
+  /** Whether a node ran at the time. A later test may give the name other options. */
+  isFromTest: boolean;
+}
+
 // Global, because a test runner can load this package several times, as `jest.resetModules()` does.
 const KEY = Symbol.for("fermata-client.routing");
-const shared = globalThis as { [KEY]?: Routing };
+const TASKS_KEY = Symbol.for("fermata-client.tasks");
+const shared = globalThis as { [KEY]?: Routing; [TASKS_KEY]?: Map<string, RoutedTask> };
+
+/**
+ * Apart from `routing`, because a module declares its tasks before a test starts a node.
+ * @internal
+ */
+export const routedTasks = () => (shared[TASKS_KEY] ??= new Map<string, RoutedTask>());
+
+/**
+ * The sample worker would take the jobs that a test submits before its own worker has started.
+ * @internal
+ */
+export const disableSampleWorker = (session: { request(request: ApiRequest): Promise<unknown> }) =>
+  session.request({ method: "PUT", path: "/v1/servers/dev", body: '{"enabled":false}' });
 
 /**
  * Returns undefined unless a test node was ever started.

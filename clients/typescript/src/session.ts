@@ -19,10 +19,14 @@ const WAITS: ReadonlySet<keyof Operations> = new Set(["acquire", "take", "wait"]
 export class Session {
   /** @internal */
   readonly declared: Declared = new Declared(this);
+  /**
+   * Whether it has no URL, so that it uses a test node if one runs.
+   * @internal
+   */
+  readonly isRoutable: boolean;
   // Private, so that logging a client does not print its key.
   readonly #ownSettings: string;
   readonly #levels: Level[];
-  readonly #isRoutable: boolean;
   #routed: { route: Route; settings: string } | undefined;
   readonly #failsOpen: boolean;
   readonly #options: FermataOptions;
@@ -31,7 +35,7 @@ export class Session {
   constructor(options: FermataOptions) {
     this.#options = options;
     this.#failsOpen = options.failOpen === true;
-    this.#isRoutable = options.url == null;
+    this.isRoutable = options.url == null;
     const tests = routing();
     const route = this.#route ?? tests?.routes.find(({ url }) => url === options.url);
     const env = tests ? { ...tests.hidden, ...process.env } : process.env;
@@ -72,12 +76,12 @@ export class Session {
 
   /** The test node that this client uses instead of its own cluster. */
   get #route(): Route | undefined {
-    return this.#isRoutable ? routing()?.routes.at(-1) : undefined;
+    return this.isRoutable ? routing()?.routes.at(-1) : undefined;
   }
 
   get #settings(): string {
     const route = this.#route;
-    if (!route && this.#isRoutable && routing()) {
+    if (!route && this.isRoutable && routing()) {
       // A call that outlives its test must not spend the developer's real quota.
       throw new FermataError("the test node has stopped; await this call, or call startNode()");
     }

@@ -8,9 +8,9 @@ import type { Socket } from "node:net";
 import { delimiter, resolve } from "node:path";
 import { runInThisContext } from "node:vm";
 // The build leaves this import as it is, so that each class exists once.
-import { Fermata, FermataError } from "./index.js";
+import { ApiError, Fermata, FermataError } from "./index.js";
 import { checkNoOptions } from "./options";
-import { enableRouting, type Route, type Routing } from "./routing";
+import { enableRouting, type Route, routedTasks, type Routing } from "./routing";
 
 /** The shell script that runs and removes a node, which the build inserts. */
 declare const NODE_SCRIPT: string;
@@ -32,7 +32,8 @@ export interface TestNode extends AsyncDisposable {
 
 /**
  * Starts a private node. Until it stops, clients without a URL and child processes use it.
- * It gets the quotas that such clients defined on earlier nodes, with no usage.
+ * It gets the quotas that such clients defined on earlier nodes, with no usage, and the events
+ * of their tasks, without schedules.
  */
 export function startNode(): Promise<TestNode>;
 export async function startNode(options?: unknown): Promise<TestNode> {
@@ -53,10 +54,21 @@ export async function startNode(options?: unknown): Promise<TestNode> {
     for (const [name, definition] of routing.definitions) {
       await client.defineQuota(name, definition);
     }
+    await createTaskEvents();
     return { url, client, stop, [Symbol.asyncDispose]: stop };
   } catch (error) {
     await stop();
     throw error;
+  }
+}
+
+async function createTaskEvents(): Promise<void> {
+  const tasks = [...routedTasks()].filter(([, { isFromTest }]) => !isFromTest);
+  for (const [registry, own] of Map.groupBy(tasks, ([, task]) => task.registry)) {
+    await registry.create(own.map(([name]) => name)).catch((error) => {
+      // The test may have yet to define a task's quota. A submission or a worker tries again.
+      if (!(error instanceof ApiError)) throw error;
+    });
   }
 }
 

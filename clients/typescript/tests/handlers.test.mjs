@@ -11,6 +11,7 @@ const a = async () => {};
 test("bad worker names the field", () => {
   for (const [handlers, options, message] of [
     [a, {}, /invalid handlers: expected functions/],
+    [{ a: undefined }, undefined, /handlers\.a/],
     [{ a: 1 }, {}, /handlers\.a/],
     [{ *a() {} }, {}, /does not yield/],
     [{ a }, { maxJobs: 0 }, /maxJobs/],

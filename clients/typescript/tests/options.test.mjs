@@ -25,13 +25,16 @@ const methodsOf = (object) =>
 
 test("every constructor and method rejects an unknown option, unless it is undefined", async (t) => {
   const ended = [200, { id: "j", state: "complete", ended_at: "2027" }];
-  const cluster = await node(t, ({ path }) =>
-    path.includes("/tenants/") ? [200, { condition: {} }] : path.startsWith("/v1/jobs/j") && ended,
-  );
+  const cluster = await node(t, ({ path }) => {
+    if (path === "/v1/tasks/define") return [200, { tasks: [] }];
+    if (path.includes("/tenants/")) return [200, { condition: {} }];
+    return path.startsWith("/v1/jobs/j") && ended;
+  });
   cluster.report(ended[1]);
   const { url } = cluster;
   const fermata = new Fermata(url);
   const [quota, job] = [fermata.quota("q"), await fermata.job("j")];
+  const task = fermata.task("task", () => {});
   const refusal = () => undefined;
   // Each call, and an option that its error must suggest.
   const calls = {
@@ -43,6 +46,17 @@ test("every constructor and method rejects an unknown option, unless it is undef
     "Fermata.fetch": [(it) => fermata.fetch("openai", { quota: "q", ...it }), "quota"],
     "Fermata.context": [(it) => fermata.context(it, () => {}), "tenant"],
     "Fermata.submit": [(it) => fermata.submit("e", it), "params"],
+    "Fermata.submitMany": [(it) => fermata.submitMany([{ event: "e", ...it }]), "params"],
+    "Fermata.task": [(it) => fermata.task("t", it, () => {}), "retryOn"],
+    "Fermata.defineTasks": [(it) => fermata.defineTasks(it), "dryRun"],
+    "Fermata.currentJob": [(it) => fermata.task("c", () => fermata.currentJob(it))(), "none"],
+    "Task.submit": [(it) => task.submit({}, it), "rate"],
+    "Task.submitMany": [(it) => task.submitMany([{}], it), "rate"],
+    "Task.options": [(it) => task.options(it), "rate"],
+    "Task.spawn": [
+      (it) => fermata.task("s", () => task.spawn({}, it))({}, new RunningJob()),
+      "cost",
+    ],
     "Fermata.job": [(it) => fermata.job("j", it), "none"],
     "Fermata.worker": [(it) => fermata.worker({ a() {} }, it), "maxJobs"],
     "new RunningJob": [(it) => new RunningJob(it), "params"],

@@ -7,9 +7,10 @@ const results = (list = [], state) => list.map(({ job, attempt }) => ({ job, att
 
 /**
  * Offers one job for each handler, with the handler's name and the fields of `offer`. `respond` can
- * replace any response, and `update(fields)` ends the long poll with those fields.
+ * replace any response, and `update(fields)` ends the long poll with those fields. With
+ * `task`, the handlers are those of tasks with these options.
  */
-export async function working(t, handlers, { format = 8, offer, respond, ...options } = {}) {
+export async function working(t, handlers, { format = 8, offer, respond, task, ...options } = {}) {
   const launches = Object.keys(handlers).map((event) => {
     return { job: event, event, attempt: 1, confirmed: true, ...offer };
   });
@@ -19,6 +20,7 @@ export async function working(t, handlers, { format = 8, offer, respond, ...opti
   let longPoll;
   const usual = ({ path, body }) => {
     if (path.endsWith("/children")) return [204];
+    if (path === "/v1/tasks/declare") return [200, { tasks: [] }];
     if (!path.startsWith("/v1/servers/")) return undefined;
     if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
     if (body.wait_ms) return (longPoll = Promise.withResolvers()).promise;
@@ -28,7 +30,8 @@ export async function working(t, handlers, { format = 8, offer, respond, ...opti
   const cluster = await node(t, (it) => respond?.(it, reply) || usual(it), headers);
   const warnings = [];
   const fermata = new Fermata({ url: cluster.url, logger: { warn: (it) => warnings.push(it) } });
-  const worker = fermata.worker(handlers, options);
+  const declare = ([name, handler]) => fermata.task(name, task, handler);
+  const worker = fermata.worker(task ? Object.entries(handlers).map(declare) : handlers, options);
   const ran = worker.run();
   const polls = () => cluster.bodies("/poll");
   const completions = () => polls().flatMap(({ completed = [] }) => completed);

@@ -19,6 +19,8 @@ export interface AttemptListener {
 /** @internal */
 export class Attempt {
   hasReturned = false;
+  /** Whether its children lose their delays, which a test does not wait out. */
+  skipsDelays = false;
   /** Set by the handler's first `spawn`. */
   spawns: Spawns | undefined;
   #stop: Stop | undefined;

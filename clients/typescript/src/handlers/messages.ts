@@ -2,6 +2,8 @@
 
 export interface WorkerSettings {
   events: string[];
+  /** Whether the events are those of tasks, which exist once the worker has declared them. */
+  hasTasks: boolean;
   maxJobs: number;
   workerId: string | undefined;
   groups: string[];
@@ -55,6 +57,8 @@ export interface Result extends Reported {
   value_error?: string;
   /** The JSON text of each child. The completion has only their number. */
   spawned?: string[];
+  /** Its error is not in the task's `retryOn`. Unlike `retry: false`, this allows a requeue. */
+  isPermanent?: boolean;
 }
 
 export const CODE_INTERRUPTED = 75;

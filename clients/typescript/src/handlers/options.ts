@@ -6,7 +6,6 @@ import { checkMs } from "../time";
 import type { WorkerSettings } from "./messages";
 import type { RunningJob } from "./running-job";
 
-const EVENTS_MAX = 32;
 const JOBS_MAX = 100_000;
 
 /** The job succeeds when it returns, and fails if it throws. What it returns is the job's value. */
@@ -26,26 +25,27 @@ export interface WorkerOptions {
   /** Whether the jobs that a shutdown interrupts are requeued, without using a retry. Default: true. */
   requeueInterrupted?: boolean;
 }
-const OPTIONS = ["maxJobs", "server", "groups", "graceMs", "drainTimeoutMs", "requeueInterrupted"];
+/** @internal */
+export const WORKER_OPTIONS = [
+  "maxJobs",
+  "server",
+  "groups",
+  "graceMs",
+  "drainTimeoutMs",
+  "requeueInterrupted",
+];
+
+/** @internal */
+export const isHandler = (value: unknown): value is (...args: unknown[]) => unknown =>
+  typeof value === "function" && !value.constructor.name.includes("Generator");
 
 /** @internal */
 export function checkWorker(
-  handlers: Record<string, Handler>,
+  events: string[],
+  hasTasks: boolean,
   options: WorkerOptions,
 ): WorkerSettings {
-  const events = typeof handlers === "object" && handlers ? Object.keys(handlers) : [];
-  if (events.length < 1 || events.length > EVENTS_MAX) {
-    throw new TypeError(
-      `invalid handlers: expected functions for 1 to ${EVENTS_MAX} events, such as { sync }`,
-    );
-  }
-  for (const [event, handler] of Object.entries(handlers)) {
-    if (typeof handler === "function" && !handler.constructor.name.includes("Generator")) continue;
-    throw new TypeError(
-      `invalid handlers.${event}: got ${shown(handler)}, expected a function that does not yield`,
-    );
-  }
-  checkNames(options, OPTIONS);
+  checkNames(options, WORKER_OPTIONS);
   const { maxJobs = availableParallelism(), server, groups = [] } = options;
   if (!Number.isInteger(maxJobs) || maxJobs < 1 || maxJobs > JOBS_MAX) {
     throw new RangeError(`invalid maxJobs: got ${shown(maxJobs)}, expected 1 to ${JOBS_MAX}`);
@@ -55,6 +55,7 @@ export function checkWorker(
   }
   return {
     events,
+    hasTasks,
     maxJobs,
     workerId: server,
     groups: [groups].flat().map(String),

@@ -139,12 +139,20 @@ export class RunningJob<Params = AnyParams> {
    * all have. If this throws, the attempt fails, even if the handler catches the error.
    */
   spawn(event: string, options: SpawnOptions = {}): void {
+    this.addChild(event, () => options);
+  }
+
+  /**
+   * Like `spawn`. An error of `readOptions` fails the attempt too.
+   * @internal
+   */
+  addChild(event: string, readOptions: () => SpawnOptions): void {
     if (this.#attempt?.hasReturned) {
       throw new FermataError(`job ${this.id} cannot spawn, because its handler has returned`);
     }
-    this.#spawns ??= new Spawns();
+    this.#spawns ??= new Spawns(this.#attempt?.skipsDelays);
     if (this.#attempt) this.#attempt.spawns = this.#spawns;
-    this.#spawns.add(event, options);
+    this.#spawns.add(event, readOptions);
   }
 
   /**

@@ -24,7 +24,8 @@ export interface SpawnOptions {
   /** The same in milliseconds, as `submit` has it. */
   delayMs?: number;
 }
-const OPTIONS = ["params", "tenant", "cost", "priority", "delay", "delayMs"];
+/** @internal */
+export const SPAWN_OPTIONS = ["params", "tenant", "cost", "priority", "delay", "delayMs"];
 
 /** A child in the form of the HTTP API. */
 export interface SpawnedChild extends Omit<SpawnOptions, "delay" | "delayMs"> {
@@ -39,12 +40,15 @@ export class Spawns {
   /** The first error. It fails the attempt even if the handler catches it. */
   failure: { error: unknown } | undefined;
 
-  add(event: string, options: SpawnOptions): void {
+  constructor(private readonly skipsDelays = false) {}
+
+  /** `readOptions` may throw too. */
+  add(event: string, readOptions: () => SpawnOptions): void {
     try {
       if (this.children.length === CHILDREN_MAX) {
         throw new FermataError(`a job can spawn at most ${CHILDREN_MAX} children`);
       }
-      this.children.push(encodeChild(event, options));
+      this.children.push(encodeChild(event, readOptions(), this.skipsDelays));
     } catch (error) {
       this.failure ??= { error };
       throw error;
@@ -52,7 +56,7 @@ export class Spawns {
   }
 }
 
-function encodeChild(event: string, given: SpawnOptions): string {
+function encodeChild(event: string, given: SpawnOptions, skipsDelay: boolean): string {
   if (typeof event !== "string" || !event) {
     throw new TypeError(`invalid event: got ${shown(event)}, expected the ID of an event`);
   }
@@ -61,16 +65,17 @@ function encodeChild(event: string, given: SpawnOptions): string {
       "invalid dedupKey: a child cannot have one, since it could join another job",
     );
   }
-  checkOptions(given, OPTIONS);
+  checkOptions(given, SPAWN_OPTIONS);
   const options = inContext(given);
   // The context may have `NO_TENANT`, which a child cannot.
-  if (options !== given) checkOptions(options, OPTIONS);
+  if (options !== given) checkOptions(options, SPAWN_OPTIONS);
   const { params, tenant, cost, priority } = options;
   if (priority != null && !(Number.isInteger(priority) && Math.abs(priority) <= PRIORITY_MAX)) {
     throw new RangeError(`invalid priority: got ${priority}, expected an integer from -100 to 100`);
   }
   const fields = { event, tenant, cost: cost ? checkCost(cost) : undefined, priority };
-  const json = stringifyExactly({ ...fields, delay_s: delayS(options), params });
+  const delay = delayS(options);
+  const json = stringifyExactly({ ...fields, delay_s: skipsDelay ? undefined : delay, params });
   // No character has more than 3 bytes, so most children need no second look.
   if (params && json.length * 3 > PARAMS_BYTES_MAX) {
     const bytes = Buffer.byteLength(stringifyExactly(params));

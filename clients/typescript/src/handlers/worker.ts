@@ -4,18 +4,22 @@ import { randomBytes } from "node:crypto";
 import { inspect, types } from "node:util";
 import { MessageChannel } from "node:worker_threads";
 import { JobLender } from "../borrowing";
-import { ApiError, FermataError, JobStopped, shown } from "../errors";
-import { Job } from "../job";
+import { ApiError, FermataError, JobStopped, shown, Unavailable } from "../errors";
+import { type AnyValue, Job } from "../job";
 import { pick } from "../json";
 import { checkNoOptions } from "../options";
 import { decodeError, jobPath } from "../protocol";
+import { disableSampleWorker } from "../routing";
 import type { Session } from "../session";
 import { SIGNALS } from "../signals";
+import type { TaskRegistry } from "../tasks/registry";
 import { flush, post, type Reply, workerSource } from "../thread";
 import { now } from "../time";
 import { Attempt, currentAttempt } from "./attempt";
 import { Children, isChildError } from "./children";
+import { currentJob } from "./current-job";
 import { describe, guarded } from "./describe";
+import { IdleWatch } from "./idle";
 import { Logs } from "./logs";
 import {
   type Cause,
@@ -25,25 +29,28 @@ import {
   SharedStopState,
   type WorkerSettings,
 } from "./messages";
-import { checkWorker, type Handler, type WorkerOptions } from "./options";
+import { checkWorker, type WorkerOptions } from "./options";
 import { RunningJob } from "./running-job";
 import { SharedProgress } from "./shared-progress";
 import { readSteps } from "./steps";
 import { monitorStrayErrors } from "./stray-errors";
 import { encodeValue } from "./value";
 import { WaitingHandlers } from "./waiting";
+import type { Workload } from "./workload";
 
 interface Call {
   attempt: Attempt;
   job: RunningJob;
   /** The description of its first error that nothing has caught. */
   strayError?: string;
+  isStrayErrorPermanent?: boolean;
 }
 
 /** Runs a function for each job of its events. */
 export class Worker {
   readonly #session: Session;
-  readonly #handlers: Map<string | undefined, Handler>;
+  readonly #registry: TaskRegistry;
+  readonly #workload: Workload;
   readonly #settings: WorkerSettings;
   readonly #stopState = new SharedStopState();
   readonly #children = new Children();
@@ -53,6 +60,7 @@ export class Worker {
   /** The ID of its operation on the worker thread, once it runs. */
   #id: number | undefined;
   #isDrained = false;
+  #skipsDelays = false;
   #lastCall = 0;
   /** Its message arrives in a later turn of the event loop, even under fake timers. */
   #turns: MessageChannel | undefined;
@@ -60,10 +68,17 @@ export class Worker {
   #isSettling = false;
 
   /** @internal */
-  constructor(session: Session, handlers: Record<string, Handler>, options: WorkerOptions) {
-    this.#settings = checkWorker(handlers, options);
+  constructor(
+    session: Session,
+    registry: TaskRegistry,
+    workload: Workload,
+    options: WorkerOptions,
+  ) {
+    const { handlers, tasks } = workload;
+    this.#settings = checkWorker([...handlers.keys()], tasks.length > 0, options);
     this.#session = session;
-    this.#handlers = new Map(Object.entries(handlers));
+    this.#registry = registry;
+    this.#workload = workload;
     this.#waiting = new WaitingHandlers(this.#settings.maxJobs, (it) =>
       guarded(() => session.warn(it)),
     );
@@ -77,39 +92,77 @@ export class Worker {
   run(): Promise<void>;
   async run(options?: unknown): Promise<void> {
     checkNoOptions(options);
-    await this.#prepareTestNode();
+    await this.#prepareEvents();
     return this.#run();
   }
 
   /** For tests: calls `submit`, works until its job has ended, and returns that job. */
-  async runUntil(submit: () => Job | Promise<Job>): Promise<Job> {
-    await this.#prepareTestNode();
+  async runUntil<Value = AnyValue>(
+    submit: () => Job<Value> | Promise<Job<Value>>,
+  ): Promise<Job<Value>> {
+    await this.#prepareEvents();
     const job = await submit();
     if (!(job instanceof Job)) {
       throw new TypeError(`invalid submit: it returned ${shown(job)}, expected the submitted job`);
     }
-    await this.#run(job);
+    await this.#run((signal) => job.wait({ signal }));
     const read = { method: "GET", path: jobPath(job.id) } as const;
     return new Job(this.#session, await this.#session.request(read));
   }
 
   /**
-   * Creates the missing events, and disables the sample worker. That would take the jobs that a test
-   * submits before this worker has named their events.
+   * For a test node: runs jobs, their retries and their children until none is left, and returns
+   * those that ended meanwhile. It skips delays, and resets rates and backoffs that hold jobs back.
+   * Rejects if a job still cannot start, or jobs submit others without end.
    */
+  runUntilIdle(): Promise<Job[]>;
+  async runUntilIdle(options?: unknown): Promise<Job[]> {
+    checkNoOptions(options);
+    if (!this.#session.usesTestNode) {
+      throw new FermataError(
+        "runUntilIdle() resets limits, so it needs a test node; call startNode() first",
+      );
+    }
+    await this.#prepareEvents();
+    const watch = new IdleWatch(this.#session, {
+      events: this.#settings.events,
+      starts: () => this.#lastCall,
+      isRunning: () => this.#calls.size > 0,
+    });
+    await watch.noteEnded();
+    this.#skipsDelays = true;
+    await this.#run((signal) => watch.untilIdle(signal));
+    return watch.newlyEnded();
+  }
+
+  async #prepareEvents(): Promise<void> {
+    if (this.#session.usesTestNode) return this.#prepareTestNode();
+    while (!this.#isDrained) {
+      try {
+        return await this.#registry.declare(this.#workload.tasks);
+      } catch (error) {
+        if (!(error instanceof Unavailable)) throw error;
+        this.#session.warn(`the tasks are not declared yet: ${error.message}`);
+      }
+    }
+  }
+
+  /** A test node gets all tasks of the client, and the events that the handlers lack. */
   async #prepareTestNode(): Promise<void> {
-    if (!this.#session.usesTestNode) return;
-    const put = (path: string, body: object) =>
-      this.#session.request({ method: "PUT", path, body: JSON.stringify(body) });
-    await put("/v1/servers/dev", { enabled: false });
-    for (const event of this.#settings.events) {
-      await put(`/v1/events/${encodeURIComponent(event)}`, { revision: 0 }).catch((error) => {
+    const { tasks } = this.#workload;
+    const byName = new Map([...this.#registry.all, ...tasks].map((task) => [task.name, task]));
+    await this.#registry.declare([...byName.values()]);
+    if (byName.size === 0) await disableSampleWorker(this.#session);
+    for (const event of this.#settings.events.filter((name) => !byName.has(name))) {
+      const [path, body] = [`/v1/events/${encodeURIComponent(event)}`, '{"revision":0}'];
+      await this.#session.request({ method: "PUT", path, body }).catch((error) => {
         if (!(error instanceof ApiError)) throw error;
       });
     }
   }
 
-  async #run(until?: Job): Promise<void> {
+  /** The worker drains once `until` has settled. Its signal is aborted if the worker ends first. */
+  async #run(until?: (signal: AbortSignal) => Promise<unknown>): Promise<void> {
     if (this.#id) throw new FermataError("a worker runs once; call worker() again");
     if (this.#isDrained) return;
     const onSignal = () => post(["signal", this.#id!]);
@@ -136,8 +189,7 @@ export class Worker {
         // Before the listener that lets the worker thread report.
         process.prependListener("exit", this.#onExit);
         process.on("SIGCHLD", this.#children.onEnd);
-        void until
-          ?.wait({ signal: ended.signal })
+        void until?.(ended.signal)
           .catch((error: Error) => (waitError = error))
           .then(() => this.drain());
       });
@@ -196,9 +248,18 @@ export class Worker {
 
   #onStrayError(call: number, { job, event }: Offer, error: unknown): void {
     const [running, description] = [this.#calls.get(call), describe(error)];
-    if (running) running.strayError ??= description;
-    else post(["failed", this.#id!, call, description]);
+    if (!running) post(["failed", this.#id!, call, description]);
+    else if (!running.strayError) {
+      running.strayError = description;
+      running.isStrayErrorPermanent = this.#isPermanent(event, error);
+    }
     this.#logError(`job ${job} of event "${event}" left an error unhandled`, error, description);
+  }
+
+  /** Whether the task has `retryOn`, and that lacks the error's class. */
+  #isPermanent(event: string | undefined, error: unknown): boolean {
+    const { retryOn } = this.#workload.handlers.get(event!)!;
+    return retryOn !== undefined && !guarded(() => retryOn.some((type) => error instanceof type));
   }
 
   #logError(what: string, error: unknown, description: string): void {
@@ -223,6 +284,7 @@ export class Worker {
         if (!attempt.hasReturned) this.#waiting.count(call, change);
       },
     });
+    attempt.skipsDelays = this.#skipsDelays;
     const times = {
       scheduledAt: due ? new Date(due) : undefined,
       scheduledAtLocal: offer.scheduled_at_local,
@@ -242,8 +304,10 @@ export class Worker {
     this.#calls.set(call, running);
     try {
       job.check();
-      const handler = this.#handlers.get(event)!;
-      const value = await lender.run(() => currentAttempt.run(attempt, handler, job));
+      const { handler } = this.#workload.handlers.get(event!)!;
+      const value = await lender.run(() =>
+        currentAttempt.run(attempt, () => currentJob.run(job, handler, job)),
+      );
       // A wrapper can hide that a handler is a generator, whose body has then not run.
       if (types.isGeneratorObject(value)) {
         throw new TypeError(
@@ -259,6 +323,7 @@ export class Worker {
       if (attempt.interruptedBy && guarded(() => isStop(error))) result.code = 0;
       else {
         result.description = describe(error);
+        if (this.#isPermanent(event, error)) result.isPermanent = true;
         hasChildError = guarded(() => isChildError(error));
         this.#logError(`job ${id} of event "${event}" failed`, error, result.description);
       }
@@ -277,6 +342,7 @@ export class Worker {
     this.#calls.delete(call);
     if (result.code === 0 && running.strayError) {
       [result.code, result.description] = [1, running.strayError];
+      if (running.isStrayErrorPermanent) result.isPermanent = true;
     }
     post(["ended", this.#id!, call, { ...job.reported, ...result }, cause]);
     this.#settle();

@@ -21,7 +21,7 @@ export interface Running extends Reference {
   declinesRetry?: boolean;
 }
 
-export interface Completion extends Reference, Omit<Result, "spawned"> {
+export interface Completion extends Reference, Omit<Result, "spawned" | "isPermanent"> {
   requeue?: boolean;
   children?: number;
 }

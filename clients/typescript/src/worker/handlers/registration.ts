@@ -64,7 +64,7 @@ async function define(send: Send, settings: WorkerSettings, workerId: string, wa
     if (listed(stored[field]) === listed(settings[field])) continue;
     warn(`an admin has set the ${field} of worker ${workerId}; it has [${listed(stored[field])}]`);
   }
-  for (const event of events) {
+  for (const event of settings.hasTasks ? [] : events) {
     const found = await send({ method: "GET", path: `/v1/events/${encodeURIComponent(event)}` });
     if (found.status === 404) warn(`event "${event}" does not exist yet; check its spelling`);
   }

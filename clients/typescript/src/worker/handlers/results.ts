@@ -8,6 +8,15 @@ export const isOwn = (stop: Stop) => stop === "shutdown" || stop === "lease";
 
 export const hasSucceeded = ({ code, throttled }: Completion) => code === 0 && !throttled;
 
+/** The completions that decline a retry only because of their error. */
+const permanent = new WeakSet<Completion>();
+
+/** An interruption may be what has caused the error, so the error's type no longer counts. */
+export function requeue(completion: Completion): void {
+  completion.requeue = true;
+  if (permanent.has(completion)) delete completion.retry;
+}
+
 export function resultAtExit({ stop, declinesRetry }: Running): Result {
   const description = stop
     ? "the handler did not stop, so its worker exited"
@@ -23,6 +32,13 @@ export function completionOf(
 ): Completion {
   const completion = { job, attempt, ...result };
   if (result.spawned) delete completion.spawned;
+  if (result.isPermanent) {
+    delete completion.isPermanent;
+    if (!interruptedBy && !result.throttled && result.retry === undefined) {
+      completion.retry = false;
+      permanent.add(completion);
+    }
+  }
   if (interruptedBy && result.code === 0) {
     completion.code = CODE_INTERRUPTED;
     completion.description = `stopped: ${STOP_REASONS[interruptedBy]}`;

@@ -28,7 +28,7 @@ import { Live } from "./live";
 import { Orphans } from "./orphans";
 import { type AttemptResult, type PollResponse, Polls } from "./polls";
 import { register, workerPath, type Warn } from "./registration";
-import { completionOf, hasSucceeded, isOwn, resultAtExit } from "./results";
+import { completionOf, hasSucceeded, isOwn, requeue, resultAtExit } from "./results";
 import { Unsettled } from "./unsettled";
 import { Uploads } from "./uploads";
 
@@ -272,8 +272,8 @@ export class WorkerLoop {
   #killAndReport(): void {
     const [polls, { requeueInterrupted }] = [this.#polls, this.settings];
     const interrupted = [...this.#calls.values()].map((running) => {
-      const requeue = requeueInterrupted && isOwn(running.stop ?? "shutdown");
-      return { job: running.job, attempt: running.attempt, ...resultAtExit(running), requeue };
+      const completion = { job: running.job, attempt: running.attempt, ...resultAtExit(running) };
+      return { ...completion, requeue: requeueInterrupted && isOwn(running.stop ?? "shutdown") };
     });
     for (const completion of interrupted) this.#live.finish(completion);
     this.#stopUploads();
@@ -473,7 +473,7 @@ export class WorkerLoop {
   }
 
   #interrupt(key: string): void {
-    if (this.settings.requeueInterrupted) this.#ledger.ended.get(key)!.requeue = true;
+    if (this.settings.requeueInterrupted) requeue(this.#ledger.ended.get(key)!);
     else this.#noteNotRequeued();
   }
 

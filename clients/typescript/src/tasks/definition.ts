@@ -1,0 +1,42 @@
+// What the client keeps of a declared task.
+import type { RunningJob } from "../handlers/running-job";
+import type { Session } from "../session";
+
+export type ErrorClass = abstract new (...args: never[]) => unknown;
+
+/** A task with any params and value. */
+export interface AnyTask {
+  (...args: never[]): unknown;
+  readonly name: string;
+  submit(...args: never[]): unknown;
+}
+
+/**
+ * A task in the form of the HTTP API.
+ * @internal
+ */
+export interface Declaration {
+  name: string;
+  key?: string;
+  quota?: string;
+  [field: string]: unknown;
+}
+
+/** @internal */
+export interface TaskDefinition {
+  name: string;
+  declaration: Declaration;
+  handler: (params: unknown, job: RunningJob) => unknown;
+  retryOn: readonly ErrorClass[] | undefined;
+  /** Of the client that has declared it. */
+  session: Session;
+}
+
+/** @internal */
+export const definitions = new WeakMap<object, TaskDefinition>();
+
+/**
+ * Returns undefined for anything but a task.
+ * @internal
+ */
+export const definitionOf = (task: unknown) => definitions.get(task as object);
