@@ -41,8 +41,8 @@ pub const LIMITS_MAX: usize = 16;
 pub const TARGETS_MAX: usize = 32;
 /// Maximum groups of a worker (S3).
 pub const GROUPS_MAX: usize = 16;
-/// Maximum events in the filter of a worker (S184).
-pub const SERVER_EVENTS_MAX: usize = 32;
+/// Maximum events in the filter of a worker (S184), and tasks in one declaration.
+pub const SERVER_EVENTS_MAX: usize = 1_024;
 /// Upper bound of an event's `max` (S182).
 pub const EVENT_JOBS_MAX: u64 = 100_000;
 /// Maximum cron expressions of an event (S198).

@@ -68,6 +68,7 @@ mod schema;
 pub mod servers;
 pub mod settings;
 pub mod stats;
+pub mod tasks;
 pub mod time;
 pub mod trace;
 pub mod triggers;

@@ -96,6 +96,10 @@ pub const QUOTA_CHECK: &str = "/v1/quotas/{id}/check";
 pub const QUOTA_DECLARE: &str = "/v1/quotas/{id}/declare";
 /// `POST` makes the limits that belong to code those that it declares.
 pub const QUOTA_DEFINE: &str = "/v1/quotas/{id}/define";
+/// `POST` creates the events that code declares, and applies their limits where those are new and lower.
+pub const TASKS_DECLARE: &str = "/v1/tasks/declare";
+/// `POST` makes events what code declares.
+pub const TASKS_DEFINE: &str = "/v1/tasks/define";
 /// `GET`: the limits and spending of a tenant. `PUT`, `DELETE`: its plan.
 pub const QUOTA_TENANT: &str = "/v1/quotas/{id}/tenants/{tenant}";
 /// `POST`: takes units from all rates of a quota, optionally as a long poll.

@@ -64,7 +64,7 @@ pub struct ServerDefinition {
     /// The expected revision; 0 requires that the worker does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// It gets only the jobs of these events, at most 32 (S184). An admin and the worker each have a list,
+    /// It gets only the jobs of these events, at most 1,024 (S184). An admin and the worker each have a list,
     /// and only the events in both apply (S205). An empty list removes the sender's. Without this field,
     /// a worker's registration removes its list, and any other edit changes neither.
     #[serde(

@@ -10,6 +10,9 @@ use utoipa::ToSchema;
 
 use self::parse::{AnyLimit, LimitType};
 
+/// The delay of a retry, in seconds, where a task or `fermata event set` names none.
+pub const RETRY_DELAY_S_DEFAULT: u64 = 10;
+
 /// One limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "type", rename_all = "snake_case", try_from = "AnyLimit")]

@@ -23,8 +23,13 @@ fn set_changes_only_what_it_names() {
     );
     assert_eq!(ok(&cluster, set, "").stdout, "event stock unchanged\n");
     assert_eq!(
-        ok(&cluster, "event set stock --max none --retry-delay 1m", "").stdout,
-        "event stock updated\n  max: 1 -> none\n  retry delay: 10 s -> 60 s\n"
+        ok(
+            &cluster,
+            "event set stock --max none --retry-delay 1m --retry-backoff 2",
+            ""
+        )
+        .stdout,
+        "event stock updated\n  max: 1 -> none\n  retry delay: 10 s -> 60 s\n  retry backoff: none -> 2\n"
     );
     let before = cluster.json(&words("event show stock"));
     for (flags, message) in [

@@ -80,6 +80,7 @@ macro_rules! unshifted_row {
             | Row::DedicatedEvent(..)
             | Row::PlanInheritance(..)
             | Row::Declarations(..)
+            | Row::EventDeclarations(..)
             | Row::IsolatedWorker(..)
             | Row::BoundReader(..)
             | Row::Suspect(..)

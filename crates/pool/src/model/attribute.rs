@@ -20,7 +20,7 @@ use crate::model::format::{
     DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, FAN_OUTS, IMMEDIATE_CONFIRMATIONS,
     INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK,
     NEXT_JOBS, NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS,
-    SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TRIGGER_SAFEGUARDS, TRIGGERS,
+    SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TASKS, TRIGGER_SAFEGUARDS, TRIGGERS,
     VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
@@ -35,7 +35,7 @@ use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use crate::model::value::{JobValue, VALUE_BYTES_MAX};
 use crate::model::vendor::{VendorReading, WINDOW_UNKNOWN};
-use crate::model::worker::{EventFilters, check_event_filter};
+use crate::model::worker::{EventFilters, SHORT_EVENT_FILTER_MAX, check_event_filter};
 use crate::model::workflow::{Graph, StepId};
 
 /// An optional field. Stored by position: only append variants.
@@ -329,6 +329,14 @@ impl Attribute {
     }
 
     pub(crate) fn format(&self) -> u32 {
+        let events = match self {
+            Self::Events(events) => events.len(),
+            Self::EventFilters(filters) => filters.admin.len().max(filters.worker.len()),
+            _ => 0,
+        };
+        if events > SHORT_EVENT_FILTER_MAX {
+            return TASKS;
+        }
         self.declaration().1
     }
 

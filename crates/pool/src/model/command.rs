@@ -416,7 +416,7 @@ pub enum Command {
         /// The event.
         event: Box<str>,
     },
-    /// Records the limits of a quota that code has declared (S227). Since format 8.
+    /// Records the limits of a quota or an event that code has declared (S227). Since format 8.
     Declare(Box<Declaration>),
     /// A worker cannot begin jobs for now, or can again (S232). Since format 8.
     WorkerBusy {

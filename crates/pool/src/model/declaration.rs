@@ -1,6 +1,6 @@
-//! What applications' code has declared of a quota (S227). Stored since format 8.
+//! What applications' code has declared of a quota or an event (S227). Stored since format 8.
 //!
-//! No rule reads this record. The HTTP server compares each new declaration with it, and edits the quota.
+//! No rule reads this record. The HTTP server compares each new declaration with it, and edits the definition.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -18,18 +18,27 @@ pub type DeclaredValue = [u64; 2];
 /// The limits that one program declares.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declaration {
-    /// The quota's name.
-    pub quota: Box<str>,
+    /// What has them.
+    pub subject: Subject,
     /// The name and value of each limit.
     pub limits: Vec<(Box<str>, DeclaredValue)>,
     /// Which limits belong to code afterwards.
     pub ownership: Ownership,
 }
 
+/// What code can declare. Stored by position: only append variants.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// A quota, by its name.
+    Quota(Box<str>),
+    /// The event of a task.
+    Event(Box<str>),
+}
+
 /// How a declaration changes the set of limits that belong to code. Stored by position: only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ownership {
-    /// It stays, because the sender may not edit the quota.
+    /// It stays, because the sender may not edit the definition.
     Keep,
     /// It gains the declared limits.
     Extend,
@@ -37,7 +46,7 @@ pub enum Ownership {
     Replace,
 }
 
-/// All that code has declared of one quota.
+/// All that code has declared of one quota or event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declarations {
     /// Whether the quota is older than its record, so that a declaration may have been made before.

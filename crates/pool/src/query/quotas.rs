@@ -75,6 +75,17 @@ impl ClusterState {
         }
     }
 
+    /// What code has declared of an event, if any has (S227).
+    #[must_use]
+    pub fn event_declarations(&self, event: &str) -> Option<&Declarations> {
+        self.definitions.event_declarations(event)
+    }
+
+    /// The events that code has declared, by ID.
+    pub fn declared_events(&self) -> impl Iterator<Item = &str> {
+        self.definitions.declared_events()
+    }
+
     /// A quota by its name.
     #[must_use]
     pub fn quota(&self, name: &str) -> Option<Stored<'_, Quota>> {

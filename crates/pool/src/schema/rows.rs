@@ -327,4 +327,6 @@ rows! {
     Child(ChildId, Cow<'a, Child>) since FAN_OUTS;
     /// The value and the children of a run's step (S245).
     StepOutput(StepId, StepOutput) since FAN_OUTS;
+    /// What code has declared of an event (S227).
+    EventDeclarations(Box<str>, Declarations) since DECLARED_LIMITS;
 }

@@ -8,6 +8,7 @@ use fermata_api::events::EventDefinition;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::access::{ApiKey, BOOTSTRAP, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
+use fermata_pool::declaration::Ownership;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::session::Session;
 use fermata_pool::time::Instant;
@@ -84,6 +85,15 @@ impl Principal {
 
     pub(crate) fn is_admin(&self) -> bool {
         self.role() == Role::Admin
+    }
+
+    /// Only a sender that may edit a definition makes what it declares belong to code (S227).
+    pub(crate) fn ownership_of_declarations(&self) -> Ownership {
+        if self.is_admin() && !self.is_guest {
+            Ownership::Extend
+        } else {
+            Ownership::Keep
+        }
     }
 
     /// The key, if bindings and ownership apply to it.

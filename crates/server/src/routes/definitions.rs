@@ -4,11 +4,12 @@ use fermata_api::events::{Category, EventDefinition, EventQuery, EventResults, E
 use fermata_api::query::PageQuery;
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
-use fermata_pool::format::DEDICATED_EVENTS;
+use fermata_api::tasks::{TasksRequest, TasksResponse};
+use fermata_pool::format::{DEDICATED_EVENTS, TASKS};
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::definitions::{categories, events, memory, retention, settings};
-use crate::middleware::auth::policy::Access::{Admin, Viewer};
+use crate::handlers::definitions::{categories, events, memory, retention, settings, tasks};
+use crate::middleware::auth::policy::Access::{Admin, Executor, Viewer};
 use crate::openapi::schemas::{inline, of, page};
 
 const EVENT: &str = r#"{"limits": [
@@ -58,6 +59,32 @@ pub(super) fn event_routes() -> Vec<Route> {
             .preconditions()
             .describe("delete_event", "Delete an event", |it| {
                 it.no_content().with_revision()
+            }),
+    ]
+}
+
+pub(super) fn task_routes() -> Vec<Route> {
+    const BODY: &str =
+        r#"{"tasks": [{"name": "sync", "rate": {"count": 10, "per_seconds": 60}, "retries": 3}]}"#;
+    vec![
+        post(routes::TASKS_DECLARE, Executor, tasks::declare)
+            .filtered()
+            .needs_format(TASKS)
+            .describe(
+                "declare_tasks",
+                "Create the events that code declares, and apply new, lower limits",
+                |it| {
+                    it.body(&[of::<TasksRequest>], BODY)
+                        .ok(&[of::<TasksResponse>])
+                        .errors(&[404])
+                },
+            ),
+        post(routes::TASKS_DEFINE, Admin, tasks::define)
+            .needs_format(TASKS)
+            .describe("define_tasks", "Make events what code declares", |it| {
+                it.body(&[of::<TasksRequest>], BODY)
+                    .ok(&[of::<TasksResponse>])
+                    .errors(&[404])
             }),
     ]
 }

@@ -50,6 +50,7 @@ static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
         named_quotas::routes(),
         rates::routes(),
         definitions::event_routes(),
+        definitions::task_routes(),
         definitions::routes(),
         pools::routes(),
         pauses::routes(),

@@ -3,7 +3,7 @@
 use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, JobRequest};
-use fermata_pool::declaration::{Declaration, Ownership};
+use fermata_pool::declaration::{Declaration, Ownership, Subject};
 use fermata_pool::format::{DECLARED_LIMITS, IMMEDIATE_CONFIRMATIONS};
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{PlanInheritance, Quota, QuotaUse};
@@ -44,7 +44,7 @@ async fn declare(client: &Client) {
     quota.inheritance.push(PlanInheritance::default());
     let value = [client.draw(1..5), 0];
     let declaration = Declaration {
-        quota: quota.name.clone(),
+        subject: Subject::Quota(quota.name.clone()),
         limits: vec![("max".into(), value)],
         ownership: client.pick(&[Ownership::Keep, Ownership::Extend, Ownership::Replace]),
     };

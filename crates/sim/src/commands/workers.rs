@@ -3,6 +3,7 @@
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, JobRequest, WorkerDefinition};
+use fermata_pool::declaration::{Declaration, Ownership, Subject};
 use fermata_pool::format::{BUSY_WORKERS, CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS, NEXT_JOBS};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
@@ -86,6 +87,12 @@ async fn submit(client: &Client, worker: &str) -> String {
     client
         .commit(Command::PutEvent { event, if_revision })
         .await;
+    let declaration = Declaration {
+        subject: Subject::Event(worker.into()),
+        limits: Vec::new(),
+        ownership: Ownership::Extend,
+    };
+    client.commit(Command::Declare(Box::new(declaration))).await;
     let job = client.new_id();
     for id in [job.clone(), client.new_id()] {
         let request = JobRequest {

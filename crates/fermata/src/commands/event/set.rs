@@ -1,9 +1,9 @@
 //! `fermata event set`: merges flags into the stored event, and reports what changed.
 
-use fermata_api::bounds::{AMOUNT_MAX, DURATION_S_MAX, EVENT_JOBS_MAX, RETRIES_MAX};
+use fermata_api::bounds::{AMOUNT_MAX, BACKOFF_MAX, DURATION_S_MAX, EVENT_JOBS_MAX, RETRIES_MAX};
 use fermata_api::events::EventDefinition;
 use fermata_api::jobs::Priority;
-use fermata_api::limits::{Limit, QueueLimit, RetryLimit, TimeLimit};
+use fermata_api::limits::{Limit, QueueLimit, RETRY_DELAY_S_DEFAULT, RetryLimit, TimeLimit};
 use fermata_api::params::Params;
 use fermata_api::problem::ErrorCode;
 use fermata_client::Client;
@@ -25,7 +25,6 @@ use crate::text::{json_name, printable};
 const ATTEMPTS_MAX: u32 = 5;
 /// As in a new quota.
 const QUEUE_DEFAULT: u64 = 10_000;
-const RETRY_DELAY_S_DEFAULT: u64 = 10;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -54,6 +53,9 @@ pub(super) struct SetArgs {
     /// Time before each retry; 10s at first
     #[arg(long, value_name = "DURATION", value_parser = seconds(0..=DURATION_S_MAX))]
     retry_delay: Option<u64>,
+    /// Multiply that time by this factor after each retry, up to a day; 1 at first
+    #[arg(long, value_name = "FACTOR", value_parser = number(1..=BACKOFF_MAX))]
+    retry_backoff: Option<u64>,
     /// Stop a job that has run for this long
     #[arg(long, value_name = "DURATION|none", value_parser = or_none(seconds(1..=DURATION_S_MAX)))]
     time_limit: Option<Clearable<u64>>,
@@ -249,20 +251,21 @@ fn merge_triggers(event: &mut EventDefinition, args: &SetArgs) {
 }
 
 fn merge_retries(event: &mut EventDefinition, args: &SetArgs) -> Result<(), CommandError> {
-    if args.retries.is_none() && args.retry_delay.is_none() {
+    let has_timing = args.retry_delay.is_some() || args.retry_backoff.is_some();
+    if args.retries.is_none() && !has_timing {
         return Ok(());
     }
     let stored = retry(event);
     let amount = args.retries.map_or(stored.map(|it| it.amount), |it| it.0);
-    if amount.is_none() && args.retry_delay.is_some() {
+    if amount.is_none() && has_timing {
         return Err(CommandError::Missing {
             name: "--retries",
-            needed: "--retry-delay has no effect on an event without retries",
+            needed: "--retry-delay and --retry-backoff have no effect on an event without retries",
         });
     }
     let delay_s = args.retry_delay.or(stored.map(|it| it.duration));
     let new = amount.map(|amount| RetryLimit {
-        backoff: stored.and_then(|it| it.backoff),
+        backoff: args.retry_backoff.or(stored.and_then(|it| it.backoff)),
         ..RetryLimit::new(amount, delay_s.unwrap_or(RETRY_DELAY_S_DEFAULT))
     });
     let is_retry = |limit: &Limit| matches!(limit, Limit::Retry(_));
@@ -316,7 +319,7 @@ fn changes(old: Option<&EventDefinition>, new: &EventDefinition) -> Vec<String> 
     lines.collect()
 }
 
-fn values(event: &EventDefinition) -> [(&'static str, Option<String>); 16] {
+fn values(event: &EventDefinition) -> [(&'static str, Option<String>); 17] {
     let in_seconds = |seconds: u64| format!("{seconds} s");
     let priority = Some(event.priority.get()).filter(|it| *it != 0);
     let targets = Some(event.targets.join(",")).filter(|it| !it.is_empty());
@@ -328,6 +331,10 @@ fn values(event: &EventDefinition) -> [(&'static str, Option<String>); 16] {
         ("max", event.max.map(|it| it.to_string())),
         ("retries", retry.map(|it| it.amount.to_string())),
         ("retry delay", retry.map(|it| in_seconds(it.duration))),
+        (
+            "retry backoff",
+            retry.and_then(|it| Some(it.backoff?.to_string())),
+        ),
         ("time limit", time_limit_s(event).map(in_seconds)),
         ("queue", queue(event).map(|it| it.to_string())),
         ("queue timeout", event.queue_timeout_s.map(in_seconds)),

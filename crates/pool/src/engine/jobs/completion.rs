@@ -61,7 +61,7 @@ impl ClusterState {
             }
             let worker = attempt.and_then(|attempt| attempt.worker);
             self.job_quotas().end_loans(number);
-            self.jobs.delay_retry(number, retry, failure, self.now());
+            self.jobs.delay_retry(number, retry, failure, &self.header);
             self.notify_with_worker(number, worker, context);
         } else {
             self.finish(number, &interned, result, description, attempt, context);

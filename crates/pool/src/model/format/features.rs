@@ -7,7 +7,7 @@ use super::{
     ATTRIBUTES, AUDIT_VALUES, COMPACT_TENANTS, CONFINED_COSTS, FAILED_JOBS, FAIR_SCHEDULING,
     FAN_OUTS, LANES, LEDGER, LIMIT_OVERRIDES, LIVE_OUTPUT, MEMORY_BUDGET, MISSED_START,
     NAMED_QUOTAS, QUOTA_CONTROLS, QUOTAS, RECEIPTS, REFUND_RECORDS, SEPARATE_SENDERS,
-    SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, URGENT_DUPLICATES, USAGE_BY_UNIT,
+    SHARED_CLUSTERS, SHARED_PARAMS, STOPPED_EXIT_CODE, TASKS, URGENT_DUPLICATES, USAGE_BY_UNIT,
     USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
@@ -491,5 +491,10 @@ impl Features {
     /// A completion whose code is not 0 may have a longer description (S11).
     pub(crate) fn keeps_more_of_failures(self) -> bool {
         self.format >= LIVE_OUTPUT
+    }
+
+    /// Retries that would be due together are spread (S49).
+    pub(crate) fn spreads_retries(self) -> bool {
+        self.format >= TASKS
     }
 }

@@ -245,6 +245,9 @@ pub const FAN_OUTS: u32 = 8;
 /// From this format on, a failed job keeps more output (S11), and all nodes accept output and progress in polls.
 pub const LIVE_OUTPUT: u32 = 8;
 
+/// From this format on, code can declare events, a worker can list over 32, and retries are spread (S49, S184, S227).
+pub const TASKS: u32 = 8;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 

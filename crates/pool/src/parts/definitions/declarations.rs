@@ -1,8 +1,8 @@
-//! Stores what code has declared of each quota (S227).
+//! Stores what code has declared of each quota and event (S227).
 
 use alloc::vec::Vec;
 
-use crate::model::declaration::{Declaration, Declarations};
+use crate::model::declaration::{Declaration, Declarations, Subject};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::parts::definitions::Definitions;
 
@@ -13,10 +13,30 @@ impl Definitions {
         stored.cloned().unwrap_or_default()
     }
 
+    pub(crate) fn event_declarations(&self, event: &str) -> Option<&Declarations> {
+        self.tables.event_declarations.find(event)
+    }
+
+    pub(crate) fn declared_events(&self) -> impl Iterator<Item = &str> {
+        self.tables.event_declarations.iter().map(|(id, _)| &**id)
+    }
+
     pub(crate) fn declare(&mut self, declaration: &Declaration) -> Result<Outcome, Refusal> {
-        let (pool, _) = self.quota_named(&declaration.quota)?;
-        let record = self.declarations(&declaration.quota).with(declaration);
-        self.tables.declarations.insert(pool, record);
+        match &declaration.subject {
+            Subject::Quota(name) => {
+                let (pool, _) = self.quota_named(name)?;
+                let record = self.declarations(name).with(declaration);
+                self.tables.declarations.insert(pool, record);
+            }
+            Subject::Event(id) => {
+                let missing = || Refusal::EventMissing { event: id.clone() };
+                self.event(id).ok_or_else(missing)?;
+                let record = self.event_declarations(id).cloned().unwrap_or_default();
+                self.tables
+                    .event_declarations
+                    .insert(id.clone(), record.with(declaration));
+            }
+        }
         Ok(Outcome::Done)
     }
 

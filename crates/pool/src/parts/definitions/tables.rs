@@ -62,4 +62,7 @@ tables! {
     declarations: Table<ScopeNumber, Declarations> as Declarations(pool, record),
         write |pool, record| (*pool, record.clone()),
         read (pool, record);
+    event_declarations: Table<Box<str>, Declarations> as EventDeclarations(event, record),
+        write |event, record| (event.clone(), record.clone()),
+        read (event, record);
 }

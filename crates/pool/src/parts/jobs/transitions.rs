@@ -11,7 +11,7 @@ use crate::model::queue::LaneMigration;
 use crate::model::time::Instant;
 use crate::model::workflow::StepState;
 use crate::parts::jobs::Jobs;
-use crate::parts::jobs::index::states::IndexedState;
+use crate::parts::jobs::index::states::{IndexedState, Timer};
 use crate::schema::header::Header;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -86,9 +86,13 @@ impl Jobs {
         number: JobNumber,
         (retry, delay_s): (u32, u64),
         failure: Failure,
-        now: Instant,
+        header: &Header,
     ) {
-        let due = now.plus_s(delay_s);
+        let now = header.now();
+        let mut due = now.plus_s(delay_s);
+        if header.features().spreads_retries() && self.is_crowded(due) {
+            due = due.plus_us(spread_us(number, due.since_us(now)));
+        }
         self.forget_worker_wait(number);
         self.transition(number, |job| {
             job.retries = retry;
@@ -98,6 +102,13 @@ impl Jobs {
             job.log(now, Note::Failed(Box::new(failure)));
             job.log(now, Note::Retry { retry, due });
         });
+    }
+
+    /// Whether a delayed job becomes due in the second up to `at`.
+    fn is_crowded(&self, at: Instant) -> bool {
+        let second = (at.plus_us(-1_000_000), JobNumber(0))..=(at, JobNumber(u64::MAX));
+        let delayed = self.states().deadlines(Timer::Delay);
+        delayed.range(second).next().is_some()
     }
 
     /// Delays a job that has left its queue, until another worker has room or its wait is over (S204, S231).
@@ -339,4 +350,10 @@ fn take_attempt(job: &mut Job) -> Option<Box<Attempt>> {
             None
         }
     }
+}
+
+/// Up to half of a retry's delay. Multiples of the golden ratio spread consecutive jobs evenly.
+fn spread_us(job: JobNumber, delay_us: i64) -> i64 {
+    let fraction = (job.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 48).cast_signed();
+    (delay_us / 2).saturating_mul(fraction) >> 16
 }

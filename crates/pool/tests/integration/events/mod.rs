@@ -21,6 +21,7 @@ mod progress;
 mod promotion;
 mod replacement;
 mod results;
+mod retry_spread;
 mod schedules;
 mod step_order;
 mod step_pools;

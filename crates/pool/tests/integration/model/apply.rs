@@ -201,6 +201,7 @@ impl Model {
                 self.remember_worker(number);
                 let is_lost = self.has_format(8) && result == Err(Reason::WorkerLost);
                 self.push(Fact::Lost(number, is_lost));
+                let due = self.spread(number, due);
                 self.push(Fact::Retried { job: number, due });
             }
             None => {
@@ -237,6 +238,18 @@ impl Model {
             self.requeue(number, false);
         }
         self.push(Fact::Takeover(term));
+    }
+
+    /// A retry that would be due with another job comes up to half its delay later (S49).
+    fn spread(&self, number: Number, due: Instant) -> Instant {
+        let is_crowded = self.jobs().iter().any(|job| {
+            matches!(job.phase, Phase::Delayed(other) if (0..=1_000_000).contains(&due.since_us(other)))
+        });
+        if !self.has_format(8) || !is_crowded {
+            return due;
+        }
+        let fraction = (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 48;
+        due.plus_us(due.since_us(self.now()) / 2 * fraction.cast_signed() / 65_536)
     }
 
     pub(crate) fn job_status(&self, number: Number) -> JobStatus {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Executor, JobRequest, WorkerDefinition};
-use fermata_pool::declaration::{Declaration, Ownership};
+use fermata_pool::command::{Command, Event, Executor, JobRequest, WorkerDefinition};
+use fermata_pool::declaration::{Declaration, Ownership, Subject};
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{Plan, PlanInheritance, Quota, QuotaUse};
 
-use super::format_8_workers::pinned;
+use super::format_8_workers::{pinned, put};
 
 #[test]
 fn plans_declarations_and_usage_ids_are_restored() {
@@ -24,7 +24,7 @@ fn plans_declarations_and_usage_ids_are_restored() {
     });
     let declare = |ownership, max| {
         Command::Declare(Box::new(Declaration {
-            quota: "q".into(),
+            subject: Subject::Quota("q".into()),
             limits: vec![("max".into(), [max, 0])],
             ownership,
         }))
@@ -42,6 +42,12 @@ fn plans_declarations_and_usage_ids_are_restored() {
         declare(Ownership::Replace, 1),
         declare(Ownership::Extend, 2),
         declare(Ownership::Keep, 3),
+        put("e", Event::default()),
+        Command::Declare(Box::new(Declaration {
+            subject: Subject::Event("e".into()),
+            limits: vec![("retries".into(), [3, 0])],
+            ownership: Ownership::Extend,
+        })),
         permit.with(vec![Attribute::Confirm, Attribute::OnlyImmediate]),
         Command::UseQuota(charge).with(vec![Attribute::UsageId("order".into())]),
     ];
@@ -50,6 +56,7 @@ fn plans_declarations_and_usage_ids_are_restored() {
         state.quota("q").unwrap().definition.inheritance,
         quota.inheritance
     );
+    assert!(state.event_declarations("e").unwrap().owns("retries"));
     let record = state.declarations("q");
     assert!(record.owns("max") && (1..=3).all(|max| record.has("max", [max, 0])));
     assert!(

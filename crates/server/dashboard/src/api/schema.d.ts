@@ -1688,6 +1688,46 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/tasks/declare": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Create the events that code declares, and apply new, lower limits
+         * @description Role: submitter or worker.
+         */
+        post: operations["declare_tasks"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/tasks/define": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Make events what code declares
+         * @description Role: admin.
+         */
+        post: operations["define_tasks"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/usage/{id}": {
         parameters: {
             query?: never;
@@ -4964,7 +5004,7 @@ export interface components {
             /** @description Whether it takes new jobs. */
             enabled?: boolean;
             /**
-             * @description It gets only the jobs of these events, at most 32 (S184). An admin and the worker each have a list,
+             * @description It gets only the jobs of these events, at most 1,024 (S184). An admin and the worker each have a list,
              *     and only the events in both apply (S205). An empty list removes the sender's. Without this field,
              *     a worker's registration removes its list, and any other edit changes neither.
              */
@@ -5433,6 +5473,91 @@ export interface components {
              * @description The units that were left when the response was built.
              */
             remaining: number;
+        };
+        /** @description What code declares of one event. An absent field is not declared, so a value that an admin gave it stays. */
+        Task: {
+            /** @description The rate's key, which other tasks can share. The default is `task:` and the name. */
+            key?: string | null;
+            /** @description Further limits. */
+            limits?: components["schemas"]["Limit"][];
+            /**
+             * Format: int64
+             * @description Its jobs that may run at once (S182).
+             */
+            max?: number | null;
+            /** @description The event's id. */
+            name: string;
+            /** @description The event that is told of its failures. */
+            notify?: string | null;
+            priority?: components["schemas"]["Priority"] | null;
+            /** @description The quota under which its jobs run. */
+            quota?: string | null;
+            rate?: components["schemas"]["TaskRate"] | null;
+            /**
+             * Format: int64
+             * @description How often a failed job is retried.
+             */
+            retries?: number | null;
+            /**
+             * Format: int64
+             * @description The factor by which each further delay grows.
+             */
+            retry_backoff?: number | null;
+            /**
+             * Format: int64
+             * @description Seconds before the first retry; 10 by default.
+             */
+            retry_delay_s?: number | null;
+            /** @description Up to eight cron expressions, or one as a string. */
+            schedule?: string[] | null;
+            /**
+             * Format: int64
+             * @description Seconds after which an attempt is stopped.
+             */
+            time_limit_s?: number | null;
+            /** @description The IANA time zone of the schedule. */
+            time_zone?: string | null;
+        };
+        /** @description What a request did to one event. */
+        TaskChanges: {
+            /** @description For humans, such as `max: 5 -> 3`. */
+            changes: string[];
+            /** @description The event's id. */
+            name: string;
+            /** @description Whether it changed. */
+            result: components["schemas"]["TaskResult"];
+        };
+        /** @description The rate of a task. */
+        TaskRate: {
+            /**
+             * Format: int64
+             * @description Maximum starts in any `per_seconds`.
+             */
+            count: number;
+            /**
+             * Format: int64
+             * @description The length of the window.
+             */
+            per_seconds: number;
+        };
+        /**
+         * @description Whether the event of a task changed.
+         * @enum {string}
+         */
+        TaskResult: "created" | "updated" | "unchanged";
+        /** @description The body of `POST /v1/tasks/declare` and `/define`. */
+        TasksRequest: {
+            /** @description Only reports what would change. */
+            dry_run?: boolean;
+            /** @description Up to 1,024 tasks. */
+            tasks: components["schemas"]["Task"][];
+        };
+        /** @description What a request did to the events of its tasks. */
+        TasksResponse: {
+            /** @description In the order of the request. */
+            tasks: components["schemas"]["TaskChanges"][];
+            /** @description For humans: where an event differs from its task, or has none. */
+            warnings: string[];
         };
         /** @description The sums of one tenant. */
         TenantCounts: components["schemas"]["UsageCounts"] & {
@@ -10787,6 +10912,110 @@ export interface operations {
             403: components["responses"]["Status403"];
             404: components["responses"]["Status404"];
             413: components["responses"]["Status413"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    declare_tasks: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "tasks": [
+                 *         {
+                 *           "name": "sync",
+                 *           "rate": {
+                 *             "count": 10,
+                 *             "per_seconds": 60
+                 *           },
+                 *           "retries": 3
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["TasksRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TasksResponse"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    define_tasks: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "tasks": [
+                 *         {
+                 *           "name": "sync",
+                 *           "rate": {
+                 *             "count": 10,
+                 *             "per_seconds": 60
+                 *           },
+                 *           "retries": 3
+                 *         }
+                 *       ]
+                 *     }
+                 */
+                "application/json": components["schemas"]["TasksRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TasksResponse"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
             421: components["responses"]["Status421"];
             500: components["responses"]["Status500"];
             503: components["responses"]["Status503"];

@@ -5,9 +5,10 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use fermata_api::decode::parse;
 use fermata_api::events::{EventDefinition, EventQuery, EventsQuery};
-use fermata_api::problem::ErrorCode;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::{CallQuery, PageQuery};
 use fermata_pool::ClusterState;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event};
 use fermata_pool::outcome::Refusal;
 use fermata_pool::query::Stored;
@@ -45,14 +46,8 @@ pub(crate) async fn put(
     let keeps_enabled = parse::<Switch>(&json)?.enabled.is_none();
     let expected = app.expected(Resource::Event(&id), &headers, body.revision)?;
     app.check_params(body.params.as_ref())?;
-    let attributes = from_api::event_attributes(&body)?;
     let quotas = named_quotas(&body);
-    let event = Box::new(from_api::event(body, &id)?);
-    from_api::check_event_attributes(&event, &attributes)?;
-    if let Some(zone) = EventTriggers::of(&attributes).time_zone {
-        let opened = schedules::open(&app.replica, &[], Some(zone));
-        opened.map_err(from_api::invalid)?;
-    }
+    let (event, attributes) = validated(&app, body, &id)?;
     if let Some(action) = &event.on_start {
         app.options.start_action_hosts.check(&action.url)?;
     }
@@ -86,13 +81,29 @@ pub(crate) async fn put(
     Ok(with_etag(&event, event.revision))
 }
 
+/// Converts an event, and checks what the state machine cannot.
+pub(super) fn validated(
+    app: &AppState,
+    body: EventDefinition,
+    id: &str,
+) -> Result<(Box<Event>, Vec<Attribute>), ProblemDetails> {
+    let attributes = from_api::event_attributes(&body)?;
+    let event = Box::new(from_api::event(body, id)?);
+    from_api::check_event_attributes(&event, &attributes)?;
+    if let Some(zone) = EventTriggers::of(&attributes).time_zone {
+        let opened = schedules::open(&app.replica, &[], Some(zone));
+        opened.map_err(from_api::invalid)?;
+    }
+    Ok((event, attributes))
+}
+
 /// A `PUT` that omits `enabled` keeps the stored value, so that a deploy does not undo what an operator has disabled.
 #[derive(Deserialize)]
 struct Switch {
     enabled: Option<bool>,
 }
 
-fn warnings_of(app: &AppState, id: &str) -> Vec<String> {
+pub(super) fn warnings_of(app: &AppState, id: &str) -> Vec<String> {
     app.replica.read(|state| {
         let stored = state.event(id);
         stored.map_or_else(Vec::new, |it| warnings(state, it.definition))

@@ -6,3 +6,4 @@ pub(crate) mod events;
 pub(crate) mod memory;
 pub(crate) mod retention;
 pub(crate) mod settings;
+pub(crate) mod tasks;

@@ -11,7 +11,7 @@ use fermata_api::query::CallQuery;
 use fermata_api::warnings::EditWarning;
 use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
-use fermata_pool::declaration::{Declaration, Ownership};
+use fermata_pool::declaration::{Declaration, Ownership, Subject};
 
 use super::definitions::{put_command, read};
 use crate::convert::declarations::Settings;
@@ -38,12 +38,7 @@ pub(crate) async fn declare(
         key.authorize_quota(&name)
             .map_err(|fault| ApiError::forbidden_field(key, fault))?;
     }
-    let may_edit = principal.is_admin() && !principal.is_guest;
-    let ownership = if may_edit {
-        Ownership::Extend
-    } else {
-        Ownership::Keep
-    };
+    let ownership = principal.ownership_of_declarations();
     let edit = Edit {
         app,
         principal,
@@ -170,7 +165,7 @@ impl Edit {
 
     async fn record(&self, declared: &Settings) -> Result<(), ApiError> {
         let declaration = Declaration {
-            quota: self.name.clone(),
+            subject: Subject::Quota(self.name.clone()),
             limits: declared
                 .iter()
                 .map(|it| (it.name().into(), it.numbers()))

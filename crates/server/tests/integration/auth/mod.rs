@@ -22,6 +22,7 @@ mod roles;
 mod rollout;
 mod schedules;
 mod sessions;
+mod tasks;
 mod workflows;
 
 use fermata_server::member::Start;

@@ -136,6 +136,9 @@ impl<'a> Operation<'a> {
         if self.path == "/v1/quotas/{id}/declare" {
             return json!({});
         }
+        if self.path == "/v1/tasks/declare" {
+            return json!({"tasks": []});
+        }
         let example = &self.spec["requestBody"]["content"][JSON.1]["example"];
         let mut text = example.to_string().replace("API_KEY", key);
         for (name, own) in EXAMPLE_NAMES {
