@@ -30,7 +30,7 @@ def generate(job):
     ("handlers", "given", "message"),
     [
         ([handle], {}, "handlers: expected functions by event"),
-        ({}, {}, "1 to 32 events"),
+        ({}, {}, "1 to 1024 events"),
         ({"a": None}, {}, r"handlers\['a'\]"),
         ({"a": generate}, {}, "does not yield"),
         ({"a": ahandle}, {}, "need AsyncFermata"),
@@ -61,7 +61,7 @@ def test_max_jobs_defaults_to_the_usable_cpus(files, expected, tmp_path, monkeyp
         (tmp_path / name).write_text(text)
     monkeypatch.setattr(options, "CGROUP", tmp_path)
     monkeypatch.setattr(options.os, "sched_getaffinity", lambda pid: {0, 1, 2, 3}, raising=False)
-    assert options.checked({"a": handle}, {}, is_async=False).max_jobs == expected
+    assert options.checked({"a": handle}, [], {}, is_async=False).max_jobs == expected
 
 
 def test_worker_that_was_drained_first_sends_nothing():

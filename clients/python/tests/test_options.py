@@ -6,7 +6,7 @@ import inspect
 import pytest
 
 import fermata_client
-from fermata_client import Fermata, JobLogHandler, RunningJob, presets
+from fermata_client import AsyncTask, Fermata, JobLogHandler, RunningJob, Task, presets
 
 EXPORTS = [getattr(module, name) for module in (fermata_client, presets) for name in module.__all__]
 CLASSES = {it for it in EXPORTS if inspect.isclass(it) and it.__module__.startswith("fermata_client")}
@@ -19,6 +19,8 @@ METHODS = {
     if cls is not JobLogHandler
     # Its keywords are the quota's units.
     if name != "settle"
+    # Their keywords are the function's.
+    if not (cls in (Task, AsyncTask) and name in ("__call__", "submit", "spawn"))
 }
 
 

@@ -1,6 +1,7 @@
 """Shared rate and concurrency limits from a fermata cluster."""
 
 from . import presets
+from ._bulk import JobRequest
 from ._client import AsyncFermata, Fermata
 from ._errors import ApiError, FermataError, JobStopped, LeaseLost, QueueFull, QuotaTimeout, Unavailable
 from ._fencing import FencingToken
@@ -16,6 +17,8 @@ from ._steps import Step
 from ._submission import WorkflowStep
 from ._takes import TakeResult
 from ._tally import ModelUsage
+from ._tasks.events import DefinedTask, DefinedTasks
+from ._tasks.task import AsyncTask, Task
 from ._tenants import Limit, QuotaCounts, Reason, Spending, TenantStatus, UsageCounts
 from ._worker import AsyncWorker, Worker
 from .presets import Preset
@@ -27,8 +30,11 @@ __all__ = [
     "AsyncJob",
     "AsyncPermit",
     "AsyncQuota",
+    "AsyncTask",
     "AsyncWorker",
     "ChildCounts",
+    "DefinedTask",
+    "DefinedTasks",
     "FencingToken",
     "Fermata",
     "FermataError",
@@ -37,6 +43,7 @@ __all__ = [
     "JobLimit",
     "JobLogHandler",
     "JobProgress",
+    "JobRequest",
     "JobStopped",
     "LeaseLost",
     "Limit",
@@ -55,6 +62,7 @@ __all__ = [
     "Spending",
     "Step",
     "TakeResult",
+    "Task",
     "TenantStatus",
     "TimeLimit",
     "Unavailable",

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import math
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
@@ -20,6 +21,9 @@ RESPONSE_TIMEOUT_S = 3.0
 REPLACED = "the cluster was replaced by another at the same address"
 # The cluster holds the IDs and keys of a request for 20 hours, unless it has this preference.
 GENERATED_IDS = "generated-ids"
+PART_ITEMS_MAX = 1000
+# Proxies commonly limit a body to 1 MiB.
+PART_BYTES_MAX = 512 * 1024
 
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
@@ -32,6 +36,19 @@ def encode_with(body: Json, name: str, encoded: bytes | None) -> bytes:
     """Encodes an object that has other fields, and sets this one to JSON that is encoded already."""
     others = encode({key: value for key, value in body.items() if key != name})
     return others if encoded is None else b'%b,"%b":%b}' % (others[:-1], name.encode(), encoded)
+
+
+def parts(jobs: list[bytes]) -> Iterator[tuple[int, list[bytes]]]:
+    """Splits a list of jobs into requests, each with the number of jobs before it."""
+    start = size = 0
+    for index, job in enumerate(jobs):
+        is_full = index - start == PART_ITEMS_MAX or size + len(job) > PART_BYTES_MAX
+        if is_full and index > start:
+            yield start, jobs[start:index]
+            start, size = index, 0
+        size += len(job)
+    if jobs:
+        yield start, jobs[start:]
 
 
 def segment(name: str) -> str:

@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
+import functools
 import os
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypedDict
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypedDict, overload
 
 import httpx2
 
 from . import _declared, _job, _options, _sdk_clients, _testing
+from ._bulk import BulkSubmission, JobRequest, bodies_of
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._config import Config, FilePath
+from ._errors import FermataError
 from ._job import AsyncJob, Job
 from ._limiter import Limiter, QuotaChoice
 from ._options import HttpOptions, Tenant, boolean, integer
 from ._quota import AsyncQuota, Quota
 from ._rates import Rates, lifted_rate, listed, parse_rates
+from ._running_job import RunningJob, current_job
 from ._strict import check_names, strict
 from ._submission import Submission, SubmitOptions
+from ._tasks import events
+from ._tasks.declaration import Declaration
+from ._tasks.events import DefinedTasks
+from ._tasks.options import TaskOptions
+from ._tasks.task import AnyTask, AsyncTask, AsyncTaskDecorator, P, Task, TaskDecorator, V
 from ._transport import AsyncTransport, Transport
 from ._worker import AsyncHandler, AsyncWorker, Handler, Worker
 from ._worker.options import WorkerOptions, checked
@@ -149,6 +158,19 @@ class _Client:
         """Sets the defaults of every call in a `with` block, including those of wrapped HTTP clients."""
         return _options.context(tenant, priority)
 
+    def current_job(self) -> RunningJob:
+        """The job that this code runs in. Outside of one, it raises `RuntimeError`."""
+        return current_job("current_job()")
+
+    def _task(
+        self, kind: Callable[[Cluster, Declaration], AnyTask], function: Any, options: TaskOptions
+    ) -> Any:
+        if function is None:
+            return functools.partial(self._task, kind, options=options)
+        declaration = Declaration(self._cluster, function, dict(options))
+        declaration.add_to(self._cluster.tasks)
+        return kind(self._cluster, declaration)
+
     def _declare(self, name: str, definition: Definition) -> None:
         if definition:
             self._cluster.declared.add(name, _limits(definition))
@@ -197,13 +219,45 @@ class Fermata(_Client):
         """Submits a job for a worker."""
         return Job(self._cluster, Submission(self._cluster, event, options).run())
 
+    def submit_many(self, jobs: Iterable[JobRequest]) -> list[Job | FermataError]:
+        """Submits jobs in batches, each with `event` and the options of `submit`.
+
+        Returns the job or the error of each, in order.
+        """
+        return self._cluster.run(BulkSubmission(self._cluster, bodies_of(self._cluster, jobs)).send(Job))
+
     def job(self, id: str) -> Job:
         """Reads a job."""
         return Job(self._cluster, self._cluster.run(_job.read_job(self._cluster, id)))
 
-    def worker(self, handlers: Mapping[str, Handler], **options: Unpack[WorkerOptions]) -> Worker:
-        """Creates a worker with a function for each event. It sends no request until it is run."""
-        return Worker(self._cluster, handlers, checked(handlers, options, is_async=False))
+    @overload
+    def task(
+        self, function: Callable[P, Coroutine[Any, Any, V]], /, **options: Unpack[TaskOptions]
+    ) -> Task[P, Coroutine[Any, Any, V], V]: ...
+    @overload
+    def task(self, function: Callable[P, V], /, **options: Unpack[TaskOptions]) -> Task[P, V, V]: ...
+    @overload
+    def task(self, /, **options: Unpack[TaskOptions]) -> TaskDecorator: ...
+    def task(self, function: Any = None, /, **options: Unpack[TaskOptions]) -> Any:
+        """As a decorator, declares an event and its function, without a request."""
+        return self._task(Task, function, options)
+
+    def define_tasks(self, *, dry_run: bool = False) -> DefinedTasks:
+        """Makes the events what this client's tasks declare. This needs an admin key."""
+        return self._cluster.run(events.define(self._cluster, boolean("dry_run", dry_run)))
+
+    def worker(
+        self,
+        handlers: Mapping[str, Handler] | Collection[AnyTask] | None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> Worker:
+        """Creates a worker for all declared tasks, for a list of them, or with a function for each event.
+
+        It sends no request until it is run.
+        """
+        return Worker(
+            self._cluster, checked(handlers, events.tasks_of(self._cluster), options, is_async=False)
+        )
 
     def close(self) -> None:
         """Releases this client's permits. Its waits and later calls raise `FermataError`."""
@@ -252,13 +306,39 @@ class AsyncFermata(_Client):
         """Submits a job for a worker."""
         return AsyncJob(self._cluster, await Submission(self._cluster, event, options).arun())
 
+    async def submit_many(self, jobs: Iterable[JobRequest]) -> list[AsyncJob | FermataError]:
+        """Like `Fermata.submit_many`."""
+        bulk = BulkSubmission(self._cluster, bodies_of(self._cluster, jobs))
+        return await self._cluster.arun(bulk.send(AsyncJob))
+
     async def job(self, id: str) -> AsyncJob:
         """Reads a job."""
         return AsyncJob(self._cluster, await self._cluster.arun(_job.read_job(self._cluster, id)))
 
-    def worker(self, handlers: Mapping[str, AsyncHandler], **options: Unpack[WorkerOptions]) -> AsyncWorker:
-        """Creates a worker with a coroutine function for each event. It sends no request until it is run."""
-        return AsyncWorker(self._cluster, handlers, checked(handlers, options, is_async=True))
+    @overload
+    def task(
+        self, function: Callable[P, Coroutine[Any, Any, V]], /, **options: Unpack[TaskOptions]
+    ) -> AsyncTask[P, Coroutine[Any, Any, V], V]: ...
+    @overload
+    def task(self, function: Callable[P, V], /, **options: Unpack[TaskOptions]) -> AsyncTask[P, V, V]: ...
+    @overload
+    def task(self, /, **options: Unpack[TaskOptions]) -> AsyncTaskDecorator: ...
+    def task(self, function: Any = None, /, **options: Unpack[TaskOptions]) -> Any:
+        """As a decorator, declares an event and its function, without a request."""
+        return self._task(AsyncTask, function, options)
+
+    async def define_tasks(self, *, dry_run: bool = False) -> DefinedTasks:
+        """Makes the events what this client's tasks declare. This needs an admin key."""
+        return await self._cluster.arun(events.define(self._cluster, boolean("dry_run", dry_run)))
+
+    def worker(
+        self,
+        handlers: Mapping[str, AsyncHandler] | Collection[AnyTask] | None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> AsyncWorker:
+        """Like `Fermata.worker`, but a mapping has a coroutine function for each event."""
+        settings = checked(handlers, events.tasks_of(self._cluster), options, is_async=True)
+        return AsyncWorker(self._cluster, settings)
 
     async def close(self) -> None:
         """Releases this client's permits. Its waits and later calls raise `FermataError`."""
@@ -278,6 +358,12 @@ def node_client(url: str) -> Fermata:
     client._cluster = Cluster(Config(url, None, None, None, False, None, {}), is_routable=False)
     client._cluster.is_fixture_client = True
     return client
+
+
+def declare_test_tasks(client: Fermata) -> None:
+    """Creates the events of the application's tasks on a test node."""
+    if events.tasks_of(client._cluster):
+        client._cluster.run(events.prepare_test_node(client._cluster))
 
 
 def define_quotas(url: str, bodies: Mapping[str, Json]) -> None:

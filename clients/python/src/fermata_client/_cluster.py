@@ -6,7 +6,7 @@ import os
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _green, _origin, _testing
 from ._call import Call, Json
@@ -20,6 +20,9 @@ from ._renewals import NewLeases, Renewals
 from ._runtime import Blocked, Caller, log, loop, now, spawn, wait_until
 from ._sender import Sender
 from ._take_lists import TakeLists
+
+if TYPE_CHECKING:
+    from ._tasks.declaration import Declaration
 
 T = TypeVar("T")
 
@@ -40,6 +43,8 @@ class Cluster:
         self.is_fixture_client = False
         self.is_closed = False
         self.declared = Declarations()
+        self.tasks: dict[str, Declaration] = {}
+        self.tasks_on_test_node: set[Declaration] = set()
         self.reset()
         _clusters.add(self)
         _by_id[self.id] = self
@@ -49,6 +54,11 @@ class Cluster:
 
     def __deepcopy__(self, _: object) -> "Cluster":
         return self
+
+    @property
+    def is_on_test_node(self) -> bool:
+        """Valid on the loop, where a client under pytest already has its node."""
+        return self.is_fixture_client or self.test_node is not None
 
     def reset(self) -> None:
         """Starts with no connections, work or permits, as a forked child must."""
@@ -109,7 +119,8 @@ class Cluster:
         if self.sender.direct.route is None or self.is_closed or self._cleanups or loop().has_posts():
             return False
         is_declared = self.declared.is_stored(quota, self.sender.epoch)
-        return is_declared and not (self._is_routable and _testing.router()) and not _green.is_patched()
+        is_in_test = self.is_fixture_client or (self._is_routable and _testing.router())
+        return is_declared and not is_in_test and not _green.is_patched()
 
     async def send(self, call: Call) -> Json:
         """Chooses the sender only once it runs, which is after `_route`."""
@@ -139,6 +150,7 @@ class Cluster:
         self.process_lenders = process_lenders(self.config)
         self.definitions.clear()
         self.declared.reset()
+        self.tasks_on_test_node.clear()
         self._warnings.clear()
         self._muted_until.clear()
 
@@ -281,6 +293,11 @@ def _unpickle(id: bytes, config: Portable, is_routable: bool, declared: dict[str
         if quota not in cluster.declared:
             cluster.declared.add(quota, limits)
     return cluster
+
+
+def routable_clusters() -> list[Cluster]:
+    """Those of the open clients without a URL, which use the test node under pytest."""
+    return [cluster for cluster in list(_clusters) if cluster._is_routable and not cluster.is_closed]
 
 
 def leave_test_node() -> None:

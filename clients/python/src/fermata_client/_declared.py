@@ -106,7 +106,7 @@ def with_quota(
 
 async def _with_quota(cluster: "Cluster", quota: str, use: Use[T], deadline: float, limited: bool) -> T:
     try:
-        await _store(cluster, quota, deadline)
+        await store(cluster, quota, deadline)
     except ApiError as error:
         if limited or error.status != 403:
             raise
@@ -120,11 +120,11 @@ async def _with_quota(cluster: "Cluster", quota: str, use: Use[T], deadline: flo
         # A concurrent caller may have created it again already.
         if each.stored_at <= began:
             each.epoch = None
-    await _store(cluster, quota, deadline)
+    await store(cluster, quota, deadline)
     return await use()
 
 
-async def _store(cluster: "Cluster", name: str, deadline: float) -> None:
+async def store(cluster: "Cluster", name: str, deadline: float = math.inf) -> None:
     for each, quota in cluster.declared.lineage(name, set()):
         while not quota.is_stored(cluster.sender.epoch):
             if not quota.sending or (quota.sending.done() and now() >= quota.retry_at):

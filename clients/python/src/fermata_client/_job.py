@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections.abc import AsyncIterator, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any, Generic, cast
 from urllib.parse import urlencode
 
 from . import _origin
@@ -15,6 +15,18 @@ from ._results import ChildCounts, JobProgress, child_counts_of, error_of, progr
 from ._runtime import now, wait_until
 from ._strict import strict
 
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    from ._tasks.declaration import Declaration
+
+    V = TypeVar("V", covariant=True, default=Any)
+else:
+    from typing import TypeVar
+
+    # Before Python 3.13 it takes no default.
+    V = TypeVar("V", covariant=True)
+
 # A shorter wait may end before the watch can report a job that has ended already.
 WATCH_MIN_S = 0.95
 PAGE_ITEMS_MAX = 1000
@@ -25,9 +37,9 @@ async def read_job(cluster: Cluster, id: str) -> Json:
 
 
 @strict
-class _Job:
-    def __init__(self, cluster: Cluster, data: Json) -> None:
-        self._cluster = cluster
+class _Job(Generic[V]):
+    def __init__(self, cluster: Cluster, data: Json, task: "Declaration | None" = None) -> None:
+        self._cluster, self._task = cluster, task
         self.data = data
         """The job as last read: all fields after `job(id)` and `retry()`, and otherwise a summary."""
         # Later reads do not report these.
@@ -66,9 +78,10 @@ class _Job:
         return error_of(self.data)
 
     @property
-    def value(self) -> Any:
+    def value(self) -> V:
         """What its handler returned. Raises `FermataError` unless it has succeeded and that was stored."""
-        return value_of(self.data, f"job {self.id}", self._cluster.sender.cluster_format)
+        value = value_of(self.data, f"job {self.id}", self._cluster.sender.cluster_format)
+        return cast(V, self._task.signature.load_value(value) if self._task else value)
 
     @property
     def tenant(self) -> str | None:
@@ -163,20 +176,20 @@ class _Job:
 
 
 @strict
-class Job(_Job):
+class Job(_Job[V]):
     """A job, as last read from the cluster."""
 
-    def wait(self, timeout: float | None = None) -> "Job":
+    def wait(self, timeout: float | None = None) -> "Job[V]":
         """Waits until the job is complete or aborted. After a `TimeoutError`, the job goes on."""
         self._cluster.wait(self._wait(timeout))
         return self
 
-    def cancel(self) -> "Job":
+    def cancel(self) -> "Job[V]":
         """Aborts a waiting job, or tells a running one to stop. A job that has ended stays as it is."""
         self._cluster.run(self._cancel())
         return self
 
-    def promote(self, *, priority: int | None = None) -> "Job":
+    def promote(self, *, priority: int | None = None) -> "Job[V]":
         """Moves a waiting job to the front of its queue and ends its delay. All limits still apply.
 
         With `priority`, it goes to the front of that priority. A job that has started stays as it is.
@@ -184,9 +197,9 @@ class Job(_Job):
         self._cluster.run(self._promote(priority))
         return self
 
-    def retry(self) -> "Job":
+    def retry(self) -> "Job[V]":
         """Reruns a job that did not succeed, and returns the new job. A repeat returns the same one."""
-        return Job(self._cluster, self._cluster.run(self._retry()))
+        return Job(self._cluster, self._cluster.run(self._retry()), self._task)
 
     def children(self) -> Iterator["Job"]:
         """The jobs that it spawned, in that order, with their values. It reads a page at a time."""
@@ -194,20 +207,20 @@ class Job(_Job):
 
 
 @strict
-class AsyncJob(_Job):
+class AsyncJob(_Job[V]):
     """A job, as last read from the cluster."""
 
-    async def wait(self, timeout: float | None = None) -> "AsyncJob":
+    async def wait(self, timeout: float | None = None) -> "AsyncJob[V]":
         """Waits until the job is complete or aborted. After a `TimeoutError`, the job goes on."""
         await self._cluster.arun(self._wait(timeout))
         return self
 
-    async def cancel(self) -> "AsyncJob":
+    async def cancel(self) -> "AsyncJob[V]":
         """Aborts a waiting job, or tells a running one to stop. A job that has ended stays as it is."""
         await self._cluster.arun(self._cancel())
         return self
 
-    async def promote(self, *, priority: int | None = None) -> "AsyncJob":
+    async def promote(self, *, priority: int | None = None) -> "AsyncJob[V]":
         """Moves a waiting job to the front of its queue and ends its delay. All limits still apply.
 
         With `priority`, it goes to the front of that priority. A job that has started stays as it is.
@@ -215,9 +228,9 @@ class AsyncJob(_Job):
         await self._cluster.arun(self._promote(priority))
         return self
 
-    async def retry(self) -> "AsyncJob":
+    async def retry(self) -> "AsyncJob[V]":
         """Reruns a job that did not succeed, and returns the new job. A repeat returns the same one."""
-        return AsyncJob(self._cluster, await self._cluster.arun(self._retry()))
+        return AsyncJob(self._cluster, await self._cluster.arun(self._retry()), self._task)
 
     def children(self) -> AsyncIterator["AsyncJob"]:
         """The jobs that it spawned, in that order, with their values. It reads a page at a time."""

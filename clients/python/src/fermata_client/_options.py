@@ -7,6 +7,7 @@ import math
 from collections.abc import Iterator, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Final, TypedDict
 
 from . import _costs, _origin
@@ -25,6 +26,8 @@ NO_TENANT: Final = NoTenant.NO_TENANT
 """As `tenant`, says that the work has none, although its context, event or job may have one."""
 
 Tenant = str | NoTenant | None
+Duration = float | timedelta
+"""A number is in seconds."""
 
 
 def integer(field: str, value: float) -> int:
@@ -43,6 +46,15 @@ def seconds(field: str, value: float) -> float:
     if not _costs.is_number(value):
         raise TypeError(f"{field}: expected a number of seconds, got {value!r}")
     return value
+
+
+def whole_seconds(field: str, value: Duration) -> int:
+    """Rounds up, so that nothing happens early."""
+    length = value.total_seconds() if isinstance(value, timedelta) else seconds(field, value)
+    # A delay until a time that has only just passed rounds up to 0.
+    if not -1 < length < math.inf:
+        raise ValueError(f"{field}: expected at least 0 seconds, got {value!r}")
+    return math.ceil(length)
 
 
 class TryTakeOptions(TypedDict, total=False):

@@ -7,6 +7,7 @@ if TYPE_CHECKING:
     from ._attempt import Attempt
     from ._lending import Lender
     from ._options import Options
+    from ._running_job import RunningJob
 
 
 class Origin(NamedTuple):
@@ -18,6 +19,8 @@ class Origin(NamedTuple):
     """The `context` at that time."""
     ends_with_job: bool = False
     """Set for a thread, which may go on to serve other jobs."""
+    job: "RunningJob | None" = None
+    """None in another process."""
 
 
 NO_JOB = Origin(None)

@@ -6,19 +6,23 @@ import json
 import math
 import time
 from collections.abc import Mapping
+from contextvars import Token
 from datetime import datetime
 from types import EllipsisType
-from typing import Any, SupportsFloat, TypeVar
+from typing import TYPE_CHECKING, Any, SupportsFloat, TypeVar
 
-from . import _costs
+from . import _costs, _origin
 from ._attempt import Attempt
 from ._call import Json, present
-from ._options import DURATION_MAX_S, boolean
+from ._options import DURATION_MAX_S, Duration, boolean
 from ._refusals import http_date
 from ._results import JobProgress
 from ._spawned import Spawned, encode_child
 from ._steps import Steps
 from ._strict import strict
+
+if TYPE_CHECKING:
+    from ._tasks.declaration import Declaration
 
 C = TypeVar("C", bound=type)
 
@@ -32,14 +36,10 @@ def _noting_spawn_errors(cls: C) -> C:
 
     @functools.wraps(spawn)
     def call(job: "RunningJob", /, *args: Any, **options: Any) -> None:
-        try:
+        with job._spawned.noting_error():
             if "dedup_key" in options:
                 raise TypeError("dedup_key: a child cannot have one, because it could join another job")
             spawn(job, *args, **options)
-        except BaseException as error:
-            if job._spawned.error is None:
-                job._spawned.error = error
-            raise
 
     cls.spawn = call  # type: ignore[attr-defined]
     return cls
@@ -48,7 +48,10 @@ def _noting_spawn_errors(cls: C) -> C:
 @_noting_spawn_errors
 @strict
 class RunningJob:
-    """One attempt of a job. A unit test can create one, and pass it to a handler."""
+    """One attempt of a job. A unit test can create one, and pass it to a handler.
+
+    In a `with` block it is the current job, for a plain call of a task.
+    """
 
     def __init__(
         self,
@@ -75,6 +78,15 @@ class RunningJob:
         """What `report` has recorded, in the form of the HTTP API."""
         self._attempt = Attempt(id)
         self._spawned = Spawned()
+        self._task: Declaration | None = None
+        self._tokens: list[Token[_origin.Origin]] = []
+
+    def __enter__(self) -> "RunningJob":
+        self._tokens.append(_origin.variable.set(_origin.Origin(None, job=self)))
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        _origin.variable.reset(self._tokens.pop())
 
     def __repr__(self) -> str:
         return f"RunningJob({self.id!r}, event={self.event!r}, attempt={self.attempt})"
@@ -124,7 +136,7 @@ class RunningJob:
         tenant: str | None = None,
         cost: Mapping[str, float] | None = None,
         priority: int | None = None,
-        delay: float | None = None,
+        delay: Duration | None = None,
     ) -> None:
         """Adds a child, without a request. It starts once this attempt has succeeded, and `delay` has passed.
 
@@ -169,6 +181,12 @@ class RunningJob:
             retry=None if retry is None else boolean("retry", retry),
         )
         self._attempt.on_report()
+
+
+def current_job(caller: str) -> RunningJob:
+    if job := _origin.current().job:
+        return job
+    raise RuntimeError(f"{caller} works only in a running job; in a unit test, use `with RunningJob():`")
 
 
 def _count(field: str, value: Any) -> int:

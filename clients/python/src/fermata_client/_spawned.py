@@ -1,11 +1,12 @@
 """Collects the children of an attempt, which its worker sends once the handler has succeeded."""
 
-import math
+import contextlib
+import json
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from ._call import encode, present
-from ._options import DURATION_MAX_S, NO_TENANT, Options, seconds
+from ._options import DURATION_MAX_S, NO_TENANT, Duration, Options, whole_seconds
 
 CHILDREN_MAX = 100_000
 PARAMS_BYTES_MAX = 64 * 1024
@@ -29,10 +30,23 @@ class Spawned:
         if self._is_closed:
             raise RuntimeError("cannot spawn after the handler has returned")
 
+    @contextlib.contextmanager
+    def noting_error(self) -> Iterator[None]:
+        try:
+            yield
+        except BaseException as error:
+            if self.error is None:
+                self.error = error
+            raise
+
     def close(self) -> list[bytes]:
         self._is_closed = True
         children, self.children = self.children, []
         return children.copy()
+
+
+def without_delay(child: bytes) -> bytes:
+    return encode({name: value for name, value in json.loads(child).items() if name != "delay_s"})
 
 
 def encode_child(
@@ -41,7 +55,7 @@ def encode_child(
     tenant: str | None,
     cost: Mapping[str, float] | None,
     priority: int | None,
-    delay: float | None,
+    delay: Duration | None,
 ) -> bytes:
     """Encodes it at once, because the handler may go on to change the params."""
     if not (isinstance(event, str) and event):
@@ -49,10 +63,11 @@ def encode_child(
     options = Options("", cost, tenant, priority).in_context()
     if options.tenant is NO_TENANT:
         raise ValueError("tenant: a child cannot have NO_TENANT; without a tenant, it has its parent's")
-    if delay is not None and not 0 <= seconds("delay", delay) <= DURATION_MAX_S:
+    delay_s = 0 if delay is None else whole_seconds("delay", delay)
+    if delay_s > DURATION_MAX_S:
         raise ValueError(f"delay: expected 0 seconds to 366 days, got {delay!r}")
     fields = present(event=event, params=params, tenant=options.tenant, priority=options.priority)
-    child = encode(fields | present(cost=options.cost or None, delay_s=math.ceil(delay) if delay else None))
+    child = encode(fields | present(cost=options.cost or None, delay_s=delay_s or None))
     if len(child) > PARAMS_BYTES_MAX and (size := len(encode(params))) > PARAMS_BYTES_MAX:
         raise ValueError(f"params: expected up to {PARAMS_BYTES_MAX} bytes of JSON, got {size}")
     return child

@@ -1,18 +1,21 @@
 """Submits a job. Its ID makes the submission safe to repeat."""
 
-import math
 from collections.abc import Mapping, Sequence
-from typing import Any, TypedDict
+from typing import TYPE_CHECKING, Any, TypedDict
 
 from ._call import Call, Json, encode, present
 from ._cluster import Cluster
 from ._declared import with_quota
 from ._direct import CAN_AWAIT, Exchange, Result
-from ._errors import Unavailable
+from ._errors import ApiError, Unavailable
 from ._inherited_tenant import resolved
 from ._inline_limits import InlineLimit, encode_limits
-from ._options import Options, Tenant, boolean
+from ._options import Duration, Options, Tenant, boolean, whole_seconds
 from ._runtime import log, loop
+from ._tasks import events
+
+if TYPE_CHECKING:
+    from ._tasks.declaration import Declaration
 
 
 class WorkflowStep(TypedDict):
@@ -21,14 +24,13 @@ class WorkflowStep(TypedDict):
     node: str
 
 
-class SubmitOptions(TypedDict, total=False):
+class JobOptions(TypedDict, total=False):
     id: str
     """Makes it safe to repeat the submission. The default is a random one."""
     dedup_key: str | None
     """Returns the tenant's waiting job with this event and key, if any. Its ID then differs from `id`."""
     replace: bool
     """Cancels the tenant's waiting job with this `dedup_key` instead. A running one is not retried."""
-    params: Mapping[str, Any]
     limits: Sequence[InlineLimit] | None
     """Each replaces the event's limit of the same type, and for `rate` of the same key."""
     workflow: WorkflowStep | None
@@ -38,13 +40,17 @@ class SubmitOptions(TypedDict, total=False):
     tenant: Tenant
     priority: int
     targets: Sequence[str]
-    delay: float
+    delay: Duration
     """Seconds before the job becomes due."""
-    delay_max: float
+    delay_max: Duration
     """Shortens `delay`, so that the job is due at most this many seconds after the first submission that
     `replace` has kept from running."""
-    queue_timeout: float
+    queue_timeout: Duration
     """Aborts the job if it has not started this many seconds after it is due."""
+
+
+class SubmitOptions(JobOptions, total=False):
+    params: Mapping[str, Any]
 
 
 def _encode_step(step: object) -> Json:
@@ -53,11 +59,30 @@ def _encode_step(step: object) -> Json:
     return dict(step)
 
 
+def submission_body(cluster: Cluster, event: str | None, options: SubmitOptions) -> Json:
+    body = present(event=event, **options)
+    given = Options(body.get("quota", ""), body.get("cost"), body.pop("tenant", None), body.get("priority"))
+    checked = resolved(cluster, given)
+    body |= present(cost=checked.cost if "cost" in body else None, priority=checked.priority)
+    body |= checked.tenant_fields(is_submission=True)
+    boolean("replace", body.get("replace", False))
+    if "limits" in body:
+        body["limits"] = encode_limits(body["limits"])
+    if "workflow" in body:
+        body["workflow"] = _encode_step(body["workflow"])
+    for name in ("delay", "delay_max", "queue_timeout"):
+        if name in body:
+            body[f"{name}_s"] = whole_seconds(name, body.pop(name))
+    return body
+
+
 class Submission:
     """A lone one is sent from the caller's thread, and the loop goes on with it if that is not enough."""
 
-    def __init__(self, cluster: Cluster, event: str | None, options: SubmitOptions) -> None:
-        self._cluster, self._event, self._options = cluster, event, options
+    def __init__(
+        self, cluster: Cluster, event: str | None, options: SubmitOptions, task: "Declaration | None" = None
+    ) -> None:
+        self._cluster, self._event, self._options, self._task = cluster, event, options, task
         self._quota = options.get("quota") or ""
         self._call: Call | None = None
 
@@ -79,35 +104,39 @@ class Submission:
     async def _on_loop(self) -> Json:
         cluster, call = self._cluster, self._call or self._new_call()
         try:
-            return await with_quota(cluster, self._quota, lambda: cluster.send(call))
+            if cluster.is_on_test_node:
+                await events.prepare_test_node(cluster)
+            return await with_quota(cluster, self._quota, lambda: self._send(call))
         except Unavailable as error:
             error.job_id = self._id
             raise
 
+    async def _send(self, call: Call) -> Json:
+        try:
+            return await self._cluster.send(call)
+        except ApiError as error:
+            if not (self._task and error.code == "event_missing"):
+                raise
+        # No worker of the task has started yet.
+        await events.declare(self._cluster, [self._task])
+        return await self._cluster.send(call)
+
     def _new_call(self) -> Call:
-        body: Json = {"id": loop().new_id()} | present(event=self._event, **self._options)
-        self._id: str = body["id"]
-        given = Options(self._quota, body.get("cost"), body.pop("tenant", None), body.get("priority"))
-        checked = resolved(self._cluster, given)
-        body |= present(cost=checked.cost if "cost" in body else None, priority=checked.priority)
-        body |= checked.tenant_fields(is_submission=True)
-        boolean("replace", body.get("replace", False))
-        if "limits" in body:
-            body["limits"] = encode_limits(body["limits"])
-        if "workflow" in body:
-            body["workflow"] = _encode_step(body["workflow"])
-        for name in ("delay", "delay_max", "queue_timeout"):
-            if name in body:
-                body[f"{name}_s"] = math.ceil(body.pop(name))
-        has_chosen_id = self._options.get("id") is not None
+        body = submission_body(self._cluster, self._event, self._options)
+        has_chosen_id = "id" in body
+        self._id: str = body.setdefault("id", loop().new_id())
         # Encoded once, because params may be large.
         return Call("POST", "/v1/jobs", encode(body), is_batched=True, has_chosen_id=has_chosen_id)
 
     def _logged(self, job: Json) -> Json:
-        for warning in job.get("warnings", ()):
-            # Not `warn_once`, whose memory the warnings of many jobs could fill.
-            log.warning("event %r: %s", self._event, warning)
+        log_warnings(self._event, job)
         return job
+
+
+def log_warnings(event: str | None, job: Json) -> None:
+    for warning in job.get("warnings", ()):
+        # Not `warn_once`, whose memory the warnings of many jobs could fill.
+        log.warning("event %r: %s", event, warning)
 
 
 def _job_of(result: Result | None) -> Json | None:

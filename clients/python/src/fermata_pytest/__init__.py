@@ -64,7 +64,7 @@ class _Fixtures:
     def fermata(self, request: pytest.FixtureRequest) -> Iterator[Fermata]:
         """A client of a private fermata node, which is new for each test."""
         from fermata_client import FermataError
-        from fermata_client._client import node_client
+        from fermata_client._client import declare_test_tasks, node_client
 
         router = self._router
         if router.has_missed_requests:
@@ -85,6 +85,7 @@ class _Fixtures:
         except (FermataError, StartError) as error:
             raise pytest.fail.Exception(str(error), pytrace=False) from None
         with node_client(url) as client:
+            declare_test_tasks(client)
             yield client
 
 

@@ -3,31 +3,33 @@
 import asyncio
 import contextlib
 import threading
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import TypeVar
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any, TypeVar
 
 from .._cluster import Cluster
 from .._job import AsyncJob, Job, read_job
 from .._running_job import RunningJob
 from .._runtime import log, loop, spawn
 from .._strict import strict
-from . import descendants, propagation, signals
+from . import descendants, propagation, signals, task_handlers
 from .handlers import Executor, Threads
+from .idle import IdleWait
 from .options import Settings
 from .registration import prepare_test_node
 from .tasks import Tasks
 from .worker_loop import WorkerLoop
 
-J = TypeVar("J", Job, AsyncJob)
+J = TypeVar("J", Job[Any], AsyncJob[Any])
+V = TypeVar("V")
+_Wait = Callable[[], Awaitable[None]]
 Handler = Callable[[RunningJob], object]
 AsyncHandler = Callable[[RunningJob], Awaitable[object]]
 
 
 @strict
 class _Worker:
-    def __init__(self, cluster: Cluster, handlers: Mapping[str, Handler], settings: Settings) -> None:
+    def __init__(self, cluster: Cluster, settings: Settings) -> None:
         self._cluster = cluster
-        self._handlers = dict(handlers)
         self._settings = settings
         self._worker_loop = WorkerLoop(settings)
         self._working: asyncio.Task[None] | None = None
@@ -47,11 +49,21 @@ class _Worker:
             yield
 
     async def _prepare(self) -> None:
-        """Runs on the loop, where a client under pytest already has its node."""
-        if self._cluster.test_node or self._cluster.is_fixture_client:
-            await prepare_test_node(self._cluster.sender, self._handlers)
+        if self._cluster.is_on_test_node:
+            await prepare_test_node(self._cluster, self._settings)
 
-    async def _work(self, executor: Executor, until: Job | AsyncJob | None) -> None:
+    async def _prepare_idle_wait(self) -> IdleWait:
+        idle = IdleWait(self._cluster, self._settings.events, self._worker_loop.is_free)
+        await idle.begin()
+        await self._prepare()
+        self._worker_loop.skips_child_delays = True
+        return idle
+
+    async def _ended(self, idle: IdleWait, kind: type[J]) -> list[J]:
+        tasks = {task.name: task for task in self._settings.tasks}
+        return [kind(self._cluster, job, tasks.get(job.get("event", ""))) for job in await idle.ended()]
+
+    async def _work(self, executor: Executor, until: _Wait | None) -> None:
         # A task of its own, because it must enforce the lease for as long as any handler runs.
         working = self._working = spawn(self._worker_loop.run(self._cluster, executor))
         waiting = spawn(self._drain_after(until)) if until else None
@@ -66,9 +78,9 @@ class _Worker:
         if waiting and waiting.done() and not waiting.cancelled():
             waiting.result()
 
-    async def _drain_after(self, job: Job | AsyncJob) -> None:
+    async def _drain_after(self, wait: _Wait) -> None:
         try:
-            await job._wait(None)
+            await wait()
         finally:
             self._worker_loop.drain()
 
@@ -92,47 +104,68 @@ class Worker(_Worker):
         self._cluster.run(self._prepare())
         self._run(None)
 
-    def run_until(self, submit: Callable[[], Job]) -> Job:
+    def run_until(self, submit: Callable[[], Job[V]]) -> Job[V]:
         """For tests: calls `submit`, works until its job has ended, and returns that job."""
         self._cluster.run(self._prepare())
         job = _submitted(submit(), Job)
-        self._run(job)
+        self._run(lambda: job._wait(None))
         # A wait reports only a summary.
-        return Job(self._cluster, self._cluster.run(read_job(self._cluster, job.id)))
+        return Job(self._cluster, self._cluster.run(read_job(self._cluster, job.id)), job._task)
 
-    def _run(self, until: Job | None) -> None:
+    def run_until_idle(self) -> list[Job]:
+        """For a test node: runs jobs, retries and children until none is left, and returns those that ended.
+
+        It skips delays and resets rates. If jobs still cannot start, it raises `FermataError` with the cause.
+        """
+        idle = self._cluster.run(self._prepare_idle_wait())
+        self._run(idle.wait)
+        return self._cluster.run(self._ended(idle, Job))
+
+    def _run(self, until: _Wait | None) -> None:
         with self._running():
             self._cluster.run(self._work(self._executor(), until))
 
     def _executor(self) -> Executor:
+        handlers = self._settings.handlers or task_handlers.for_threads(self._settings.tasks)
         if not self._settings.processes:
-            return Threads(self._handlers)
+            return Threads(handlers)
         # Imported here, so that only such a worker loads multiprocessing's connections.
         from .processes import Processes
 
-        return Processes(self._handlers, self._cluster, self._settings)
+        return Processes(handlers, self._cluster, self._settings)
 
 
 @strict
 class AsyncWorker(_Worker):
-    """Runs each job's coroutine as a task."""
+    """Runs each job's coroutine as an asyncio task, and a declared task's plain function on a thread."""
 
     async def run(self) -> None:
         """Like `Worker.run`. Cancelling it cancels the jobs, and waits for their handlers."""
         await self._cluster.arun(self._prepare())
         await self._run(None)
 
-    async def run_until(self, submit: Callable[[], Awaitable[AsyncJob]]) -> AsyncJob:
+    async def run_until(self, submit: Callable[[], Awaitable[AsyncJob[V]]]) -> AsyncJob[V]:
         """For tests: awaits `submit()`, works until its job has ended, and returns that job."""
         await self._cluster.arun(self._prepare())
         job = _submitted(await submit(), AsyncJob)
-        await self._run(job)
-        return AsyncJob(self._cluster, await self._cluster.arun(read_job(self._cluster, job.id)))
+        await self._run(lambda: job._wait(None))
+        return AsyncJob(self._cluster, await self._cluster.arun(read_job(self._cluster, job.id)), job._task)
 
-    async def _run(self, until: AsyncJob | None) -> None:
+    async def run_until_idle(self) -> list[AsyncJob]:
+        """Like `Worker.run_until_idle`."""
+        idle = await self._cluster.arun(self._prepare_idle_wait())
+        await self._run(idle.wait)
+        return await self._cluster.arun(self._ended(idle, AsyncJob))
+
+    def _executor(self) -> Executor:
+        if not (tasks := self._settings.tasks):
+            return Tasks(self._settings.handlers)
+        return Tasks(task_handlers.for_event_loop(tasks), Threads(task_handlers.for_threads(tasks)))
+
+    async def _run(self, until: _Wait | None) -> None:
         with self._running():
             try:
-                await self._cluster.arun(self._work(Tasks(self._handlers), until))
+                await self._cluster.arun(self._work(self._executor(), until))
             except asyncio.CancelledError:
                 await self._cluster.arun(self._stop(), is_close=True)
                 raise

@@ -80,7 +80,7 @@ class Execution:
 
     def __enter__(self) -> None:
         """Encloses the handler, which has a context of its own."""
-        _origin.variable.set(_origin.Origin(self.attempt))
+        _origin.variable.set(_origin.Origin(self.attempt, job=self.job))
         self._lender.enter()
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
@@ -106,7 +106,7 @@ class Execution:
     def note_return(self, returned: object) -> None:
         if returned is not None:
             _reject_unfinished(returned)
-            self.value = value_fields(returned)
+            self.value = value_fields(returned, self.job._task)
 
     def end(self) -> None:
         self.attempt.end()
@@ -121,6 +121,9 @@ class Execution:
 
     def _fail(self, error: BaseException) -> None:
         description = self.result["description"] = describe(error)
+        retry_on = self.job._task.retry_on if self.job._task else None
+        if retry_on is not None and not issubclass(type(error), retry_on):
+            self.result["retry"] = False
         if or_empty(lambda: "".join(traceback.format_exception(error))):
             exc_info = (type(error), error, error.__traceback__)
             log.error("job %s of event %r failed", self.job.id, self.job.event, exc_info=exc_info)

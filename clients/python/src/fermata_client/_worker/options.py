@@ -4,15 +4,17 @@ import contextlib
 import inspect
 import math
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypedDict
 
 from .. import _green
 from .._options import boolean, integer, seconds
+from .._tasks.declaration import Declaration
+from .._tasks.task import AsyncTask, Task
 
-EVENTS_MAX = 32
+EVENTS_MAX = 1024
 JOBS_MAX = 100_000
 CGROUP = Path("/sys/fs/cgroup")
 
@@ -36,6 +38,9 @@ class WorkerOptions(TypedDict, total=False):
 
 @dataclass(frozen=True)
 class Settings:
+    handlers: dict[str, Any]
+    tasks: list[Declaration]
+    """A worker has either these or `handlers`."""
     events: list[str]
     max_jobs: int
     worker_id: str | None
@@ -46,8 +51,13 @@ class Settings:
     processes: bool
 
 
-def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool) -> Settings:
-    _check_handlers(handlers, is_async)
+def checked(work: object, declared: list[Declaration], options: WorkerOptions, is_async: bool) -> Settings:
+    """`work` is a mapping of handlers, a list of tasks, or None for those that are `declared`."""
+    handlers = _handlers(work, is_async) if isinstance(work, Mapping) else {}
+    tasks = [] if isinstance(work, Mapping) else _tasks(work, declared)
+    events = sorted([*handlers, *(task.name for task in tasks)])
+    if not 1 <= len(events) <= EVENTS_MAX:
+        raise ValueError(f"handlers: expected 1 to {EVENTS_MAX} events, got {len(events)}")
     max_jobs = integer("max_jobs", options.get("max_jobs", _cpus()))
     if not 1 <= max_jobs <= JOBS_MAX:
         raise ValueError(f"max_jobs: expected 1 to {JOBS_MAX}, got {max_jobs}")
@@ -56,7 +66,9 @@ def checked(handlers: Mapping[str, Any], options: WorkerOptions, is_async: bool)
         raise TypeError(f"server: expected an ID, got {worker_id!r}")
     drain_timeout = options.get("drain_timeout", 3600)
     return Settings(
-        sorted(handlers),
+        handlers,
+        tasks,
+        events,
         max_jobs,
         worker_id,
         [groups] if isinstance(groups, str) else list(groups),
@@ -96,12 +108,33 @@ def _duration(field: str, value: float) -> float:
     return value
 
 
-def _check_handlers(handlers: Mapping[str, Any], is_async: bool) -> None:
-    if not (isinstance(handlers, Mapping) and all(isinstance(event, str) for event in handlers)):
-        raise TypeError(f'handlers: expected functions by event, such as {{"sync": sync}}, got {handlers!r}')
-    if not 1 <= len(handlers) <= EVENTS_MAX:
-        raise ValueError(f"handlers: expected 1 to {EVENTS_MAX} events, got {len(handlers)}")
+def _tasks(work: object, declared: list[Declaration]) -> list[Declaration]:
+    if work is None:
+        if not (tasks := declared):
+            raise ValueError(
+                "this client has no tasks; import the modules that declare them, or pass handlers"
+            )
+    elif isinstance(work, Collection) and all(isinstance(task, Task | AsyncTask) for task in work):
+        tasks = list(dict.fromkeys(task._declaration for task in work))
+    else:
+        raise _unexpected(work)
+    if len({task.name for task in tasks}) < len(tasks):
+        raise ValueError(f"handlers: expected tasks with different names, got {work!r}")
+    for task in tasks:
+        # Otherwise a missing import would fail every job of the task, without a retry.
+        task.signature.resolve()
+    return tasks
+
+
+def _unexpected(work: object) -> TypeError:
+    expected = 'functions by event, such as {"sync": sync}, or a list of tasks'
+    return TypeError(f"handlers: expected {expected}, got {work!r}")
+
+
+def _handlers(handlers: Mapping[Any, Any], is_async: bool) -> dict[str, Any]:
     for event, handler in handlers.items():
+        if not isinstance(event, str) or isinstance(handler, Task | AsyncTask):
+            raise _unexpected(handlers)
         if (
             not callable(handler)
             or inspect.isgeneratorfunction(handler)
@@ -110,3 +143,4 @@ def _check_handlers(handlers: Mapping[str, Any], is_async: bool) -> None:
             raise TypeError(f"handlers[{event!r}]: expected a function that does not yield, got {handler!r}")
         if inspect.iscoroutinefunction(handler) and not is_async:
             raise TypeError(f"handlers[{event!r}]: expected a plain function; coroutines need AsyncFermata")
+    return dict(handlers)

@@ -51,7 +51,8 @@ def _wrap(cls: type, name: str, wrapper: Method) -> None:
 
 def _capture(ends_with_job: bool) -> Origin:
     lenders = tuple(map(_lending.Inherited, _lending.open_blocks()))
-    return Origin(_origin.current().attempt, lenders, _options.defaults(), ends_with_job)
+    origin = _origin.current()
+    return Origin(origin.attempt, lenders, _options.defaults(), ends_with_job, origin.job)
 
 
 class _Task:
@@ -60,7 +61,7 @@ class _Task:
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Another process gets the tenant and the slots, but cannot learn that the job must stop.
-        return _Task, (self._origin._replace(attempt=None), self._function)
+        return _Task, (self._origin._replace(attempt=None, job=None), self._function)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         token = _origin.variable.set(self._origin)

@@ -3,16 +3,26 @@
 import os
 import re
 import socket
-from collections.abc import Iterable
 
 from .._call import Call, error_of, path
+from .._cluster import Cluster
 from .._errors import Unavailable
 from .._runtime import log
 from .._sender import Sender
+from .._tasks import events
 from .options import Settings
 
 # Leaves room for the suffix within an ID's 64 bytes.
 HOST_LENGTH_MAX = 40
+
+
+async def declare_tasks(cluster: Cluster, settings: Settings) -> None:
+    """Keeps trying while the cluster is unreachable."""
+    while settings.tasks:
+        try:
+            return await events.declare(cluster, settings.tasks)
+        except Unavailable as error:
+            log.warning("the worker has not declared its tasks yet: %s", error)
 
 
 async def register(sender: Sender, settings: Settings, worker_id: str | None) -> str:
@@ -57,18 +67,16 @@ async def _define(sender: Sender, settings: Settings, worker_id: str) -> bool:
             log.warning(
                 "an admin has set the %s of worker %s; it has %s", field, worker_id, stored.get(field)
             )
-    for event in settings.events:
+    for event in settings.handlers:
         status, _ = await sender.request(Call("GET", path("events", event)))
         if status == 404:
             log.warning("event %r does not exist yet; check its spelling", event)
     return True
 
 
-async def prepare_test_node(sender: Sender, events: Iterable[str]) -> None:
-    """Creates the missing events, and disables the sample worker.
-
-    That would take the jobs that a test submits before this worker has named their events.
-    """
-    await sender.send(Call("PUT", path("servers", "dev"), {"enabled": False}))
-    for event in events:
-        await sender.request(Call("PUT", path("events", event), {"revision": 0}))
+async def prepare_test_node(cluster: Cluster, settings: Settings) -> None:
+    """Creates the missing events, and disables the sample worker."""
+    await events.disable_sample_worker(cluster)
+    await events.prepare_test_node(cluster)
+    for event in settings.handlers:
+        await cluster.sender.request(Call("PUT", path("events", event), {"revision": 0}))

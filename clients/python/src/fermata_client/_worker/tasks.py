@@ -11,14 +11,16 @@ from typing import Any
 
 from .. import _origin
 from .._attempt import SHUTDOWN, Attempt
+from .._running_job import RunningJob
 from .._runtime import log
 from . import descendants, django
-from .handlers import Execution, Executor, Handlers, exit_child, is_awaitable
+from .handlers import Execution, Executor, Handlers, Threads, exit_child, is_awaitable
 
 
 class Tasks(Executor):
-    def __init__(self, handlers: Handlers) -> None:
-        self._handlers = handlers
+    def __init__(self, handlers: Handlers, threads: Threads | None = None) -> None:
+        """`threads` runs the events that `handlers` lacks."""
+        self._handlers, self._threads = handlers, threads
         self._context = contextvars.copy_context()
         self._loop = self.event_loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -31,9 +33,14 @@ class Tasks(Executor):
             self._loop.set_task_factory(_TaskFactory(self._loop.get_task_factory()))
 
     def start(self, executions: list[Execution], running: int) -> None:
+        if self._threads and (plain := [it for it in executions if it.job.event not in self._handlers]):
+            self._threads.start(plain, running)
+            executions = [it for it in executions if it.job.event in self._handlers]
         self._loop.call_soon_threadsafe(self._create, executions, context=self._context)
 
     async def close(self) -> None:
+        if self._threads:
+            await self._threads.close()
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._sentinel.cancel)
 
@@ -44,36 +51,55 @@ class Tasks(Executor):
             task.add_done_callback(self._tasks.discard)
 
     async def _call(self, execution: Execution) -> None:
-        task, attempt = asyncio.current_task(), execution.attempt
-
-        def cancel() -> None:
-            # The handler may have returned since.
-            if task and on_stop in attempt.on_stop and task.cancel(attempt.stop_reason):
-                attempt.is_interrupted = True
-
-        def on_stop() -> None:
-            self._loop.call_soon_threadsafe(cancel)
-
-        # Before the check, so that no stop is missed.
-        attempt.on_stop.add(on_stop)
+        attempt = execution.attempt
         with execution:
             try:
-                execution.job.check()
-                db = django.database()
-                async with django.async_connections(db) if db else contextlib.nullcontext():
-                    try:
-                        result = self._handlers[execution.job.event](execution.job)
-                        while is_awaitable(result):
-                            result = await result
-                    finally:
-                        # A stop must not cancel the cleanup.
-                        attempt.on_stop.discard(on_stop)
-                execution.note_return(result)
+                execution.note_return(await _run(self._handlers[execution.job.event], execution.job))
             finally:
-                attempt.on_stop.discard(on_stop)
                 if self._loop_end.cancelled():
                     attempt.stop_reason, attempt.is_interrupted = attempt.stop_reason or SHUTDOWN, True
                 await _finish(attempt)
+
+
+async def run_alone(handler: Callable[[RunningJob], Any], job: RunningJob) -> object:
+    """Runs a handler on an event loop that serves only its job."""
+    _track_processes()
+    try:
+        return await _run(handler, job)
+    finally:
+        await _finish(job._attempt)
+
+
+async def _run(handler: Callable[[RunningJob], Any], job: RunningJob) -> object:
+    """Awaits a handler, and cancels it when the job must stop."""
+    task, event_loop, attempt = asyncio.current_task(), asyncio.get_running_loop(), job._attempt
+
+    def cancel() -> None:
+        # The handler may have returned since.
+        if task and on_stop in attempt.on_stop and task.cancel(attempt.stop_reason):
+            attempt.is_interrupted = True
+
+    def on_stop() -> None:
+        # So may its loop have ended.
+        with contextlib.suppress(RuntimeError):
+            event_loop.call_soon_threadsafe(cancel)
+
+    # Before the check, so that no stop is missed.
+    attempt.on_stop.add(on_stop)
+    try:
+        job.check()
+        db = django.database()
+        async with django.async_connections(db) if db else contextlib.nullcontext():
+            try:
+                result = handler(job)
+                while is_awaitable(result):
+                    result = await result
+            finally:
+                # A stop must not cancel the cleanup.
+                attempt.on_stop.discard(on_stop)
+        return result
+    finally:
+        attempt.on_stop.discard(on_stop)
 
 
 async def _wait_for(future: asyncio.Future[None]) -> None:

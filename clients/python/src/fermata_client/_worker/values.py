@@ -1,19 +1,23 @@
 """Turns what a handler returns into the value of its completion. No value may fail the job or a poll."""
 
 import json
+from typing import TYPE_CHECKING
 
 from .._call import Json, encode_with
 from .errors import one_line
+
+if TYPE_CHECKING:
+    from .._tasks.declaration import Declaration
 
 VALUE_BYTES_MAX = 64 * 1024
 
 _encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
-def value_fields(returned: object) -> Json:
+def value_fields(returned: object, task: "Declaration | None" = None) -> Json:
     """The `value` is encoded, so that no code of the application runs outside its handler."""
     try:
-        return {"value": _encode(returned)}
+        return {"value": _encode(task.signature.dump_value(returned) if task else returned)}
     except BaseException as error:
         return {"value_error": one_line(error)}
 

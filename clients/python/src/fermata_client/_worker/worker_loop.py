@@ -16,6 +16,7 @@ from .._output import Budget
 from .._results import VALUES_FORMAT
 from .._runtime import log, loop, now, resolve, spawn, wait_until
 from .._sender import Sender
+from .._spawned import without_delay
 from . import shutdown
 from .admission import BLOCKED_S, Admission
 from .children import WINDOW_S, Children
@@ -25,7 +26,7 @@ from .ledger import Key, Ledger, key_of, references
 from .options import Settings
 from .orphans import Orphans
 from .polls import Polls
-from .registration import register
+from .registration import declare_tasks, register
 from .stall import Stall
 from .uploads import upload
 
@@ -45,6 +46,7 @@ _OWN_STOPS = (SHUTDOWN, LEASE_ENDING, None)
 class WorkerLoop:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
+        self.skips_child_delays = False
         self._ledger = Ledger()
         self._budget = Budget()
         self._wakeup: asyncio.Future[None] | None = None
@@ -62,10 +64,16 @@ class WorkerLoop:
         self._orphans = Orphans()
         self._stall = Stall(settings.max_jobs)
         self._at_risk: dict[Execution, dict[int, int]] = {}
+        self._outside_retry_on: set[Key] = set()
+        """The failures whose retry only a task's `retry_on` has declined. An interruption undoes that."""
         self._is_shutting_down = False
         self._not_requeued = 0
         self._signals = 0
         self._signalled_at = -math.inf
+
+    def is_free(self) -> bool:
+        """Whether it is registered and has no job."""
+        return bool(self._registering and self._registering.done()) and self._ledger.is_empty()
 
     def drain(self) -> None:
         if self._drain_ends is None:
@@ -121,7 +129,7 @@ class WorkerLoop:
         # Its own connections, which closing the client must not disturb.
         sender = self._sender = Sender(self._config)
         try:
-            self._registering = spawn(register(sender, self._settings, self._settings.worker_id))
+            self._registering = spawn(self._register())
             await asyncio.wait([self._registering])
             if self._registering.cancelled():
                 return
@@ -148,6 +156,10 @@ class WorkerLoop:
                 f"jobs stopped and not requeued: {self._not_requeued}, results not reported: {unreported}"
             )
             raise FermataError(f"{self._failure or 'the drain was incomplete'}; {counts}")
+
+    async def _register(self) -> str:
+        await declare_tasks(self._cluster, self._settings)
+        return await register(self._sender, self._settings, self._settings.worker_id)
 
     async def _work(self) -> None:
         ledger, polls = self._ledger, self._polls
@@ -358,6 +370,11 @@ class WorkerLoop:
         elif self._sender.cluster_format < VALUES_FORMAT:
             result = {name: it for name, it in result.items() if name not in ("value", "value_error")}
         key = job.id, job.attempt
+        if "retry" in result:
+            if attempt.is_interrupted or job.reported.keys() & {"retry", "throttled"}:
+                del result["retry"]
+            else:
+                self._outside_retry_on = {key, *(self._outside_retry_on & self._ledger.withheld.keys())}
         completion = job.reported | {"job": job.id, "attempt": job.attempt} | result
         self._ledger.end(key, completion, attempt.buffer, self._sender.cluster_format)
         if execution in self._stale:
@@ -368,6 +385,8 @@ class WorkerLoop:
                 self._interrupt(key)
         elif children := result.get("children"):
             self._ledger.ended[key]["children"] = len(children)
+            if self.skips_child_delays:
+                children = list(map(without_delay, children))
             self._ledger.uploads[key] = spawn(self._upload(key, children))
         elif result["code"] and attempt.stop_reason in _OWN_STOPS and self._suspects_child(execution):
             if self._is_shutting_down:
@@ -398,6 +417,8 @@ class WorkerLoop:
         return execution.has_child_error or self._children.has_one_just_ended()
 
     def _interrupt(self, key: Key) -> None:
+        if key in self._outside_retry_on:
+            self._ledger.ended[key].pop("retry", None)
         if self._settings.requeue_interrupted:
             self._ledger.ended[key]["requeue"] = True
         else:

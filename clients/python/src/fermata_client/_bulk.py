@@ -1,0 +1,134 @@
+"""Submits many jobs in batches. Their IDs make each batch safe to repeat."""
+
+import contextlib
+import copy
+import itertools
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
+
+from . import _declared
+from ._call import GENERATED_IDS, Call, Json, encode, error_of, is_transient, parts
+from ._cluster import Cluster
+from ._errors import ApiError, FermataError, Unavailable
+from ._job import AsyncJob, Job, read_job
+from ._strict import check_names
+from ._submission import SubmitOptions, log_warnings, submission_body
+from ._tasks import events
+
+if TYPE_CHECKING:
+    from ._tasks.declaration import Declaration
+
+J = TypeVar("J", Job[Any], AsyncJob[Any])
+_Outcome = Json | FermataError
+
+
+class JobRequest(SubmitOptions, total=False):
+    event: str
+
+
+def numbered(field: str, items: Iterable[Any], body_of: Callable[[Any], Json]) -> Iterator[Json]:
+    """Yields the body of each item. An error names the item."""
+    if isinstance(items, Mapping | str):
+        raise TypeError(f"{field}: expected a list of mappings, got {type(items).__name__}")
+    for index, item in enumerate(items):
+        try:
+            if not isinstance(item, dict | Mapping):
+                raise TypeError(f"expected a mapping, got {type(item).__name__}")
+            yield body_of(item)
+        except (TypeError, ValueError) as error:
+            kind = TypeError if isinstance(error, TypeError) else ValueError
+            raise kind(f"{field}[{index}]: {error}") from None
+
+
+def bodies_of(cluster: Cluster, jobs: Iterable[JobRequest]) -> Iterator[Json]:
+    def body_of(job: JobRequest) -> Json:
+        check_names("submit_many()", job, JobRequest.__annotations__)
+        options = dict(job)
+        return submission_body(cluster, cast(str, options.pop("event", None)), cast(SubmitOptions, options))
+
+    return numbered("jobs", jobs, body_of)
+
+
+class _Item(NamedTuple):
+    id: str
+    has_chosen_id: bool
+    body: Json
+    encoded: bytes
+
+
+class BulkSubmission:
+    def __init__(self, cluster: Cluster, bodies: Iterable[Json], task: "Declaration | None" = None) -> None:
+        """Encodes every job, so that a bad one raises before any is sent."""
+        self._cluster, self._task = cluster, task
+        self._items: list[_Item] = []
+        prefix = os.urandom(12).hex()
+        for index, body in enumerate(bodies):
+            has_chosen_id, id = "id" in body, body.setdefault("id", f"{prefix}{index:08x}")
+            try:
+                self._items.append(_Item(id, has_chosen_id, body, encode(body)))
+            except (TypeError, ValueError) as error:
+                raise TypeError(f"item {index} is not JSON: {error}") from None
+
+    async def send(self, kind: type[J]) -> list[J | FermataError]:
+        outcomes: list[_Outcome] = []
+        for start, part in parts([item.encoded for item in self._items]):
+            try:
+                outcomes += await self._send_declared(self._items[start : start + len(part)])
+            except Unavailable as error:
+                # Each further batch would wait for as long, and fail too.
+                rest = itertools.repeat(Unavailable(f"not sent: {error}"))
+                errors = itertools.chain([error] * len(part), rest)
+                outcomes += map(_failure, self._items[start:], errors)
+                break
+            except FermataError as error:
+                outcomes += [copy.copy(error) for _ in part]
+        return [
+            it if isinstance(it, FermataError) else kind(self._cluster, it, self._task) for it in outcomes
+        ]
+
+    async def _send_declared(self, items: list[_Item]) -> list[_Outcome]:
+        cluster = self._cluster
+        if cluster.is_on_test_node:
+            await events.prepare_test_node(cluster)
+        for quota in {item.body.get("quota", "") for item in items}:
+            await _declared.store(cluster, quota)
+        outcomes = await self._send(items)
+        missing = [index for index, outcome in enumerate(outcomes) if _is_event_missing(outcome)]
+        if self._task and missing:
+            await events.declare(cluster, [self._task])
+            repeated = await self._send([items[index] for index in missing])
+            for index, outcome in zip(missing, repeated, strict=True):
+                outcomes[index] = outcome
+        return outcomes
+
+    async def _send(self, items: list[_Item]) -> list[_Outcome]:
+        body = b'{"jobs":[%b]}' % b",".join([item.encoded for item in items])
+        # A chosen ID may be that of a job which has ended, and a minimal response lacks its result.
+        prefer = None if any(item.has_chosen_id for item in items) else f"return=minimal, {GENERATED_IDS}"
+        results = (await self._cluster.send(Call("POST", "/v1/jobs", body, prefer=prefer)))["results"]
+        outcomes: list[_Outcome] = []
+        for item, result in zip(items, results, strict=True):
+            if (status := result["status"]) >= 300:
+                error = error_of(status, result["problem"])
+                is_outage = is_transient(status, result["problem"])
+                outcomes.append(_failure(item, Unavailable(str(error))) if is_outage else error)
+                continue
+            job = result["job"]
+            log_warnings(item.body.get("event"), job)
+            if prefer and job["state"] in ("complete", "aborted"):
+                # A repeat after a failover has found it ended.
+                with contextlib.suppress(FermataError):
+                    job |= await read_job(self._cluster, job["id"])
+            outcomes.append(job)
+        return outcomes
+
+
+def _is_event_missing(outcome: _Outcome) -> bool:
+    return isinstance(outcome, ApiError) and outcome.code == "event_missing"
+
+
+def _failure(item: _Item, outage: Unavailable) -> Unavailable:
+    error = copy.copy(outage)
+    error.job_id = item.id
+    return error

@@ -1,0 +1,48 @@
+"""Makes a handler of a declared task's function."""
+
+import asyncio
+import functools
+import inspect
+from collections.abc import Iterable
+from typing import Any
+
+from .._running_job import RunningJob
+from .._tasks.declaration import Declaration
+from .handlers import Handlers, is_awaitable
+from .tasks import run_alone
+
+
+def for_threads(tasks: Iterable[Declaration]) -> Handlers:
+    return {task.name: functools.partial(_call_on_thread, task) for task in tasks}
+
+
+def for_event_loop(tasks: Iterable[Declaration]) -> Handlers:
+    """Leaves out plain functions, which would block the loop."""
+    return {task.name: functools.partial(_call, task) for task in tasks if _is_async(task.function)}
+
+
+def _is_async(function: Any) -> bool:
+    return inspect.iscoroutinefunction(inspect.unwrap(function, stop=inspect.iscoroutinefunction))
+
+
+def _call(task: Declaration, job: RunningJob) -> object:
+    try:
+        args, kwargs = task.signature.arguments_of(job.params)
+    except TypeError:
+        job.report(retry=False)
+        raise
+    job._task = task
+    return task.function(*args, **kwargs)
+
+
+def _call_on_thread(task: Declaration, job: RunningJob) -> object:
+    result = _call(task, job)
+    if result is None or not is_awaitable(result):
+        return result
+    try:
+        # A loop for each job, because on a shared one a call of the synchronous client would block them all.
+        return asyncio.run(run_alone(lambda _: result, job))
+    finally:
+        # A stop may have come before its first step.
+        if inspect.iscoroutine(result):
+            result.close()
