@@ -266,7 +266,7 @@ pageTest(
     await open("cluster");
     await button(row(page, "spare"), "Drain").click();
     await confirm(page, "Drain");
-    await see(row(page, "spare"), "Disabled");
+    await see(row(page, "spare"), "Left");
     const { follower } = await cluster.roles();
     await button(row(page, `Node ${follower.id}`), "Make leader").click();
     await confirm(page, "Make leader");

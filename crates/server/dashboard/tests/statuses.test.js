@@ -15,6 +15,7 @@ import {
   tile,
   visit,
 } from "./harness/browser.js";
+import { eventually } from "./harness/cluster.js";
 import { cluster, hasTexts, pageTest } from "./harness/fixture.js";
 import { define, permit } from "./harness/quotas.js";
 
@@ -91,7 +92,10 @@ pageTest("a drained worker is draining, then has left, and is removed", {}, asyn
   await cluster.worker("old", "sleep 600", ["--max-jobs=4", "--event=slow"]);
   await cluster.api("PUT", "events/slow", { targets: ["old"] });
   await cluster.submit("slow", 1, { id: "running" });
-  await cluster.api("GET", "jobs/running?wait=start");
+  // A drain requeues a job that the worker has not confirmed.
+  await eventually(async () =>
+    assert.equal((await cluster.api("GET", "jobs/running")).state, "active"),
+  );
   await cluster.api("POST", "servers/old/drain");
   await cluster.submit("slow", 1, { id: "waiting" });
   await open("jobs/waiting");
