@@ -65,6 +65,7 @@ pageTest(
     await see(row(page, "openai"), halved);
     await button(row(page, "openai"), "Edit").click();
     await see(dialog, "Now 45,000");
+    assert.equal(await field(dialog, "Tokens per minute").inputValue(), "45000");
     await field(dialog, "Jobs at once").fill("0");
     await confirm(page, "Set override");
     await visit(page, "quotas/openai");
