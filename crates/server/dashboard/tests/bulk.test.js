@@ -135,7 +135,7 @@ pageTest("a job that starts after the count is not stopped", {}, async (page, op
   await link(page, "slot-3").waitFor();
   await button(page, "Cancel 2 jobs").click();
   await see(page, /^2 jobs cancelled\.$/);
-  assert.equal((await cluster.api("GET", "jobs/slot-3")).cancel, undefined);
+  assert.equal((await cluster.api("GET", "jobs/slot-3")).cancel, false);
 });
 
 // This kills a node, so it runs last.

@@ -3,7 +3,6 @@ import { get, request, resource } from "../api/http";
 import type { WorkerView } from "../api/types";
 import { DialogButton, FormDialog } from "../components/dialog";
 import { ListField } from "../components/form";
-import type { Column } from "../components/table";
 
 /** What the server lists if the worker takes none of the admin's events. */
 const NONE = "(none)";
@@ -43,12 +42,10 @@ function WorkerEventsDialog({ worker }: { worker: WorkerView }) {
   );
 }
 
-export const WORKER_FILTER: Column<WorkerView> = {
-  title: "Event filter",
-  kind: "buttons",
-  cell: (worker) => (
+export function WorkerEventsButton({ worker }: { worker: WorkerView }) {
+  return (
     <DialogButton label="Limit events">
       <WorkerEventsDialog worker={worker} />
     </DialogButton>
-  ),
-};
+  );
+}

@@ -4,7 +4,7 @@ import { Confirm } from "../components/dialog";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { byId, type Column, PagedTable, Table } from "../components/table";
 import { Ago, Badge, Time, type Tone, Usage } from "../components/values";
-import { WORKER_FILTER } from "../dialogs/worker-events";
+import { WorkerEventsButton } from "../dialogs/worker-events";
 import { number, words } from "../format";
 import { usePoll } from "../state/poll";
 import { useIsAdmin } from "../state/session";
@@ -165,6 +165,7 @@ const WORKER_ACTIONS: Column<WorkerView> = {
   kind: "buttons",
   cell: (worker) => (
     <>
+      <WorkerEventsButton worker={worker} />
       <DrainOrEnable {...worker} />
       {isIdle(worker) && (
         <Confirm
@@ -234,7 +235,7 @@ export function ClusterView() {
         <PagedTable
           path="servers"
           rowKey={byId}
-          columns={[...WORKER_COLUMNS, admin && WORKER_FILTER, admin && WORKER_ACTIONS]}
+          columns={[...WORKER_COLUMNS, admin && WORKER_ACTIONS]}
           empty={
             <Empty title="No workers yet" command="fermata worker --server worker-1 -- ./run-job">
               Start a worker to run jobs:
