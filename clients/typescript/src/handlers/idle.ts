@@ -10,10 +10,16 @@ const PAUSE_MS = 5;
 const STUCK_MS = 1000;
 /** The same while the worker has yet to come online, which takes longer on a busy machine. */
 const OFFLINE_MS = 10_000;
+/** How long to wait for a notification. A target gets only one a minute, so it may not come. */
+const NOTIFICATION_MS = 3000;
 /** A generation ends once all jobs that were unfinished at its beginning have ended. */
-const GENERATIONS_MAX = 200;
+const GENERATIONS_MAX = 100;
 /** Jobs that multiply have few generations. */
 const STARTS_MAX = 200_000;
+/** A permit that times out this soon is left to do so, which the test may expect. */
+const PERMIT_TIMEOUT_S_MAX = 10;
+/** The causes that a reset of the rates leaves only if they are a pause or a budget. */
+const LASTING_CAUSES = ["pause", "rate", "spent", "used_up"];
 const READS_MAX = 32;
 /** In the order in which a job passes them, so that few slip between two lists. */
 const UNFINISHED: JobState[] = ["delayed", "queued", "starting", "active"];
@@ -24,7 +30,13 @@ interface Listed extends JobView {
   take?: boolean;
   run?: string;
   due_at?: string;
+  queue_timeout_s?: number;
   launch_number: number;
+}
+
+interface Why {
+  state: JobState;
+  cause?: { code: string; message: string };
 }
 
 /** @internal */
@@ -51,8 +63,11 @@ const pause = () =>
 /** @internal */
 export class IdleWatch {
   #endedBefore = new Set<string>();
+  #unreportedBefore = 0;
   #generation = new Set<string>();
   #generations = 0;
+  /** The IDs of the permits that wait, and since when they have been the same. */
+  #permits = { ids: "", since: 0 };
 
   constructor(
     private readonly session: Session,
@@ -60,11 +75,12 @@ export class IdleWatch {
   ) {}
 
   /** Must precede the worker's start. */
-  async noteEnded(): Promise<void> {
+  async begin(): Promise<void> {
+    this.#unreportedBefore = await this.#unreported();
     this.#endedBefore = new Set((await this.#ended()).map(({ id }) => id));
   }
 
-  /** The jobs that have ended since `noteEnded`, in the order of their ends. */
+  /** The jobs that have ended since `begin`, in the order of their ends. */
   async newlyEnded(): Promise<Job[]> {
     const ended = (await this.#ended()).filter(({ id }) => !this.#endedBefore.has(id));
     ended.sort(byTime("ended_at"));
@@ -84,20 +100,27 @@ export class IdleWatch {
       const listed: Listed[][] = [];
       for (const state of UNFINISHED) listed.push(await this.#list(`/v1/jobs?state=${state}&`));
       const jobs = listed.flat().filter(isJob);
-      if (jobs.length === 0 && (await this.#isIdle())) return;
       this.#countGenerations(jobs);
       // What can run without help goes first, as it would in production.
       if (starts !== worker.starts()) {
         [starts, movedAt] = [worker.starts(), now()];
         continue;
       }
+      if (jobs.length === 0) {
+        const mayNotify =
+          now() < movedAt + NOTIFICATION_MS && (await this.#unreported()) > this.#unreportedBefore;
+        if (!mayNotify && (await this.#isIdle())) return;
+        continue;
+      }
       const delayed = jobs.filter(({ state }) => state === "delayed");
       for (const job of delayed.sort(byTime("due_at"))) await this.#promote(job);
       const isRunning = worker.isRunning() || jobs.some(isOnWorker);
       const queued = listed.flat().filter(({ state }) => state === "queued");
-      // A handler may be waiting for a permit or a take.
-      if (isRunning ? !queued.every(isJob) : queued.length > 0) await this.#resetLimits();
-      if (isRunning || delayed.length > 0 || jobs.length === 0) movedAt = now();
+      // A handler may be waiting for one of these permits or takes.
+      const permits = queued.filter((it) => !isJob(it));
+      if ((isRunning ? permits : queued).length > 0) await this.#resetLimits();
+      if (worker.isRunning()) await this.#throwIfBlocked(permits);
+      if (isRunning || delayed.length > 0) movedAt = now();
       else if (now() > movedAt + STUCK_MS) await this.#throwIfStuck(jobs, now() - movedAt);
     }
   }
@@ -108,6 +131,12 @@ export class IdleWatch {
     const jobs = (await this.#list<Listed>("/v1/jobs?")).filter(isJob);
     const isQuiet = starts === this.worker.starts() && !this.worker.isRunning();
     return isQuiet && jobs.every((job) => job.ended_at);
+  }
+
+  /** Counts the failures that await a notification, which the cluster submits a moment later. */
+  async #unreported(): Promise<number> {
+    const events = await this.#list<{ unreported?: number }>("/v1/events?status=true&");
+    return events.reduce((sum, { unreported = 0 }) => sum + unreported, 0);
   }
 
   #countGenerations(jobs: Listed[]): void {
@@ -133,7 +162,11 @@ export class IdleWatch {
 
   /** Budgets, which are a quota's rates of a day or longer, stay. */
   async #resetLimits(): Promise<void> {
-    const remove = (path: string) => this.session.request({ method: "DELETE", path });
+    const remove = (path: string) =>
+      this.session.request({ method: "DELETE", path }).catch((error) => {
+        // A success has no body, and a backoff may have ended by itself.
+        if (!(error instanceof ApiError && [204, 404].includes(error.status))) throw error;
+      });
     type Backoff = { id: string; quota?: string; tenant?: string };
     for (const { id, quota, tenant } of await this.#list<Backoff>("/v1/backoffs?")) {
       const query = tenant ? `?tenant=${encodeURIComponent(tenant)}` : "";
@@ -146,6 +179,16 @@ export class IdleWatch {
     await remove("/v1/windows");
   }
 
+  async #throwIfBlocked(permits: Listed[]): Promise<void> {
+    const ids = permits.map(({ id }) => id).join();
+    if (ids !== this.#permits.ids) this.#permits = { ids, since: now() };
+    const permit = permits.find((it) => (it.queue_timeout_s ?? Infinity) > PERMIT_TIMEOUT_S_MAX);
+    if (!permit || now() < this.#permits.since + STUCK_MS) return;
+    const { cause } = await this.#get<Why>(`${jobPath(permit.id)}/why`);
+    if (!cause || !LASTING_CAUSES.includes(cause.code)) return;
+    throw new FermataError(`a handler waits for a permit that cannot start: ${cause.message}`);
+  }
+
   async #throwIfStuck(jobs: Listed[], waitedMs: number): Promise<void> {
     const queued = jobs.filter(({ state }) => state === "queued");
     const causes = [];
@@ -154,7 +197,6 @@ export class IdleWatch {
       queued.length ? queued : jobs,
       (it) => it.event,
     )) {
-      type Why = { state: JobState; cause?: { code: string; message: string } };
       const { state, cause } = await this.#get<Why>(`${jobPath(job!.id)}/why`);
       if (state !== job!.state) return;
       const hasHandler = this.worker.events.includes(event);

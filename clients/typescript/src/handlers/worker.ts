@@ -38,6 +38,9 @@ import { encodeValue } from "./value";
 import { WaitingHandlers } from "./waiting";
 import type { Workload } from "./workload";
 
+/** Once `runUntilIdle` has failed, a handler may be waiting for something that never comes. */
+const IDLE_DRAIN_MS = 1000;
+
 interface Call {
   attempt: Attempt;
   job: RunningJob;
@@ -129,8 +132,9 @@ export class Worker {
       starts: () => this.#lastCall,
       isRunning: () => this.#calls.size > 0,
     });
-    await watch.noteEnded();
+    await watch.begin();
     this.#skipsDelays = true;
+    this.#settings.drainTimeoutMs = Math.min(this.#settings.drainTimeoutMs, IDLE_DRAIN_MS);
     await this.#run((signal) => watch.untilIdle(signal));
     return watch.newlyEnded();
   }
