@@ -325,7 +325,7 @@ impl ClusterState {
             Command::DeleteQuota { quota, if_revision } => {
                 self.quota_editor().delete_quota(quota, *if_revision)
             }
-            Command::Declare(declaration) => self.definitions.declare(declaration),
+            Command::Declare(declaration) => self.declare(declaration),
             Command::PrepareEdit { quota } => self.quota_editor().prepare_edit(quota),
             Command::SetCalendar(calendar) => self.quota_editor().set_calendar(calendar),
             Command::SetTime(change) => self.set_time(change, context),

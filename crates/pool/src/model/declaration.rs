@@ -1,6 +1,6 @@
 //! What applications' code has declared of a quota or an event (S227). Stored since format 8.
 //!
-//! No rule reads this record. The HTTP server compares each new declaration with it, and edits the definition.
+//! No rule reads its values. The HTTP server compares each new declaration with it, and edits the definition.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -77,18 +77,14 @@ impl Tail {
 
 /// How many bytes at the end cannot be logged before more have been read.
 fn undecided_len(output: &[u8]) -> usize {
-    let notice = TERMINATED_NOTICE.as_bytes();
-    if output
-        .strip_suffix(b"\n")
-        .is_some_and(|it| it.ends_with(notice))
-    {
-        return notice.len() + 1;
+    let lines = output.strip_suffix(b"\n").unwrap_or(output);
+    let line = lines.rsplit(|byte| *byte == b'\n').next().unwrap_or(lines);
+    let (notice, is_whole) = (TERMINATED_NOTICE.as_bytes(), lines.len() < output.len());
+    if line == notice || (!is_whole && notice.starts_with(line)) {
+        return line.len() + usize::from(is_whole);
     }
-    let of_notice = (1..=notice.len()).rfind(|length| output.ends_with(&notice[..*length]));
-    of_notice.unwrap_or_else(|| {
-        let last = &output[output.len().saturating_sub(char::MAX_LEN_UTF8)..];
-        last.utf8_chunks().last().map_or(0, |it| it.invalid().len())
-    })
+    let last = &output[output.len().saturating_sub(char::MAX_LEN_UTF8)..];
+    last.utf8_chunks().last().map_or(0, |it| it.invalid().len())
 }
 
 #[cfg(test)]
@@ -100,6 +96,7 @@ mod tests {
         let notice = format!("done\n{TERMINATED_NOTICE}\n");
         for (output, expected) in [
             (&b"done\n"[..], 0),
+            (b"half", 0),
             ("a😀".as_bytes(), 0),
             (&"a😀".as_bytes()[..4], 3),
             (b"done\nfermata: the", 12),

@@ -1,4 +1,4 @@
-//! Keeps the jobs of an event that a worker has named from the workers that take any job (S218).
+//! Keeps the jobs of an event that a worker or a task has named from the workers that take any job (S218).
 //!
 //! Those would run their own command in its place. The mark is on the event, because the naming worker
 //! may expire or be deleted while it is down.
@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 
 use crate::engine::ClusterState;
 use crate::model::attribute::Attribute;
+use crate::model::declaration::{Declaration, Ownership, Subject};
 use crate::model::job::WorkerNumber;
 use crate::model::outcome::{Outcome, Refusal};
 
@@ -63,6 +64,21 @@ impl ClusterState {
         {
             self.fleet.set_dedicated(event, true);
         }
+    }
+
+    /// Records what code declares (S227). A task's jobs may be submitted before its first worker starts.
+    pub(in crate::engine) fn declare(
+        &mut self,
+        declaration: &Declaration,
+    ) -> Result<Outcome, Refusal> {
+        if let Subject::Event(event) = &declaration.subject
+            && declaration.ownership != Ownership::Keep
+            && self.definitions.event(event).is_some()
+            && self.definitions.event_declarations(event).is_none()
+        {
+            self.fleet.set_dedicated(event, true);
+        }
+        self.definitions.declare(declaration)
     }
 
     pub(in crate::engine) fn release_event(&mut self, event: &str) -> Result<Outcome, Refusal> {

@@ -73,6 +73,21 @@ async fn worker_creates_the_event_and_its_jobs_wait_for_the_rate() {
 }
 
 #[tokio::test]
+async fn job_waits_for_the_tasks_first_worker_instead_of_one_that_takes_any_job() {
+    let node = secured().await;
+    node.expect(200, ROOT, "PUT /v1/servers/any", json!({}))
+        .await;
+    let poll = json!({"incarnation": 1, "wait_ms": 0});
+    node.expect(200, ROOT, "POST /v1/servers/any/poll", poll)
+        .await;
+    changes(&node, DEFINE, json!({})).await;
+    let job = node
+        .expect(201, ROOT, "POST /v1/jobs", json!({"event": "send"}))
+        .await;
+    assert_eq!(job["state"], "queued");
+}
+
+#[tokio::test]
 async fn worker_applies_only_limits_that_are_new_and_lower() {
     let node = secured().await;
     let old = json!({"max": 5, "rate": rate(10, 60), "retries": 3});
