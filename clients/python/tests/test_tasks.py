@@ -68,6 +68,7 @@ def test_task_stands_in_for_its_function(fermata):
 
 def test_task_is_pickled_by_name():
     assert pickle.loads(pickle.dumps(double)) is double
+    assert pickle.loads(pickle.dumps(double.submit(1)))._task is double._declaration
     with RunningJob() as job:
         pickle.loads(pickle.dumps(double.options(tenant="acme"))).spawn(2)
     assert job.spawned == [{"event": "double", "params": {"number": 2}, "tenant": "acme"}]

@@ -73,8 +73,9 @@ class BulkSubmission:
     async def send(self, kind: type[J]) -> list[J | FermataError]:
         outcomes: list[_Outcome] = []
         for start, part in parts([item.encoded for item in self._items]):
+            items = self._items[start : start + len(part)]
             try:
-                outcomes += await self._send_declared(self._items[start : start + len(part)])
+                outcomes += await self._send_declared(items)
             except Unavailable as error:
                 # Each further batch would wait for as long, and fail too.
                 rest = itertools.repeat(Unavailable(f"not sent: {error}"))
@@ -82,7 +83,7 @@ class BulkSubmission:
                 outcomes += map(_failure, self._items[start:], errors)
                 break
             except FermataError as error:
-                outcomes += [copy.copy(error) for _ in part]
+                outcomes += [_failure(item, error) for item in items]
         return [
             it if isinstance(it, FermataError) else kind(self._cluster, it, self._task) for it in outcomes
         ]
@@ -96,8 +97,12 @@ class BulkSubmission:
         outcomes = await self._send(items)
         missing = [index for index, outcome in enumerate(outcomes) if _is_event_missing(outcome)]
         if self._task and missing:
-            await events.declare(cluster, [self._task])
-            repeated = await self._send([items[index] for index in missing])
+            try:
+                await events.declare(cluster, [self._task])
+                repeated = await self._send([items[index] for index in missing])
+            except FermataError as error:
+                # The event may have been created or deleted meanwhile, so other jobs may be accepted.
+                repeated = [_failure(items[index], error) for index in missing]
             for index, outcome in zip(missing, repeated, strict=True):
                 outcomes[index] = outcome
         return outcomes
@@ -128,7 +133,8 @@ def _is_event_missing(outcome: _Outcome) -> bool:
     return isinstance(outcome, ApiError) and outcome.code == "event_missing"
 
 
-def _failure(item: _Item, outage: Unavailable) -> Unavailable:
-    error = copy.copy(outage)
-    error.job_id = item.id
+def _failure(item: _Item, cause: FermataError) -> FermataError:
+    error = copy.copy(cause)
+    if isinstance(error, Unavailable):
+        error.job_id = item.id
     return error

@@ -3,6 +3,7 @@
 import inspect
 import itertools
 import os
+import pkgutil
 import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -69,6 +70,10 @@ class Declaration:
                 f"task {name!r}: a schedule passes no arguments, so {required[0]} needs a default"
             )
         self._source = _Source.of(function)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # For a pickled job. The function's name now refers to its task.
+        return pkgutil.resolve_name, (f"{self._source.module}:{self._source.qualname}._declaration",)
 
     def add_to(self, tasks: dict[str, "Declaration"]) -> None:
         if (earlier := tasks.get(self.name)) and not self._source.repeats(earlier._source):

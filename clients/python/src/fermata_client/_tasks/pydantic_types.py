@@ -2,8 +2,10 @@
 
 import dataclasses
 import json
-from datetime import datetime
+from datetime import date, datetime
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
 from pydantic_core import PydanticSerializationError
@@ -14,11 +16,15 @@ from .json_types import Mismatch
 
 class Adapter:
     def __init__(self, annotation: Any, namespace: dict[str, Any]) -> None:
+        self._annotation = annotation
         self._adapter: TypeAdapter[Any] = TypeAdapter(annotation)
         # It does nothing unless a forward reference is still open.
         self._adapter.rebuild(_types_namespace=namespace)
 
     def dump(self, value: object) -> Any:
+        # The commonest arguments skip the round trip, which costs as much as the rest of a bulk submission.
+        if type(value) is self._annotation and _is_exact_as_text(value):
+            return str(value)
         try:
             value = self._adapter.validate_python(value, strict=True, by_name=True)
             text = self._dump(value)
@@ -51,6 +57,10 @@ class Adapter:
         except (ValidationError, PydanticSerializationError):
             pass
         raise mismatch
+
+
+def _is_exact_as_text(value: object) -> bool:
+    return value.is_finite() if type(value) is Decimal else type(value) in (date, UUID)
 
 
 def _mismatch(error: ValidationError) -> Mismatch:

@@ -13,6 +13,8 @@ from .._job import PAGE_ITEMS_MAX, read_job
 POLL_S = 0.005
 # Polls without a change, after which jobs cannot start. Unlike a time, this stretches on a busy machine.
 STUCK_POLLS = 100
+# A limit may reject a notification, which then never comes.
+NOTIFICATION_POLLS = 500
 # Tasks resubmit without end if they submit more jobs than this, not counting children,
 SUBMISSIONS_MAX = 5000
 # or submit delayed jobs more times in a row than this.
@@ -42,7 +44,8 @@ class IdleWait:
         """The jobs that have ended since `begin`, in that order."""
         jobs = [job for job in await self._jobs() if job.get("result")]
         jobs = [job for job in jobs if job["launch_number"] not in self._ended_earlier]
-        jobs.sort(key=lambda job: (parse_time(job["ended_at"]), job["launch_number"]))
+        # A parent ends at the same time as its last child.
+        jobs.sort(key=lambda job: (parse_time(job["ended_at"]), "child_counts" in job, job["launch_number"]))
         # A list omits values.
         return await asyncio.gather(*(read_job(self._cluster, job["id"]) for job in jobs))
 
@@ -56,10 +59,11 @@ class IdleWait:
                 unchanged = 0
                 continue
             states = [state for state, count in stats["jobs"].items() if count and state != "finished"]
-            unfinished = [job for state in states for job in await self._list("/v1/jobs", state)]
+            unfinished = [job for state in states for job in await self._list("/v1/jobs", state=state)]
             jobs = list(filter(_is_for_worker, unfinished))
+            is_idle = not jobs and not (unchanged < NOTIFICATION_POLLS and await self._is_notification_due())
             # A job that changes its state between two lists may be in neither.
-            if not jobs and await self._get("/v1/stats") == stats:
+            if is_idle and await self._get("/v1/stats") == stats:
                 return
             is_free = self._is_worker_free()
             unchanged = unchanged + 1 if is_free else 0
@@ -71,6 +75,12 @@ class IdleWait:
                 await self._reset_limits()
             if jobs and unchanged >= STUCK_POLLS:
                 raise FermataError(await self._why_stuck(jobs))
+
+    async def _is_notification_due(self) -> bool:
+        """The leader submits a target's first one shortly after the failure, but the next a minute later."""
+        events = await self._list("/v1/events", status="true")
+        targets = {event.get("notify") for event in events if event.get("unreported")}
+        return any(it["id"] in targets and it["enabled"] and not it.get("last_result") for it in events)
 
     async def _promote(self, jobs: list[Json]) -> None:
         self._delays += any(job["attempt"] == 0 for job in jobs)
@@ -111,11 +121,11 @@ class IdleWait:
     async def _jobs(self) -> list[Json]:
         return list(filter(_is_for_worker, await self._list("/v1/jobs")))
 
-    async def _list(self, url: str, state: str | None = None) -> list[Json]:
+    async def _list(self, url: str, **filters: str) -> list[Json]:
         items: list[Json] = []
         page: Json = {}
         while not page or page.get("after"):
-            query = urlencode(present(limit=PAGE_ITEMS_MAX, state=state, after=page.get("after")))
+            query = urlencode(present(limit=PAGE_ITEMS_MAX, after=page.get("after"), **filters))
             page = await self._get(f"{url}?{query}")
             items += page["items"]
         return items
