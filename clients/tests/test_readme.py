@@ -61,13 +61,14 @@ def test_cluster_curl_and_sdk(terminal, run):
     _, start, submit, _ = blocks("README.md", "sh")
     handler, example = blocks("README.md", "python")
     assert f"dashboard: {terminal.env['FERMATA_URL']}/" in run(start)
-    assert terminal.query("event show sync")["schedule_status"]["next_runs"]
     (terminal.directory / "handler.py").write_text(handler)
     worker = terminal.start("exec python handler.py")
+    wait_for(lambda: terminal.query("workers list")["items"], "the worker")
+    assert terminal.query("event show sync")["schedule_status"]["next_runs"]
     job = json.loads(run(submit))["id"]
     wait_for(lambda: terminal.query(f"job show {job}").get("result") == "succeeded", "the job")
     worker.terminate()
-    assert "syncing {'account': 42}\n" in finish(worker)
+    assert "syncing 42\n" in finish(worker)
 
     # Permits keep their slots, so they show the event's limit without a slow handler.
     permit = submit.replace('{"event"', '{"executor": "caller", "confirm": true, "event"')

@@ -23,6 +23,10 @@ fn unique_short_id_names_its_job() {
     let spare_first = "job cancel --event sync --except d39cff3d4149";
     ok(&cluster, spare_first, "2 jobs cancelled");
     ok(&cluster, "job cancel d39cff3d4149", FIRST);
+    ok(&cluster, "job logs d39cff3d4149", "cancelled");
+    cluster
+        .run_line("job watch d39cff3d4149")
+        .assert_exit(1, FIRST);
     let rerun = cluster.json(&words("job rerun d39cff3d4149"));
     assert_eq!(rerun["retry_of"], FIRST);
 }

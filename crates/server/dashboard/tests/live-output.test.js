@@ -131,6 +131,10 @@ pageTest("progress is a bar in lists and on the job's page", {}, async (page, op
   }
   assert.deepEqual(await violations(page, "jobs"), []);
   await capture(page, "live-list");
+  await visit(page, "pools/event:steered");
+  await see(card(page, "Running jobs"), "90 / 180 (50%)");
+  await capture(page, "live-pool");
+  await visit(page, "jobs");
   run("exit 0");
   await hasTexts(state("import"), ["Succeeded"]);
 });

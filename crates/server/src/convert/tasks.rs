@@ -137,7 +137,7 @@ impl Setting {
             (Self::Job(new), Some(Self::Job(old))) => {
                 let mut job = old.clone();
                 job.amount = lower(new.amount, old.amount);
-                let rate = |it: &JobLimit| Some((it.rate, it.window?)).filter(|_| it.rate > 0);
+                let rate = |it: &JobLimit| (it.rate > 0).then_some((it.rate, it.window?));
                 if rate(new).is_some_and(|new| rate(old).is_none_or(|old| is_within(new, old))) {
                     (job.rate, job.window) = (new.rate, new.window);
                 }

@@ -140,7 +140,8 @@ impl Affected {
         self.tests.insert(directory.to_owned());
         match directory {
             "crates/fermata/" => {
-                self.groups.extend([Reference, Dashboard, Clients, Manual]);
+                self.groups
+                    .extend([Reference, Dashboard, TypeScript, Clients, Manual]);
                 self.tests.insert("tests/".to_owned());
             }
             "crates/sim/" => self.groups.extend([Simulation]),

@@ -163,7 +163,6 @@ impl Group {
                 | Self::Docs
                 | Self::Scripts
                 | Self::Python
-                | Self::TypeScript
                 | Self::MacOs
                 | Self::Seeds
         )

@@ -29,12 +29,12 @@ The job's history goes to stderr and its output to stdout. A running job shows i
 that has ended keeps its last 4 KiB, or 16 KiB if it failed. A workflow's run shows the output of
 its steps, each under its name.
 
-With --json, one object is printed, and --follow only waits for the end first.",
+With --output json, one object is printed, and --follow only waits for the end first.",
     mut_arg("timeout", |timeout| timeout.requires("follow")))]
 pub(super) struct LogsArgs {
     /// Job id
     #[arg(value_parser = id)]
-    id: String,
+    pub(super) id: String,
     /// Print the output as it comes, until the job has finished
     #[arg(short, long)]
     follow: bool,

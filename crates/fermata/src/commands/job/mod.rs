@@ -117,6 +117,8 @@ impl JobAction {
     fn job_ids(&mut self) -> Vec<&mut String> {
         match self {
             Self::Show { id } | Self::Why { id } | Self::Promote { id, .. } => vec![id],
+            Self::Logs(logs) => vec![&mut logs.id],
+            Self::Watch(watch) => vec![&mut watch.id],
             Self::List(list) => list.parent.iter_mut().collect(),
             Self::Rerun(rerun) => rerun.id.iter_mut().collect(),
             Self::Cancel(cancel) => cancel.id.iter_mut().chain(&mut cancel.except).collect(),

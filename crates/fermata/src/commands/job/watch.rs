@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct WatchArgs {
     /// Job id
     #[arg(value_parser = id)]
-    id: String,
+    pub(super) id: String,
     #[command(flatten)]
     wait_timeout: WaitTimeout,
 }

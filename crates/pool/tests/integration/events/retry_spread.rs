@@ -19,7 +19,7 @@ fn delays_ms() -> Vec<i64> {
         let id = format!("a{number}");
         cluster.submit_all(&[&id]);
         cluster.exit_with(&id, 1, Vec::new());
-        match cluster.state.job(&id).unwrap().job.state {
+        match cluster.state.job(&id).expect("a job").job.state {
             State::Delayed { due } => due.since_us(cluster.state.stamp().at) / 1_000,
             ref other => panic!("{other:?}"),
         }

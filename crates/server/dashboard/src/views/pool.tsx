@@ -5,6 +5,7 @@ import { DialogButton } from "../components/dialog";
 import { EventBacklog } from "../components/event-backlog";
 import { FlowTiles, QueuedTile } from "../components/flow";
 import { History } from "../components/history";
+import { JobProgress } from "../components/job-progress";
 import { Card, Empty, LoadState, PageHeader, Tile } from "../components/layout";
 import { PoolStatus } from "../components/pool-status";
 import { byId, Table } from "../components/table";
@@ -31,6 +32,7 @@ import { isBucket, parseQuotaBucket } from "../ids";
 import { monthStartsOn } from "../rates";
 import { useImpact } from "../state/impact";
 import { usePoll } from "../state/poll";
+import { useActiveJobs } from "../state/progress";
 import { href, scopeOf } from "../state/route";
 import { useIsAdmin } from "../state/session";
 import { useBlocker, useStream } from "../state/stream";
@@ -135,6 +137,7 @@ function Overview({
 }
 
 function Jobs({ queue, running, row }: Topics["pool"]) {
+  const active = useActiveJobs(running.length > 0 && { pool: row?.id, limit: JOBS_MAX });
   const tenantOf = ({ tenant }: Pick<Job, "tenant">) =>
     tenant && <TenantLink quota={row?.quota} tenant={tenant} />;
   const shown = (total = 0) => total > JOBS_MAX && `First ${JOBS_MAX} of ${number(total)}`;
@@ -165,6 +168,14 @@ function Jobs({ queue, running, row }: Topics["pool"]) {
             { title: "Job", cell: (job) => <JobLink id={job.id} /> },
             { title: "Tenant", optional: true, cell: tenantOf },
             { title: "State", cell: (job) => <JobState job={job} /> },
+            {
+              title: "Progress",
+              optional: true,
+              cell: ({ id }) => {
+                const progress = active.find((job) => job.id === id)?.progress;
+                return progress && <JobProgress progress={progress} />;
+              },
+            },
             { title: "Worker", cell: (job) => job.server ?? "Caller" },
             { title: "Started", kind: "numeric", cell: (job) => <Ago at={job.started_at} /> },
           ]}

@@ -1,0 +1,77 @@
+"""The code of docs/tasks.md and docs/celery-bullmq.md, with the installed packages and real nodes."""
+
+import json
+import socket
+from contextlib import suppress
+from urllib.request import ProxyHandler, Request, build_opener
+
+import pytest
+
+from harness.cluster import running_cluster
+from harness.page import Page, Shell
+from harness.wait import wait_for
+
+TASKS = Page("tasks.md")
+MOVING = Page("celery-bullmq.md")
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with running_cluster(tmp_path_factory.mktemp("task-docs")) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def shell(cluster, installed, tmp_path):
+    TASKS.write_files(tmp_path)
+    MOVING.write_files(tmp_path)
+    (tmp_path / "fermata").symlink_to(cluster.binary)
+    (tmp_path / "node_modules").symlink_to(installed.node_dir / "node_modules")
+    return Shell(tmp_path, cluster, tmp_path, installed.python.parent)
+
+
+def test_pages_have_no_untested_block():
+    assert not TASKS.fragments + MOVING.fragments
+    assert [*TASKS.commands, *MOVING.commands] == ["Test", "FastAPI", "Express"]
+
+
+def test_deploy_step_and_both_workers(shell):
+    assert "send: would be created" in shell.run("python3 deploy.py --dry-run")
+    assert "nightly: created" in shell.run("python3 deploy.py")
+    with shell.start("python3 mail.py"):
+        assert shell.run("python3 submit.py") == "250\n[]\n"
+        shell.run("fermata job submit nightly --id trial --wait end")
+    assert json.loads(shell.run("fermata --output json job show trial"))["child_counts"]["succeeded"] == 2
+    # The killed worker would get jobs until it times out.
+    for worker in json.loads(shell.run("fermata --output json workers list"))["items"]:
+        shell.run(f"fermata workers disable {worker['id']}")
+    with shell.start("node mail.mts"):
+        assert shell.run("node submit.mts") == "250\n"
+
+
+def test_tests_pass(shell):
+    python, node = TASKS.commands["Test"]
+    assert "1 passed" in shell.run(f"python3 -m {python}")
+    assert "pass 1" in shell.run(node)
+
+
+@pytest.mark.parametrize("framework", ["FastAPI", "Express"])
+def test_web_application_submits_and_reads_a_job(cluster, shell, installed, framework):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+
+    def call(method, path):
+        request = Request(f"http://127.0.0.1:{port}/signups{path}", method=method)
+        with suppress(OSError), build_opener(ProxyHandler({})).open(request) as response:
+            return json.load(response)
+
+    for stored in cluster.api("GET", "/v1/servers")["items"]:
+        shell.run(f"fermata workers disable {stored['id']}")
+    web, worker = MOVING.commands[framework]
+    web = web.replace("8000", str(port)).replace("uvicorn", "python3 -m uvicorn")
+    shell.env["PYTHONPATH"] = str(installed.frameworks) if framework == "FastAPI" else ""
+    with shell.start(web):
+        job = wait_for(lambda: call("POST", "?email=a@example.com"), "the web server")["job"]
+        assert call("GET", f"/{job}")["state"] == "queued"
+        with shell.start(worker):
+            wait_for(lambda: call("GET", f"/{job}").get("value") == "welcomed a@example.com", "the job")
