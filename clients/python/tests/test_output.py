@@ -4,6 +4,7 @@ import contextvars
 import logging
 import os
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from fractions import Fraction
 from unittest.mock import Mock
 
@@ -13,7 +14,7 @@ import pytest
 from fermata_client import Fermata, JobLogHandler, JobProgress, RunningJob, _output
 from fermata_client._output import KEPT_BYTES_MAX, KEPT_OVER_BUDGET_BYTES_MAX, Budget, OutputBuffer
 from fermata_client._runtime import loop
-from fermata_client._worker import shared_output
+from fermata_client._worker import propagation, shared_output
 from fermata_client._worker.descriptions import finish_output
 from fermata_client._worker.handlers import Execution
 from fermata_client._worker.shared_output import SharedOutput
@@ -205,6 +206,18 @@ def test_log_handler_writes_only_to_the_current_job(logger):
     logger.warning("outside")
     assert lines_of(lambda: logger.warning("row %d", 1)) == ["WARNING row 1"]
     assert lines_of(lambda: logger.error("other")) == ["ERROR other"]
+
+
+def test_log_handler_omits_a_thread_that_may_serve_other_jobs(logger):
+    def handler():
+        thread = threading.Thread(target=logger.warning, args=["of any job"])
+        thread.start()
+        thread.join()
+        with ThreadPoolExecutor() as pool:
+            pool.submit(logger.warning, "of this job").result()
+
+    propagation.install()
+    assert lines_of(handler) == ["WARNING of this job"]
 
 
 def test_log_handler_omits_what_the_client_logs(logger):

@@ -58,6 +58,9 @@ pub struct JobOutput {
     /// Whether output is missing before `text`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
+    /// Whether the attempt's worker is offline, so that no output can arrive.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub worker_offline: bool,
     /// Whether this is the last part. The job has ended, or waits for its children.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ended: bool,

@@ -90,6 +90,10 @@ fn follower_sees_a_retry_and_the_last_lines_of_a_cancelled_job() {
         .assert_exit(7, "first try");
     cluster.file("read", "");
     wait_for_text(&read, "second\n");
+    assert_eq!(
+        ok(&cluster, "job logs j", "").stdout,
+        "[attempt 2]\nsecond\n"
+    );
     ok(&cluster, "job cancel j", "");
     logs.assert_exit(0);
     assert_eq!(

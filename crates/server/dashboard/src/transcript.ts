@@ -45,6 +45,6 @@ export function append(transcript: Transcript, { attempt, gap, text }: JobOutput
   let { parts } = transcript;
   if (gap) parts = add(parts, "[some output is missing]", true);
   if (!text) return parts === transcript.parts ? transcript : { ...transcript, parts };
-  if (attempt > (transcript.attempt ?? attempt)) parts = add(parts, `[attempt ${attempt}]`, true);
+  if (attempt > (transcript.attempt ?? 1)) parts = add(parts, `[attempt ${attempt}]`, true);
   return bound({ ...transcript, attempt, parts: add(parts, text) });
 }

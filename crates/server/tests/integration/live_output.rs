@@ -203,6 +203,24 @@ async fn failed_job_keeps_16_kib_of_which_lists_show_the_last_4() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reader_is_told_that_the_worker_is_offline() {
+    let node = harness::single_node().await;
+    node.call(200, "PUT /v1/settings", json!({"server_timeout_s": 1}))
+        .await;
+    let node = running(node).await;
+    let path = "/v1/jobs/j/output?wait_ms=100";
+    node.until(path, |part| part["worker_offline"] == true)
+        .await;
+    harness::until("the worker's return", || async {
+        send(&node, 0, "back\n").await;
+        read(&node, 1, 0).await["worker_offline"]
+            .is_null()
+            .then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_is_not_asked_before_the_upgrade_is_complete() {
     let node = running(Node::held().await).await;
     read(&node, 1, 0).await;

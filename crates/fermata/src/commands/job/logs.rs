@@ -27,7 +27,7 @@ const RUN_INTERVAL: Duration = Duration::from_millis(500);
 #[command(after_help = "\
 The job's history goes to stderr and its output to stdout. A running job shows its last 256 KiB. One
 that has ended keeps its last 4 KiB, or 16 KiB if it failed. A workflow's run shows the output of
-its steps, each under its name.
+its steps, each under its name. A child is a job with its own output.
 
 With --output json, one object is printed, and --follow only waits for the end first.",
     mut_arg("timeout", |timeout| timeout.requires("follow")))]

@@ -1,6 +1,6 @@
 //! Prints parts of output as one text, with lines that mark a gap, a retry or another step.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use fermata_api::live::JobOutput;
 
@@ -14,6 +14,8 @@ pub(super) struct Transcript {
     step: Option<String>,
     /// The attempt whose output was printed last, by step.
     attempts: HashMap<Option<String>, u32>,
+    /// The steps whose worker was offline in their last part.
+    offline: HashSet<Option<String>>,
     is_in_line: bool,
 }
 
@@ -23,6 +25,7 @@ impl Transcript {
             printer,
             step: None,
             attempts: HashMap::new(),
+            offline: HashSet::new(),
             is_in_line: false,
         }
     }
@@ -32,6 +35,14 @@ impl Transcript {
         step: Option<&str>,
         part: &JobOutput,
     ) -> Result<(), CommandError> {
+        let key = step.map(str::to_owned);
+        if !part.worker_offline {
+            self.offline.remove(&key);
+        } else if self.offline.insert(key) {
+            let whose = step.map_or("the job".to_owned(), |step| format!("step {step}"));
+            self.printer
+                .aside(&format!("note: the worker of {whose} is offline\n"));
+        }
         if part.text.is_empty() && !part.gap {
             return Ok(());
         }
@@ -46,7 +57,7 @@ impl Transcript {
             return Ok(());
         }
         let last_attempt = self.attempts.insert(self.step.clone(), part.attempt);
-        if last_attempt.is_some_and(|last| last != part.attempt) {
+        if part.attempt > last_attempt.unwrap_or(1) {
             self.mark(Tone::Faint, &format!("[attempt {}]", part.attempt))?;
         }
         // A progress meter redraws its line after a carriage return, which must not erase anything here.

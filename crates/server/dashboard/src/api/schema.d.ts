@@ -3069,6 +3069,8 @@ export interface components {
             offset: number;
             /** @description The output, without colour codes. It may end within a line. If none of an ended attempt was read, it is the job's `description`. */
             text: string;
+            /** @description Whether the attempt's worker is offline, so that no output can arrive. */
+            worker_offline?: boolean;
         };
         /**
          * @description How a job ended (S98).

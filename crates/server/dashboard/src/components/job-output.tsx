@@ -4,9 +4,11 @@ import { waitsForChildren } from "../children";
 import { useOutput } from "../state/output";
 import type { Transcript } from "../transcript";
 import { Card, LoadState } from "./layout";
+import { Warnings } from "./warnings";
 
 /** Scroll positions are fractional, so the end is rarely exact. */
 const AT_END_PX = 8;
+const OFFLINE = "The worker is offline. Unless it returns, this attempt ends with its lease.";
 
 /** Whether a worker runs the job, or will. */
 const mayWrite = (job: Job) =>
@@ -45,11 +47,13 @@ function Tail({ transcript }: { transcript: Transcript }) {
 
 /** What the page has followed, or else the end of the output, which the job's result stores. */
 export function JobOutput({ job }: { job: Job }) {
-  const { transcript, hasEnded, error } = useOutput(job.id, mayWrite(job));
+  const { transcript, hasEnded, isWorkerOffline, error } = useOutput(job.id, mayWrite(job));
   const hasText = transcript.parts.length > 0;
   const stored = hasEnded && job.description;
+  const isFollowing = !hasEnded && !error && !isWorkerOffline && job.state === "active";
   return (
-    <Card title="Output" aside={!hasEnded && !error && job.state === "active" && "Following"}>
+    <Card title="Output" aside={isFollowing && "Following"}>
+      {isWorkerOffline && <Warnings messages={[OFFLINE]} />}
       {error && <LoadState data={hasText} error={error} />}
       {hasText && <Tail transcript={transcript} />}
       {!hasText &&

@@ -9,6 +9,7 @@ const RETRY_MS = 1000;
 interface Followed {
   transcript: Transcript;
   hasEnded?: boolean;
+  isWorkerOffline?: boolean;
   /** Of the last request, which is being repeated. */
   error?: ApiError;
 }
@@ -36,7 +37,11 @@ export function useOutput(job: string, isUnfinished: boolean) {
         const { data } = await request<JobOutput>("GET", path, undefined, undefined, signal);
         if (signal.aborted) return;
         position.current = { attempt: `${data.attempt}`, offset: `${data.offset}` };
-        setState((old) => ({ transcript: append(old.transcript, data), hasEnded: data.ended }));
+        setState((old) => ({
+          transcript: append(old.transcript, data),
+          hasEnded: data.ended,
+          isWorkerOffline: data.worker_offline,
+        }));
         if (!data.ended) void read();
       } catch (cause) {
         if (signal.aborted) return;

@@ -58,7 +58,12 @@ pub(crate) async fn get(
         let now = Instant::now();
         let (part, is_news) = app.replica.read(|state| {
             let view = visibility.find_job(state, &id)?;
-            let part = next_part(&app.outputs, &view, query);
+            let mut part = next_part(&app.outputs, &view, query);
+            let worker = view
+                .worker
+                .filter(|_| !part.ended)
+                .and_then(|id| state.worker(id));
+            part.worker_offline = worker.is_some_and(|it| !it.online);
             let must_ask = !part.ended && app.outputs.open(&view, newest(&view), owner, now)?;
             if let Some(worker) = view.worker.filter(|_| must_ask) {
                 app.notifications.workers.wake(worker);
@@ -68,7 +73,9 @@ pub(crate) async fn get(
                 Some(_) => part.gap || !part.text.is_empty(),
                 // Text from before the last reader left may be far behind.
                 None => {
-                    view.worker.is_none() || app.outputs.read(view.number, part.attempt, is_current)
+                    view.worker.is_none()
+                        || part.worker_offline
+                        || app.outputs.read(view.number, part.attempt, is_current)
                 }
             };
             Ok::<_, ApiError>((part, is_news))
