@@ -55,6 +55,20 @@ def test_tests_pass(shell):
     assert "pass 1" in shell.run(node)
 
 
+def test_django_worker_finds_the_tasks_of_each_application(shell):
+    (shell.directory / "shop").mkdir()
+    for name, code in {
+        "settings.py": 'INSTALLED_APPS = ["shop"]',
+        "jobs.py": "from fermata_client import Fermata\nfermata = Fermata()",
+        "tasks.py": "from shop.jobs import fermata\n@fermata.task\ndef total() -> int:\n    return 7",
+    }.items():
+        (shell.directory / "shop" / name).write_text(code)
+    shell.env["DJANGO_SETTINGS_MODULE"] = "shop.settings"
+    assert "total: created" in shell.run("python3 worker.py deploy")
+    with shell.start("python3 worker.py"):
+        assert "code 0" in shell.run("fermata job submit total --wait end")
+
+
 @pytest.mark.parametrize("framework", ["FastAPI", "Express"])
 def test_web_application_submits_and_reads_a_job(cluster, shell, installed, framework):
     with socket.create_server(("127.0.0.1", 0)) as free:

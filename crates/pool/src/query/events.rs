@@ -15,7 +15,7 @@ use crate::query::JobView;
 const LANES_COUNTED_MAX: usize = 16;
 
 impl ClusterState {
-    /// The number of an event's queued jobs. Only its first 1,000 queues count.
+    /// The number of an event's queued jobs.
     #[must_use]
     pub fn event_queued(&self, event: &str) -> u64 {
         self.waiters.queued_of_event(&event.into(), None)

@@ -107,6 +107,9 @@ class Execution:
         if returned is not None:
             _reject_unfinished(returned)
             self.value = value_fields(returned, self.job._task)
+            # Nobody may read what a plain handler returns, but a task's value is part of its signature.
+            if self.job._task and (why := self.value.get("value_error")):
+                log.warning("the value of job %s is not stored: %s", self.job.id, why)
 
     def end(self) -> None:
         self.attempt.end()
