@@ -183,7 +183,7 @@ async fn cancel_by_tenant_has_a_preview_and_an_audit_record() {
         let step = node
             .post(CANCEL, json!({"tenant": "acme", "dry_run": dry_run}))
             .await;
-        assert_eq!(step.json(), json!({"cancelled": 2}));
+        assert_eq!(step.json(), json!({"cancelled": 2, "newest": 3}));
     }
     assert_eq!(ids(&node, "result=cancelled").await, ["a1", "a2"]);
     let record = &node.get("/v1/audit").await.json()["items"][0];

@@ -204,7 +204,7 @@ async fn bulk_cancel_takes_bounded_steps_and_leaves_newer_jobs() {
     let next = json!({"event": "e", "before": step["before"]});
     assert_eq!(
         node.post("/v1/cancel", next).await.json(),
-        json!({"cancelled": 5})
+        json!({"cancelled": 5, "newest": 5})
     );
     assert_eq!(node.get("/v1/stats").await.json()["jobs"]["delayed"], 1);
 }

@@ -236,7 +236,7 @@ async fn worker_key_gets_the_cause_of_what_it_may_not_change() {
     assert!(denied(max(4)).await.contains("max: 5 -> 4"));
 
     edit(&node, |event| {
-        (event["max"], event["enabled"]) = (json!(50), json!(false))
+        (event["max"], event["enabled"]) = (json!(50), json!(false));
     })
     .await;
     node.expect(200, &key, DECLARE, max(5)).await;
