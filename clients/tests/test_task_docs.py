@@ -1,4 +1,4 @@
-"""The code of docs/tasks.md and docs/celery-bullmq.md, with the installed packages and real nodes."""
+"""The code of docs/tasks.md and docs/celery-bullmq.md, on real nodes."""
 
 import json
 import socket
@@ -30,21 +30,25 @@ def shell(cluster, installed, tmp_path):
     return Shell(tmp_path, cluster, tmp_path, installed.python.parent)
 
 
+def disable_workers(cluster, shell):
+    """A killed worker would get jobs until it times out."""
+    for worker in cluster.api("GET", "/v1/servers")["items"]:
+        shell.run(f"fermata workers disable {worker['id']}")
+
+
 def test_pages_have_no_untested_block():
     assert not TASKS.fragments + MOVING.fragments
     assert [*TASKS.commands, *MOVING.commands] == ["Test", "FastAPI", "Express"]
 
 
-def test_deploy_step_and_both_workers(shell):
+def test_deploy_step_and_both_workers(cluster, shell):
     assert "send: would be created" in shell.run("python3 deploy.py --dry-run")
     assert "nightly: created" in shell.run("python3 deploy.py")
     with shell.start("python3 mail.py"):
         assert shell.run("python3 submit.py") == "250\n[]\n"
         shell.run("fermata job submit nightly --id trial --wait end")
-    assert json.loads(shell.run("fermata --output json job show trial"))["child_counts"]["succeeded"] == 2
-    # The killed worker would get jobs until it times out.
-    for worker in json.loads(shell.run("fermata --output json workers list"))["items"]:
-        shell.run(f"fermata workers disable {worker['id']}")
+    assert cluster.api("GET", "/v1/jobs/trial")["child_counts"]["succeeded"] == 2
+    disable_workers(cluster, shell)
     with shell.start("node mail.mts"):
         assert shell.run("node submit.mts") == "250\n"
 
@@ -60,7 +64,7 @@ def test_django_worker_finds_the_tasks_of_each_application(shell):
     for name, code in {
         "settings.py": 'INSTALLED_APPS = ["shop"]',
         "jobs.py": "from fermata_client import Fermata\nfermata = Fermata()",
-        "tasks.py": "from shop.jobs import fermata\n@fermata.task\ndef total() -> int:\n    return 7",
+        "tasks.py": "from shop.jobs import fermata\n@fermata.task\ndef total(): return 7",
     }.items():
         (shell.directory / "shop" / name).write_text(code)
     shell.env["DJANGO_SETTINGS_MODULE"] = "shop.settings"
@@ -79,8 +83,7 @@ def test_web_application_submits_and_reads_a_job(cluster, shell, installed, fram
         with suppress(OSError), build_opener(ProxyHandler({})).open(request) as response:
             return json.load(response)
 
-    for stored in cluster.api("GET", "/v1/servers")["items"]:
-        shell.run(f"fermata workers disable {stored['id']}")
+    disable_workers(cluster, shell)
     web, worker = MOVING.commands[framework]
     web = web.replace("8000", str(port)).replace("uvicorn", "python3 -m uvicorn")
     shell.env["PYTHONPATH"] = str(installed.frameworks) if framework == "FastAPI" else ""
@@ -88,4 +91,5 @@ def test_web_application_submits_and_reads_a_job(cluster, shell, installed, fram
         job = wait_for(lambda: call("POST", "?email=a@example.com"), "the web server")["job"]
         assert call("GET", f"/{job}")["state"] == "queued"
         with shell.start(worker):
-            wait_for(lambda: call("GET", f"/{job}").get("value") == "welcomed a@example.com", "the job")
+            value = wait_for(lambda: call("GET", f"/{job}")["value"], "the job's value")
+    assert value == "welcomed a@example.com"

@@ -202,7 +202,7 @@ def _any(value: object) -> object:
         return _any_array(value)
     if isinstance(value, dict):
         return _any_object(value)
-    raise Mismatch(f"{type(value).__name__} is not JSON, so it needs an annotation of its own type, and {EXTRA}")
+    raise Mismatch(f"{type(value).__name__} is not JSON, so it needs its own annotation and {EXTRA}")
 
 
 _any_array, _any_object = _array(list, _any), _object(_any)
