@@ -90,7 +90,7 @@ impl Jobs {
     ) {
         let now = header.now();
         let mut due = now.plus_s(delay_s);
-        if header.features().spreads_retries() && self.is_crowded(due) {
+        if header.features().spreads_retries() && self.is_crowded(now, due) {
             due = due.plus_us(spread_us(number, due.since_us(now)));
         }
         self.forget_worker_wait(number);
@@ -104,9 +104,10 @@ impl Jobs {
         });
     }
 
-    /// Whether a delayed job becomes due in the second up to `at`.
-    fn is_crowded(&self, at: Instant) -> bool {
-        let second = (at.plus_us(-1_000_000), JobNumber(0))..=(at, JobNumber(u64::MAX));
+    /// Whether a delayed job that is not due yet becomes so in the second up to `at`.
+    fn is_crowded(&self, now: Instant, at: Instant) -> bool {
+        let from = at.plus_us(-1_000_000).max(now.plus_us(1)).min(at);
+        let second = (from, JobNumber(0))..=(at, JobNumber(u64::MAX));
         let delayed = self.states().deadlines(Timer::Delay);
         delayed.range(second).next().is_some()
     }
