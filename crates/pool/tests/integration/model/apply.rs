@@ -243,7 +243,7 @@ impl Model {
     /// A retry that would be due with another job comes up to half its delay later (S49).
     fn spread(&self, number: Number, due: Instant) -> Instant {
         let is_just_before =
-            |other| other > self.now() && (0..=1_000_000).contains(&due.since_us(other));
+            |other| other > self.now() && (due.plus_us(-1_000_000)..=due).contains(&other);
         let is_crowded = (self.jobs().iter())
             .any(|job| matches!(job.phase, Phase::Delayed(other) if is_just_before(other)));
         if !self.has_format(8) || !is_crowded {
