@@ -12,6 +12,12 @@ from .markdown import escape, table
 SECTION = re.compile(r"([A-Z][\w, ]*):\n((?: .*\n|\n)+)")
 # Continuation lines are indented further than the start of an entry.
 ENTRY = re.compile(r"^(?:  (?=\S)| {6}(?=--))", re.MULTILINE)
+# These are left to --help, because the guides have examples too.
+EXAMPLES = re.compile(r"^Examples?:\n(?: .*\n?)+\n?", re.MULTILINE)
+# The description of an argument that says no more than the usage line.
+OBVIOUS = re.compile(r"\w+ (id|name)s?")
+# A command with this many options of an earlier one links to it instead of repeating them.
+LINKED_OPTIONS_MIN = 3
 
 Entry = tuple[str, str]
 
@@ -24,6 +30,9 @@ class Command:
     options: dict[str, list[Entry]] = field(default_factory=dict)
     subcommands: dict[str, list[Entry]] = field(default_factory=dict)
     notes: str = ""
+
+    def all_options(self) -> list[Entry]:
+        return [option for group in self.options.values() for option in group]
 
 
 def entries(section: str) -> Iterator[Entry]:
@@ -49,7 +58,7 @@ def parse(name: str, text: str) -> Command:
         else:
             break
         rest = rest[section.end() :]
-    command.notes = rest.strip()
+    command.notes = EXAMPLES.sub("", rest).strip()
     return command
 
 
@@ -84,24 +93,50 @@ def subcommand_links(parent: Command, group: list[Entry]) -> str:
     return ", ".join(link(f"`{name}`", f"{parent.name} {name}") for name, _ in group)
 
 
-def render(command: Command, shared: dict[str, list[Entry]]) -> Iterator[str]:
+def command_link(name: str) -> str:
+    return link(f"`{name.removeprefix('fermata ')}`", name)
+
+
+def render_options(
+    name: str, options: list[Entry], printed: dict[str, list[Entry]]
+) -> Iterator[str]:
+    """`printed` has the table of each earlier command, and gains this one's."""
+    rows = [(flag, text) for flag, text in options if flag[0] == "-" or not OBVIOUS.fullmatch(text)]
+    flags = [row for row in rows if row[0].startswith("-")]
+    in_common = {other: [row for row in flags if row in its] for other, its in printed.items()}
+    source, linked = max(in_common.items(), key=lambda it: len(it[1]), default=("", []))
+    if len(linked) < LINKED_OPTIONS_MIN:
+        linked = []
+    printed[name] = [row for row in rows if row not in linked]
+    if printed[name]:
+        yield option_table(printed[name])
+    if linked:
+        names = ", ".join(f"`{flag.split()[0]}`" for flag, _ in linked)
+        yield f"Options shared with {command_link(source)}: {names}."
+
+
+def render(
+    command: Command, shared: dict[str, list[Entry]], printed: dict[str, list[Entry]]
+) -> Iterator[str]:
     yield f"{'#' * len(command.name.split())} {command.name}"
     for paragraph in command.about.split("\n\n"):
         yield escape(paragraph).removesuffix(".") + "."
-    own = [option for group in command.options.values() for option in group]
+    own = command.all_options()
     links = []
     for heading, options in shared.items():
         if set(options) <= set(own):
             own = [option for option in own if option not in options]
-            if heading != "Global":
+            if heading not in ("Global", "Cluster"):
                 links.append(link(heading.lower(), f"{heading} options"))
     for group in command.subcommands.values():
         yield f"Subcommands: {subcommand_links(command, group)}."
     if not command.subcommands:
-        usage = " or ".join(f"`{line.strip()}`" for line in command.usage.splitlines())
-        yield f"{usage}, with {' and '.join(links)} options" if links else usage
-    if own:
-        yield option_table(own)
+        forms = [line.strip().replace(" [OPTIONS]", "") for line in command.usage.splitlines()]
+        if forms != [command.name]:
+            yield " or ".join(f"`{form}`" for form in forms)
+    yield from render_options(command.name, own, printed)
+    if links:
+        yield f"It takes the {' and '.join(links)} options."
     if command.notes:
         yield f"```text\n{command.notes}\n```"
 
@@ -122,10 +157,19 @@ def parts(binary: str) -> dict[str, str]:
         f"- {heading}: {subcommand_links(root, group)}"
         for heading, group in root.subcommands.items()
     )
+    local = (
+        command_link(command.name)
+        for command in commands
+        if not command.subcommands and not set(shared["Cluster"]) <= set(command.all_options())
+    )
     blocks = ["\n".join(index)]
     for heading, options in shared.items():
-        blocks += [f"## {heading} options", option_table(options)]
+        blocks.append(f"## {heading} options")
+        if heading == "Cluster":
+            blocks.append(f"Every command takes these, except {', '.join(local)}.")
+        blocks.append(option_table(options))
     blocks += ["## Exit codes", f"```text\n{root.notes}\n```"]
+    printed: dict[str, list[Entry]] = {}
     for command in commands:
-        blocks += render(command, shared)
+        blocks += render(command, shared, printed)
     return {"commands": "\n\n".join(blocks)}
