@@ -196,3 +196,33 @@ def test_task_has_an_open_blocks_tenant_but_borrows_only_from_the_job(node, ferm
 
     in_job(fermata, "acme", handler)
     assert [(body["tenant"], body.get("borrows")) for body in node.bodies("jobs")] == [("globex", lender)] * 2
+
+
+def test_asyncio_task_leaves_its_job_when_that_ends(node, fermata):
+    """A batcher that a cancelled job has started must go on to serve the other jobs."""
+    lender = JobLender(fermata._cluster.config, "first", 1, "acme")
+    execution = Execution(RunningJob(tenant="acme"), lender, lambda _: None)
+    execution.attempt.traceparent = f"00-{'1' * 32}-{'2' * 16}-01"
+
+    async def batcher(has_ended):
+        await has_ended.wait()
+        with pytest.raises(RuntimeError, match="only in a running job"):
+            fermata.current_job()
+        await asyncio.to_thread(lambda: fermata.quota("q").acquire().release())
+
+    async def handler(has_ended):
+        with execution:
+            task = asyncio.create_task(batcher(has_ended))
+            execution.attempt.stop("it was cancelled")
+        return task
+
+    async def main():
+        has_ended = asyncio.Event()
+        task = await asyncio.create_task(handler(has_ended))
+        has_ended.set()
+        await task
+
+    asyncio.run(main())
+    ((request, body),) = [it for it in node.requests if it[0].url.path == "/v1/jobs"]
+    assert not body.keys() & {"tenant", "borrows", "traceparent"}
+    assert "traceparent" not in request.headers

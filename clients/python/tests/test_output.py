@@ -209,15 +209,19 @@ def test_log_handler_writes_only_to_the_current_job(logger):
 
 
 def test_log_handler_omits_a_thread_that_may_serve_other_jobs(logger):
+    def serve():
+        logger.warning("of any job")
+        pool.submit(logger.warning, "of any job, in a pool").result()
+
     def handler():
-        thread = threading.Thread(target=logger.warning, args=["of any job"])
+        thread = threading.Thread(target=serve)
         thread.start()
         thread.join()
-        with ThreadPoolExecutor() as pool:
-            pool.submit(logger.warning, "of this job").result()
+        pool.submit(logger.warning, "of this job").result()
 
     propagation.install()
-    assert lines_of(handler) == ["WARNING of this job"]
+    with ThreadPoolExecutor() as pool:
+        assert lines_of(handler) == ["WARNING of this job"]
 
 
 def test_log_handler_omits_what_the_client_logs(logger):

@@ -147,10 +147,8 @@ export class Job<Value = AnyValue> {
         `${name} has no value, because it has not ended; use the job that wait() returns`,
       );
     }
-    // The watches of older nodes report no `error`.
-    const failure = this.succeeded
-      ? undefined
-      : (this.error ?? this.reason ?? this.description ?? `code ${this.code}`);
+    // A job that was cancelled or rejected has no error.
+    const failure = this.succeeded ? undefined : (this.error ?? this.reason ?? `code ${this.code}`);
     const value = readValue(name, failure, this.#stored);
     const { format } = this.#session;
     if (value !== null || !format || format >= VALUES_FORMAT) return value as Value;

@@ -91,7 +91,7 @@ export class Permit {
 
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
-    const traceparent = currentAttempt.getStore()?.traceparent;
+    const traceparent = currentAttempt()?.traceparent;
     if (traceparent) demand.traceparent = traceparent;
     const borrower = mayBorrow ? Borrower.find(session) : undefined;
     const origin = { session, lease: nextId(), demand, signal, borrower };

@@ -117,7 +117,7 @@ export class Session {
 
   call<K extends keyof Operations>(type: K, args: Operations[K][0], signal?: AbortSignal) {
     const send = (signal?: AbortSignal) => call(this.#settings, type, args, signal, this);
-    const attempt = WAITS.has(type) ? currentAttempt.getStore() : undefined;
+    const attempt = WAITS.has(type) ? currentAttempt() : undefined;
     if (!attempt) return send(signal);
     const waiting = attempt.interruptible(signal, send);
     if (type !== "wait") return waiting;

@@ -1,8 +1,10 @@
 // The tenant of work that names none. clients/tests has the cases with real handlers.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { Fermata, NO_TENANT } from "fermata-client";
-import { node } from "./stand-in.mjs";
+import { eventually, node } from "./stand-in.mjs";
+import { working } from "./working.mjs";
 
 const JOB = { quota: "", tenant: "acme", attempt: 1 };
 const ACME = { tenant: "acme", tenant_inherited: true };
@@ -89,4 +91,27 @@ test("request for many takes has only inherited or only named tenants", async (t
     [undefined, "acme", undefined, "acme"].map((tenant) => quota.tryTake({ tenant })),
   );
   assert.deepEqual(sent(), [ACME, { tenant: "acme" }]);
+});
+
+test("a promise leaves its job when that ends, also after a cancellation", async (t) => {
+  const hasEnded = Promise.withResolvers();
+  let batcher;
+  const first = async (job) => {
+    batcher = hasEnded.promise.then(async () => {
+      await fermata.quota("q").run(() => {});
+      assert.throws(() => fermata.currentJob(), /needs a running job/);
+      assert.equal(fermata.task("plain", {}, (_, own) => own.tenant)(), undefined);
+    });
+    await once(job.signal, "abort");
+  };
+  const offer = { tenant: "acme" };
+  const { cluster, fermata, update, result, finish } = await working(t, { first }, { offer });
+  await eventually(() => Boolean(batcher));
+  await update({ stop: [{ job: "first", attempt: 1, reason: "cancelled" }] });
+  await result("first");
+  hasEnded.resolve();
+  await batcher;
+  await finish();
+  const [permit] = cluster.bodies("/jobs");
+  assert.deepEqual([permit.tenant, permit.borrows], [undefined, undefined]);
 });

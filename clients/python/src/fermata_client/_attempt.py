@@ -49,7 +49,7 @@ class Attempt:
                 listener()
 
     def end(self) -> None:
-        """A task that outlives the handler does not depend on the worker's lease."""
+        """A pool's task that outlives the handler does not depend on the worker's lease."""
         self.has_ended, self.usable_until = True, lambda: math.inf
         self.output.close()
 

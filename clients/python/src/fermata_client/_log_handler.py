@@ -15,7 +15,7 @@ class JobLogHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         origin = _origin.current()
         # A thread that one job has started may serve others, whose records that job's readers must not see.
-        attempt = None if origin.ends_with_job else origin.attempt
+        attempt = None if origin.may_be_shared else origin.attempt
         # The client logs in a job's context too, as when its handler fails. That is for the operator.
         if attempt is None or record.name == log.name or is_on_loop():
             return

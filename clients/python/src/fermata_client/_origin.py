@@ -17,10 +17,12 @@ class Origin(NamedTuple):
     """The job and the blocks that were open when the thread or task began, innermost first."""
     defaults: "Options | None" = None
     """The `context` at that time."""
-    ends_with_job: bool = False
-    """Set for a thread, which may go on to serve other jobs."""
     job: "RunningJob | None" = None
     """None in another process."""
+    outlasts_job: bool = False
+    """Set for a task of a pool. A thread or an asyncio task may go on to serve other jobs."""
+    may_be_shared: bool = False
+    """Set for a thread and for what it starts, which may serve other jobs while this one still runs."""
 
 
 NO_JOB = Origin(None)
@@ -30,4 +32,5 @@ variable: ContextVar[Origin] = ContextVar("fermata_origin", default=NO_JOB)
 
 def current() -> Origin:
     origin = variable.get()
-    return NO_JOB if origin.ends_with_job and origin.attempt and origin.attempt.has_ended else origin
+    has_ended = origin.attempt and origin.attempt.has_ended
+    return NO_JOB if has_ended and not origin.outlasts_job else origin

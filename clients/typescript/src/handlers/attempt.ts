@@ -80,5 +80,17 @@ export class Attempt {
   }
 }
 
-/** @internal */
-export const currentAttempt = new AsyncLocalStorage<Attempt>();
+/**
+ * The attempt whose handler has started the running code, also after that handler has returned.
+ * @internal
+ */
+export const attemptStorage = new AsyncLocalStorage<Attempt>();
+
+/**
+ * Code that outlives a handler belongs to no job, because it may go on to serve others.
+ * @internal
+ */
+export function currentAttempt(): Attempt | undefined {
+  const attempt = attemptStorage.getStore();
+  return attempt?.hasReturned ? undefined : attempt;
+}

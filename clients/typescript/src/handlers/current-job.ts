@@ -4,11 +4,20 @@ import { FermataError } from "../errors";
 import type { RunningJob } from "./running-job";
 
 /** @internal */
-export const currentJob = new AsyncLocalStorage<RunningJob>();
+export const jobStorage = new AsyncLocalStorage<RunningJob>();
+
+/**
+ * Like `currentAttempt`, it is undefined once the handler has returned.
+ * @internal
+ */
+export function currentJob(): RunningJob | undefined {
+  const job = jobStorage.getStore();
+  return job?.hasReturned ? undefined : job;
+}
 
 /** @internal */
 export function requireJob(caller: string): RunningJob {
-  const job = currentJob.getStore();
+  const job = currentJob();
   if (job) return job;
   throw new FermataError(`${caller} needs a running job; call it from a task or a handler`);
 }

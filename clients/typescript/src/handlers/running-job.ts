@@ -119,6 +119,11 @@ export class RunningJob<Params = AnyParams> {
     return this.#attempt?.traceparent;
   }
 
+  /** @internal */
+  get hasReturned(): boolean {
+    return this.#attempt?.hasReturned ?? false;
+  }
+
   /** The steps of its workflow that this one comes after, by node. They are read on first use. */
   get steps(): Promise<Record<string, Step>> {
     if (!this.#readSteps) return (this.#steps ??= Promise.resolve({}));
@@ -147,7 +152,7 @@ export class RunningJob<Params = AnyParams> {
    * @internal
    */
   addChild(event: string, readOptions: () => SpawnOptions): void {
-    if (this.#attempt?.hasReturned) {
+    if (this.hasReturned) {
       throw new FermataError(`job ${this.id} cannot spawn, because its handler has returned`);
     }
     this.#spawns ??= new Spawns(this.#attempt?.skipsDelays);
@@ -160,7 +165,7 @@ export class RunningJob<Params = AnyParams> {
    * loop is blocked, and does nothing once the handler has returned.
    */
   log(...values: unknown[]): void {
-    if (this.#attempt?.hasReturned) return;
+    if (this.hasReturned) return;
     const text = format(...values);
     if (this.#attempt) this.#attempt.listener.onLog(text);
     else for (const line of text.toWellFormed().split("\n")) this.logged.push(line);
@@ -171,7 +176,7 @@ export class RunningJob<Params = AnyParams> {
     checkCount("done", done);
     checkCount("total", total);
     if (!this.#attempt) this.reportedProgress = { done, total };
-    else if (!this.#attempt.hasReturned) this.#attempt.listener.onProgress(done, total);
+    else if (!this.hasReturned) this.#attempt.listener.onProgress(done, total);
   }
 
   /** Throws `JobStopped` once the job must stop. It also works while the event loop is blocked. */

@@ -1,10 +1,10 @@
 // Gives an uncaught exception or unhandled rejection to the job whose code has caused it.
-import { currentAttempt } from "./attempt";
+import { attemptStorage } from "./attempt";
 
 let workers = 0;
 
 function onUncaught(error: unknown, origin: NodeJS.UncaughtExceptionOrigin): void {
-  const attempt = currentAttempt.getStore();
+  const attempt = attemptStorage.getStore();
   attempt?.listener.onStrayError(error);
   // Unlike an exception, a rejection has interrupted no other code, so the process can go on.
   if (attempt && origin === "unhandledRejection") process.once("uncaughtException", () => {});

@@ -15,9 +15,9 @@ import { SIGNALS } from "../signals";
 import type { TaskRegistry } from "../tasks/registry";
 import { flush, post, type Reply, workerSource } from "../thread";
 import { now } from "../time";
-import { Attempt, currentAttempt } from "./attempt";
+import { Attempt, attemptStorage } from "./attempt";
 import { Children, isChildError } from "./children";
-import { currentJob } from "./current-job";
+import { jobStorage } from "./current-job";
 import { describe, guarded } from "./describe";
 import { IdleWatch } from "./idle";
 import { Logs } from "./logs";
@@ -238,7 +238,7 @@ export class Worker {
 
   /** An exit listener runs in the context of the code that has ended the process. */
   readonly #onExit = (code: number): void => {
-    const attempt = currentAttempt.getStore();
+    const attempt = attemptStorage.getStore();
     if (!attempt) return;
     // A supervisor would take code 0 for a drain, and might not restart the worker.
     if (code === 0) process.exitCode = 1;
@@ -310,7 +310,7 @@ export class Worker {
       job.check();
       const { handler } = this.#workload.handlers.get(event!)!;
       const value = await lender.run(() =>
-        currentAttempt.run(attempt, () => currentJob.run(job, handler, job)),
+        attemptStorage.run(attempt, () => jobStorage.run(job, handler, job)),
       );
       // A wrapper can hide that a handler is a generator, whose body has then not run.
       if (types.isGeneratorObject(value)) {

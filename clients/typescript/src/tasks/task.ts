@@ -1,6 +1,6 @@
 // The function that `Fermata.task` returns, and its methods.
 import { FermataError, shown } from "../errors";
-import { currentJob, requireJob } from "../handlers/current-job";
+import { currentJob, jobStorage, requireJob } from "../handlers/current-job";
 import { isHandler } from "../handlers/options";
 import { RunningJob } from "../handlers/running-job";
 import { SPAWN_OPTIONS, type SpawnOptions } from "../handlers/spawn";
@@ -100,9 +100,9 @@ export function createTask(definition: TaskDefinition, submitter: Submitter): Ta
         `invalid job: got ${shown(given)}, expected a RunningJob; options belong to submit()`,
       );
     }
-    let job = given instanceof RunningJob ? given : currentJob.getStore();
+    let job = given instanceof RunningJob ? given : currentJob();
     if (!job) madeUpJobs.add((job = new RunningJob({ event: name, params })));
-    return currentJob.run(job, handler, params, job);
+    return jobStorage.run(job, handler, params, job);
   };
   Object.defineProperty(call, "name", { value: name });
   definitions.set(call, definition);

@@ -49,10 +49,13 @@ def _wrap(cls: type, name: str, wrapper: Method) -> None:
     setattr(cls, name, call)
 
 
-def _capture(ends_with_job: bool) -> Origin:
+def _capture() -> Origin:
     lenders = tuple(map(_lending.Inherited, _lending.open_blocks()))
-    origin = _origin.current()
-    return Origin(origin.attempt, lenders, _options.defaults(), ends_with_job, origin.job)
+    return _origin.current()._replace(lenders=lenders, defaults=_options.defaults())
+
+
+def _thread_origin() -> Origin:
+    return _capture()._replace(outlasts_job=False, may_be_shared=True)
 
 
 class _Task:
@@ -72,7 +75,7 @@ class _Task:
 
 
 def _start(start: Method, thread: threading.Thread, /) -> Any:
-    task = _Task(_capture(ends_with_job=True), thread.run)
+    task = _Task(_thread_origin(), thread.run)
 
     def run() -> None:
         # The attribute is a reference cycle.
@@ -88,11 +91,12 @@ def _adopt_greenlet(greenlet: Any) -> None:
         return
     # Its spawner may have given it a copy of its own context.
     if _origin.variable not in (context := _green.context_of(greenlet)):
-        context.run(_origin.variable.set, _capture(ends_with_job=True))
+        context.run(_origin.variable.set, _thread_origin())
 
 
 def _submit(submit: Method, executor: object, function: Method, /, *args: Any, **kwargs: Any) -> Any:
-    return _outside_job(submit, executor, _Task(_capture(ends_with_job=False), function), *args, **kwargs)
+    task = _Task(_capture()._replace(outlasts_job=True), function)
+    return _outside_job(submit, executor, task, *args, **kwargs)
 
 
 def _submit_to_pool(submit: Method, pool: object, /, func: Method, *args: Any, **kwargs: Any) -> Any:

@@ -127,7 +127,8 @@ class _TaskFactory:
         )
 
     def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, /, **options: Any) -> Any:
-        attempt = _origin.current().attempt
+        # Not `current`, because a task that has outlived its job must not end the loop either.
+        attempt = _origin.variable.get().attempt
         if attempt is None or not asyncio.iscoroutine(coroutine):
             return self._inner(loop, coroutine, **options)
         attempt.has_subtasks = True

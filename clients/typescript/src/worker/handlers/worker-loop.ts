@@ -196,7 +196,7 @@ export class WorkerLoop {
 
   #leaveRequest(): ApiRequest {
     const { workerId, incarnation, acceptsStatus } = this.#polls;
-    // The cluster refunds what `take_next` has confirmed beyond these. Older nodes reject the field.
+    // The cluster refunds what `take_next` has confirmed beyond these. Format 7 has no such field.
     const holds = acceptsStatus ? this.#ledger.begun() : undefined;
     const body = JSON.stringify({ incarnation, holds });
     return { method: "POST", path: `${workerPath(workerId)}/leave`, body };
