@@ -1,6 +1,7 @@
 """What a worker and its job check by themselves. clients/tests runs workers against real nodes."""
 
 import asyncio
+import functools
 import queue
 import subprocess
 from unittest.mock import Mock
@@ -11,9 +12,9 @@ from conftest import wait_for
 
 from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
 from fermata_client._worker import options
+from fermata_client._worker.asyncio_tasks import AsyncioTasks
 from fermata_client._worker.errors import TRACEBACK_BYTES_MAX, describe
 from fermata_client._worker.handlers import Execution, Threads
-from fermata_client._worker.tasks import Tasks
 
 
 def handle(job): ...
@@ -165,13 +166,13 @@ def result_of(handler, executor):
     execution = Execution(RunningJob(), Mock(), ended.put)
 
     async def call():
-        executor({"test": handler}).start([execution], 1)
+        executor({"test": handler}).start([execution])
         return await asyncio.to_thread(ended.get, timeout=20)
 
     return asyncio.run(call()).result
 
 
-@pytest.mark.parametrize("executor", [Threads, Tasks])
+@pytest.mark.parametrize("executor", [Threads, AsyncioTasks])
 @pytest.mark.parametrize(
     ("handler", "line"),
     [
@@ -196,7 +197,7 @@ def test_handler_that_did_not_return_fails(executor, handler, line, caplog):
     assert "job test of event 'test' failed" in caplog.text
 
 
-@pytest.mark.parametrize("executor", [Threads, Tasks])
+@pytest.mark.parametrize("executor", [Threads, AsyncioTasks])
 @pytest.mark.parametrize("handler", [handle, raising(SystemExit), raising(SystemExit, 0)])
 def test_return_or_clean_exit_succeeds(executor, handler):
     assert result_of(handler, executor) == {"code": 0}
@@ -205,7 +206,7 @@ def test_return_or_clean_exit_succeeds(executor, handler):
 @pytest.mark.parametrize("handler", [lambda job: ahandle(job), lambda job: Awaitable()])
 def test_returned_awaitable_needs_an_event_loop(handler):
     assert "needs AsyncFermata" in result_of(handler, Threads)["description"]
-    assert result_of(handler, Tasks) == {"code": 0}
+    assert result_of(handler, AsyncioTasks) == {"code": 0}
 
 
 def test_coroutine_that_a_coroutine_returns_is_awaited():
@@ -215,7 +216,7 @@ def test_coroutine_that_a_coroutine_returns_is_awaited():
     async def handler(job):
         return work()
 
-    assert result_of(handler, Tasks)["description"].endswith("LookupError: ran")
+    assert result_of(handler, AsyncioTasks)["description"].endswith("LookupError: ran")
 
 
 def drained(node, handler):
@@ -261,3 +262,26 @@ def test_error_of_a_child_is_an_interruption_however_late_it_is_raised(node):
         raise RuntimeError("cleaned up") from subprocess.CalledProcessError(-15, "backup")
 
     assert drained(node, handler)["requeue"]
+
+
+def test_asyncio_worker_starts_threads_only_for_its_plain_functions():
+    async def main():
+        may_end, ended, running = asyncio.Event(), asyncio.Queue(), asyncio.get_running_loop()
+        threads = Threads({"plain": lambda _: None})
+        executor = AsyncioTasks({"coroutine": lambda _: may_end.wait()}, threads)
+
+        def start(*events):
+            on_end = functools.partial(running.call_soon_threadsafe, ended.put_nowait)
+            executor.start([Execution(RunningJob(event=event), Mock(), on_end) for event in events])
+
+        start(*["coroutine"] * 20)
+        for _ in range(3):
+            start("plain")
+            await ended.get()
+        assert threads._threads == 1
+        may_end.set()
+        for _ in range(20):
+            await ended.get()
+        await executor.close()
+
+    asyncio.run(main())

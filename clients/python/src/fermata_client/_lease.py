@@ -416,7 +416,7 @@ class Lease:
         has_warned = False
         while True:
             try:
-                answer = await self.cluster.sender.send(call)
+                renewed = await self.cluster.sender.send(call)
                 break
             except FermataError as error:
                 if self._report:
@@ -436,7 +436,7 @@ class Lease:
                     self._usable_until = self._usable_end()
                     log.warning("cannot renew permit %s: %s", self.id, error)
             await asyncio.sleep(min(1, lease / 10))
-        if self._attempt and not self.loss() and answer.get("cancel"):
+        if self._attempt and not self.loss() and renewed.get("cancel"):
             self._loss = "its job was cancelled"
         self._renewing = None
         self._note_renewal(call.sent_at)

@@ -12,11 +12,11 @@ from .._running_job import RunningJob
 from .._runtime import log, loop, spawn
 from .._strict import strict
 from . import descendants, propagation, signals, task_handlers
+from .asyncio_tasks import AsyncioTasks
 from .handlers import Executor, Threads
 from .idle import IdleWait
 from .options import Settings
 from .registration import prepare_test_node
-from .tasks import Tasks
 from .worker_loop import WorkerLoop
 
 J = TypeVar("J", Job[Any], AsyncJob[Any])
@@ -159,8 +159,8 @@ class AsyncWorker(_Worker):
 
     def _executor(self) -> Executor:
         if not (tasks := self._settings.tasks):
-            return Tasks(self._settings.handlers)
-        return Tasks(task_handlers.for_event_loop(tasks), Threads(task_handlers.for_threads(tasks)))
+            return AsyncioTasks(self._settings.handlers)
+        return AsyncioTasks(task_handlers.for_event_loop(tasks), Threads(task_handlers.for_threads(tasks)))
 
     async def _run(self, until: _Wait | None) -> None:
         with self._running():

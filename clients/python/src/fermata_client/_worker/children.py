@@ -27,7 +27,7 @@ else:
         return resource.getrusage(resource.RUSAGE_CHILDREN)
 
 
-class Children:
+class ChildProcesses:
     def __init__(self) -> None:
         self.reset()
 

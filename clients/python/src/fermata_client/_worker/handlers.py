@@ -182,8 +182,7 @@ class Executor:
     def open(self) -> None:
         """Precedes the first job."""
 
-    def start(self, executions: list[Execution], running: int) -> None:
-        """`running` includes these."""
+    def start(self, executions: list[Execution]) -> None:
         raise NotImplementedError
 
     def kill(self, execution: Execution) -> bool:
@@ -206,13 +205,15 @@ class Threads(Executor):
         self._hub = _green.current_hub()
         self._queue: queue.SimpleQueue[Execution | None] = queue.SimpleQueue()
         self._threads = 0
+        self._running: list[Execution] = []
 
-    def start(self, executions: list[Execution], running: int) -> None:
+    def start(self, executions: list[Execution]) -> None:
         if self._hub:
             for execution in executions:
                 self._hub.spawn(functools.partial(self._context.copy().run, self._call, execution))
             return
-        while self._threads < running:
+        self._running = [it for it in self._running if not it.attempt.has_ended] + executions
+        while self._threads < len(self._running):
             # Not a pool of `concurrent.futures`, which would wait at exit for a handler that hangs.
             threading.Thread(target=self._serve, name=f"fermata-job-{self._threads}", daemon=True).start()
             self._threads += 1

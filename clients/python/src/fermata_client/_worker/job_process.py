@@ -22,7 +22,7 @@ from .._call import Json
 from .._cluster import Cluster
 from .._runtime import loop, now
 from . import descendants, inherited, signals
-from .children import WINDOW_S, Children
+from .children import WINDOW_S, ChildProcesses
 from .fork_server import flush_output
 from .handlers import Execution, Handlers, Threads
 from .shared_output import SharedOutput, map_file
@@ -79,7 +79,7 @@ class JobProcess:
         self._connection, self._cluster, self._lease = connection, cluster, lease
         self._memory = map_file(output_fd)
         self._threads = Threads(handlers)
-        self._children = Children()
+        self._child_processes = ChildProcesses()
         self._execution: Execution | None = None
         self._pid = os.getpid()
         self._sending = threading.Lock()
@@ -107,7 +107,7 @@ class JobProcess:
         """Returns if a job still runs at the end of the lease, and raises once the worker has gone."""
         while True:
             while self._execution and not self._connection.poll(min(WINDOW_S, self._lease.exit_at() - now())):
-                self._children.observe()
+                self._child_processes.observe()
                 if self._execution and now() >= self._lease.exit_at():
                     return
             message = self._connection.recv()
@@ -123,13 +123,13 @@ class JobProcess:
         execution.attempt.on_report = lambda: self._send(execution, Reported(execution.job.reported))
         execution.attempt.on_job_wait = lambda: self._send(execution, Waiting(execution.attempt.job_waits))
         self._execution = execution
-        self._children.reset()
-        self._threads.start([execution], 1)
+        self._child_processes.reset()
+        self._threads.start([execution])
 
     def _on_end(self, execution: Execution) -> None:
         attempt, result = execution.attempt, execution.result
         has_child_error = bool(result["code"]) and (
-            execution.has_child_error or self._children.has_one_just_ended()
+            execution.has_child_error or self._child_processes.has_one_just_ended()
         )
         is_cut_short = attempt.stop_reason or attempt.is_interrupted or result["code"]
         must_be_killed = bool(is_cut_short and descendants.find(self._pid))

@@ -1,6 +1,6 @@
 """Adds to a worker's polls the output that someone reads, and the progress of its running jobs.
 
-The leader does all the timing: it asks with `follow`, and the next poll answers.
+The leader does all the timing: it asks with `follow`, and the next poll has the output.
 """
 
 import math

@@ -54,7 +54,7 @@ class Processes(Executor):
         for _ in range(self._settings.max_jobs):
             self._add_child()
 
-    def start(self, executions: list[Execution], running: int) -> None:
+    def start(self, executions: list[Execution]) -> None:
         for execution in executions:
             if not self._idle:
                 self._add_child()

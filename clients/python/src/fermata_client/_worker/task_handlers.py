@@ -8,8 +8,8 @@ from typing import Any
 
 from .._running_job import RunningJob
 from .._tasks.declaration import Declaration
+from .asyncio_tasks import run_alone
 from .handlers import Handlers, is_awaitable
-from .tasks import run_alone
 
 
 def for_threads(tasks: Iterable[Declaration]) -> Handlers:

@@ -19,7 +19,7 @@ from .._sender import Sender
 from .._spawned import without_delay
 from . import shutdown
 from .admission import BLOCKED_S, Admission
-from .children import WINDOW_S, Children
+from .children import WINDOW_S, ChildProcesses
 from .errors import one_line
 from .handlers import CODE_INTERRUPTED, Execution, Executor
 from .ledger import Key, Ledger, key_of, references
@@ -60,7 +60,7 @@ class WorkerLoop:
         """Those of the last start that still run."""
         self._linger_ends = -math.inf
         self._failure: str | None = None
-        self._children = Children()
+        self._child_processes = ChildProcesses()
         self._orphans = Orphans()
         self._stall = Stall(settings.max_jobs)
         self._at_risk: dict[Execution, dict[int, int]] = {}
@@ -166,7 +166,7 @@ class WorkerLoop:
         while True:
             if polls.error:
                 self.stop(str(polls.error))
-            self._children.observe()
+            self._child_processes.observe()
             self._stall.observe(ledger.running.values(), now())
             next_at = min(self._enforce_deadlines(), self._ledger.release_withheld(now()))
             next_at = min(next_at, self._admission.update(polls.can_report_busy(), bool(self._grace_ends)))
@@ -263,7 +263,7 @@ class WorkerLoop:
                 self._on_offer(offer, traces.get(offer["job"]), started)
         if started:
             self._last_started, self._linger_ends = set(started), now() + self._executor.linger_s
-            self._executor.start(started, len(self._ledger.running))
+            self._executor.start(started)
             self._admission.note_start(len(started) - admitted)
         # The cluster holds a long poll back while it has only the same offers.
         return any(changes) or bool(response["launches"])
@@ -414,7 +414,7 @@ class WorkerLoop:
             self._interrupt(key)
 
     def _suspects_child(self, execution: Execution) -> bool:
-        return execution.has_child_error or self._children.has_one_just_ended()
+        return execution.has_child_error or self._child_processes.has_one_just_ended()
 
     def _interrupt(self, key: Key) -> None:
         if key in self._outside_retry_on:

@@ -17,7 +17,7 @@ from . import descendants, django
 from .handlers import Execution, Executor, Handlers, Threads, exit_child, is_awaitable
 
 
-class Tasks(Executor):
+class AsyncioTasks(Executor):
     def __init__(self, handlers: Handlers, threads: Threads | None = None) -> None:
         """`threads` runs the events that `handlers` lacks."""
         self._handlers, self._threads = handlers, threads
@@ -32,9 +32,9 @@ class Tasks(Executor):
         if not isinstance(self._loop.get_task_factory(), _TaskFactory):
             self._loop.set_task_factory(_TaskFactory(self._loop.get_task_factory()))
 
-    def start(self, executions: list[Execution], running: int) -> None:
+    def start(self, executions: list[Execution]) -> None:
         if self._threads and (plain := [it for it in executions if it.job.event not in self._handlers]):
-            self._threads.start(plain, running)
+            self._threads.start(plain)
             executions = [it for it in executions if it.job.event in self._handlers]
         self._loop.call_soon_threadsafe(self._create, executions, context=self._context)
 
