@@ -8,7 +8,7 @@ import { pick } from "./json";
 import { clusterView, type ErrorData, type Operations, type Post } from "./protocol";
 import { begin, ifAlone, relay } from "./thread";
 import { now } from "./time";
-import { type Answer, submitOutcome, takeOutcome } from "./worker/answer";
+import { type ApiResponse, submitOutcome, takeOutcome } from "./worker/api-response";
 import { batchBody, batchPreferences, needsOwnRoute } from "./worker/post";
 
 type Resumption = "resumeTake" | "resumeSubmit";
@@ -16,7 +16,7 @@ type Outcome<K extends Resumption> = Operations[K][1];
 
 interface CallType<K extends Resumption> {
   resumption: K;
-  outcomeOf: (answer: Answer) => Outcome<K>;
+  outcomeOf: (response: ApiResponse) => Outcome<K>;
   failed: (error: ErrorData) => Outcome<K>;
 }
 
@@ -77,8 +77,8 @@ function send<K extends Resumption>(
     if (response instanceof Error) return relay(handOver(), messageOf(response));
     const isSameCluster = clusterView((name) => response.headers.get(name)) === route.view;
     if (!isSameCluster) http.close();
-    const answer = isSameCluster && operation === undefined && usualAnswer(response);
-    if (answer) resolve(type.outcomeOf(answer));
+    const usual = isSameCluster && operation === undefined && usualResponse(response);
+    if (usual) resolve(type.outcomeOf(usual));
     else relay(handOver(), response);
   };
   const headers = `${route.headers}prefer: ${batchPreferences(post.hasChosenId === true)}\r\n`;
@@ -86,9 +86,9 @@ function send<K extends Resumption>(
   http.send(request, { onLate: handOver, onEnd });
 }
 
-/** Returns the answer if it is a success or the refusal of a limit. */
-function usualAnswer({ status, text }: RawResponse): Answer | undefined {
+/** Returns the response to the batch's only item, if it is a success or the refusal of a limit. */
+function usualResponse({ status, text }: RawResponse): ApiResponse | undefined {
   if (status !== 200) return undefined;
-  const answer = pick(parseResponse(text), "responses", "0") as Answer | undefined;
-  return [200, 201, 429].includes(answer?.status ?? 0) ? answer : undefined;
+  const response = pick(parseResponse(text), "responses", "0") as ApiResponse | undefined;
+  return [200, 201, 429].includes(response?.status ?? 0) ? response : undefined;
 }

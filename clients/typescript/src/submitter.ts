@@ -8,7 +8,7 @@ import { checkSubmitOptions, encodeSubmission, Job, type SubmitOptions } from ".
 import { decodeError, isFailed } from "./protocol";
 import type { Session } from "./session";
 import type { TaskRegistry } from "./tasks/registry";
-import { briefJob } from "./worker/answer";
+import { briefJob } from "./worker/api-response";
 
 /** One job. A repeat has the same ID, so it cannot make a second one. */
 interface Submission {

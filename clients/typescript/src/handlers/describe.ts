@@ -2,7 +2,7 @@
 import { inspect, types } from "node:util";
 import { messageOf } from "../errors";
 import { pick } from "../json";
-import { CAUSES_MAX } from "./children";
+import { CAUSES_MAX } from "./child-processes";
 
 const DESCRIPTION_BYTES_MAX = 4096;
 const SUMMARY_LENGTH_MAX = 500;

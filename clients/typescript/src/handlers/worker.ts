@@ -16,7 +16,7 @@ import type { TaskRegistry } from "../tasks/registry";
 import { flush, post, type Reply, workerSource } from "../thread";
 import { now } from "../time";
 import { Attempt, attemptStorage } from "./attempt";
-import { Children, isChildError } from "./children";
+import { ChildProcesses, isChildError } from "./child-processes";
 import { jobStorage } from "./current-job";
 import { describe, guarded } from "./describe";
 import { IdleWatch } from "./idle";
@@ -56,7 +56,7 @@ export class Worker {
   readonly #workload: Workload;
   readonly #settings: WorkerSettings;
   readonly #stopState = new SharedStopState();
-  readonly #children = new Children();
+  readonly #childProcesses = new ChildProcesses();
   readonly #calls = new Map<number, Call>();
   readonly #logs = new Logs((call, memory) => postNow(["log", this.#id!, call, memory]));
   readonly #waiting: WaitingHandlers;
@@ -192,7 +192,7 @@ export class Worker {
         for (const signal of SIGNALS) process.prependListener(signal, onSignal);
         // Before the listener that lets the worker thread report.
         process.prependListener("exit", this.#onExit);
-        process.on("SIGCHLD", this.#children.onEnd);
+        process.on("SIGCHLD", this.#childProcesses.onEnd);
         void until?.(ended.signal)
           .catch((error: Error) => (waitError = error))
           .then(() => this.drain());
@@ -204,7 +204,7 @@ export class Worker {
       for (const signal of SIGNALS) process.off(signal, onSignal);
       endMonitor();
       process.off("exit", this.#onExit);
-      process.off("SIGCHLD", this.#children.onEnd);
+      process.off("SIGCHLD", this.#childProcesses.onEnd);
       // Some are left only if the worker thread has failed.
       for (const { attempt } of this.#calls.values()) attempt.stop("lease");
     }
@@ -339,7 +339,7 @@ export class Worker {
     if (
       !cause &&
       result.code !== 0 &&
-      (hasChildError || (await this.#children.hasOneJustEnded()))
+      (hasChildError || (await this.#childProcesses.hasOneJustEnded()))
     ) {
       cause = "child";
     }

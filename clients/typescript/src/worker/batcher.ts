@@ -2,7 +2,7 @@
 import { pick } from "../json";
 import type { Post } from "../protocol";
 import { now } from "../time";
-import { type Answer, isFinal, rejection } from "./answer";
+import { type ApiResponse, isFinal, rejection } from "./api-response";
 import { batchBody, batchPreferences, GENERATED_IDS, ITEM_LENGTH_MAX, needsOwnRoute } from "./post";
 import type { Sender, SentRequest } from "./sender";
 import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
@@ -44,7 +44,7 @@ interface Item {
   post: Post;
   options: PostOptions;
   began: number;
-  resolve: (answer: Answer) => void;
+  resolve: (response: ApiResponse) => void;
   reject: (error: unknown) => void;
   retry: Retry | undefined;
   /** Set once a whole batch with this item was rejected. */
@@ -70,7 +70,7 @@ export class Batcher {
   }
 
   /** Repeats a request until it gets a final response. */
-  send(post: Post, options: PostOptions = {}): Promise<Answer> {
+  send(post: Post, options: PostOptions = {}): Promise<ApiResponse> {
     return new Promise((resolve, reject) => {
       options.signal?.onAbort(reject);
       this.add(post, options, resolve, reject);
@@ -89,7 +89,7 @@ export class Batcher {
   }
 
   /** Like `send`, for a request whose first attempt the application's thread has sent. */
-  resume(post: Post, sent: SentRequest, signal: Signal): Promise<Answer> {
+  resume(post: Post, sent: SentRequest, signal: Signal): Promise<ApiResponse> {
     return new Promise((resolve, reject) => {
       signal.onAbort(reject);
       this.#sender.throwIfReplaced(sent.epoch);
@@ -103,7 +103,7 @@ export class Batcher {
     });
   }
 
-  #sendAlone(post: Post, { delivery, follows, ...options }: PostOptions): Promise<Answer> {
+  #sendAlone(post: Post, { delivery, follows, ...options }: PostOptions): Promise<ApiResponse> {
     const epoch = (follows ?? delivery)?.epoch;
     const onSent = delivery && (() => (delivery.wasSent = true));
     const prefer = post.hasChosenId ? undefined : GENERATED_IDS;
@@ -195,14 +195,14 @@ export class Batcher {
     makeRoom();
   }
 
-  #distribute(items: Item[], answer: Answer, url: string): void {
+  #distribute(items: Item[], response: ApiResponse, url: string): void {
     this.#failures = 0;
-    const { sentAt } = answer;
-    const responses = pick(answer.body, "responses") as (Answer | null)[];
+    const { sentAt } = response;
+    const responses = pick(response.body, "responses") as (ApiResponse | null)[];
     if (!Array.isArray(responses) || responses.length !== items.length) {
-      if (answer.status === 400 || answer.status === 413) return this.#isolate(items);
+      if (response.status === 400 || response.status === 413) return this.#isolate(items);
       // A 2xx without the items' responses counts as a failure.
-      const whole = answer.status < 300 ? { ...answer, body: undefined } : answer;
+      const whole = response.status < 300 ? { ...response, body: undefined } : response;
       return items.forEach((item) => item.resolve(whole));
     }
     const failed: Item[] = [];

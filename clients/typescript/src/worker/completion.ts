@@ -11,7 +11,7 @@ import {
   type TenantChoice,
   tenantFields,
 } from "../protocol";
-import { bodyOf } from "./answer";
+import { bodyOf } from "./api-response";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { hasEnded } from "./renewal";

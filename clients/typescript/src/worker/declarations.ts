@@ -1,7 +1,7 @@
 // Sends each declaration of a quota once for all the calls that wait for it.
 import { quotaPath, type StoredQuota } from "../protocol";
 import { now } from "../time";
-import { bodyOf } from "./answer";
+import { bodyOf } from "./api-response";
 import { FAILOVER_MS } from "./retry";
 import type { Sender } from "./sender";
 import type { Signal } from "./signal";
@@ -34,7 +34,9 @@ export class Declarations {
     if (!stored) {
       stored = this.sender
         .send({ method: "POST", path, body })
-        .then((answer) => ({ usage: { warnings: bodyOf<StoredQuota>(answer).usage?.warnings } }))
+        .then((response) => ({
+          usage: { warnings: bodyOf<StoredQuota>(response).usage?.warnings },
+        }))
         .finally(() => this.#inFlight.delete(key));
       this.#inFlight.set(key, stored);
     }

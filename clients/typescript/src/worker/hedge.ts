@@ -6,12 +6,12 @@
 // A rejection stores nothing, so the other open request may still be applied. Its response then decides.
 import { pick } from "../json";
 import { now } from "../time";
-import { type Answer, isFinal } from "./answer";
+import { type ApiResponse, isFinal } from "./api-response";
 import type { HttpResponse } from "./http";
 import { PAUSE_MS_MAX } from "./retry";
 import { ABORTED, Signal } from "./signal";
 
-type Result = Pick<Answer, "status" | "body">;
+type Result = Pick<ApiResponse, "status" | "body">;
 
 const UNKNOWN: Result = {
   status: 503,

@@ -11,7 +11,7 @@ import { ApiError, messageOf, QueueFull, QuotaTimeout, Unavailable } from "../er
 import { decodeError, jobPath } from "../protocol";
 import type { Cost, Grant, JobView, PackedReport, PresetCost, Report } from "../protocol";
 import { now } from "../time";
-import { type Answer, bodyOf, isSuccess, rejection } from "./answer";
+import { type ApiResponse, bodyOf, isSuccess, rejection } from "./api-response";
 import type { Cluster } from "./cluster";
 import { Completion, successPost } from "./completion";
 import { groupOf, type Ticket } from "./line";
@@ -55,11 +55,11 @@ export class Lease {
       Boolean(ticket),
     ));
     submission.first = this.#send(submission, signal, began);
-    return submission.first.then((answer) => {
-      const job = answer.body as JobView;
-      if (!isSuccess(answer) || job.state !== "active" || job.cancel || signal.reason)
+    return submission.first.then((response) => {
+      const job = response.body as JobView;
+      if (!isSuccess(response) || job.state !== "active" || job.cancel || signal.reason)
         return wait();
-      submission.renewal.renewed(answer.sentAt);
+      submission.renewal.renewed(response.sentAt);
       if (!submission.renewal.isFresh) return wait();
       submission.first = undefined;
       ticket?.line.finish(ticket);
@@ -130,7 +130,7 @@ export class Lease {
       successPost(id, job.attempt, report),
       { persistMs: this.#demand.leaseS * 1000, follows: delivery },
       // A completion is safe to repeat, and the repeat handles any other response.
-      (answer) => (isSuccess(answer) && (answer.body as JobView).ended_at ? done() : end()),
+      (response) => (isSuccess(response) && (response.body as JobView).ended_at ? done() : end()),
       (error) => done(messageOf(error)),
     );
   }
@@ -189,7 +189,7 @@ export class Lease {
       if (error instanceof QuotaTimeout) {
         error.message = `quota "${this.#demand.quota}" granted no permit: ${error.message}`;
       }
-      let isAnswered = !submission;
+      let hasResponse = !submission;
       if ((submission?.delivery.wasSent || submission?.delivery.batch) && !isRefused) {
         const withdrawn = this.#completion(submission)
           .withdraw()
@@ -198,13 +198,13 @@ export class Lease {
             () => false,
           );
         if (error instanceof Unavailable) track(withdrawn);
-        else isAnswered = await briefly(withdrawn, false, WITHDRAWAL_WAIT_MS);
+        else hasResponse = await briefly(withdrawn, false, WITHDRAWAL_WAIT_MS);
       }
       const { quota } = this.#demand;
       const wasAccepted = Boolean(submission?.wasQueued || submission?.job);
       const cause =
         error === TIMED_OUT
-          ? await this.#cluster.timeoutError(quota, isAnswered, wasAccepted)
+          ? await this.#cluster.timeoutError(quota, hasResponse, wasAccepted)
           : error;
       throw submission?.timeoutChecks ? submission.timeoutChecks.explained(quota, cause) : cause;
     }
@@ -263,12 +263,12 @@ export class Lease {
     const body = JSON.stringify({ attempt: job.attempt });
     const post = { path: `${jobPath(submission.id)}/started`, body };
     try {
-      const answer = await this.#cluster.releases.send(post, {
+      const response = await this.#cluster.releases.send(post, {
         signal,
         follows: submission.delivery,
       });
-      const confirmed = bodyOf<Partial<JobView>>(answer);
-      submission.renewal.renewed(answer.sentAt);
+      const confirmed = bodyOf<Partial<JobView>>(response);
+      submission.renewal.renewed(response.sentAt);
       return { ...job, ...confirmed };
     } catch (error) {
       if (!hasEnded(error)) throw error;
@@ -288,7 +288,7 @@ export class Lease {
     return (submission.job ? undefined : submission.explainedBy) ?? this.#demand.deadline;
   }
 
-  #send(submission: Submission, signal: Signal, began: number): Promise<Answer> {
+  #send(submission: Submission, signal: Signal, began: number): Promise<ApiResponse> {
     const { body, delivery } = submission;
     let end = this.#demand.waits ? this.#deadline(submission) : Infinity;
     if (end < Infinity) {
@@ -313,12 +313,12 @@ export class Lease {
     for (let retryAfterMs: number | undefined; ;) {
       const sent = submission.first ?? this.#send(submission, signal, began);
       submission.first = undefined;
-      const answer = await sent;
-      if (answer.status === 429 && retryAfterMs) {
-        throw decodeError({ ...rejection(answer.status, answer.body), retryAfterMs });
+      const response = await sent;
+      if (response.status === 429 && retryAfterMs) {
+        throw decodeError({ ...rejection(response.status, response.body), retryAfterMs });
       }
-      const submitted = bodyOf<JobView>(answer);
-      submission.renewal.renewed(answer.sentAt);
+      const submitted = bodyOf<JobView>(response);
+      submission.renewal.renewed(response.sentAt);
       if (submitted.state !== "queued" && submitted.state !== "delayed") return submitted;
       submission.wasQueued = true;
       onQueued?.();

@@ -17,7 +17,7 @@ import type {
 } from "../protocol";
 import { Table } from "../table";
 import { alignClock } from "../time";
-import { bodyOf, submitOutcome, takeOutcome } from "./answer";
+import { bodyOf, submitOutcome, takeOutcome } from "./api-response";
 import { Cluster } from "./cluster";
 import { ForcedExit } from "./handlers/forced-exit";
 import { WorkerLoop } from "./handlers/worker-loop";

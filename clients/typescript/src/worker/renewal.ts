@@ -3,7 +3,7 @@ import { ApiError } from "../errors";
 import { jobPath, type JobView } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
-import { bodyOf } from "./answer";
+import { bodyOf } from "./api-response";
 import type { Batcher, Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { RESPONSE_MS } from "./retry";
@@ -204,9 +204,9 @@ export class Renewal {
       const attempt = this.#attempt;
       try {
         const body = JSON.stringify({ attempt });
-        const answer = await this.#schedule.batcher.send({ path, body }, options);
-        if (bodyOf<{ cancel?: boolean }>(answer).cancel) this.lose("its job was cancelled");
-        this.renewed(answer.sentAt);
+        const response = await this.#schedule.batcher.send({ path, body }, options);
+        if (bodyOf<{ cancel?: boolean }>(response).cancel) this.lose("its job was cancelled");
+        this.renewed(response.sentAt);
         break;
       } catch (error) {
         if (this.#cluster.isReplaced(this.#submission.epoch))

@@ -13,7 +13,7 @@ import {
 } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
-import { type Answer, isFinal, rejection } from "./answer";
+import { type ApiResponse, isFinal, rejection } from "./api-response";
 import { hedged } from "./hedge";
 import { Http, type HttpResponse } from "./http";
 import { Nodes } from "./nodes";
@@ -137,7 +137,7 @@ export class Sender {
   }
 
   /** Repeats a request on its own route until it gets a final response. */
-  send(request: ApiRequest, options: SendOptions = {}): Promise<Answer> {
+  send(request: ApiRequest, options: SendOptions = {}): Promise<ApiResponse> {
     const { signal = new Signal(), persistMs, began = now() } = options;
     return this.#lone.run(signal, async () => {
       const retry = this.begin(began, persistMs, now());
@@ -160,11 +160,11 @@ export class Sender {
     return this.outage ? this.outage.guard(quotaPath, signal, call) : call();
   }
 
-  /** The error for a wait that ran out. `isAnswered` is whether the withdrawal got a response. */
-  async timeoutError(quota: string, isAnswered: boolean, wasQueued = true): Promise<FermataError> {
+  /** The error for a wait that ran out. `hasResponse` is whether the withdrawal got a response. */
+  async timeoutError(quota: string, hasResponse: boolean, wasQueued = true): Promise<FermataError> {
     await this.#awaitRecovery();
     if (this.#failure) return this.unavailable();
-    const isSilent = !isAnswered && (!wasQueued || this.#respondedAt < now() - RESPONSE_MS);
+    const isSilent = !hasResponse && (!wasQueued || this.#respondedAt < now() - RESPONSE_MS);
     if (isSilent) return new Unavailable(TIMEOUT_FIRST);
     return new QuotaTimeout(`quota "${quota}" had no room before the timeout`);
   }
@@ -215,7 +215,7 @@ export class Sender {
   async attempt(
     request: ApiRequest,
     { signal, responseMs = RESPONSE_MS, isLongPoll, onSent, hedgedMs, sent }: AttemptOptions,
-  ): Promise<(Answer & { url: string; epoch: number }) | Failure> {
+  ): Promise<(ApiResponse & { url: string; epoch: number }) | Failure> {
     const attempt: Attempt = {
       url: sent?.url ?? this.#nodes.current,
       sentAt: sent?.sentAt ?? now(),

@@ -1,7 +1,7 @@
 // Builds the submission of a permit's job.
 import { type Cost, type JobView, submissionTenantFields, type PermitDemand } from "../protocol";
 import { now } from "../time";
-import type { Answer } from "./answer";
+import type { ApiResponse } from "./api-response";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { TimeoutChecks } from "./early-timeout";
@@ -28,7 +28,7 @@ export interface Submission {
   body: string;
   renewal: Renewal;
   /** The first request, until the wait takes its result. */
-  first: Promise<Answer> | undefined;
+  first: Promise<ApiResponse> | undefined;
   timeoutChecks: TimeoutChecks | undefined;
   /** When to give up, if the cluster should report the timeout before that. */
   explainedBy?: number;

@@ -1,7 +1,7 @@
 // Submits the jobs of one tick. Each outcome is reported as soon as it is known.
 import { encodeError, type Outcomes } from "../protocol";
 import { now } from "../time";
-import { submitOutcome } from "./answer";
+import { submitOutcome } from "./api-response";
 import type { Cluster } from "./cluster";
 import { submission } from "./post";
 
@@ -22,7 +22,7 @@ export function submit(
       cluster.calls.add(
         submission(body, chosen.has(at)),
         options,
-        (answer) => settle(at, submitOutcome(answer)),
+        (response) => settle(at, submitOutcome(response)),
         (error) => settle(at, { error: encodeError(error) }),
       ),
     );

@@ -2,7 +2,7 @@
 import { pick } from "../json";
 import { encodeError, type Outcomes, type RateLeft } from "../protocol";
 import { now } from "../time";
-import { type Answer, isSuccess, rateOf, rejection } from "./answer";
+import { type ApiResponse, isSuccess, rateOf, rejection } from "./api-response";
 import type { PostOptions } from "./batcher";
 import type { Cluster } from "./cluster";
 import { keyed } from "./post";
@@ -93,12 +93,12 @@ export class TakeRequests<T extends Take> {
       tenant_inherited: this.shared.isInherited || undefined,
       priority: this.shared.priority,
     };
-    this.#post(takes, body, takes.length, (answer) => {
-      const { failures, rates } = (answer.body ?? {}) as Partial<ListResults>;
+    this.#post(takes, body, takes.length, (response) => {
+      const { failures, rates } = (response.body ?? {}) as Partial<ListResults>;
       if (!Array.isArray(failures) || !rates) {
         // One unreadable take, or a proxy's size limit, must not fail the others.
-        if (answer.status === 400 || answer.status === 413) return this.send(takes, false);
-        return this.#reportAll(takes, [rejection(answer.status, answer.body)]);
+        if (response.status === 400 || response.status === 413) return this.send(takes, false);
+        return this.#reportAll(takes, [rejection(response.status, response.body)]);
       }
       let failed = 0;
       takes.forEach((take, at) => {
@@ -124,12 +124,12 @@ export class TakeRequests<T extends Take> {
       tenant_inherited: this.shared.isInherited || undefined,
       priority: this.shared.priority,
     };
-    this.#post(takes, body, 1, (answer) => {
-      const granted = grantedOf(answer, count);
-      const rate = rateOf(answer);
+    this.#post(takes, body, 1, (response) => {
+      const granted = grantedOf(response, count);
+      const rate = rateOf(response);
       if (granted === count) return this.#reportAll(takes, [undefined, rate]);
       if (granted === 0)
-        return this.#reportAll(takes, [rejection(answer.status, answer.body), rate]);
+        return this.#reportAll(takes, [rejection(response.status, response.body), rate]);
       const rest = singles(takes);
       this.#reportAll(rest.splice(0, granted), [undefined, rate]);
       // The others ask again, to get their denial. Against a rate that keeps refilling, a group
@@ -145,10 +145,15 @@ export class TakeRequests<T extends Take> {
       : undefined;
   }
 
-  #post(takes: T[], body: object, weight: number, onAnswer: (answer: Answer) => void): void {
+  #post(
+    takes: T[],
+    body: object,
+    weight: number,
+    onResponse: (response: ApiResponse) => void,
+  ): void {
     const post = keyed(this.shared.path, JSON.stringify(body));
     post.weight = weight;
-    this.cluster.calls.add(post, this.#options, onAnswer, (error) => {
+    this.cluster.calls.add(post, this.#options, onResponse, (error) => {
       this.cluster.outage?.callFailed(error);
       this.#reportAll(takes, [encodeError(error)]);
     });
@@ -181,8 +186,8 @@ function chunks<T>(items: T[], size: number): T[][] {
 }
 
 /** Returns 0 for an error, and for a response that makes no sense. */
-function grantedOf(answer: Answer, count: number): number {
-  if (!isSuccess(answer)) return 0;
-  const granted = count === 1 ? 1 : (pick(answer.body, "granted") as number);
+function grantedOf(response: ApiResponse, count: number): number {
+  if (!isSuccess(response)) return 0;
+  const granted = count === 1 ? 1 : (pick(response.body, "granted") as number);
   return Number.isInteger(granted) && granted > 0 && granted <= count ? granted : 0;
 }

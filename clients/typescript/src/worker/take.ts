@@ -3,7 +3,7 @@ import { ApiError, FermataError, Unavailable } from "../errors";
 import { pick } from "../json";
 import { type Demand, type JobView, quotaPath, takeBody } from "../protocol";
 import { now } from "../time";
-import { type Answer, bodyOf } from "./answer";
+import { type ApiResponse, bodyOf } from "./api-response";
 import type { Delivery } from "./batcher";
 import type { Cluster } from "./cluster";
 import { groupOf } from "./line";
@@ -40,15 +40,15 @@ export async function take(
       const timeoutS = Math.min(Math.ceil((deadline - now()) / 1000), WAIT_S_MAX);
       if (timeoutS <= 0) throw TIMED_OUT;
       const path = onQueued ? `${post.path}?timeout_s=${timeoutS}` : post.path;
-      const answer = await cluster.calls.send({ ...post, path }, { signal, began, delivery });
-      if (answer.status === 429 && (!onQueued || pick(answer.body, "code") === "queue_full")) {
+      const response = await cluster.calls.send({ ...post, path }, { signal, began, delivery });
+      if (response.status === 429 && (!onQueued || pick(response.body, "code") === "queue_full")) {
         // It waits in this process again, with nothing to withdraw.
         post = keyed(post.path, post.body);
         delivery.wasSent = false;
         delivery.epoch = undefined;
       }
-      const { id } = bodyOf<JobView>(answer);
-      if (answer.status !== 202) return;
+      const { id } = bodyOf<JobView>(response);
+      if (response.status !== 202) return;
       wasQueued = true;
       onQueued?.();
       const job = await waiting.queued(id, cluster.watch().wait(id, "end", signal));
@@ -60,8 +60,8 @@ export async function take(
       // The repeat waits again, or gets the error.
     }
   };
-  const failureOf = (answer: Promise<Answer>) =>
-    answer.then(bodyOf).then(
+  const failureOf = (sent: Promise<ApiResponse>) =>
+    sent.then(bodyOf).then(
       () => undefined,
       (error: Error) => error,
     );

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import { ApiError } from "../errors";
 import { type PresetCost, type Cost, type Demand, MONEY, quotaPath } from "../protocol";
 import { now } from "../time";
-import { bodyOf } from "./answer";
+import { bodyOf } from "./api-response";
 import type { Sender } from "./sender";
 import { Signal } from "./signal";
 import { CLEANUP_MS, until } from "./tasks";
@@ -94,8 +94,8 @@ export class Definitions {
 
   async read(quota: string, signal?: Signal): Promise<Definition> {
     const get = (path: string) => this.#sender.send({ method: "GET", path }, { signal });
-    const answer = await get(quotaPath(quota));
-    const body = bodyOf<Definition>(answer);
+    const response = await get(quotaPath(quota));
+    const body = bodyOf<Definition>(response);
     const ancestors = await Promise.all((body.usage?.ancestors ?? []).map(quotaPath).map(get));
     body.ancestorDefinitions = ancestors
       // One may have been detached, and then deleted or hidden from this key.
@@ -107,7 +107,7 @@ export class Definitions {
     }
     for (const [name, { readAt }] of this.#cache)
       if (readAt < now() - KEEP_MS) this.#cache.delete(name);
-    this.#cache.set(quota, { definition: body, readAt: answer.sentAt });
+    this.#cache.set(quota, { definition: body, readAt: response.sentAt });
     return body;
   }
 }

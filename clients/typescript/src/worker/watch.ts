@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { JobView } from "../protocol";
 import { now } from "../time";
-import { type Answer, bodyOf } from "./answer";
+import { type ApiResponse, bodyOf } from "./api-response";
 import type { Sender } from "./sender";
 import { Failure, pauseMs, RESPONSE_MS, type Retry } from "./retry";
 import { ABORTED, Signal } from "./signal";
@@ -146,8 +146,8 @@ export class Watch {
   }
 
   /** Returns whether the response reported no job. */
-  #receive(answer: Answer, isNew: boolean): boolean {
-    const { jobs = [], unknown = [], expired, retry_after_ms: delays } = bodyOf<Reports>(answer);
+  #receive(response: ApiResponse, isNew: boolean): boolean {
+    const { jobs = [], unknown = [], expired, retry_after_ms: delays } = bodyOf<Reports>(response);
     if (expired) {
       this.#recover();
       return false;

@@ -1,6 +1,6 @@
 // The cluster's explanation of why a job waits.
 import { jobPath } from "../protocol";
-import { bodyOf } from "./answer";
+import { bodyOf } from "./api-response";
 import type { Cluster } from "./cluster";
 import type { Signal } from "./signal";
 import { formatAmount, rateName } from "./wording";

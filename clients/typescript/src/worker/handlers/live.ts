@@ -102,8 +102,8 @@ export class Live {
       this.#follows.delete(key);
       this.#due.delete(key);
     }
-    const answersFollow = this.#due.size > 0;
-    return { output: this.#takeOutput(completed), progress: this.#takeProgress(answersFollow) };
+    const isFollowDue = this.#due.size > 0;
+    return { output: this.#takeOutput(completed), progress: this.#takeProgress(isFollowDue) };
   }
 
   #takeOutput(completed: Completion[]): LiveFields["output"] {
@@ -127,9 +127,9 @@ export class Live {
     });
   }
 
-  #takeProgress(answersFollow: boolean): LiveFields["progress"] {
+  #takeProgress(isFollowDue: boolean): LiveFields["progress"] {
     if (this.#progress.size === 0 || this.cluster.format < LIVE_FORMAT) return undefined;
-    if (!answersFollow && now() < this.#progressListedAt + PROGRESS_INTERVAL_MS) return undefined;
+    if (!isFollowDue && now() < this.#progressListedAt + PROGRESS_INTERVAL_MS) return undefined;
     this.#progressListedAt = now();
     return Array.from(this.#progress.values(), ([{ job, attempt }, progress]) => {
       return { job, attempt, ...progress.read() };

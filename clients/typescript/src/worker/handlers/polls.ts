@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Offer, WorkerSettings } from "../../handlers/messages";
 import { type ApiRequest, decodeError } from "../../protocol";
 import { now } from "../../time";
-import { type Answer, isSuccess, rejection } from "../answer";
+import { type ApiResponse, isSuccess, rejection } from "../api-response";
 import { USABLE_SHARE } from "../renewal";
 import { Failure, RESPONSE_MS } from "../retry";
 import type { Sender } from "../sender";
@@ -178,35 +178,35 @@ export class Polls {
     // A report waits for a commit.
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
     const responseMs = intervalMs ? Math.min(timeoutMsMax, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
-    const answer = await this.sender.attempt(request, {
+    const response = await this.sender.attempt(request, {
       signal,
       responseMs: waitMs + responseMs,
       isLongPoll: waitMs > 0,
     });
-    if (answer instanceof Failure) return this.#noteFailure(answer.message);
-    this.epoch = answer.epoch;
-    if (live.output && [400, 413].includes(answer.status)) {
+    if (response instanceof Failure) return this.#noteFailure(response.message);
+    this.epoch = response.epoch;
+    if (live.output && [400, 413].includes(response.status)) {
       // The output may be the only cause, so the repeat has the same completions.
       this.live.forgetFollows();
       return true;
     }
-    if (!isSuccess(answer)) return this.#onRejection(answer, reports?.completed ?? []);
-    const response = answer.body as PollResponse;
-    if (!this.#renew(response, answer.sentAt)) return false;
-    if (response.standby && !this.isOnStandby) {
+    if (!isSuccess(response)) return this.#onRejection(response, reports?.completed ?? []);
+    const body = response.body as PollResponse;
+    if (!this.#renew(body, response.sentAt)) return false;
+    if (body.standby && !this.isOnStandby) {
       this.listener.warn(`waiting until the previous worker ${this.workerId} has drained`);
     }
-    this.isOnStandby = response.standby === true;
+    this.isOnStandby = body.standby === true;
     const isFirstResponse = !intervalMs;
     const isStatusReport = isReport && status !== this.#reportedStatus;
     if (isStatusReport) this.#reportedStatus = status;
     [this.#failingSince, this.#hasWarned, this.#denials] = [Infinity, false, 0];
-    const hasChanges = this.listener.apply(response, forgotten);
-    const bringsJobs = response.launches.length + response.started.length > 0;
+    const hasChanges = this.listener.apply(body, forgotten);
+    const bringsJobs = body.launches.length + body.started.length > 0;
     const quietUntil = bringsJobs ? now() + QUIET_MS : -Infinity;
     this.#longPollAt = isReport ? quietUntil : Math.max(this.#longPollAt, quietUntil);
-    if (response.follow?.length) {
-      this.live.follow(response.follow);
+    if (body.follow?.length) {
+      this.live.follow(body.follow);
       this.#longPollAt = -Infinity;
       return true;
     }
@@ -228,7 +228,10 @@ export class Polls {
     return true;
   }
 
-  async #onRejection({ status, body, sentAt }: Answer, completed: Reference[]): Promise<boolean> {
+  async #onRejection(
+    { status, body, sentAt }: ApiResponse,
+    completed: Reference[],
+  ): Promise<boolean> {
     const error = rejection(status, body);
     if (status === 413 && this.#dropValues(completed, error.message)) return true;
     // A proxy's response says nothing about this worker.

@@ -5,7 +5,7 @@ import { Unavailable } from "../../errors";
 import type { WorkerSettings } from "../../handlers/messages";
 import { pick } from "../../json";
 import type { ApiRequest } from "../../protocol";
-import { type Answer, bodyOf } from "../answer";
+import { type ApiResponse, bodyOf } from "../api-response";
 
 /** Leaves room for the suffix within an ID's 64 bytes. */
 const HOST_LENGTH_MAX = 40;
@@ -17,7 +17,7 @@ interface StoredWorker {
   groups?: string[];
 }
 
-type Send = (request: ApiRequest) => Promise<Answer>;
+type Send = (request: ApiRequest) => Promise<ApiResponse>;
 export type Warn = (message: string) => void;
 
 export const workerPath = (workerId: string) => `/v1/servers/${encodeURIComponent(workerId)}`;

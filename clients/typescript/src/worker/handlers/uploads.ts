@@ -3,7 +3,7 @@
 import { messageOf } from "../../errors";
 import { CODE_INTERRUPTED, type Stop, STOP_REASONS } from "../../handlers/messages";
 import { decodeError, jobPath } from "../../protocol";
-import { rejection } from "../answer";
+import { rejection } from "../api-response";
 import type { Sender } from "../sender";
 import { Signal } from "../signal";
 import { inParts, withJson } from "./bodies";
@@ -32,9 +32,9 @@ export class Uploads {
       for (const part of inParts(children, PART_CHILDREN_MAX, (json) => Buffer.byteLength(json))) {
         const body = withJson({ attempt, offset }, "children", `[${part.join()}]`);
         const request = { method: "POST", path: `${jobPath(job)}/children`, body } as const;
-        const answer = await this.sender.send(request, { signal, epoch, persistMs: Infinity });
+        const response = await this.sender.send(request, { signal, epoch, persistMs: Infinity });
         signal.throwIfAborted();
-        if (answer.status >= 300) throw decodeError(rejection(answer.status, answer.body));
+        if (response.status >= 300) throw decodeError(rejection(response.status, response.body));
         offset += part.length;
       }
       completion.children = offset;

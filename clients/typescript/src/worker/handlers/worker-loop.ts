@@ -16,7 +16,7 @@ import { CHILD_WINDOW_MS } from "../../handlers/messages";
 import { forHandler, SharedStopState, STOP_REASONS } from "../../handlers/messages";
 import type { ApiRequest } from "../../protocol";
 import { now } from "../../time";
-import { bodyOf } from "../answer";
+import { bodyOf } from "../api-response";
 import { ENDED_CODES } from "../renewal";
 import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";

@@ -9,7 +9,7 @@ import { CHILD_WINDOW_MS } from "./messages";
 export const CAUSES_MAX = 8;
 
 /** @internal */
-export class Children {
+export class ChildProcesses {
   #endedAt = -Infinity;
 
   /** The listener for SIGCHLD. */

@@ -13,7 +13,7 @@ import {
 /** Server errors that are the leader's decision. All others may pass. */
 const FINAL_CODES: unknown[] = ["no_server", "cluster_full"];
 
-export interface Answer {
+export interface ApiResponse {
   status: number;
   /** Undefined unless it is JSON. */
   body: unknown;
@@ -27,13 +27,13 @@ export interface Answer {
 export const isFinal = (status: number, body: unknown) =>
   status < 500 ? status !== 421 : FINAL_CODES.includes(pick(body, "code"));
 
-export const isSuccess = ({ status, body }: Answer) =>
+export const isSuccess = ({ status, body }: ApiResponse) =>
   status < 300 && typeof body === "object" && body !== null;
 
 /** Returns the body of a success, and throws anything else. */
-export function bodyOf<T>(answer: Answer): T {
-  if (isSuccess(answer)) return answer.body as T;
-  throw decodeError(rejection(answer.status, answer.body));
+export function bodyOf<T>(response: ApiResponse): T {
+  if (isSuccess(response)) return response.body as T;
+  throw decodeError(rejection(response.status, response.body));
 }
 
 export function rejection(status: number, body: unknown): ErrorData {
@@ -56,7 +56,7 @@ export function rejection(status: number, body: unknown): ErrorData {
   return { name: "QueueFull", message, retryAfterMs, isTenantLimit: problem.field === "tenant" };
 }
 
-export function rateOf({ rate }: Answer): RateLeft | undefined {
+export function rateOf({ rate }: ApiResponse): RateLeft | undefined {
   return rate && [rate.unit, rate.limit, rate.remaining, rate.resets_in_ms];
 }
 
@@ -68,9 +68,9 @@ export function briefJob(id: string, outcome: string): Omit<JobView, "attempt"> 
 }
 
 /** A new job's state is much cheaper to pass on than the job. */
-export function submitOutcome(answer: Answer): Outcomes["submit"] {
-  if (!isSuccess(answer)) return { error: rejection(answer.status, answer.body) };
-  const job = answer.body as JobView;
+export function submitOutcome(response: ApiResponse): Outcomes["submit"] {
+  if (!isSuccess(response)) return { error: rejection(response.status, response.body) };
+  const job = response.body as JobView;
   const hasHistory = job.ended_at ?? job.retry_of ?? job.replaced_by ?? job.description ?? job.code;
   const hasDetails =
     job.deduplicated || job.warnings || job.child_counts || hasHistory !== undefined;
@@ -79,6 +79,9 @@ export function submitOutcome(answer: Answer): Outcomes["submit"] {
 }
 
 /** The outcome of a single take that does not wait. */
-export function takeOutcome(answer: Answer): Outcomes["tryTake"] {
-  return [isSuccess(answer) ? undefined : rejection(answer.status, answer.body), rateOf(answer)];
+export function takeOutcome(response: ApiResponse): Outcomes["tryTake"] {
+  return [
+    isSuccess(response) ? undefined : rejection(response.status, response.body),
+    rateOf(response),
+  ];
 }
