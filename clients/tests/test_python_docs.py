@@ -37,10 +37,11 @@ def shell(cluster, installed, tmp_path):
 
 def test_page_has_no_untested_block():
     assert not PAGE.fragments
-    files = ["submit.py", "app.py", "test_app.py", "permits.py", "web.py", "tasks.py"]
-    assert list(PAGE.files) == files
+    names = ["sync_account", "submit", "app", "test_app", "permits", "web", "tasks"]
+    assert list(PAGE.files) == [f"{name}.py" for name in names]
     assert list(PAGE.commands) == [
         "Python",
+        "Submit a job",
         "Limit an OpenAI client",
         "Test your code",
         "Limit your own API",
@@ -65,6 +66,16 @@ def test_openai_client_has_a_monthly_budget(cluster, vendor, shell):
     assert "RateLimitError" in shell.run(f"! {run} 2>&1", **sdk)
     shell.run(raise_budget)
     assert shell.run(run, **sdk, **cluster.env("submitter")) == f"{TEXT}\n"
+
+
+def test_handler_runs_the_first_example(cluster, shell):
+    (define,) = PAGE.commands["Submit a job"]
+    shell.run(define)
+    worker = "from fermata_client import Fermata; Fermata().worker({'sync': print}).run()"
+    with shell.start(f'python -c "{worker}"'):
+        status = "/v1/events/sync?status=true"
+        wait_for(lambda: cluster.api("GET", status).get("dedicated"), "the handler's worker")
+        assert shell.run("python sync_account.py") == "succeeded\n"
 
 
 def test_permits_and_jobs(cluster, shell):

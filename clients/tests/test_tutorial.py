@@ -3,10 +3,10 @@
 import json
 import re
 import signal
-from datetime import datetime, timedelta
+from datetime import datetime, time, timedelta
+from zoneinfo import ZoneInfo
 
 from harness.terminal import blocks, finish
-from harness.vendor import INPUT_TOKENS, OUTPUT_TOKENS, TEXT
 from harness.wait import wait_for
 
 
@@ -42,7 +42,8 @@ def test_tutorial_event(terminal):
     terminal.run(limit + submit)
     wait_for_success("stock-3")
     assert stable_words(terminal.run(why)) == stable_words(explanation)
-    assert terminal.query("usage vendor")["total"]["peak_running"] == 1
+    first, second = (terminal.query(f"job show stock-{number}") for number in (1, 2))
+    assert first["ended_at"] <= second["started_at"]
 
     assert "stock-3" in terminal.run(raise_limit)
     wait_for_success("stock-4")
@@ -53,7 +54,7 @@ def test_tutorial_event(terminal):
 
 def test_schedules_page(terminal):
     page = "docs/schedules.md"
-    schedule, _, check, notify, work, own = blocks(page, "sh")
+    schedule, *_, check, notify, work, own = blocks(page, "sh")
     (terminal.directory / "alert.py").write_text(blocks(page, "python")[0])
     start_with_worker(terminal)
     # The dates follow.
@@ -69,6 +70,22 @@ def test_schedules_page(terminal):
     assert "tenant: none -> acme" in terminal.run(own)
 
 
+def test_schedule_for_each_customer(terminal):
+    _, _, define, work, *_ = blocks("docs/schedules.md", "sh")
+    start_with_worker(terminal)
+    terminal.run(define)
+    worker = start_worker(terminal, work)
+
+    zones = {"acme": "America/New_York", "globex": "Asia/Tokyo"}
+    for customer, zone in zones.items():
+        status = terminal.query(f"event show report-{customer}")["schedule_status"]
+        next_run = datetime.fromisoformat(status["next_runs"][0])
+        assert next_run.astimezone(ZoneInfo(zone)).time() == time(8)
+        terminal.run(f"fermata job submit report-{customer} --wait end")
+    worker.terminate()
+    assert re.findall(r"report for (\w+)", finish(worker)) == list(zones)
+
+
 def stable_words(text):
     """Leaves out the times, and the worker's name and capacity, which differ between runs."""
     return re.sub(r"\d{4}-\S+Z|needs capacity .*", "", text).split()
@@ -76,10 +93,9 @@ def stable_words(text):
 
 def test_tutorial_quotas(terminal):
     page = "docs/tutorial.md"
-    start, *_, create, sync, raise_limit, set_budget, ask = blocks(page, "sh")
+    start, *_, create, sync, raise_limit = blocks(page, "sh")
     synced = "".join(f"synced account {account}\n" for account in range(1, 7))
-    for name, program in zip(["sync.py", "ask.py"], blocks(page, "python"), strict=True):
-        (terminal.directory / name).write_text(program)
+    (terminal.directory / "sync.py").write_text(blocks(page, "python")[0])
 
     def jobs(state):
         return terminal.query(f"job list --quota crm --state {state}")["items"]
@@ -99,11 +115,6 @@ def test_tutorial_quotas(terminal):
     terminal.run(raise_limit)
     assert finish(waiting) == synced
     assert terminal.used("crm") == [12]
-
-    terminal.run(set_budget)
-    assert terminal.run(ask).startswith(TEXT)
-    used = INPUT_TOKENS + OUTPUT_TOKENS
-    assert terminal.used("openai") == [200, used], "the minute counts the maximum output"
 
     (state,) = terminal.directory.glob("fermata-dev-*")
     node.send_signal(signal.SIGINT)
@@ -209,7 +220,8 @@ def test_nightly_page(terminal):
 
     terminal.run(rerun)
     wait_for(lambda: terminal.query("event show nightly").get("last_success"), "the rerun")
-    assert terminal.used("vendor") == [6], "the stock once, the invoices four times, and the report"
+    starts = terminal.query("pool show vendor")["window"]["count"]
+    assert starts == 6, "the stock once, the invoices four times, and the report"
     terminal.run(f"{export}fermata apply -f night.yaml --check")
     worker.terminate()
     assert notification in finish(worker)
