@@ -18,6 +18,24 @@ EXAMPLES = re.compile(r"^Examples?:\n(?: .*\n?)+\n?", re.MULTILINE)
 OBVIOUS = re.compile(r"\w+ (id|name)s?")
 # A command with this many options of an earlier one links to it instead of repeating them.
 LINKED_OPTIONS_MIN = 3
+# These sections cover the subject of a command's notes, so the page links to them instead.
+DESCRIBED_IN = {
+    "fermata apply": "[Definition files](definitions.md)",
+    "fermata audit": "[Audit log](monitoring.md#audit-log)",
+    "fermata backoff": "[Backoff](quotas.md#backoff)",
+    "fermata event apply": "[Definition files](definitions.md)",
+    "fermata event import": "[Importing from xyOps](inline-limits.md#importing-from-xyops)",
+    "fermata job failures": "[Errors and groups](jobs.md#errors-and-groups)",
+    "fermata job logs": "[Output](jobs.md#output)",
+    "fermata job why": "[When a job starts](usage.md#when-a-job-starts)",
+    "fermata override": "[Overrides](quotas.md#overrides)",
+    "fermata pool": "[Pools](inline-limits.md#pools)",
+    "fermata quota": "[Quotas](../quotas.md)",
+    "fermata quota credit": "[Credits](quotas.md#credits)",
+    "fermata recover": "[Recover from a lost majority](recovery.md#recover-from-a-lost-majority)",
+    "fermata restore": "[Recovery](recovery.md#backups)",
+    "fermata settings": "[Settings](settings.md)",
+}
 
 Entry = tuple[str, str]
 
@@ -41,6 +59,9 @@ def entries(section: str) -> Iterator[Entry]:
         text = re.sub(r"\n +- (\S+): +", r"; `\1`: ", text)
         text = " ".join(text.split()).replace(" Possible values:;", ". Values:")
         text = re.sub(r"\[env: (\w+)=?\]", r"[env: `\1`]", text)
+        # cli.md says once that a flag's `-s` is optional.
+        flag = re.escape(name.split()[0].removesuffix("-s"))
+        text = re.sub(rf" \[alias: {flag}(-s)?\]", "", text)
         if name not in ("help", "-h, --help"):
             yield name, text
 
@@ -137,7 +158,9 @@ def render(
     yield from render_options(command.name, own, printed)
     if links:
         yield f"It takes the {' and '.join(links)} options."
-    if command.notes:
+    if command.name in DESCRIBED_IN:
+        yield f"See {DESCRIBED_IN[command.name]}."
+    elif command.notes:
         yield f"```text\n{command.notes}\n```"
 
 
