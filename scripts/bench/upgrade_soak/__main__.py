@@ -13,13 +13,15 @@ from random import Random, randrange
 
 from . import health
 from .accounts import Accounts, check_calls, check_job_variants
+from .fan_outs import FanOuts
 from .faults import Faults
 from .load import SEND_EVERY_S, Caller, commands, install_clients
 from .nodes import FAKETIME, SoakCluster
+from .outputs import Outputs
 from .quotas import Quotas
 from .resources import Resources
 from .schedule import Schedule, repeating
-from .triggers import Triggers
+from .triggers import HANDLERS, OBSERVE_EVERY_S, Triggers
 from .workers import WORKERS, Workers
 
 EDIT_EVERY_S = 2
@@ -29,7 +31,7 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
     """Yields each failed check."""
     # A build during the run must not change what a restarted node executes.
     new_binary = str(shutil.copy(os.environ["FERMATA_BIN"], directory / "fermata"))
-    released, clients = install_clients(directory)
+    released, current = install_clients(directory)
     cluster = SoakCluster(os.environ["FERMATA_RELEASED_BIN"], directory)
     cleanup.callback(cluster.stop)
     cluster.start()
@@ -38,23 +40,30 @@ def soak(directory: Path, minutes: float, seed: int, cleanup: ExitStack) -> Iter
     workers = cleanup.enter_context(closing(Workers(cluster)))
     for name in WORKERS:
         workers.start(name)
+    clients = (released, current)
     callers = [
-        cleanup.enter_context(closing(Caller(name, command, cluster, Random(f"{seed} {name}"))))
-        for name, command in commands(released, "caller").items()
+        cleanup.enter_context(closing(Caller(name, clients, cluster, Random(f"{seed} {name}"))))
+        for name in HANDLERS
     ]
     resources = Resources(cluster)
-    triggers = cleanup.enter_context(closing(Triggers(cluster, commands(clients, "handlers"))))
+    triggers = cleanup.enter_context(closing(Triggers(cluster, commands(current, "handlers"))))
+    fan_outs = FanOuts(cluster, Random(f"{seed} children"))
+    outputs = Outputs(cluster, Random(f"{seed} values"))
     faults = Faults(cluster, workers, triggers, callers, Random(f"{seed} faults"))
     schedule = Schedule(faults, minutes)
     with ExitStack() as load:
         load.enter_context(repeating(quotas.edit, EDIT_EVERY_S))
         for caller in callers:
             load.enter_context(repeating(caller.send, SEND_EVERY_S))
-        schedule.run(new_binary, resources)
+        schedule.run(new_binary, resources, fan_outs, outputs)
     for caller in callers:
         caller.finish()
 
     yield from health.check_slots(cluster)
+    # The last children can outlast the retention of the scheduled jobs.
+    with repeating(triggers.observe, OBSERVE_EVERY_S):
+        yield from fan_outs.finish()
+    yield from outputs.check()
     yield from triggers.finish()
     for name in WORKERS:
         workers.stop(signal.SIGTERM, name)

@@ -1,4 +1,4 @@
-"""Chooses calls, has a process with one of the clients make them, and records their outcomes."""
+"""Chooses calls, has processes with the clients make them, and records their outcomes."""
 
 import json
 import os
@@ -22,6 +22,8 @@ COST_MAX = 100
 PENDING_MAX = 200
 # Longer than any fault, so that nearly every call learns its outcome.
 PATIENCE_S = 30
+# A node truncates its log after 64 MiB. Large jobs make that happen every four minutes.
+JOB_PADDING_BYTES = 60_000
 
 
 @dataclass
@@ -65,21 +67,24 @@ def commands(installed: Installed, program: str) -> dict[str, list[str]]:
 
 
 class Caller:
-    def __init__(self, name: str, command: list[str], cluster: SoakCluster, random: Random) -> None:
+    """Calls through the released client of one language.
+
+    After the upgrade, jobs go through the current client. The cluster would keep those of the
+    released one for 20 hours, because it does not mark their IDs as generated.
+    """
+
+    def __init__(
+        self, name: str, clients: tuple[Installed, Installed], cluster: SoakCluster, random: Random
+    ) -> None:
         self.name = name
-        self.job_padding_bytes = 0
+        self.is_upgraded = False
         self.calls: list[Call] = []
         self._pending: dict[str, Call] = {}
         # For each kind, when the call that succeeded last was sent.
         self._succeeded = dict.fromkeys(["try_take", "take", "permit", "job"], 0.0)
         self._random = random
-        self._records = cluster.directory / f"{name}.jsonl"
-        env = cluster.env("submitter")
-        env |= {"PATH": os.environ["PATH"], "FERMATA_DEADLINE_S": str(PATIENCE_S)}
-        with (cluster.directory / f"{name}.log").open("ab") as log:
-            pipe = subprocess.PIPE
-            self._process = subprocess.Popen(command, env=env, stdin=pipe, stdout=pipe, stderr=log)
-        Thread(target=self._record_outcomes, daemon=True).start()
+        self._cluster = cluster
+        self._released, self._current = map(self._start, clients)
 
     def send(self) -> None:
         if len(self._pending) > PENDING_MAX:
@@ -89,9 +94,9 @@ class Caller:
         calls = list(map(self._add_call, kinds, quotas))
         # The client combines concurrent takes from one quota into a list.
         calls += [self._add_call("try_take", listed) for _ in range(self._random.randrange(25))]
-        assert self._process.stdin
-        self._process.stdin.write(json.dumps(calls, default=vars).encode() + b"\n")
-        self._process.stdin.flush()
+        # Only the jobs after the upgrade have padding.
+        write(self._current, [call for call in calls if call.padding])
+        write(self._released, [call for call in calls if not call.padding])
 
     def wait_for_progress(self, since: float) -> None:
         wait_for(
@@ -114,8 +119,18 @@ class Caller:
         wait_for(lambda: not self._pending, f"the last calls of the {self.name} client")
 
     def close(self) -> None:
-        self._process.kill()
-        self._process.wait(TIMEOUT_S)
+        for process in (self._released, self._current):
+            process.kill()
+            process.wait(TIMEOUT_S)
+
+    def _start(self, client: Installed) -> subprocess.Popen[bytes]:
+        command, pipe = commands(client, "caller")[self.name], subprocess.PIPE
+        env = self._cluster.env("submitter")
+        env |= {"PATH": os.environ["PATH"], "FERMATA_DEADLINE_S": str(PATIENCE_S)}
+        with (self._cluster.directory / f"{self.name}.log").open("ab") as log:
+            process = subprocess.Popen(command, env=env, stdin=pipe, stdout=pipe, stderr=log)
+        Thread(target=self._record_outcomes, args=[process], daemon=True).start()
+        return process
 
     def _add_call(self, kind: str, quota: str) -> Call:
         random = self._random
@@ -129,7 +144,8 @@ class Caller:
             # An overrun may exceed a budget by design, so only ample budgets get any.
             actual = random.randint(0, estimate if may_run_out else 2 * estimate)
         timeout_s = 1 if random.random() < 0.05 else PATIENCE_S
-        padding = self.job_padding_bytes if kind == "job" else 0
+        # Not before the upgrade, because the old release may be a slow debug build.
+        padding = JOB_PADDING_BYTES if kind == "job" and self.is_upgraded else 0
         id = f"{self.name}-{len(self.calls)}-{actual}"
         call = Call(id, kind, quota, tenant, estimate, actual, timeout_s, padding, time.time())
         if kind == "job":
@@ -139,13 +155,19 @@ class Caller:
         self._pending[id] = call
         return call
 
-    def _record_outcomes(self) -> None:
-        assert self._process.stdout
-        with self._records.open("w", buffering=1) as records:
-            for id, outcome in map(json.loads, self._process.stdout):
+    def _record_outcomes(self, process: subprocess.Popen[bytes]) -> None:
+        assert process.stdout
+        with (self._cluster.directory / f"{self.name}.jsonl").open("a", buffering=1) as records:
+            for id, outcome in map(json.loads, process.stdout):
                 call = self._pending[id]
                 call.outcome, call.ended_at = outcome, time.time()
                 if outcome in ("granted", "succeeded"):
                     self._succeeded[call.kind] = call.sent_at
                 records.write(json.dumps(vars(call)) + "\n")
                 del self._pending[id]
+
+
+def write(process: subprocess.Popen[bytes], calls: list[Call]) -> None:
+    assert process.stdin
+    process.stdin.write(json.dumps(calls, default=vars).encode() + b"\n")
+    process.stdin.flush()

@@ -13,6 +13,7 @@ from .network import HOST, Network, reserve_port
 # These number the machines. Member IDs are random, so that a wiped node can join again.
 NODES = (1, 2, 3)
 FAKETIME = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+EXIT_UNAVAILABLE, EXIT_UNKNOWN = 5, 6
 
 
 class SoakCluster(Cluster):
@@ -41,6 +42,26 @@ class SoakCluster(Cluster):
 
     def read(self, command: str) -> Any:
         return json.loads(self.run(f"{command} --output json"))
+
+    def try_list(self, command: str) -> list[Any] | None:
+        """Returns the items of a list command, or None during an outage."""
+        result = self.cli(*f"{command} --limit 1000 --deadline-s 2 --output json".split())
+        assert result.returncode in (0, EXIT_UNAVAILABLE), f"fermata {command}: {result.stderr}"
+        return None if result.returncode else list(json.loads(result.stdout)["items"])
+
+    def try_submit(self, event: str, params: object, *flags: str) -> str | None:
+        """Returns the job's ID. During a fault it may return None, although the job exists."""
+        flags += ("--params", json.dumps(params), "--output", "json")
+        result = self.cli("job", "submit", event, *flags)
+        is_outage = result.returncode in (EXIT_UNAVAILABLE, EXIT_UNKNOWN)
+        is_full = "cluster_full" in result.stderr
+        assert not result.returncode or is_outage or is_full, f"{event}: {result.stderr}"
+        return None if result.returncode else str(json.loads(result.stdout)["id"])
+
+    def records(self, name: str) -> list[Any]:
+        """Reads a file of JSON lines, which is absent until its first record."""
+        file = self.directory / name
+        return list(map(json.loads, file.read_text().splitlines())) if file.exists() else []
 
     def metrics(self, id: int) -> dict[str, float]:
         lines = self.http.get(f"{self.url(id)}/metrics").raise_for_status().text.splitlines()

@@ -3,27 +3,27 @@
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import datetime, timezone
+from functools import partial
 from signal import SIGTERM
 from threading import Event
 
 from harness.wait import wait_for
 
+from .fan_outs import FanOuts
 from .faults import Fault, Faults
 from .health import check_invariants
 from .nodes import others
+from .outputs import FOLLOW_EVERY_S, Outputs
 from .resources import SAMPLE_EVERY_S, Resources
-from .triggers import OBSERVE_EVERY_S
+from .triggers import HANDLERS, OBSERVE_EVERY_S
 from .workers import WORKERS
 
 # Shares of the run.
 OLD_RELEASE_UNTIL = 0.07
 UPGRADE_STEP = 0.015
 RESTARTS_UNTIL = 0.45
-
-# A node truncates its log after 64 MiB. Large jobs make that happen every four minutes.
-JOB_PADDING_BYTES = 60_000
 
 
 @contextmanager
@@ -55,16 +55,23 @@ class Schedule:
         self._length_s = minutes * 60
         self._started = time.monotonic()
 
-    def run(self, new_binary: str, resources: Resources) -> None:
+    def run(
+        self, new_binary: str, resources: Resources, fan_outs: FanOuts, outputs: Outputs
+    ) -> None:
         faults = self._faults
         with self._step("load on 0.7.0"):
             time.sleep(OLD_RELEASE_UNTIL * self._length_s)
         self._upgrade(new_binary)
         for caller in faults.callers:
-            # Not earlier, because the old release is a slow debug build.
-            caller.job_padding_bytes = JOB_PADDING_BYTES
+            caller.is_upgraded = True
+        fan_outs.define()
+        outputs.define()
         faults.triggers.start()
-        with repeating(faults.triggers.observe, OBSERVE_EVERY_S):
+        with ExitStack() as load:
+            load.enter_context(repeating(fan_outs.advance, OBSERVE_EVERY_S))
+            load.enter_context(repeating(faults.triggers.observe, OBSERVE_EVERY_S))
+            for language in HANDLERS:
+                load.enter_context(repeating(partial(outputs.follow, language), FOLLOW_EVERY_S))
             self._inject_all(resources)
 
     def _inject_all(self, resources: Resources) -> None:

@@ -1,6 +1,5 @@
 """Schedules, a workflow and notifications, whose jobs run in handlers of both clients."""
 
-import json
 import os
 import subprocess
 import time
@@ -27,6 +26,10 @@ INLINE = {
     "targets": ["handlers"],
     "limits": [{"type": "job", "amount": 1}, {"type": "queue", "amount": 10}],
 }
+RETRIED: dict[str, Any] = {
+    "targets": ["handlers"],
+    "limits": [{"type": "retry", "amount": 2, "duration": 1}],
+}
 NODES = [
     {"id": "fetch", "event": "fetch"},
     {"id": "parse", "event": "parse"},
@@ -43,7 +46,6 @@ EVENTS: dict[str, dict[str, Any]] = {
 }
 SCHEDULED = [event for event, definition in EVENTS.items() if "schedule" in definition]
 HANDLERS = {"python": ["alert", "fetch", "report", "sync"], "typescript": ["parse", "slow"]}
-EXIT_UNAVAILABLE = 5
 NOT_RUN = ("missed", "skipped", "rejected")
 
 
@@ -84,8 +86,9 @@ class Triggers:
     def observe(self) -> None:
         """Copies jobs and records before they expire. During a fault, the next call catches up."""
         for event in EVENTS:
-            self._jobs |= {job["id"]: job for job in self._list("job", "list", "--event", event)}
-        for event in self._list("event", "list"):
+            jobs = self._cluster.try_list(f"job list --event {event}") or []
+            self._jobs |= {job["id"]: job for job in jobs}
+        for event in self._cluster.try_list("event list") or []:
             for case in event.get("schedule_status", {}).get("not_run", []):
                 self._not_run[event["id"]].add(parse(case["scheduled_at"]))
 
@@ -98,8 +101,7 @@ class Triggers:
         wait_for(self._is_idle, "the last scheduled jobs and notifications", SLOW_S + 2 * TIMEOUT_S)
         for name in HANDLERS:
             self.stop_handlers(SIGTERM, name)
-        lines = (self._cluster.directory / "handled.jsonl").read_text().splitlines()
-        handled = [json.loads(line) for line in lines]
+        handled = self._cluster.records("handled.jsonl")
         for event in SCHEDULED:
             yield from self._check_due_times(event, ended_at)
         self._print_failures()
@@ -111,11 +113,6 @@ class Triggers:
         for process in self._processes.values():
             process.kill()
             process.wait()
-
-    def _list(self, *command: str) -> Any:
-        result = self._cluster.cli(*command, "--deadline-s", "2", "--output", "json")
-        assert result.returncode in (0, EXIT_UNAVAILABLE), result.stderr
-        return [] if result.returncode else json.loads(result.stdout)["items"]
 
     def _status(self, event: str) -> Any:
         return self._cluster.api("GET", f"/v1/events/{event}?status=true")
@@ -191,6 +188,11 @@ class Triggers:
         print(f"{len(sent)} notifications reported {reported} cases")
         if reported != expected:
             yield f"notifications reported {reported} of {expected} cases"
+
+
+def has_failed_unexpectedly(job: Any) -> bool:
+    """Killed workers can use up a job's retries. No other fault may fail it."""
+    return job.get("result") != "succeeded" and job.get("reason") != "server_lost"
 
 
 def parse(timestamp: str) -> datetime:

@@ -10,11 +10,12 @@ from .nodes import SoakCluster
 
 GROUPS = {"w1": "east", "w2": "east", "w3": "west"}
 WORKERS = tuple(GROUPS)
-# A job's ID ends with its actual cost.
+# The first param is the call's ID, which ends with its actual cost.
 COMMAND = r"""
-echo "$FERMATA_JOB" >> runs.txt
+call=$(cut -d '"' -f 4)
+echo "$call" >> runs.txt
 sleep 0.4
-echo "{\"cost\": {\"tokens\": ${FERMATA_JOB##*-}}}" > "$FERMATA_REPORT"
+echo "{\"cost\": {\"tokens\": ${call##*-}}}" > "$FERMATA_REPORT"
 """
 
 

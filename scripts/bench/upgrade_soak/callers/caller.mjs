@@ -58,15 +58,16 @@ async function runJob({ event, id, action, padding }, options) {
   let replaced;
   if (action === "replace") {
     options.dedupKey = id;
-    replaced = await fermata.submit(event, { ...options, id: `replaced-${id}`, delayMs: DAY_MS });
+    const params = { call: `replaced-${id}` };
+    replaced = await fermata.submit(event, { ...options, params, delayMs: DAY_MS });
     options.replace = true;
   } else if (action === "promote") {
     options.delayMs = PROMOTED_DELAY_MS;
   }
-  const params = { padding: "x".repeat(padding) };
-  const submitted = await fermata.submit(event, { ...options, id, params });
+  const params = { call: id, padding: "x".repeat(padding) };
+  const submitted = await fermata.submit(event, { ...options, params });
   if (action === "promote" && !(await promote(submitted))) return "not promoted";
-  if (replaced && (await replaced.wait()).replacedBy !== id) return "not replaced";
+  if (replaced && (await replaced.wait()).replacedBy !== submitted.id) return "not replaced";
   const job = await submitted.wait();
   return job.reason ?? job.result;
 }

@@ -47,14 +47,16 @@ async def run_job(call: dict[str, Any], options: dict[str, Any]) -> str:
     event, id, replaced = call["event"], call["id"], None
     if call["action"] == "replace":
         options["dedup_key"] = id
-        replaced = await fermata.submit(event, id=f"replaced-{id}", delay=DAY_S, **options)
+        params = {"call": f"replaced-{id}"}
+        replaced = await fermata.submit(event, params=params, delay=DAY_S, **options)
         options["replace"] = True
     elif call["action"] == "promote":
         options["delay"] = PROMOTED_DELAY_S
-    job = await fermata.submit(event, id=id, params={"padding": "x" * call["padding"]}, **options)
+    params = {"call": id, "padding": "x" * call["padding"]}
+    job = await fermata.submit(event, params=params, **options)
     if call["action"] == "promote" and not await promote(job):
         return "not promoted"
-    if replaced and (await replaced.wait()).replaced_by != id:
+    if replaced and (await replaced.wait()).replaced_by != job.id:
         return "not replaced"
     job = await job.wait()
     return str(job.data.get("reason") or job.result)
