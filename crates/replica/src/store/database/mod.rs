@@ -39,8 +39,6 @@ use std::time::{Duration, Instant};
 
 /// Size of sled's page cache. Snapshots are read and written in order, so a larger one does not help.
 const CACHE_BYTES: u64 = 4 << 20;
-/// sled's background flush interval, which also drives its garbage collection.
-const FLUSH_EVERY_MS: u64 = 500;
 /// The log's `fdatasync` queues behind snapshot writes on the same disk. Syncing a whole snapshot
 /// at once would stall commits for hundreds of milliseconds.
 pub(crate) const SYNC_EVERY_BYTES: usize = 256 << 10;
@@ -94,7 +92,9 @@ impl Database {
         let db = sled::Config::new()
             .path(directory)
             .cache_capacity(CACHE_BYTES)
-            .flush_every_ms(Some(FLUSH_EVERY_MS))
+            // sled's flusher thread reads the current write buffer without an epoch guard, so a flush
+            // on this thread can free that buffer under it. Writes also collect garbage without it.
+            .flush_every_ms(None)
             .open()
             .map_err(failed)?;
         let chunks = db.open_tree(b"chunks").map_err(failed)?;
