@@ -1,5 +1,7 @@
 //! Admin commands that change the header, or a definition that waiting jobs depend on.
 
+use alloc::sync::Arc;
+
 use crate::engine::ClusterState;
 use crate::model::attribute::Attribute;
 use crate::model::definitions::{Event, Settings};
@@ -16,10 +18,15 @@ impl ClusterState {
     ) -> Result<Outcome, Refusal> {
         let is_new = self.definitions.event(&event.id).is_none();
         let old_max = self.definitions.event_max(&event.id);
+        let old_rates = self.task_rates(&event.id);
         let outcome = self
             .definitions
             .put_event(event, if_revision, attributes, &self.header)?;
         self.event_max_changed(&event.id, old_max);
+        if self.task_rates(&event.id) != old_rates {
+            // A head that waits for its old rate may be able to start under the new one (S247).
+            self.scheduler().reindex_event(&Arc::from(&*event.id));
+        }
         if is_new {
             self.dedicate_if_named(&event.id);
         }

@@ -60,7 +60,7 @@ pub struct FanOut {
     pub cursor: Option<u32>,
     /// The counts of the current round.
     pub counts: ChildCounts,
-    /// How often it was rerun.
+    /// How often the parent was rerun. Each rerun begins a *round*, in which the failed children run again.
     pub round: u32,
     /// How many children succeeded in earlier rounds.
     pub reused: u32,
@@ -75,7 +75,7 @@ pub struct FanOut {
     /// Whether a child has had children of its own.
     pub is_nested: bool,
     /// Whether the parent has finished, and cannot be evicted because its own parent or run has not.
-    pub is_held: bool,
+    pub is_pinned: bool,
 }
 
 /// Stored by position: only append variants.

@@ -327,20 +327,6 @@ impl Settings {
         }
     }
 
-    /// The rates that are stricter in `new`, as they are there.
-    pub(crate) fn lowered_rates<'a>(&self, new: &'a Self) -> impl Iterator<Item = &'a RateLimit> {
-        new.0
-            .iter()
-            .filter_map(|(name, setting)| match (setting, self.0.get(name)?) {
-                (Setting::Rate(new), Setting::Rate(old))
-                    if !is_within((old.count, old.per_seconds), (new.count, new.per_seconds)) =>
-                {
-                    Some(new)
-                }
-                _ => None,
-            })
-    }
-
     /// One line for each setting that `new` changes, such as `max: 5 -> 3`.
     pub(crate) fn changes(&self, new: &Self) -> Vec<String> {
         let text =

@@ -14,7 +14,14 @@ impl ClusterState {
     /// [`ClusterState::admit`] for a job of which only the number is at hand, such as a retry that is due (S49).
     pub(super) fn admit_stored(&mut self, number: JobNumber, context: &mut ApplyContext) {
         self.job_quotas().request_loans(number);
-        if let Some(job) = self.gates().applicant(number) {
+        let mut job = self.gates().applicant(number);
+        if let Some(old) = &job
+            && let Some(spec) = self.spec_with_current_rates(old)
+        {
+            self.replace_spec(old, &spec);
+            job = self.gates().applicant(number);
+        }
+        if let Some(job) = job {
             self.admit(&job, context);
         }
     }

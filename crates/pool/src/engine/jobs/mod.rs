@@ -17,5 +17,6 @@ mod reruns;
 mod scheduling;
 mod start;
 mod submit;
+mod task_rates;
 
 pub(super) use attempts::Completion;

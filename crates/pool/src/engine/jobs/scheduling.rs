@@ -77,6 +77,13 @@ impl ClusterState {
             self.pause_step(number, until, context);
             return Verdict::Removed;
         }
+        if let Some(spec) = self.spec_with_current_rates(job) {
+            // It returns to its place, and is then due again.
+            self.scopes().dequeue(number, job.pool);
+            self.replace_spec(job, &spec);
+            self.scopes().enqueue(number, job.pool);
+            return Verdict::Removed;
+        }
         self.scopes().claim_take_windows(job);
         match self
             .waiters_view()

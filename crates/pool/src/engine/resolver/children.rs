@@ -16,18 +16,18 @@ use crate::model::time::Instant;
 use crate::parts::jobs::ChildOrder;
 use crate::parts::waiters::{Decision, WaitersView};
 
-/// Bounds the work of one search. Part of the format, like the next two.
-const SKIPS_MAX: u32 = 256;
+/// What one search may spend on children that it skips. Part of the format, like the next two.
+const SEARCH_BUDGET: u32 = 256;
 /// Passing a tenant whose own queue is half full.
-const SKIP_OF_TENANT: u32 = 1;
+const SKIP_COST_OWN_QUEUE: u32 = 1;
 /// Passing a child at a shared queue, which the next one most likely cannot enter either.
-const SKIP_OF_QUEUE: u32 = 16;
+const SKIP_COST_SHARED_QUEUE: u32 = 16;
 
 /// How far a search among an event's children has come.
 #[derive(Default)]
 pub(crate) struct ChildSearch {
     cursor: Option<ChildOrder>,
-    skips: u32,
+    spent: u32,
 }
 
 /// A child's submission, with all that it inherits except the owner.
@@ -46,7 +46,7 @@ impl Resolver<'_> {
         search: &mut ChildSearch,
     ) -> Option<ChildSubmission> {
         let jobs = self.gates.jobs;
-        while search.skips < SKIPS_MAX && jobs.has_room_for_step(event, self.gates.header) {
+        while search.spent < SEARCH_BUDGET && jobs.has_room_for_step(event, self.gates.header) {
             let head = jobs.next_pending_child(event, search.cursor)?;
             if head.due.is_some_and(|due| due > at) {
                 search.cursor = Some(head.end_of_priority());
@@ -56,9 +56,9 @@ impl Resolver<'_> {
             let child = self.submission_of_child(head.child());
             match child
                 .as_ref()
-                .map_or(Some(SKIP_OF_TENANT), |it| self.cost_of_skip(it))
+                .map_or(Some(SKIP_COST_OWN_QUEUE), |it| self.cost_of_skip(it))
             {
-                Some(cost) => search.skips += cost,
+                Some(cost) => search.spent += cost,
                 None => return child,
             }
         }
@@ -70,8 +70,8 @@ impl Resolver<'_> {
         let submission = Submission::new(&child.request, &child.attributes);
         let job = match self.resolve_request(&submission, None) {
             Ok(resolved) => self.applicant_for(&submission, &resolved),
-            Err(Refusal::ClusterFull) => return Some(SKIPS_MAX),
-            Err(Refusal::TenantsFull { .. }) => return Some(SKIP_OF_QUEUE),
+            Err(Refusal::ClusterFull) => return Some(SEARCH_BUDGET),
+            Err(Refusal::TenantsFull { .. }) => return Some(SKIP_COST_SHARED_QUEUE),
             Err(_) => return None,
         };
         let (waiters, gates) = (self.waiters, self.gates);
@@ -79,8 +79,8 @@ impl Resolver<'_> {
         let (_, queue) = view.half_full_queue(&job)?;
         match queue {
             _ if matches!(view.decide_now(&job, 0), Decision::Start(_)) => None,
-            Allowance::TenantQueue(_) => Some(SKIP_OF_TENANT),
-            _ => Some(SKIP_OF_QUEUE),
+            Allowance::TenantQueue(_) => Some(SKIP_COST_OWN_QUEUE),
+            _ => Some(SKIP_COST_SHARED_QUEUE),
         }
     }
 

@@ -85,7 +85,7 @@ impl Jobs {
         let (job, kept) = (child.job, child.kept_job());
         let awaits_round = child.awaits_round(fan_out.round);
         if let Some(kept) = kept {
-            self.set_held(kept, fan_out.is_awaited());
+            self.set_pinned(kept, fan_out.is_awaited());
         }
         if awaits_round && fan_out.is_awaited() {
             self.make_pending(id, fan_out.parent, fan_out.round, fan_out.opened_at);
@@ -173,7 +173,7 @@ impl Jobs {
             self.change_fan_out(id.fan_out, |fan_out| fan_out.is_nested = true);
             self.change_child(id, |child| child.has_children = true);
             self.keep(job);
-            self.set_held(job, true);
+            self.set_pinned(job, true);
         }
     }
 

@@ -133,7 +133,7 @@ impl Jobs {
         };
         self.add_attribute(parent, Attribute::ChildCounts(counts));
         let begin_round = |fan_out: &mut FanOut| {
-            (fan_out.parent, fan_out.is_held) = (rerun, false);
+            (fan_out.parent, fan_out.is_pinned) = (rerun, false);
             (fan_out.counts.failed, fan_out.reused) = (0, counts.succeeded);
             fan_out.round += 1;
         };
@@ -188,18 +188,18 @@ impl Jobs {
         }
     }
 
-    pub(super) fn is_held(&self, job: JobNumber) -> bool {
-        self.own_fan_out(job).is_some_and(|(_, it)| it.is_held)
+    pub(super) fn is_pinned(&self, job: JobNumber) -> bool {
+        self.own_fan_out(job).is_some_and(|(_, it)| it.is_pinned)
     }
 
     /// Exempts a finished parent from eviction, or ends that. Any other job is ignored.
-    pub(super) fn set_held(&mut self, job: JobNumber, is_held: bool) {
+    pub(super) fn set_pinned(&mut self, job: JobNumber, is_pinned: bool) {
         if let Some((id, _)) = self
             .own_fan_out(job)
-            .filter(|(_, it)| it.is_held != is_held)
+            .filter(|(_, it)| it.is_pinned != is_pinned)
         {
             self.resize(job, |jobs| {
-                jobs.change_fan_out(id, |it| it.is_held = is_held);
+                jobs.change_fan_out(id, |it| it.is_pinned = is_pinned);
             });
         }
     }

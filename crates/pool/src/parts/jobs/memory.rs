@@ -303,9 +303,9 @@ impl Jobs {
             .and_then(|run| Some(run_bytes(self.graph(number)?, run)));
         let is_finished = matches!(job.state, State::Ended(_));
         let fan_out = self.own_fan_out(number).map(|(_, fan_out)| fan_out);
-        let is_held = fan_out.is_some_and(|it| it.is_held);
+        let is_pinned = fan_out.is_some_and(|it| it.is_pinned);
         let own_event = || interned.event.clone().unwrap_or_default();
-        let share = if is_finished && !is_held {
+        let share = if is_finished && !is_pinned {
             None
         } else if fan_out.is_some() {
             Some((ShareKind::Parents, own_event()))
@@ -331,7 +331,7 @@ impl Jobs {
                 + fan_out.map_or(0, |it| it.bytes)
                 + run.unwrap_or(0),
             is_run: run.is_some(),
-            is_held,
+            is_pinned,
             share,
             shared: [
                 Some((SharedRow::Spec(job.spec), interned.bytes)),

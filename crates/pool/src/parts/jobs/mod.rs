@@ -195,7 +195,7 @@ impl Jobs {
                     .finished
                     .class(self.retention_class(number, job))
                     .contains(&(end.at, number));
-                if is_listed == self.is_held(number) || job.pool.is_some() {
+                if is_listed == self.is_pinned(number) || job.pool.is_some() {
                     return Err(format!("{} is not indexed as finished", job.id));
                 }
             }

@@ -125,7 +125,7 @@ impl Jobs {
     pub(super) fn index_finished(&mut self, number: JobNumber, is_listed: bool) {
         if let Some(job) = self.tables.jobs.get(&number)
             && let State::Ended(end) = &job.state
-            && !self.is_held(number)
+            && !self.is_pinned(number)
             && let Some(interned) = self.interner.get(job.spec).required()
         {
             let (class, ending) = (self.retention_class(number, job), (end.at, number));

@@ -199,7 +199,7 @@ impl Jobs {
     pub(super) fn record_end_of_run(&mut self, job: JobNumber) {
         if self.run(job).is_some() {
             for parent in self.parents_among_steps(job) {
-                self.set_held(parent, false);
+                self.set_pinned(parent, false);
             }
         }
     }

@@ -17,6 +17,9 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+/// A retry is spread if another job becomes due at most this long before it (S49).
+const TOGETHER_US: i64 = 1_000_000;
+
 /// What a job held when it ceased to run.
 pub(crate) struct Released {
     pub(crate) attempt: Box<Attempt>,
@@ -90,7 +93,7 @@ impl Jobs {
     ) {
         let now = header.now();
         let mut due = now.plus_s(delay_s);
-        if header.features().spreads_retries() && self.is_crowded(now, due) {
+        if header.features().spreads_retries() && self.has_delay_ending_near(due, now) {
             due = due.plus_us(spread_us(number, due.since_us(now)));
         }
         self.forget_worker_wait(number);
@@ -105,8 +108,8 @@ impl Jobs {
     }
 
     /// Whether a delayed job that is not due yet becomes so in the second up to `at`.
-    fn is_crowded(&self, now: Instant, at: Instant) -> bool {
-        let from = at.plus_us(-1_000_000).max(now.plus_us(1)).min(at);
+    fn has_delay_ending_near(&self, at: Instant, now: Instant) -> bool {
+        let from = at.plus_us(-TOGETHER_US).max(now.plus_us(1)).min(at);
         let second = (from, JobNumber(0))..=(at, JobNumber(u64::MAX));
         let delayed = self.states().deadlines(Timer::Delay);
         delayed.range(second).next().is_some()
@@ -175,6 +178,22 @@ impl Jobs {
         if let Some(old) = old {
             self.release_spec(old);
         }
+        self.count_and_list(number);
+    }
+
+    /// Gives a waiting job another spec of the same pool (S247).
+    pub(crate) fn replace_spec(&mut self, number: JobNumber, spec: SpecNumber) {
+        let Some(job) = self.get(number).required() else {
+            return;
+        };
+        let (old, old_interned, pool) = (job.spec, self.interned(job), job.pool);
+        self.uncount_and_unlist(number);
+        if let Some((interned, pool)) = self.interner.acquire_spec(spec).zip(pool).required() {
+            self.members.leave(pool, old, &old_interned, number);
+            self.members.join(pool, spec, &interned, number);
+        }
+        self.transition(number, |job| job.spec = spec);
+        self.release_spec(old);
         self.count_and_list(number);
     }
 

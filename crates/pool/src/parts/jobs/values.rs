@@ -57,12 +57,12 @@ impl Jobs {
             return;
         }
         if let Some(earlier) = self.step_output(id).and_then(|it| it.parent) {
-            self.set_held(earlier, false);
+            self.set_pinned(earlier, false);
             self.release_reference(earlier);
         }
         if let Some(parent) = output.parent {
             self.keep(parent);
-            self.set_held(parent, true);
+            self.set_pinned(parent, true);
         }
         self.resize(id.run, |jobs| {
             if is_empty {

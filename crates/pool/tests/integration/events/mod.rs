@@ -1,5 +1,5 @@
 //! The gate, workers and results of events, pauses, changes to single jobs, schedules,
-//! notifications, workflows and children (S182–S246).
+//! notifications, workflows and children (S182–S247).
 
 mod child_laws;
 mod children;
@@ -26,6 +26,7 @@ mod schedules;
 mod step_order;
 mod step_pools;
 mod suspects;
+mod task_rates;
 mod workers;
 mod workflow_laws;
 pub(crate) mod workflows;

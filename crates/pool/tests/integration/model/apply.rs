@@ -244,9 +244,9 @@ impl Model {
     fn spread(&self, number: Number, due: Instant) -> Instant {
         let is_just_before =
             |other| other > self.now() && (due.plus_us(-1_000_000)..=due).contains(&other);
-        let is_crowded = (self.jobs().iter())
+        let is_beside_another = (self.jobs().iter())
             .any(|job| matches!(job.phase, Phase::Delayed(other) if is_just_before(other)));
-        if !self.has_format(8) || !is_crowded {
+        if !self.has_format(8) || !is_beside_another {
             return due;
         }
         let fraction = (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 48;

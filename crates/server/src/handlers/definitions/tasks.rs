@@ -11,7 +11,6 @@ use fermata_api::excerpt::excerpt;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::tasks::{TaskChanges, TaskResult, TasksRequest, TasksResponse};
-use fermata_ids::amount::plural;
 use fermata_pool::command::Command;
 use fermata_pool::declaration::{Declaration, Declarations, Ownership, Subject};
 use futures_util::future::try_join_all;
@@ -178,15 +177,6 @@ impl Edit {
         if self.ownership == Ownership::Keep {
             return Err(self.denial(&plan.changes));
         }
-        let waiting = self.app.replica.read(|state| state.event_queued(name));
-        let lowered = old.lowered_rates(&plan.settings).filter(|_| waiting > 0);
-        plan.warnings.extend(lowered.map(|rate| {
-            format!(
-                "the old rate of task {name:?} still applies to {}; to slow down all jobs of its key, run \
-                 `fermata override set rate:{} --rate {}/{}s --for 1h`",
-                plural(waiting, "waiting job"), rate.key, rate.count, rate.per_seconds
-            )
-        }));
         if let Some(quota) = &event.quota
             && self.app.replica.read(|state| state.quota(quota).is_none())
         {

@@ -132,24 +132,6 @@ async fn worker_applies_only_limits_that_are_new_and_lower() {
 }
 
 #[tokio::test]
-async fn lower_rate_names_the_backlog_that_keeps_the_old_one() {
-    let node = secured().await;
-    let warnings = async |count| {
-        let task = send(json!({"rate": rate(count, 5)}));
-        node.expect(200, ROOT, DEFINE, task).await["warnings"].take()
-    };
-    assert_eq!(warnings(20).await, json!([]));
-    node.expect(201, ROOT, "POST /v1/jobs", json!({"event": "send"}))
-        .await;
-    assert_eq!(warnings(30).await, json!([]));
-    let warning = warnings(2).await[0].to_string();
-    assert!(
-        warning.contains("1 waiting job;") && warning.contains("rate:task:send --rate 2/5s"),
-        "{warning}"
-    );
-}
-
-#[tokio::test]
 async fn deploy_removes_what_the_code_dropped_and_keeps_what_an_admin_set() {
     let node = secured().await;
     let old =

@@ -30,7 +30,7 @@ pub(crate) struct Footprint {
     pub(crate) owner: Option<Arc<str>>,
     pub(crate) is_run: bool,
     /// Whether it has finished, and cannot be evicted yet.
-    pub(crate) is_held: bool,
+    pub(crate) is_pinned: bool,
     /// The share of the cluster's room that it counts in, with the workflow or event.
     pub(crate) share: Option<(ShareKind, Arc<str>)>,
 }
@@ -145,7 +145,7 @@ impl Sizes {
     pub(crate) fn add(&mut self, job: &Footprint) {
         self.all.add(job.own_bytes, job.shared);
         self.count_in_share(job, 1);
-        if job.is_held {
+        if job.is_pinned {
             self.held_count += 1;
             self.held_bytes += job.own_bytes;
         } else if let Some(group) = &job.group {
@@ -167,7 +167,7 @@ impl Sizes {
     pub(crate) fn remove(&mut self, job: &Footprint) {
         self.all.remove(job.own_bytes, job.shared);
         self.count_in_share(job, -1);
-        if job.is_held {
+        if job.is_pinned {
             self.held_count -= 1;
             self.held_bytes -= job.own_bytes;
         } else if let Some(group) = &job.group {
