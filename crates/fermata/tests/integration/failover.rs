@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::harness::{Cluster, Node, Process, capture, fermata, wait_for};
+use crate::harness::{Cluster, Process, capture, fermata, wait_for};
 
 /// Leaves room for a loaded machine. Without the leader watch, long polls time out after 13 s.
 const RECOVERY_MAX: Duration = Duration::from_secs(5);
@@ -13,14 +13,8 @@ const QUEUED: &str = r#"[{"type": "job", "amount": 1}, {"type": "queue", "amount
 #[test]
 fn workers_and_waiting_callers_leave_a_frozen_leader() {
     let cluster = Cluster::start();
-    let join = ["--join", &cluster.node.peer];
-    let others = [2, 3].map(|id| Node::start(cluster.directory.path(), id, &join));
+    let others = cluster.add_voters();
     let status = || cluster.json(&["cluster", "status"]);
-    wait_for("three voters", || {
-        let status = status();
-        let nodes = status["nodes"].as_array()?.iter();
-        (nodes.filter(|node| node["voter"] == true).count() == 3).then_some(())
-    });
     let nodes = [&cluster.node, &others[0], &others[1]];
     // The leader may freeze before a client has learned the other nodes from it.
     let urls = nodes.map(|node| node.url.as_str()).join(",");

@@ -322,6 +322,24 @@ impl Cluster {
         Self { directory, node }
     }
 
+    /// Adds nodes 2 and 3, and waits until they vote.
+    pub(crate) fn add_voters(&self) -> [Node; 2] {
+        self.add_voters_from(|_| fermata())
+    }
+
+    pub(crate) fn add_voters_from(&self, command: impl Fn(u64) -> Command) -> [Node; 2] {
+        let join = ["--join", &self.node.peer];
+        let nodes =
+            [2, 3].map(|id| Node::start_from(command(id), self.directory.path(), id, &join));
+        wait_for("three voters", || {
+            let outcome = self.run(&["--output", "json", "cluster", "status"]);
+            let status = (outcome.code == Some(0)).then(|| outcome.json())?;
+            let nodes = status["nodes"].as_array()?.iter();
+            (nodes.filter(|node| node["voter"] == true).count() == 3).then_some(())
+        });
+        nodes
+    }
+
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }

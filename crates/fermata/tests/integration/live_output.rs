@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::Signal;
 
-use crate::harness::{Cluster, Node, Process, fermata, fermata_after, ok, wait_for, words};
+use crate::harness::{Cluster, Process, fermata, fermata_after, ok, wait_for, words};
 
 const FERMATA: &str = env!("CARGO_BIN_EXE_fermata");
 /// Lets a script wait until the test has created a file.
@@ -38,14 +38,8 @@ fn lines(numbers: std::ops::RangeInclusive<u32>) -> String {
 #[test]
 fn follower_sees_each_line_once_through_a_failover() {
     let cluster = Cluster::start();
-    let join = ["--join", &cluster.node.peer];
-    let others = [2, 3].map(|id| Node::start(cluster.directory.path(), id, &join));
+    let others = cluster.add_voters();
     let status = || cluster.json(&["cluster", "status"]);
-    wait_for("three voters", || {
-        let status = status();
-        let nodes = status["nodes"].as_array()?.iter();
-        (nodes.filter(|node| node["voter"] == true).count() == 3).then_some(())
-    });
     let nodes = [&cluster.node, &others[0], &others[1]];
     let urls = nodes.map(|node| node.url.as_str()).join(",");
     let script = "seq 2000; await killed; seq 2001 4000; await read; seq 4001 6000";

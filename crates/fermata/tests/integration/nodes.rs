@@ -76,15 +76,7 @@ const NODE_FIELDS: [&str; 7] = [
 #[test]
 fn leader_transfers_leadership_on_shutdown() {
     let mut cluster = Cluster::start();
-    let join = ["--join", &cluster.node.peer];
-    let second = Node::start(cluster.directory.path(), 2, &join);
-    let third = Node::start(cluster.directory.path(), 3, &join);
-    wait_for("three voters", || {
-        let outcome = cluster.run(&["--output", "json", "cluster", "status"]);
-        let status = (outcome.code == Some(0)).then(|| outcome.json())?;
-        let nodes = status["nodes"].as_array().expect("nodes");
-        (nodes.iter().filter(|node| node["voter"] == true).count() == 3).then_some(())
-    });
+    let [second, third] = cluster.add_voters();
     let status = wait_for("every node's status", || {
         let outcome = cluster.run(&["--output", "json", "cluster", "status"]);
         let status = (outcome.code == Some(0)).then(|| outcome.json())?;

@@ -9,9 +9,7 @@ use std::time::{Duration, Instant};
 use fermata_api::settings::Settings;
 use rustix::process::Signal;
 
-use crate::harness::{
-    Cluster, Node, Process, is_alive, kill, wait_for, wait_for_exit, wait_for_line,
-};
+use crate::harness::{Cluster, Process, is_alive, kill, wait_for, wait_for_exit, wait_for_line};
 
 /// A command that writes its pid and runs until the file `go` exists.
 fn until_go(pids: &Path, go: &Path) -> String {
@@ -25,14 +23,7 @@ fn until_go(pids: &Path, go: &Path) -> String {
 #[test]
 fn second_signal_forces_node_shutdown() {
     let mut cluster = Cluster::start();
-    let join = ["--join", &cluster.node.peer];
-    let second = Node::start(cluster.directory.path(), 2, &join);
-    let third = Node::start(cluster.directory.path(), 3, &join);
-    wait_for("three voters", || {
-        let status = cluster.json(&["cluster", "status"]);
-        let nodes = status["nodes"].as_array().expect("nodes");
-        (nodes.iter().filter(|node| node["voter"] == true).count() == 3).then_some(())
-    });
+    let [second, third] = cluster.add_voters();
     // There is no node to transfer leadership to.
     second.process.signal(Signal::STOP);
     third.process.signal(Signal::STOP);

@@ -1,7 +1,7 @@
 //! Converts the value of a job, and the children of a parent (S239–S243).
 
 use fermata_api::children::{Child, ChildCounts, ChildFailures};
-use fermata_api::jobs::{Job, JobResult, JobState, Priority};
+use fermata_api::jobs::{Job, JobState, Priority};
 use fermata_api::params::Params;
 use fermata_pool::ClusterState;
 use fermata_pool::children::{ChildRequest, ChildState};
@@ -13,6 +13,7 @@ use fermata_pool::value::JobValue;
 use super::costs::{costs, costs_by_window};
 use super::rejections::reason;
 use super::selector::group_id;
+use super::summary::admitted_result;
 use super::to_api::{self, Detail, time};
 
 const FAILURE_GROUPS_MAX: usize = 10;
@@ -108,12 +109,8 @@ fn of_record(state: &ClusterState, parent: &JobView<'_>, view: &ChildView<'_>) -
         ChildState::Spawned | ChildState::Pending { .. } | ChildState::Submitted => {}
         ChildState::Ended(end) => {
             (shown.code, shown.reason) = (end.result.ok(), end.result.err().map(reason));
-            (shown.state, shown.result) = match end.result {
-                Ok(0) => (JobState::Complete, Some(JobResult::Succeeded)),
-                Ok(_) => (JobState::Complete, Some(JobResult::Failed)),
-                Err(Reason::Cancelled) => (JobState::Aborted, Some(JobResult::Cancelled)),
-                Err(_) => (JobState::Aborted, Some(JobResult::Failed)),
-            };
+            shown.state = (end.result).map_or(JobState::Aborted, |_| JobState::Complete);
+            shown.result = Some(admitted_result(end.result));
             shown.ended_at = Some(time(end.at));
             let error = end
                 .error

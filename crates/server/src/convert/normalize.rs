@@ -97,3 +97,8 @@ pub fn without_escapes(output: &str) -> Cow<'_, str> {
     let lines = output.split('\n').map(|line| strip_str(line).to_string());
     Cow::Owned(Vec::from_iter(lines).join("\n"))
 }
+
+/// The end of a text, cut between characters.
+pub(crate) fn last_bytes(text: &str, bytes_max: usize) -> &str {
+    &text[text.ceil_char_boundary(text.len().saturating_sub(bytes_max))..]
+}

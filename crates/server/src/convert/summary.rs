@@ -69,17 +69,21 @@ pub(crate) fn removed_job(id: &str, attempt: u32, end: &JobStatus, at: Instant) 
     let mut shown = JobSummary::default();
     (shown.id, shown.state, shown.attempt) = (id.to_owned(), job_status(end), attempt);
     shown.ended_at = Some(time(at));
-    match end {
-        JobStatus::Complete { code } => shown.code = Some(*code),
-        JobStatus::Aborted { reason: why } => shown.reason = Some(reason(*why)),
-        _ => {}
-    }
-    shown.result = Some(match end {
-        JobStatus::Complete { code: 0 } => JobResult::Succeeded,
-        JobStatus::Aborted {
-            reason: Reason::Cancelled,
-        } => JobResult::Cancelled,
-        _ => JobResult::Failed,
-    });
+    let end = match end {
+        JobStatus::Complete { code } => Ok(*code),
+        JobStatus::Aborted { reason } => Err(*reason),
+        _ => return shown,
+    };
+    (shown.code, shown.reason) = (end.ok(), end.err().map(reason));
+    shown.result = Some(admitted_result(end));
     shown
+}
+
+/// The result of a job that was admitted, and so cannot have been rejected.
+pub(super) fn admitted_result(end: Result<i32, Reason>) -> JobResult {
+    match end {
+        Ok(0) => JobResult::Succeeded,
+        Err(Reason::Cancelled) => JobResult::Cancelled,
+        Ok(_) | Err(_) => JobResult::Failed,
+    }
 }

@@ -122,7 +122,7 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>, detail: Deta
     }
     // A page of 1,000 failures must stay within what clients and forwarding accept.
     if let (Detail::Brief, Some(text)) = (detail, &mut shown.description) {
-        text.drain(..text.ceil_char_boundary(text.len().saturating_sub(DESCRIPTION_BYTES_MAX)));
+        *text = super::normalize::last_bytes(text, DESCRIPTION_BYTES_MAX).to_owned();
     }
     shown
 }

@@ -156,9 +156,7 @@ fn requested_wait(app: &AppState, request: &mut Parts) -> Result<Option<JobWait>
     let now = Instant::now();
     let mut until = now + Duration::from_secs(timeout_s);
     if let Some(deadline) = request.extensions.get_mut::<Deadline>() {
-        if deadline.is_given {
-            until = until.min(deadline.at);
-        }
+        until = deadline.limit_wait(until);
         // The request needs time to run even with `timeout_s=0`.
         let settled = now + Duration::from_secs(timeout_s.max(1)) + app.disk_allowance();
         deadline.at = deadline.at.min(settled);

@@ -167,10 +167,7 @@ impl Waiter {
 
     /// A wait that ends no later than the client's own deadline.
     fn hold(&self, until: Instant) -> JobWait {
-        let until = match self.deadline.is_given {
-            true => until.min(self.deadline.at),
-            false => until,
-        };
+        let until = self.deadline.limit_wait(until);
         JobWait {
             wait: Wait::End,
             until,

@@ -57,6 +57,15 @@ impl Deadline {
         extensions.get().copied().ok_or_else(missing)
     }
 
+    /// When a long poll that may wait until `until` must end.
+    pub(crate) fn limit_wait(&self, until: Instant) -> Instant {
+        if self.is_given {
+            until.min(self.at)
+        } else {
+            until
+        }
+    }
+
     pub(crate) fn left(&self) -> Duration {
         self.at.saturating_duration_since(Instant::now())
     }

@@ -1,7 +1,7 @@
-//! The leader's copies of the output that someone reads.
+//! The leader's buffers for the output that someone reads.
 //!
-//! A reader opens the copy of an attempt. The leader then asks the attempt's worker for what follows
-//! the copy, in the response to a poll, and the worker's next poll brings it. All copies of one worker
+//! A reader opens the buffer of an attempt. The leader then asks the attempt's worker for what follows
+//! the buffer, in the response to a poll, and the worker's next poll brings it. All buffers of one worker
 //! are asked for together, so any number of readers costs it one poll a second.
 
 use std::collections::BTreeMap;
@@ -17,28 +17,29 @@ use fermata_pool::job::{JobNumber, State};
 use fermata_pool::query::JobView;
 use tokio::time::Instant;
 
+use crate::convert::normalize::last_bytes;
 use crate::protocol::response::ApiError;
 use crate::state::budget::{Budget, Share};
 
 /// The most attempts whose output is kept, which makes 128 MiB.
-const COPIES_MAX: usize = 512;
-/// How often a worker is asked, and how often a waiting reader must [`Outputs::open`] its copy again.
+const BUFFERS_MAX: usize = 512;
+/// How often a worker is asked, and how often a waiting reader must [`Outputs::open`] its buffer again.
 pub(crate) const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// The worker is asked for this long after the last read.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// A copy is kept this long after the last read, for a reader that has to reconnect.
+/// A buffer is kept this long after the last read, for a reader that has to reconnect.
 const KEEP_TIME: Duration = Duration::from_secs(15);
 
 pub(crate) struct Outputs {
-    copies: Mutex<Copies>,
+    buffers: Mutex<Buffers>,
     budget: Arc<Budget>,
 }
 
 /// By job and attempt.
-type Copies = BTreeMap<(JobNumber, u32), OutputCopy>;
+type Buffers = BTreeMap<(JobNumber, u32), OutputBuffer>;
 
 /// The end of one attempt's output.
-pub(crate) struct OutputCopy {
+pub(crate) struct OutputBuffer {
     job: Box<str>,
     /// Unknown until the attempt starts.
     worker: Option<Box<str>>,
@@ -48,13 +49,13 @@ pub(crate) struct OutputCopy {
     read_at: Instant,
     asked_at: Option<Instant>,
     /// Whether the worker has answered since the current readers came.
-    pub(crate) is_current: bool,
+    is_fresh: bool,
     /// Whether it has the attempt's last output.
     pub(crate) is_complete: bool,
     _share: Share,
 }
 
-impl OutputCopy {
+impl OutputBuffer {
     /// Returns the text from `offset` on, or from the first byte that is kept, and its offset.
     pub(crate) fn text_from(&self, offset: u64) -> (u64, &str) {
         let skipped = usize::try_from(offset.saturating_sub(self.start)).unwrap_or(usize::MAX);
@@ -87,7 +88,7 @@ impl OutputCopy {
         now < self.read_at + READ_TIMEOUT
     }
 
-    fn awaits(&self, worker: &str, now: Instant) -> bool {
+    fn needs_output_from(&self, worker: &str, now: Instant) -> bool {
         self.worker.as_deref() == Some(worker) && !self.is_complete && self.is_read(now)
     }
 
@@ -99,8 +100,8 @@ impl OutputCopy {
 impl Outputs {
     pub(crate) fn new() -> Self {
         Self {
-            copies: Mutex::default(),
-            budget: Budget::new(COPIES_MAX),
+            buffers: Mutex::default(),
+            budget: Budget::new(BUFFERS_MAX),
         }
     }
 
@@ -113,70 +114,79 @@ impl Outputs {
         owner: Option<&Arc<str>>,
         now: Instant,
     ) -> Result<bool, ApiError> {
-        let mut copies = self.lock();
-        let copy = self.entry(&mut copies, view, attempt, owner, now).ok_or_else(|| {
+        let mut buffers = self.lock();
+        let buffer = self.entry(&mut buffers, view, attempt, owner, now).ok_or_else(|| {
             ApiError::overloaded(&format!(
-                "at most {COPIES_MAX} jobs can be followed at once, and some are kept for other owners"
+                "at most {BUFFERS_MAX} jobs can be followed at once, and some are kept for other owners"
             ))
         })?;
-        if !copy.is_read(now) {
-            (copy.asked_at, copy.is_current) = (None, false);
+        if !buffer.is_read(now) {
+            (buffer.asked_at, buffer.is_fresh) = (None, false);
         }
-        copy.read_at = now;
-        Ok(copy.worker.is_some() && copy.asked_at.is_none())
+        buffer.read_at = now;
+        Ok(buffer.worker.is_some() && buffer.asked_at.is_none())
     }
 
     pub(crate) fn read<R>(
         &self,
         job: JobNumber,
         attempt: u32,
-        read: impl FnOnce(Option<&OutputCopy>) -> R,
-    ) -> R {
-        read(self.lock().get(&(job, attempt)))
+        read: impl FnOnce(&OutputBuffer) -> R,
+    ) -> Option<R> {
+        self.lock().get(&(job, attempt)).map(read)
+    }
+
+    pub(crate) fn is_fresh(&self, job: JobNumber, attempt: u32) -> bool {
+        self.read(job, attempt, |buffer| buffer.is_fresh) == Some(true)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.lock().is_empty()
     }
 
     /// When the worker's long poll must end, so that it can be asked.
     pub(crate) fn ask_at(&self, worker: &str, now: Instant) -> Option<Instant> {
-        let copies = self.lock();
-        let awaited = copies.values().filter(|it| it.awaits(worker, now));
-        awaited.map(OutputCopy::ask_at).min()
+        let buffers = self.lock();
+        let wanted = buffers
+            .values()
+            .filter(|it| it.needs_output_from(worker, now));
+        wanted.map(OutputBuffer::ask_at).min()
     }
 
     /// Returns the requests for a poll's response. The offer of a job that someone waits for comes
     /// with one, because the job may end before the next response.
-    pub(crate) fn ask(
+    pub(crate) fn take_requests(
         &self,
         state: &ClusterState,
         worker: &str,
         offers: &[JobOffer],
         now: Instant,
     ) -> Vec<OutputRequest> {
-        let mut copies = self.lock();
-        if copies.is_empty() {
-            return Vec::new();
-        }
+        let mut buffers = self.lock();
         for view in offers.iter().filter_map(|offer| state.job(&offer.job)) {
-            let mut attempts = copies.range((view.number, 0)..=(view.number, u32::MAX));
-            if attempts.any(|(_, copy)| copy.is_read(now))
-                && let Some(copy) = self.entry(&mut copies, &view, view.job.attempt, None, now)
+            let mut attempts = buffers.range((view.number, 0)..=(view.number, u32::MAX));
+            if attempts.any(|(_, buffer)| buffer.is_read(now))
+                && let Some(buffer) = self.entry(&mut buffers, &view, view.job.attempt, None, now)
             {
-                copy.asked_at = None;
+                buffer.asked_at = None;
             }
         }
         let mut is_due = false;
-        copies.retain(|_, copy| {
-            is_due |= copy.awaits(worker, now) && copy.asked_at.is_some() && copy.ask_at() <= now;
-            now < copy.read_at + KEEP_TIME
+        buffers.retain(|_, buffer| {
+            is_due |= buffer.needs_output_from(worker, now)
+                && buffer.asked_at.is_some()
+                && buffer.ask_at() <= now;
+            now < buffer.read_at + KEEP_TIME
         });
-        let asked = copies
-            .iter_mut()
-            .filter(|(_, copy)| copy.awaits(worker, now) && (is_due || copy.asked_at.is_none()));
-        Vec::from_iter(asked.map(|((_, attempt), copy)| {
-            copy.asked_at = Some(now);
+        let asked = buffers.iter_mut().filter(|(_, buffer)| {
+            buffer.needs_output_from(worker, now) && (is_due || buffer.asked_at.is_none())
+        });
+        Vec::from_iter(asked.map(|((_, attempt), buffer)| {
+            buffer.asked_at = Some(now);
             OutputRequest {
-                job: copy.job.to_string(),
+                job: buffer.job.to_string(),
                 attempt: *attempt,
-                offset: copy.end(),
+                offset: buffer.end(),
             }
         }))
     }
@@ -191,16 +201,16 @@ impl Outputs {
         is_last: bool,
         now: Instant,
     ) {
-        let mut copies = self.lock();
-        let copy = if worker_of(view, chunk.attempt) == Some(worker) {
-            self.entry(&mut copies, view, chunk.attempt, None, now)
+        let mut buffers = self.lock();
+        let buffer = if worker_of(view, chunk.attempt) == Some(worker) {
+            self.entry(&mut buffers, view, chunk.attempt, None, now)
         } else {
-            copies.get_mut(&(view.number, chunk.attempt))
+            buffers.get_mut(&(view.number, chunk.attempt))
         };
-        if let Some(copy) = copy.filter(|it| it.worker.as_deref() == Some(worker)) {
-            copy.append(chunk);
-            copy.is_current = true;
-            copy.is_complete |= is_last;
+        if let Some(buffer) = buffer.filter(|it| it.worker.as_deref() == Some(worker)) {
+            buffer.append(chunk);
+            buffer.is_fresh = true;
+            buffer.is_complete |= is_last;
         }
     }
 
@@ -209,42 +219,42 @@ impl Outputs {
         self.lock().clear();
     }
 
-    /// Returns `None` if there is no room for another copy.
+    /// Returns `None` if there is no room for another buffer.
     fn entry<'a>(
         &self,
-        copies: &'a mut Copies,
+        buffers: &'a mut Buffers,
         view: &JobView<'_>,
         attempt: u32,
         owner: Option<&Arc<str>>,
         now: Instant,
-    ) -> Option<&'a mut OutputCopy> {
+    ) -> Option<&'a mut OutputBuffer> {
         let key = (view.number, attempt);
-        if !copies.contains_key(&key) && self.budget.take(owner, 1).is_none() {
-            copies.retain(|_, copy| copy.is_read(now));
+        if !buffers.contains_key(&key) && self.budget.take(owner, 1).is_none() {
+            buffers.retain(|_, buffer| buffer.is_read(now));
         }
-        let copy = match copies.entry(key) {
+        let buffer = match buffers.entry(key) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(OutputCopy {
+            Entry::Vacant(entry) => entry.insert(OutputBuffer {
                 job: Box::from(&*view.job.id),
                 worker: None,
                 start: 0,
                 text: String::new(),
                 read_at: now,
                 asked_at: None,
-                is_current: false,
+                is_fresh: false,
                 is_complete: false,
                 _share: self.budget.take(owner, 1)?,
             }),
         };
-        if copy.worker.is_none() {
-            copy.worker = worker_of(view, attempt).map(Into::into);
+        if buffer.worker.is_none() {
+            buffer.worker = worker_of(view, attempt).map(Into::into);
         }
-        Some(copy)
+        Some(buffer)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Copies> {
-        // A copy's text and offset are replaced without a step that can panic in between.
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Buffers> {
+        // A buffer's text and offset are replaced without a step that can panic in between.
+        self.buffers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -256,8 +266,4 @@ fn worker_of<'a>(view: &JobView<'a>, attempt: u32) -> Option<&'a str> {
         State::Ended(end) | State::AwaitsChildren(end) => end.last.as_ref()?.worker.as_deref(),
         State::Delayed { .. } | State::Queued => None,
     }
-}
-
-fn last_bytes(text: &str, bytes_max: usize) -> &str {
-    &text[text.ceil_char_boundary(text.len().saturating_sub(bytes_max))..]
 }

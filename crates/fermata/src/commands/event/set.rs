@@ -89,7 +89,7 @@ pub(super) struct SetArgs {
     /// Owner of its jobs that the cluster submits, so that this owner's keys can see and cancel them
     #[arg(long, value_name = "OWNER|none", value_parser = or_none(id))]
     owner: Option<Clearable<String>>,
-    /// Tenant of its jobs that the cluster submits
+    /// Tenant of its jobs, unless a submission or its key names one
     #[arg(long, value_name = "NAME|none", value_parser = or_none(key))]
     tenant: Option<Clearable<String>>,
 }

@@ -67,7 +67,7 @@ pub(super) async fn run(
                 return Err(args.wait_timeout.timed_out(&job));
             }
             if job.state == JobState::Active && job.server.is_some() {
-                hasten_progress(client, &job).await;
+                request_frequent_progress(client, &job).await;
             }
             let hold = left.min(POLL_INTERVAL);
             let now = client
@@ -83,7 +83,7 @@ pub(super) async fn run(
 }
 
 /// A worker sends progress every second while someone reads the output, and otherwise with its heartbeat.
-async fn hasten_progress(client: &Client, job: &Job) {
+async fn request_frequent_progress(client: &Client, job: &Job) {
     let mut query = OutputQuery::default();
     (query.attempt, query.offset, query.wait_ms) = (Some(job.attempt), Some(u64::MAX), Some(0));
     // If this fails, the progress is only older.

@@ -10,7 +10,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use self::collector::{Collector, Span};
-use crate::harness::{Cluster, Node, capture, fermata, wait_for};
+use crate::harness::{Cluster, Node, capture, fermata};
 
 const CALLER: &str = "0123456789abcdef";
 const SECRET: &str = "s3cr3t";
@@ -87,14 +87,7 @@ fn spans_arrive_across_a_failover() {
     let collector = Collector::start();
     let command = |node| exporting(&collector.url, node, "50");
     let cluster = bootstrap(command(1), "off");
-    let join = ["--join", &cluster.node.peer];
-    let others =
-        [2, 3].map(|id| Node::start_from(command(id), cluster.directory.path(), id, &join));
-    wait_for("three voters", || {
-        let status = cluster.json(&["cluster", "status"]);
-        let nodes = status["nodes"].as_array()?.iter();
-        (nodes.filter(|node| node["voter"] == true).count() == 3).then_some(())
-    });
+    let others = cluster.add_voters_from(command);
     let _worker = cluster.worker("w", &[], PRINT_CONTEXT);
     let nodes = [&cluster.node, &others[0], &others[1]];
 

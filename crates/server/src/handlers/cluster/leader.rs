@@ -29,10 +29,7 @@ pub(crate) async fn get(
     let query: LeaderQuery = extract::query(&uri)?;
     if let Some(term) = query.after_term {
         slot.hold()?;
-        let mut until = Instant::now() + Duration::from_secs(LEADER_WAIT_S);
-        if deadline.is_given {
-            until = until.min(deadline.at);
-        }
+        let until = deadline.limit_wait(Instant::now() + Duration::from_secs(LEADER_WAIT_S));
         tokio::select! {
             () = elected_after(&app, term) => {}
             () = sleep_until(until) => {}

@@ -23,7 +23,7 @@ use crate::protocol::principal::Principal;
 use crate::protocol::response::{ApiError, json};
 use crate::state::AppState;
 use crate::state::capacity::RequestSlot;
-use crate::state::outputs::{ASK_INTERVAL, OutputCopy, Outputs};
+use crate::state::outputs::{ASK_INTERVAL, OutputBuffer, Outputs};
 
 const WAIT_MS_DEFAULT: u64 = 10_000;
 /// After a gap, the rest of a line is dropped too, unless it is longer than this.
@@ -40,10 +40,7 @@ pub(crate) async fn get(
     Query(query): Query<OutputQuery>,
 ) -> Result<Response, ApiError> {
     let wait = Duration::from_millis(query.wait_ms.unwrap_or(WAIT_MS_DEFAULT));
-    let mut until = Instant::now() + wait;
-    if deadline.is_given {
-        until = until.min(deadline.at);
-    }
+    let until = deadline.limit_wait(Instant::now() + wait);
     let visibility = principal.visibility();
     let owner = principal.key.as_ref().map(|key| &key.owner);
     let listener = app.notifications.jobs.listen(&id);
@@ -56,31 +53,30 @@ pub(crate) async fn get(
             return Err(ApiError::no_leader("this node is not the leader"));
         }
         let now = Instant::now();
-        let (part, is_news) = app.replica.read(|state| {
+        let (part, can_respond) = app.replica.read(|state| {
             let view = visibility.find_job(state, &id)?;
             let mut part = next_part(&app.outputs, &view, query);
-            let worker = view
-                .worker
-                .filter(|_| !part.ended)
-                .and_then(|id| state.worker(id));
+            if part.ended {
+                return Ok((part, true));
+            }
+            let worker = view.worker.and_then(|id| state.worker(id));
             part.worker_offline = worker.is_some_and(|it| !it.online);
-            let must_ask = !part.ended && app.outputs.open(&view, newest(&view), owner, now)?;
+            let must_ask = app.outputs.open(&view, newest(&view), owner, now)?;
             if let Some(worker) = view.worker.filter(|_| must_ask) {
                 app.notifications.workers.wake(worker);
             }
-            let is_current = |copy: Option<&OutputCopy>| copy.is_some_and(|it| it.is_current);
-            let is_news = match query.attempt {
-                Some(_) => part.gap || !part.text.is_empty(),
+            let can_respond = match query.attempt {
+                Some(_) => has_content(&part),
                 // Text from before the last reader left may be far behind.
                 None => {
                     view.worker.is_none()
                         || part.worker_offline
-                        || app.outputs.read(view.number, part.attempt, is_current)
+                        || app.outputs.is_fresh(view.number, part.attempt)
                 }
             };
-            Ok::<_, ApiError>((part, is_news))
+            Ok::<_, ApiError>((part, can_respond))
         })?;
-        if is_news || part.ended || now >= until {
+        if can_respond || now >= until {
             app.check_revocation(&principal)?;
             return Ok(json(StatusCode::OK, &part));
         }
@@ -100,50 +96,56 @@ fn newest(view: &JobView<'_>) -> u32 {
     view.job.attempt.saturating_add(is_waiting.into())
 }
 
+fn has_content(part: &JobOutput) -> bool {
+    part.gap || !part.text.is_empty()
+}
+
 /// Returns what follows the reader's position, which may be nothing.
 fn next_part(outputs: &Outputs, view: &JobView<'_>, query: OutputQuery) -> JobOutput {
-    let end = match &view.job.state {
-        JobState::Ended(end) | JobState::AwaitsChildren(end) => Some(end),
-        _ => None,
-    };
     let newest = newest(view);
     let mut part = JobOutput::default();
     part.attempt = query.attempt.unwrap_or(newest);
     part.offset = query.attempt.and(query.offset).unwrap_or(0);
-    loop {
-        let is_last = part.attempt >= newest;
-        let is_over = !is_last || end.is_some();
-        let is_unread = part.offset == 0;
-        let is_complete = outputs.read(view.number, part.attempt, |copy| {
-            copy.inspect(|copy| advance(&mut part, copy, is_over))
-                .is_some_and(|copy| copy.is_complete)
-        });
-        if let Some(end) = end.filter(|_| part.attempt == newest)
-            && is_unread
-            && (!is_complete || part.text.is_empty())
-        {
-            (part.text, part.gap, part.ended) = (end.description.to_string(), false, true);
+    while part.attempt < newest {
+        let was_read = part.offset > 0;
+        let is_complete = read_buffer(outputs, view, &mut part, true);
+        if has_content(&part) {
             return part;
         }
-        // The next part marks an end that is missing, since a gap comes before its part's text.
-        if !is_over || part.gap || !part.text.is_empty() {
-            part.ended = is_over && is_last && is_complete;
-            return part;
-        }
-        part.gap = !is_unread && !is_complete;
-        part.ended = is_last;
-        if !is_last {
-            (part.attempt, part.offset) = (part.attempt + 1, 0);
-        }
-        if part.ended || part.gap {
+        (part.attempt, part.offset) = (part.attempt + 1, 0);
+        // A gap comes before its part's text, so the next attempt's part marks this one's missing end.
+        if was_read && !is_complete {
+            part.gap = true;
             return part;
         }
     }
+    let (JobState::Ended(end) | JobState::AwaitsChildren(end)) = &view.job.state else {
+        read_buffer(outputs, view, &mut part, false);
+        return part;
+    };
+    let was_read = part.offset > 0;
+    let is_complete = read_buffer(outputs, view, &mut part, true);
+    if part.attempt == newest && !was_read && (!is_complete || part.text.is_empty()) {
+        (part.text, part.gap, part.ended) = (end.description.to_string(), false, true);
+    } else if has_content(&part) {
+        part.ended = is_complete;
+    } else {
+        (part.gap, part.ended) = (was_read && !is_complete, true);
+    }
+    part
 }
 
-/// Moves `part` over the copy's new text.
-fn advance(part: &mut JobOutput, copy: &OutputCopy, is_over: bool) {
-    let (start, mut text) = copy.text_from(part.offset);
+/// Advances `part` in its attempt's buffer, if there is one. Returns whether that has the attempt's last output.
+fn read_buffer(outputs: &Outputs, view: &JobView<'_>, part: &mut JobOutput, is_over: bool) -> bool {
+    outputs.read(view.number, part.attempt, |buffer| {
+        advance(part, buffer, is_over);
+        buffer.is_complete
+    }) == Some(true)
+}
+
+/// Moves `part` over the buffer's new text.
+fn advance(part: &mut JobOutput, buffer: &OutputBuffer, is_over: bool) {
+    let (start, mut text) = buffer.text_from(part.offset);
     // The rest of a colour code that is split over two parts would show as text.
     if let Some((before, code)) = text.rsplit_once('\u{1b}')
         && !is_over

@@ -47,10 +47,7 @@ pub(crate) async fn watch(
     Json(request): Json<WatchRequest>,
 ) -> Result<Response, ApiError> {
     check_size(&request)?;
-    let mut until = Instant::now() + Duration::from_millis(request.wait_ms);
-    if deadline.is_given {
-        until = until.min(deadline.at);
-    }
+    let until = deadline.limit_wait(Instant::now() + Duration::from_millis(request.wait_ms));
     let Leadership::Leader { term } = *app.replica.leadership().borrow() else {
         return Err(ApiError::no_leader("this node is not the leader"));
     };

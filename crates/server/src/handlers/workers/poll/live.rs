@@ -38,12 +38,12 @@ impl AppState {
     }
 
     pub(super) fn ask_for_output(&self, poll: &Poll, offers: &[JobOffer]) -> Vec<OutputRequest> {
-        if !self.may_ask() {
+        if self.outputs.is_empty() || !self.may_ask() {
             return Vec::new();
         }
         self.replica.read(|state| {
             self.outputs
-                .ask(state, &poll.worker, offers, Instant::now())
+                .take_requests(state, &poll.worker, offers, Instant::now())
         })
     }
 
