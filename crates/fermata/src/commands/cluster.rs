@@ -39,8 +39,8 @@ Reports the view of the first node that responds; pass a single --url to check a
 Exit codes:
   0  the cluster has a quorum
   1  with --strict: it has a quorum, but a member is unreachable, far behind or not yet a voter, a
-     disk is stalled or almost full, cluster time is wrong, a certificate has expired or is rejected,
-     or a node has run with --auth optional for 15 minutes while the cluster requires keys
+     disk is stalled or almost full, cluster time is wrong, a certificate has expired or is
+     rejected, or a node has run with --auth optional for 15 minutes while the cluster requires keys
   5  there is no quorum, or no node responds")]
     Health {
         /// Also fail if the cluster is degraded

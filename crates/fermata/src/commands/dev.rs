@@ -28,8 +28,8 @@ const GRACE: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --data, state is stored in a temporary directory that is deleted on exit. Without a command,
-each job prints its parameters. The built-in worker leaves an event's jobs to your own worker once you
-have started that with `fermata worker --event`.
+each job prints its parameters. The built-in worker leaves an event's jobs to your own worker once
+you have started that with `fermata worker --event`.
 
 Examples:
   fermata dev

@@ -35,8 +35,8 @@ use crate::text::printable;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 An override replaces the numbers of a pool, rate bucket or quota until it expires or is cleared. It
-applies immediately, including to queued jobs. It does not refund what was used or stop running jobs.
-Give the name of a capacity key, event, rate key or quota, or an id from `fermata pool list`.
+applies immediately, including to queued jobs. It does not refund what was used or stop running
+jobs. Give the name of a capacity key, event, rate key or quota, or an id from `fermata pool list`.
 To stop all work until further notice, use `fermata pause`, which no override lifts.
 
 Examples:

@@ -19,8 +19,8 @@ use crate::process::runtime::block_on;
 No job starts during a pause. Running jobs continue, and new ones wait within their queue limits and
 queue timeouts. An event's pause holds all its jobs, and no others of its quota.
 
-Only `fermata resume` or the end of --for lifts a pause; overrides, resets and `backoff clear` do not.
-A shorter pause during a longer one changes nothing. Both commands need the admin role.
+Only `fermata resume` or the end of --for lifts a pause; overrides, resets and `backoff clear` do
+not. A shorter pause during a longer one changes nothing. Both commands need the admin role.
 
 Examples:
   fermata pause vendor --note 'incident 7'

@@ -34,15 +34,16 @@ Run this inside a command of `fermata worker` or `fermata exec`. It writes the f
 FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
 API key. A later report replaces only the values that it sets.
 
-Unlike the rest, --progress shows while a worker's command runs, from the worker's next heartbeat on.
+Unlike the rest, --progress shows while a worker's command runs, from the worker's next heartbeat
+on.
 
 A value is stored if the attempt succeeds. One that is no JSON or exceeds 64 KiB gets a warning and
 is not stored, but the exit code is 0 and the rest of the report counts.
 
-Each --spawn adds children, up to 100,000 in all. They start if the attempt succeeds, and the job ends
-when they have all ended. A child has `event`, and optionally `params`, `tenant`, `cost`, `priority` and
-`delay_s`. If a line is invalid, the attempt fails even if the command exits with 0. A command of
-`fermata exec` cannot spawn.
+Each --spawn adds children, up to 100,000 in all. They start if the attempt succeeds, and the job
+ends when they have all ended. A child has `event`, and optionally `params`, `tenant`, `cost`,
+`priority` and `delay_s`. If a line is invalid, the attempt fails even if the command exits with 0.
+A command of `fermata exec` cannot spawn.
 
 After a throttle, the job's quota or windows back off and the job is requeued without using a retry,
 whatever its exit code. This happens at most 10 times per job.

@@ -17,9 +17,9 @@ the node rejoins the cluster recorded in its data directory.
 To listen beyond loopback, a node needs a bootstrap key and peer TLS, or else --insecure.
 `fermata certs` creates the certificates.
 
-On SIGTERM or SIGINT, the node transfers leadership, finishes open requests, saves its recovery state
-and exits. A second signal makes it exit immediately, without losing acknowledged writes. SIGHUP
-reloads the certificates; other settings need a restart.
+On SIGTERM or SIGINT, the node transfers leadership, finishes open requests, saves its recovery
+state and exits. A second signal makes it exit immediately, without losing acknowledged writes.
+SIGHUP reloads the certificates; other settings need a restart.
 
 Each client connection uses a file descriptor. The node raises its open file limit to the hard limit
 (`ulimit -Hn`, or LimitNOFILE in systemd) and reserves 512 for its log and peers. It serves up to

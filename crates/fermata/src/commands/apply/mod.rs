@@ -35,8 +35,8 @@ use crate::text::{json_name, printable_lines};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A file has one event, a list of events, or any of the sections `quotas`, `assignments`, `events`,
-`categories`, `settings`, `memory` and `retention`, as `fermata export` writes them. An assignment is
-a plan's name, or an object with `plan`, `starts_on` or both. A rate may be written as for
+`categories`, `settings`, `memory` and `retention`, as `fermata export` writes them. An assignment
+is a plan's name, or an object with `plan`, `starts_on` or both. A rate may be written as for
 `fermata quota set`, such as tokens=90k/1m or 500usd/month.
 
 Everything but time zones and the nodes' --start-action-hosts is checked before the first change.

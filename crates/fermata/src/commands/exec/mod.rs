@@ -80,7 +80,8 @@ Environment of the command:
   FERMATA_TENANT        the permit's tenant
   FERMATA_WORKFLOW      the job of the enclosing `exec --event`, which `job submit --node` uses
   FERMATA_ENCLOSING     the enclosing permits and job, whose slots nested permits borrow
-  FERMATA_REPORT        the file for a value, an actual cost or a throttle; see `fermata report --help`
+  FERMATA_REPORT        the file for a value, an actual cost or a throttle; see
+                        `fermata report --help`
   FERMATA_API_KEY and fermata's other credential variables are removed.
 
 Signals:
@@ -102,7 +103,8 @@ Waiting and failures:
   limit reached        Waits in the queue for up to --wait, or exits with 75 if --skip is set. If
                        interrupted, it leaves the queue.
   command throttled    If the command reports a throttle, it waits again as above and runs again, up
-                       to 10 more times. Stdin is not replayed. It never runs again without a permit.
+                       to 10 more times. Stdin is not replayed. It never runs again without a
+                       permit.
   cluster unreachable  Before the command starts, --if-unreachable applies. `wait` retries for up to
                        --wait (default: forever), then exits with 69. `refuse` exits with 69 after
                        --deadline-s. `run` runs the command without a permit or limit. While queued,

@@ -30,7 +30,8 @@ use crate::output::printer::{Format, Printer, print_document};
 Reads xyOps events and workflows as plain JSON, API responses, portable data files (XYPDF) or
 backups (XYBK). Include their categories, or the limits that they inherit are lost.
 
-Prints the result, and warns about everything that it drops and that affects jobs. It does not contact the cluster.
+Prints the result, and warns about everything that it drops and that affects jobs. It does not
+contact the cluster.
 
 Examples:
   fermata event import --from xyops -f event.json -f category.json > events.json

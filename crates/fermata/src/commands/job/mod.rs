@@ -45,9 +45,9 @@ pub(crate) struct JobArgs {
 
 const WHY_HELP: &str = "\
 A job starts when all its gates are open: its event's max and pause, a slot in its pool, the pool's
-rate, each of its rate buckets, and a worker with free capacity. The head of a queue waits on one gate
-at a time, the first blocked one, but all gates are shown. To check in advance, use `fermata job
-submit --dry-run`.
+rate, each of its rate buckets, and a worker with free capacity. The head of a queue waits on one
+gate at a time, the first blocked one, but all gates are shown. To check in advance, use
+`fermata job submit --dry-run`.
 
 The earliest start assumes that nothing else changes. It is exact if the job only has to wait for
 time to pass, including the expiry of an override. \"not before\" marks a lower bound: other jobs are

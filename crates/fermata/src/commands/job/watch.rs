@@ -75,7 +75,7 @@ pub(super) async fn run(
                 .timeout(hold)
                 .send()
                 .await?;
-            if status_key(&now) != status_key(&job) {
+            if view::line(&now, printer) != view::line(&job, printer) {
                 break now;
             }
         };
@@ -117,18 +117,4 @@ pub(super) fn succeeded(job: Job) -> Result<(), CommandError> {
         return Err(CommandError::JobFailed { job: Box::new(job) });
     }
     Ok(())
-}
-
-/// The fields whose change triggers a new status line.
-fn status_key(job: &Job) -> impl PartialEq {
-    let (worker, children) = (job.server.clone(), job.child_counts);
-    (
-        job.state,
-        job.attempt,
-        job.position,
-        worker,
-        job.cancel,
-        children,
-        job.progress,
-    )
 }

@@ -22,8 +22,8 @@ use crate::output::printer::Printer;
     override_usage = "fermata quota assign [OPTIONS] <--plan <PLAN>|--starts-on <DAY>|--no-plan> <NAME> <TENANT>...",
     after_help = "\
 The change applies at once, also to queued jobs, and keeps what the tenant has used. --plan and
---no-plan keep the tenant's billing day, and --starts-on keeps its plan. An override takes precedence
-over a plan, so the command warns about each one.
+--no-plan keep the tenant's billing day, and --starts-on keeps its plan. An override takes
+precedence over a plan, so the command warns about each one.
 
 Examples:
   fermata quota set openai --plan gold --tenant-rate 600/1m --weight 3

@@ -54,13 +54,13 @@ The command runs once per job, without a shell, in its own session with no contr
 Input:
   stdin        the job's parameters as JSON, or nothing if it has none
   environment  FERMATA_JOB, FERMATA_ATTEMPT, FERMATA_EVENT, FERMATA_POOL, FERMATA_PRIORITY,
-               FERMATA_PARAMS, FERMATA_SERVER, FERMATA_TENANT, FERMATA_START_AT, FERMATA_START_AT_US,
-               FERMATA_START_INDEX (LOG.ORDINAL, a pair of integers that increases with each start).
-               FERMATA_SCHEDULED_AT is the due time of a scheduled job, in its time zone.
-               FERMATA_ENCLOSING lets the command's permits borrow the job's slots.
-               FERMATA_API_KEY and fermata's other credential variables are removed
-  steps        In a workflow with `run: cluster`, FERMATA_FIRST_RUN is an id that stays the same through
-               reruns, and FERMATA_STEPS names a JSON file with the earlier steps:
+               FERMATA_PARAMS, FERMATA_SERVER, FERMATA_TENANT, FERMATA_START_AT,
+               FERMATA_START_AT_US, FERMATA_START_INDEX (LOG.ORDINAL, a pair of integers that
+               increases with each start). FERMATA_SCHEDULED_AT is the due time of a scheduled job,
+               in its time zone. FERMATA_ENCLOSING lets the command's permits borrow the job's
+               slots. FERMATA_API_KEY and fermata's other credential variables are removed
+  steps        In a workflow with `run: cluster`, FERMATA_FIRST_RUN is an id that stays the same
+               through reruns, and FERMATA_STEPS names a JSON file with the earlier steps:
                {NODE: {result, job, error, value, value_error, child_counts, children: [{id, event,
                tenant, params, result, succeeded, error, value, value_error}]}}
 
@@ -95,17 +95,18 @@ Shutdown:
   reports until the drain timeout. A second signal kills and reports running jobs, then exits. A
   third exits immediately.
 
-  A job that is stopped this way is requeued without using a retry, up to 10 times. So is a job whose
-  processes get the signal too, as on Heroku and with systemd's default KillMode. A job with a retry
-  limit of 0, or that ran `fermata report --no-retry`, fails instead, with code 75 if its command
-  exits with 0.
+  A job that is stopped this way is requeued without using a retry, up to 10 times. So is a job
+  whose processes get the signal too, as on Heroku and with systemd's default KillMode. A job with a
+  retry limit of 0, or that ran `fermata report --no-retry`, fails instead, with code 75 if its
+  command exits with 0.
 
   The worker also drains if it cannot write its journal, spawn processes or find its command, since
   every job would fail. It then exits with 1, 126 or 127.
 
   SIGKILL also kills the commands. When the lease expires or the worker restarts, their jobs are
-  requeued as above if it was draining, and otherwise aborted as server_lost. If the helper processes
-  are signalled too (`pkill -KILL -f fermata`, or -STOP), nothing is left to stop the jobs' processes.
+  requeued as above if it was draining, and otherwise aborted as server_lost. If the helper
+  processes are signalled too (`pkill -KILL -f fermata`, or -STOP), nothing is left to stop the
+  jobs' processes.
 
 Exit codes:
   0         drained: all jobs finished or were requeued
