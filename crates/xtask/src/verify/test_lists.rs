@@ -140,7 +140,16 @@ const SLOW: &[&str] = &[
     "crates/server/integration echoes::",
     "crates/server/integration forwarding::",
     "crates/server/integration quotas::named::take_leases::only_takes",
-    "crates/sim/integration ",
+    "crates/sim/integration scenarios::costs_",
+    "crates/sim/integration scenarios::each_due_time",
+    "crates/sim/integration scenarios::empty_nodes",
+    "crates/sim/integration scenarios::every_command",
+    "crates/sim/integration scenarios::f27_",
+    "crates/sim/integration scenarios::failed_probes",
+    "crates/sim/integration scenarios::half_dead",
+    "crates/sim/integration scenarios::lost_",
+    "crates/sim/integration scenarios::nodes_join",
+    "crates/sim/integration scenarios::the_",
 ];
 
 /// Loads by prefix of the test id. The first match wins, and unlisted tests are [`Load::Light`].
