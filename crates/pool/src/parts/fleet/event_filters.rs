@@ -8,6 +8,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::collections::sorted::SortedMap;
 use crate::model::change::Change;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::WorkerNumber;
@@ -89,9 +90,27 @@ impl Fleet {
     }
 
     /// The targets that match a worker.
-    pub(crate) fn target_names(&self, number: WorkerNumber) -> impl Iterator<Item = &str> {
+    fn target_names(&self, number: WorkerNumber) -> impl Iterator<Item = &str> {
         let worker = self.get(number).into_iter();
         worker.flat_map(move |worker| self.capacity.target_names(number, worker))
+    }
+
+    /// The entries whose targets match a worker. It goes through the shorter of the two lists, since a worker may have
+    /// thousands of names.
+    pub(crate) fn matching<'a, V>(
+        &'a self,
+        number: WorkerNumber,
+        by_target: &'a SortedMap<Box<str>, V>,
+    ) -> impl Iterator<Item = (&'a Box<str>, &'a V)> {
+        let longer = self.capacity.filtered_names(number);
+        let longer = longer.filter(|names| names.len() > by_target.len());
+        let from_map = longer.into_iter().flat_map(|names| {
+            let entries = by_target.iter();
+            entries.filter(|(target, _)| names.binary_search(target).is_ok())
+        });
+        let names = (longer.is_none() && !by_target.is_empty()).then(|| self.target_names(number));
+        let from_worker = names.into_iter().flatten();
+        from_map.chain(from_worker.filter_map(|name| by_target.get_key_value(name)))
     }
 
     /// Whether these jobs may use a worker.

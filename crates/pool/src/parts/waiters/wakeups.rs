@@ -135,10 +135,9 @@ impl Scheduler<'_> {
             return false;
         };
         let may_reserve = self.header.features().schedules_fairly();
-        let names = || self.fleet.target_names(number);
         self.waiters
             .managed
-            .offer_worker(worker, names, may_reserve);
+            .offer_worker(self.fleet, number, worker, may_reserve);
         let Some((order, pool)) = self.waiters.worker_waiters.best_fit(self.fleet, number) else {
             return false;
         };

@@ -111,3 +111,78 @@ fn worker_that_may_not_run_the_event_dedicates_nothing() {
     start_named(&mut cluster, &["b"]);
     assert!(!cluster.state.is_dedicated("a"));
 }
+
+/// The job and worker of each start under random edits of five workers, whose lists have `unused` more events.
+fn starts_with_padded_lists(seed: u64, unused: usize) -> Vec<(String, JobStatus)> {
+    use fermata_pool::command::Algo::{FewestJobs, PreferLast, Random, RoundRobin};
+
+    let mut random = crate::many_tenants::rows::Random(seed + 2_180);
+    let mut cluster = Cluster::new(LATEST);
+    let events = ["a", "b", "c", "d"];
+    for (id, algo) in events
+        .into_iter()
+        .zip([FewestJobs, RoundRobin, Random, PreferLast])
+    {
+        let (mut event, if_revision) = (event(id, Vec::new()), None);
+        event.algo = algo;
+        cluster.apply(Command::PutEvent { event, if_revision });
+    }
+    let padding = Vec::from_iter((0..unused).map(|it| format!("unused-{it}")));
+    let (mut running, mut starts) = (Vec::<String>::new(), Vec::new());
+    for step in 0..300 {
+        let (id, first) = (format!("w{}", random.below(5)), random.below(4) as usize);
+        match random.below(10) {
+            0 | 1 => {
+                let padding = padding.iter().map(String::as_str);
+                let listed = Vec::from_iter(events[first..].iter().copied().chain(padding));
+                let mut commands = worker(&id, &listed);
+                let worker = WorkerDefinition {
+                    id: id.into(),
+                    groups: Vec::from_iter((random.below(2) == 0).then(|| "g".into())),
+                    max_jobs: Some(2),
+                    enabled: true,
+                };
+                let (if_revision, listed) = (None, listed.into_iter().map(Box::from));
+                commands[0] = Command::PutWorker {
+                    worker,
+                    if_revision,
+                }
+                .with(vec![Attribute::Events(listed.collect())]);
+                cluster.apply_all(commands);
+            }
+            2..6 => {
+                let mut request = request(&format!("{}{step}", events[first]));
+                let target = [id.as_str(), "g"].get(random.below(5) as usize).copied();
+                request.targets = target.map(|target| vec![target.into()]);
+                cluster.apply(Command::Submit(Box::new(request)));
+            }
+            6 if first == 0 => cluster.restart(),
+            _ if !running.is_empty() => {
+                cluster.finish_ok(&running.remove(first % running.len()));
+            }
+            _ => {}
+        }
+        for id in std::mem::take(&mut cluster.starts) {
+            starts.push((id.clone(), cluster.status(&id)));
+            running.push(id);
+        }
+    }
+    assert_eq!(cluster.state.check_invariants(), Ok(()), "seed {seed}");
+    starts
+}
+
+#[test]
+fn length_of_a_workers_list_changes_no_start() {
+    for seed in 0..6 {
+        let expected = starts_with_padded_lists(seed, 0);
+        assert!(expected.len() > 40, "seed {seed}: {}", expected.len());
+        // With six more events, some lists are long enough for an alias and others are not.
+        for unused in [6, 40] {
+            assert_eq!(
+                starts_with_padded_lists(seed, unused),
+                expected,
+                "seed {seed}"
+            );
+        }
+    }
+}

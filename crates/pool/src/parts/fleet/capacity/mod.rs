@@ -7,8 +7,10 @@
 //! replaces the id to make comparisons cheap. The least loaded worker for a weight is either the
 //! first of a higher class or the first that fits in the weight's own class.
 
+mod long_filters;
 pub(super) mod selection;
 
+use self::long_filters::LongFilters;
 use crate::collections::ranked::Ranked;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
@@ -53,8 +55,9 @@ pub(crate) struct CapacityIndex {
 /// The names of the workers that do not take every job that their ID and groups match.
 #[derive(Debug, Default)]
 struct SpecialNames {
-    /// The names of each worker that has an event filter. They count as its groups.
+    /// The names of each worker that has an event filter, sorted. They count as its groups.
     filtered: SortedMap<WorkerNumber, Vec<Box<str>>>,
+    long: LongFilters,
     /// The wildcard of each isolated worker, which counts as a group too.
     wildcards: SortedMap<WorkerNumber, Box<str>>,
 }
@@ -65,16 +68,21 @@ impl SpecialNames {
         own.flatten().map_or(ANY_WORKER, |it| it)
     }
 
+    fn filtered(&self, number: WorkerNumber) -> Option<&[Box<str>]> {
+        let names = (!self.filtered.is_empty()).then(|| self.filtered.get(&number));
+        names.flatten().map(|names| &**names)
+    }
+
     /// The groups in which a worker is listed while it has room.
     fn groups<'a>(
         &'a self,
         number: WorkerNumber,
         worker: &'a Worker,
     ) -> impl Iterator<Item = &'a str> {
-        let names = (!self.filtered.is_empty()).then(|| self.filtered.get(&number));
-        let (any, groups) = match names.flatten() {
+        let names = self.long.names_of(number).or_else(|| self.filtered(number));
+        let (any, groups) = match names {
             Some(names) => (None, names),
-            None => (Some(self.wildcard(number)), &worker.definition.groups),
+            None => (Some(self.wildcard(number)), &*worker.definition.groups),
         };
         any.into_iter().chain(groups.iter().map(|name| &**name))
     }
@@ -120,14 +128,13 @@ impl CapacityIndex {
         events: &[Box<str>],
     ) {
         self.undefine(number, old_groups);
-        let wildcard = self.names.wildcard(number);
-        let names_of = |event| {
-            worker
-                .target_names()
-                .map(|name| if name == ANY_WORKER { wildcard } else { name })
-                .map(move |name| event_target(event, name))
-        };
-        let names = Vec::from_iter(events.iter().flat_map(|event| names_of(event)));
+        let wildcard = Box::<str>::from(self.names.wildcard(number));
+        let with_wildcard = |name| if name == ANY_WORKER { &*wildcard } else { name };
+        let targets = Vec::from_iter(worker.target_names().map(with_wildcard));
+        self.names.long.add(number, events, &targets);
+        let names_of = |event| targets.iter().map(move |name| event_target(event, name));
+        let mut names = Vec::from_iter(events.iter().flat_map(|event| names_of(event)));
+        names.sort_unstable();
         let groups = worker.definition.groups.iter().chain(&names);
         self.in_group
             .extend(groups.map(|group| (group.clone(), number)));
@@ -148,6 +155,7 @@ impl CapacityIndex {
     }
 
     pub(crate) fn undefine(&mut self, number: WorkerNumber, groups: &[Box<str>]) {
+        self.names.long.remove(number);
         let names = self.names.filtered.remove(&number).unwrap_or_default();
         for group in groups.iter().chain(&names) {
             self.in_group.remove(&(group.clone(), number));
@@ -155,7 +163,12 @@ impl CapacityIndex {
     }
 
     fn is_filtered(&self, number: WorkerNumber) -> bool {
-        !self.names.filtered.is_empty() && self.names.filtered.get(&number).is_some()
+        self.names.filtered(number).is_some()
+    }
+
+    /// The sorted targets that match a worker, if it has a filter.
+    pub(super) fn filtered_names(&self, number: WorkerNumber) -> Option<&[Box<str>]> {
+        self.names.filtered(number)
     }
 
     /// The targets that match a worker.
@@ -164,8 +177,10 @@ impl CapacityIndex {
         number: WorkerNumber,
         worker: &'a Worker,
     ) -> impl Iterator<Item = &'a str> {
-        let id = (!self.is_filtered(number)).then_some(&*worker.definition.id);
-        self.names.groups(number, worker).chain(id)
+        let filtered = self.names.filtered(number);
+        let own = || (self.names.groups(number, worker)).chain([&*worker.definition.id]);
+        let own = filtered.is_none().then(own).into_iter().flatten();
+        own.chain(filtered.into_iter().flatten().map(|name| &**name))
     }
 
     /// All members of a group, whatever their filters.

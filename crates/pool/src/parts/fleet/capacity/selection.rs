@@ -35,6 +35,8 @@ impl CapacityIndex {
             .then(|| self.groups.get(ANY_WORKER))
             .flatten();
         let groups = targets.iter().filter_map(|name| self.groups.get(&**name));
+        let aliased = targets.iter().flat_map(|it| self.names.long.names_for(it));
+        let groups = groups.chain(aliased.filter_map(|name| self.groups.get(&*name)));
         let single = targets
             .iter()
             .filter_map(|name| self.number(name))
@@ -97,15 +99,12 @@ impl CapacityIndex {
     }
 
     /// The eligible workers, if they are exactly the available workers of one group.
-    fn all_eligible(&self, request: &Request<'_>) -> Option<&Ranked> {
-        let name = match request.targets {
-            [] => ANY_WORKER,
-            // A group name may also be a worker id.
-            [name] if self.number(name).is_none() => name,
-            _ => return None,
-        };
-        let group = self.groups.get(name).filter(|_| request.weight == 1);
-        group.map(|group| &group.ranked)
+    fn all_eligible<'a>(&'a self, request: &Request<'a>) -> Option<&'a Ranked> {
+        let mut named = self.named(request.targets);
+        match (named.next(), named.next(), request.weight) {
+            (Some(Target::Group(group)), None, 1) => Some(&group.ranked),
+            _ => None,
+        }
     }
 
     /// The label of the first worker after an id.

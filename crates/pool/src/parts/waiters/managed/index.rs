@@ -14,6 +14,7 @@ use crate::model::resource::Resource;
 use crate::model::scope::Gate;
 use crate::model::time::Instant;
 use crate::model::worker::{Worker, job_targets};
+use crate::parts::fleet::Fleet;
 use crate::parts::gates::Applicant;
 use crate::parts::waiters::managed::hard_blockers::Watchers;
 use crate::parts::waiters::managed::keeping::Stage;
@@ -474,26 +475,19 @@ impl ManagedHeads {
     }
 
     /// Schedules a recheck of the holders that fit on a worker, or could reserve it (S94).
-    pub(crate) fn offer_worker<'a, Names: Iterator<Item = &'a str>>(
+    pub(crate) fn offer_worker(
         &mut self,
+        fleet: &Fleet,
+        number: WorkerNumber,
         worker: &Worker,
-        names: impl Fn() -> Names,
         may_reserve: bool,
     ) {
-        self.offers.offer(names());
-        if self.worker_holders.is_empty() {
-            return;
-        }
+        self.offers.offer_worker(fleet, number);
         let max_jobs = worker.definition.max_jobs.filter(|_| may_reserve);
-        for target in names() {
-            let fits = ..=(
-                worker.room().max(max_jobs.unwrap_or(0)),
-                JobNumber(u64::MAX),
-            );
-            if let Some(holders) = self.worker_holders.get(target) {
-                self.to_recheck
-                    .extend(holders.range(fits).map(|(_, job)| *job));
-            }
+        let weight_max = worker.room().max(max_jobs.unwrap_or(0));
+        for (_, holders) in fleet.matching(number, &self.worker_holders) {
+            let fitting = holders.range(..=(weight_max, JobNumber(u64::MAX)));
+            self.to_recheck.extend(fitting.map(|(_, job)| *job));
         }
     }
 

@@ -8,10 +8,11 @@ use alloc::vec::Vec;
 use core::slice;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
-use crate::model::job::JobNumber;
+use crate::model::job::{JobNumber, WorkerNumber};
 use crate::model::queue::{FlowKey, Rank};
 use crate::model::queue_order::Age;
 use crate::model::scope::Gate;
+use crate::parts::fleet::Fleet;
 use crate::parts::waiters::Scheduler;
 
 /// How many holders one search compares. Part of the format.
@@ -63,19 +64,18 @@ impl WorkerOffers {
         if target.holders.is_empty() {
             self.targets.remove(name);
         } else if waits || was_offered {
-            self.offer([name]);
+            let first = target.oldest.first();
+            self.offered
+                .extend(first.map(|first| (*first, name.into())));
         }
     }
 
-    /// Notes that these targets may have room.
-    pub(super) fn offer<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
-        if self.targets.is_empty() {
-            return;
-        }
-        for name in names {
-            let first = self.targets.get(name).and_then(|it| it.oldest.first());
+    /// Notes that the targets of a worker may have room.
+    pub(super) fn offer_worker(&mut self, fleet: &Fleet, worker: WorkerNumber) {
+        for (name, target) in fleet.matching(worker, &self.targets) {
+            let first = target.oldest.first();
             self.offered
-                .extend(first.map(|first| (*first, name.into())));
+                .extend(first.map(|first| (*first, name.clone())));
         }
     }
 

@@ -42,8 +42,8 @@ impl WorkerWaiters {
         let worker = fleet.get(number)?;
         let room = Some(fleet.capacity().room(number, worker)).filter(|room| *room > 0)?;
         fleet
-            .target_names(number)
-            .filter_map(|target| best_within(self.0.get(target)?, room))
+            .matching(number, &self.0)
+            .filter_map(|(_, heads)| best_within(heads, room))
             .min()
     }
 }
