@@ -13,6 +13,16 @@ const VALUES: &str = "/v1/audit?values=true";
 const UPGRADE: &str = "/v1/cluster/upgrade";
 
 #[tokio::test(flavor = "multi_thread")]
+async fn held_cluster_rejects_tasks_before_it_stores_any() {
+    let node = Node::held().await;
+    for route in ["POST /v1/tasks/define", "POST /v1/tasks/declare"] {
+        let tasks = json!({"tasks": [{"name": "task", "max": 1}]});
+        node.call(409, route, tasks).await;
+        assert_eq!(node.get("/v1/events/task").await.status, 404);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn held_cluster_upgrades_on_request() {
     let node = Node::held().await;
     node.call(200, "PUT /v1/events/e", json!({})).await;
