@@ -1,7 +1,5 @@
 //! Admin commands that change the header, or a definition that waiting jobs depend on.
 
-use alloc::sync::Arc;
-
 use crate::engine::ClusterState;
 use crate::model::attribute::Attribute;
 use crate::model::definitions::{Event, Settings};
@@ -23,10 +21,7 @@ impl ClusterState {
             .definitions
             .put_event(event, if_revision, attributes, &self.header)?;
         self.event_max_changed(&event.id, old_max);
-        if self.task_rates(&event.id) != old_rates {
-            // A head that waits for its old rate may be able to start under the new one (S247).
-            self.scheduler().reindex_event(&Arc::from(&*event.id));
-        }
+        self.task_rates_changed(&event.id, &old_rates);
         if is_new {
             self.dedicate_if_named(&event.id);
         }

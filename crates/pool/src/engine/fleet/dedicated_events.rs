@@ -71,14 +71,19 @@ impl ClusterState {
         &mut self,
         declaration: &Declaration,
     ) -> Result<Outcome, Refusal> {
-        if let Subject::Event(event) = &declaration.subject
-            && declaration.ownership != Ownership::Keep
+        let Subject::Event(event) = &declaration.subject else {
+            return self.definitions.declare(declaration);
+        };
+        if declaration.ownership != Ownership::Keep
             && self.definitions.event(event).is_some()
             && self.definitions.event_declarations(event).is_none()
         {
             self.fleet.set_dedicated(event, true);
         }
-        self.definitions.declare(declaration)
+        let old_rates = self.task_rates(event);
+        let outcome = self.definitions.declare(declaration)?;
+        self.task_rates_changed(event, &old_rates);
+        Ok(outcome)
     }
 
     pub(in crate::engine) fn release_event(&mut self, event: &str) -> Result<Outcome, Refusal> {

@@ -8,9 +8,11 @@ use alloc::vec::Vec;
 
 use crate::engine::ClusterState;
 use crate::model::command::Executor;
+use crate::model::id::bucket_name;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job_spec::{JobSpec, Source, SourcedLimit};
-use crate::model::limits::{Limit, LimitKind};
+use crate::model::limits::{Limit, LimitKind, RateLimit};
+use crate::model::rate::Rate;
 use crate::parts::gates::Applicant;
 
 impl ClusterState {
@@ -60,12 +62,30 @@ impl ClusterState {
         self.jobs.replace_spec(job.number(), spec);
     }
 
+    /// Call this after a command that may have changed a task's rates, which were `old`.
+    pub(in crate::engine) fn task_rates_changed(&mut self, event: &str, old: &[RateLimit]) {
+        let new = self.task_rates(event);
+        if new == old {
+            return;
+        }
+        for limit in new.iter().filter(|limit| !old.contains(limit)) {
+            // Otherwise a window of a day would keep its length until that day is over.
+            self.scopes()
+                .reconfigure_bucket(&bucket_name(&limit.key), Rate::of_bucket(limit));
+        }
+        // A head that waits for its old rate may be able to start under the new one.
+        self.scheduler().reindex_event(&event.into());
+    }
+
     /// The rates that an event's waiting jobs follow. It has none unless it is a task's.
-    pub(in crate::engine) fn task_rates(&self, event: &str) -> Vec<Limit> {
+    pub(in crate::engine) fn task_rates(&self, event: &str) -> Vec<RateLimit> {
         let stored = self.definitions.event(event);
         let stored = stored.filter(|_| self.is_task(event));
         let limits = stored.into_iter().flat_map(|it| &it.event.limits);
-        limits.filter(|it| is_rate(it)).cloned().collect()
+        Vec::from_iter(limits.filter_map(|limit| match &limit.kind {
+            LimitKind::Rate(rate) if limit.enabled => Some(rate.clone()),
+            _ => None,
+        }))
     }
 
     /// Only format 8 and later record the declarations of events, so no older log has a task.

@@ -66,6 +66,19 @@ impl Scopes<'_> {
         }
     }
 
+    /// Gives a bucket's open window these settings, unless they differ only in a count that each job has for itself (S247).
+    pub(crate) fn reconfigure_bucket(&mut self, name: &str, settings: Rate) {
+        if let Some((scope, window)) = self.windows.named_window(name, self.now())
+            && window.settings.without_own_count() != settings.without_own_count()
+        {
+            let old = (window, self.windows.named_rate_override(name));
+            self.windows.detach(scope);
+            self.convert_window(scope, old, settings, None);
+            self.scheduler().wake_rate_waiters(scope);
+            self.scheduler().drop_unused_scope(scope);
+        }
+    }
+
     /// Gives a detached window to a scope, with other settings. What was used stays used.
     pub(crate) fn convert_window(
         &mut self,

@@ -68,7 +68,25 @@ fn first_rate_and_longer_window_apply_to_the_backlog() {
         cluster.wait(seconds);
         started(&mut cluster)
     });
-    assert_eq!(starts, [3, 0, 3]);
+    assert_eq!(starts, [0, 3, 0]);
+}
+
+#[test]
+fn shorter_window_applies_at_once_and_counts_the_recent_starts() {
+    for style in [Style::Sliding, Style::Fixed] {
+        for is_declared_first in [true, false] {
+            let mut cluster = Cluster::new(LATEST);
+            cluster.apply(put_event("a", vec![bucket("k", 3, 86_400, style)], None));
+            cluster.apply_all(Vec::from_iter(is_declared_first.then(|| declare("a"))));
+            cluster.apply_all(Vec::from_iter((0..30).map(|it| submit(&format!("a{it}")))));
+            cluster.apply_all(worker("w", &["a"]));
+            assert_eq!(started(&mut cluster), 3);
+            cluster.apply_all(vec![put_event("a", per_10_s("k", 10), None), declare("a")]);
+            assert_eq!(started(&mut cluster), 7, "{style:?} {is_declared_first}");
+            cluster.wait(10);
+            assert_eq!(started(&mut cluster), 10, "{style:?} {is_declared_first}");
+        }
+    }
 }
 
 #[test]
