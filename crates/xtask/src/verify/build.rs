@@ -22,6 +22,8 @@ const ARGUMENTS: &[&str] = &[
 /// The targets that a group needs besides the binaries. Clippy checks the other examples.
 fn targets(group: Group) -> &'static [&'static str] {
     match group {
+        // Unit tests compile each crate a second time, which would double this build.
+        Group::Tests => &["--test=integration", "--test=end_to_end"],
         _ if group.has_tests() => &["--tests"],
         Group::Clients => &["--example=check_history"],
         Group::Manual => &["--example=chaos"],

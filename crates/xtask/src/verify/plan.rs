@@ -179,7 +179,10 @@ fn test_jobs(root: &Path, selection: &Selection, build: &Build) -> io::Result<Ve
         return Ok(Vec::new());
     }
     let ids: Vec<&str> = build.tests.iter().map(|test| test.id.as_str()).collect();
-    test_lists::check_prefixes(&ids).map_err(io::Error::other)?;
+    // The quick tier does not build every test.
+    if selection.groups.contains(&Group::SlowTests) {
+        test_lists::check_prefixes(&ids).map_err(io::Error::other)?;
+    }
     selection.check_names(&ids).map_err(io::Error::other)?;
     let (mut jobs, mut slow_pool_tests) = (Vec::new(), Vec::new());
     for test in &build.tests {

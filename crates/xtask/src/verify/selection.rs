@@ -133,7 +133,8 @@ mod tests {
     #[test]
     fn unlisted_tests_need_no_option_or_the_standard_tier() {
         let (quick, standard) = (groups(&[]), groups(&["--standard"]));
-        assert!(quick.contains(&test_lists::group("crates/new/target test")));
+        assert!(quick.contains(&test_lists::group("crates/new/integration test")));
+        assert_eq!(test_lists::group("crates/new/new test"), Group::SlowTests);
         assert!(standard.contains(&test_lists::group("tests/new test")));
         assert!(!standard.contains(&test_lists::group("tests/end_to_end peer_partitions::new")));
     }

@@ -61,7 +61,7 @@ const QUICK_END_TO_END: &[&str] = &[
     "tests/end_to_end submissions::concurrent_submissions_respect_the_limits",
 ];
 
-/// Tests and modules of the crates that take several seconds, by prefix of the test id.
+/// Integration tests and modules that take several seconds, by prefix of the test id. All unit tests run with these.
 const SLOW: &[&str] = &[
     "crates/calendar/integration brute_force::",
     "crates/calendar/integration reference_values::built_in_zones",
@@ -82,7 +82,6 @@ const SLOW: &[&str] = &[
     "crates/fermata/integration schedules::scheduled_job_knows",
     "crates/fermata/integration shutdown::",
     "crates/fermata/integration workers::worker_",
-    "crates/pool/fermata_pool access_tests::keys_and_revoked_hashes",
     "crates/pool/integration audit_log::oldest_records",
     "crates/pool/integration audit_log::values_are_dropped",
     "crates/pool/integration boundary_values::",
@@ -90,6 +89,7 @@ const SLOW: &[&str] = &[
     "crates/pool/integration estimates::bounds::",
     "crates/pool/integration estimates::drains::",
     "crates/pool/integration events::child_laws::",
+    "crates/pool/integration events::dedicated::length_of_",
     "crates/pool/integration events::laws::",
     "crates/pool/integration events::progress::replaced_key_",
     "crates/pool/integration events::task_rates::random_",
@@ -203,7 +203,7 @@ pub(super) fn group(id: &str) -> Group {
         Some((group, _)) => *group,
         None if has_prefix(id, QUICK_END_TO_END) => Group::Tests,
         None if id.starts_with("tests/") => Group::EndToEnd,
-        None if has_prefix(id, SLOW) => Group::SlowTests,
+        None if has_prefix(id, SLOW) || !id.contains("/integration ") => Group::SlowTests,
         None => Group::Tests,
     }
 }
