@@ -158,12 +158,10 @@ async fn outage_makes_one_job_and_a_notification_of_the_missed_runs() {
 #[tokio::test]
 async fn date_that_jumps_by_years_still_runs_the_latest_minute() {
     let node = harness::single_node().await;
-    node.call(
-        200,
-        "PUT /v1/events/stock",
-        json!({"schedule": "* * * 1-12 *"}),
-    )
-    .await;
+    // Each minute of that hour. A run before the jump would count as missed too.
+    let schedule = daily(&node).replacen('0', "*", 1);
+    node.call(200, "PUT /v1/events/stock", json!({"schedule": schedule}))
+        .await;
     pass_next_run(&node, 3_650 * DAY_S).await;
     let has_jumped = |it: &Value| it["schedule_status"]["missed"] == 99_999;
     node.until(STATUS, has_jumped).await;
