@@ -54,34 +54,23 @@ const REQUIREMENTS: &[(Group, &[&str])] = &[
     ),
 ];
 
-/// The end-to-end tests of the quick tier.
-const QUICK_END_TO_END: &[&str] = &[
+/// The quick tier's sample of the tests that start processes or clusters.
+const QUICK: &[&str] = &[
+    "crates/fermata/integration help::",
+    "crates/fermata/integration jobs::",
+    "crates/replica/integration cluster::proposals::proposals_apply",
     "tests/end_to_end crashes::full_restart_preserves_state",
     "tests/end_to_end demo::demo_passes_its_audit",
     "tests/end_to_end submissions::concurrent_submissions_respect_the_limits",
 ];
 
-/// Integration tests and modules that take several seconds, by prefix of the test id. All unit tests run with these.
+/// Integration tests and modules that take several CPU seconds, by prefix of the test id. All unit tests run with these.
 const SLOW: &[&str] = &[
     "crates/calendar/integration brute_force::",
     "crates/calendar/integration reference_values::built_in_zones",
     "crates/calendar/integration schedules::a_year_has",
     "crates/calendar/integration sources::zone_files_and_built_in_zones",
-    "crates/fermata/integration certificate_expiry::health_follows",
-    "crates/fermata/integration children::nightly_sync",
-    "crates/fermata/integration credentials::revocation_",
-    "crates/fermata/integration definitions::event_fields::every_field",
-    "crates/fermata/integration definitions::large::",
-    "crates/fermata/integration exec::detached_descendants",
-    "crates/fermata/integration exec::unreachable_cluster",
-    "crates/fermata/integration leftover_processes::",
-    "crates/fermata/integration nodes::idle_connections",
-    "crates/fermata/integration process_groups::",
-    "crates/fermata/integration quotas::",
-    "crates/fermata/integration recovery::",
-    "crates/fermata/integration schedules::scheduled_job_knows",
-    "crates/fermata/integration shutdown::",
-    "crates/fermata/integration workers::worker_",
+    "crates/fermata/integration ",
     "crates/pool/integration audit_log::oldest_records",
     "crates/pool/integration audit_log::values_are_dropped",
     "crates/pool/integration boundary_values::",
@@ -123,23 +112,16 @@ const SLOW: &[&str] = &[
     "crates/pool/integration usage_history::tally::",
     "crates/pool/integration waiter_classes::",
     "crates/pool/integration worker_expiry::full_table",
-    "crates/replica/integration cluster::leases::",
-    "crates/replica/integration cluster::lost_writes::",
-    "crates/replica/integration cluster::membership::leadership_transfer_skips",
-    "crates/replica/integration cluster::proposals::former_leader_reports",
-    "crates/replica/integration cluster::snapshot_resume::",
-    "crates/replica/integration cluster::snapshots::new_node_catches_up",
-    "crates/replica/integration cluster::upgrades::",
+    "crates/replica/integration cluster::",
     "crates/replica/integration store::conformance::",
     "crates/replica/integration store::corruption::",
     "crates/replica/integration store::crash_recovery::",
-    "crates/server/integration auth::isolation::capacity::one_owner_cannot_fill_a_node",
-    "crates/server/integration auth::isolation::walk::",
+    "crates/server/integration auth::isolation::",
     "crates/server/integration auth::roles::every_route",
     "crates/server/integration bad_workers::malformed_polls",
     "crates/server/integration echoes::",
     "crates/server/integration forwarding::",
-    "crates/server/integration quotas::named::take_leases::only_takes",
+    "crates/server/integration quotas::named::",
     "crates/sim/integration scenarios::costs_",
     "crates/sim/integration scenarios::each_due_time",
     "crates/sim/integration scenarios::empty_nodes",
@@ -201,7 +183,7 @@ pub(super) fn group(id: &str) -> Group {
     let required = REQUIREMENTS.iter().find(|(_, list)| has_prefix(id, list));
     match required {
         Some((group, _)) => *group,
-        None if has_prefix(id, QUICK_END_TO_END) => Group::Tests,
+        None if has_prefix(id, QUICK) => Group::Tests,
         None if id.starts_with("tests/") => Group::EndToEnd,
         None if has_prefix(id, SLOW) || !id.contains("/integration ") => Group::SlowTests,
         None => Group::Tests,
@@ -217,7 +199,7 @@ pub(super) fn load(id: &str) -> Load {
 pub(super) fn check_prefixes(ids: &[&str]) -> Result<(), String> {
     let groups = REQUIREMENTS.iter().flat_map(|(_, prefixes)| *prefixes);
     let loads = LOADS.iter().flat_map(|(_, prefixes)| *prefixes);
-    for prefix in groups.chain(loads).chain(QUICK_END_TO_END).chain(SLOW) {
+    for prefix in groups.chain(loads).chain(QUICK).chain(SLOW) {
         if !ids.iter().any(|id| id.starts_with(prefix)) {
             return Err(format!("no test matches {prefix:?}; update {}", file!()));
         }
