@@ -100,6 +100,7 @@ class Schedule:
                 cluster.start_nodes(node)
                 cluster.wait_until_healthy()
                 time.sleep(UPGRADE_STEP * self._length_s)
+        cluster.client_binary = binary
         with self._step("raise the format from 7 to 8"):
             assert cluster.api("GET", "/v1/cluster")["format"] == 7, "the format is not 7"
             cluster.run("cluster upgrade")

@@ -28,7 +28,7 @@ class Workers:
 
     def start(self, name: str) -> None:
         cluster, directory = self._cluster, self._cluster.directory
-        command = [cluster.binary, "worker", "--server", name, "--max-jobs", "4"]
+        command = [cluster.client_binary, "worker", "--server", name, "--max-jobs", "4"]
         command += ["--group", GROUPS[name]]
         env = cluster.env(name) | {"PATH": "/usr/bin:/bin", "TMPDIR": str(directory)}
         with (directory / f"{name}.log").open("ab") as log:
