@@ -34,6 +34,8 @@ class Node:
 class Cluster:
     def __init__(self, binary: str, directory: Path) -> None:
         self.binary = binary
+        # Clients are upgraded after the last node, so during an upgrade this one is older.
+        self.client_binary = binary
         self.directory = directory
         self.nodes: dict[int, Node] = {}
         self.ca = directory / "ca.pem"
@@ -86,7 +88,7 @@ class Cluster:
         }
 
     def cli(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
-        command = [self.binary, *arguments]
+        command = [self.client_binary, *arguments]
         return subprocess.run(command, env=self.env(), capture_output=True, text=True)
 
     def api(self, method: str, path: str, body: Any = None) -> Any:

@@ -2,7 +2,6 @@
 
 import json
 import signal
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -21,8 +20,6 @@ class SoakCluster(Cluster):
     def __init__(self, binary: str, directory: Path) -> None:
         super().__init__(binary, directory)
         self.holds_format = False
-        # Clients are upgraded after the last node, so this can be older than `binary`.
-        self.client_binary = binary
         self.network = Network(self.pids)
         self._client_ports = {id: reserve_port() for id in NODES}
         self._peer_ports = {id: reserve_port() for id in NODES}
@@ -36,10 +33,6 @@ class SoakCluster(Cluster):
 
     def env(self, role: str = "admin") -> dict[str, str]:
         return {**super().env(role), "FERMATA_URL": ",".join(map(self.url, NODES))}
-
-    def cli(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        command = [self.client_binary, *arguments]
-        return subprocess.run(command, env=self.env(), capture_output=True, text=True)
 
     def run(self, command: str) -> str:
         """Runs a CLI command that must succeed."""
