@@ -179,8 +179,9 @@ fn test_jobs(root: &Path, selection: &Selection, build: &Build) -> io::Result<Ve
         return Ok(Vec::new());
     }
     let ids: Vec<&str> = build.tests.iter().map(|test| test.id.as_str()).collect();
-    // The quick tier does not build every test.
-    if selection.groups.contains(&Group::SlowTests) {
+    // `tests` alone builds no unit tests, so their prefixes would look stale.
+    let builds_all_tests = |group: &Group| group.has_tests() && *group != Group::Tests;
+    if selection.groups.iter().any(builds_all_tests) {
         test_lists::check_prefixes(&ids).map_err(io::Error::other)?;
     }
     selection.check_names(&ids).map_err(io::Error::other)?;
