@@ -158,7 +158,7 @@ async fn outage_makes_one_job_and_a_notification_of_the_missed_runs() {
 #[tokio::test]
 async fn date_that_jumps_by_years_still_runs_the_latest_minute() {
     let node = harness::single_node().await;
-    // Each minute of that hour. A run before the jump would count as missed too.
+    // Every minute of an hour that is half a day away, since a run before the jump would also count as missed.
     let schedule = daily(&node).replacen('0', "*", 1);
     node.call(200, "PUT /v1/events/stock", json!({"schedule": schedule}))
         .await;
