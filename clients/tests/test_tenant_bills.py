@@ -218,3 +218,16 @@ def test_ledger_equals_the_calls_that_were_made(each: Each, cluster):
         for quota in (load.quota, load.other):
             least = load.tokens(made, quota)
             assert least and least <= ledger(case, quota) <= least + load.tokens(in_flight, quota)
+
+
+def test_work_inside_a_permit_has_the_tenant_that_the_cluster_gave_it(each: Each, cluster):
+    @each
+    def _(case: Case):
+        parent, outer, inner = case.quota(tokens=PLENTY), case.name(), case.name()
+        for name in (outer, inner):
+            cluster.api("PUT", f"/v1/quotas/{name}", {"parents": [parent], "units": ["tokens"]})
+        work = [{"op": op, "quota": inner, "cost": {"tokens": 5}} for op in ("charge", "take")]
+        block = {"op": "nested", "quota": inner, "cost": {"tokens": 1}, "inner": work}
+        case.driver().call("nested", quota=outer, tenant="acme", cost={"tokens": 0}, inner=[block])
+        cluster.wait_for_usage(parent, running=0)
+        assert ledger(case, inner) == {"acme": 11}

@@ -198,6 +198,21 @@ def test_task_has_an_open_blocks_tenant_but_borrows_only_from_the_job(node, ferm
     assert [(body["tenant"], body.get("borrows")) for body in node.bodies("jobs")] == [("globex", lender)] * 2
 
 
+@pytest.mark.parametrize(
+    ("tenant", "fields"), [("globex", {"tenant": "globex"}), (NO_TENANT, {"no_tenant": True}), (None, ACME)]
+)
+def test_task_names_a_blocks_tenant_that_differs_from_its_lenders(node, fermata, tenant, fields):
+    """The cluster would prefer the lender's tenant to one that is marked as inherited."""
+
+    def handler():
+        quota = fermata.quota("q")
+        with ThreadPoolExecutor() as pool, quota.permit(tenant=tenant):
+            pool.submit(lambda: quota.acquire().release()).result()
+
+    in_job(fermata, "acme", handler)
+    assert sent(node) == [fields] * 2
+
+
 def test_asyncio_task_leaves_its_job_when_that_ends(node, fermata):
     """A batcher that a cancelled job has started must go on to serve the other jobs."""
     lender = JobLender(fermata._cluster.config, "first", 1, "acme")

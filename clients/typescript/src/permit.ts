@@ -82,6 +82,7 @@ export class Permit {
   /** Undefined if the permit failed open, and so has no lease. */
   readonly #page: BigInt64Array | undefined;
   readonly #slot: number;
+  readonly #tenant: string | undefined;
   readonly #unfollow: (() => void) | undefined;
   /** Created on demand, because it is costly and most work never asks for it. */
   #controller: AbortController | undefined;
@@ -129,6 +130,7 @@ export class Permit {
     this.#origin = origin;
     this.#page = page;
     this.#slot = slot;
+    this.#tenant = grant[6] ?? origin.demand.tenant;
     const { signal } = origin;
     this.#unfollow = signal && onAbort(signal, () => this.#abort(signal.reason));
     holders.set(origin.lease, {
@@ -213,7 +215,7 @@ export class Permit {
   lendTo<T>(work: (permit: Permit) => T | PromiseLike<T>, mayBorrow: boolean): Promise<T> {
     const { session, demand } = this.#origin;
     const isHeld = () => !this.#released && this.#page !== undefined && !this.#hasExpired();
-    const lender = new Lender(session, demand.quota, demand.tenant, this.id, isHeld, mayBorrow);
+    const lender = new Lender(session, demand.quota, this.#tenant, this.id, isHeld, mayBorrow);
     return lender.run(() => work(this));
   }
 

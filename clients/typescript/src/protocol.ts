@@ -234,6 +234,8 @@ export type Grant = [
   slot?: number,
   /** Where the quota counts what its preset cannot. */
   warnings?: string[],
+  /** The one that the cluster chose, which may be that of a permit in a related quota. */
+  tenant?: string,
 ];
 
 /** A limit that a vendor's headers state, in the HTTP API's form. */

@@ -32,18 +32,18 @@ class Completion:
         self._is_preset = is_preset
         self._sent = sent
 
-    async def settle(self, report: Json, cost: Amounts, whole_cost: PresetCost) -> Json | None:
+    async def settle(
+        self, report: Json, cost: Amounts, whole_cost: PresetCost, tenant: str | None
+    ) -> Json | None:
         """Sends a completion, and then the charges, which may need its usage ID."""
         job = await self._complete(report | present(usage_id=whole_cost.usage_id), cost, whole_cost)
         if whole_cost.charges:
-            await asyncio.gather(*map(self._charge, whole_cost.charges))
+            await asyncio.gather(*(self._charge(charge, tenant) for charge in whole_cost.charges))
         return job
 
-    async def _charge(self, charge: Charge) -> None:
-        spec, url = self._spec, path("quotas", self._spec["quota"], "charge")
-        body = vars(charge) | present(
-            tenant=spec.get("tenant"), tenant_inherited=spec.get("tenant_inherited")
-        )
+    async def _charge(self, charge: Charge, tenant: str | None) -> None:
+        url = path("quotas", self._spec["quota"], "charge")
+        body = vars(charge) | present(tenant=tenant, tenant_inherited=self._spec.get("tenant_inherited"))
         try:
             try:
                 await self._send(url, body)

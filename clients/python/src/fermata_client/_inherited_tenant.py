@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from ._cluster import Cluster
 from ._config import QuotaKey
-from ._lending import Lender, open_blocks
-from ._options import Options
+from ._lending import Inherited, Lender, open_blocks
+from ._options import NO_TENANT, Options
 
 
 def resolved(cluster: Cluster, options: Options) -> Options:
@@ -17,19 +17,27 @@ def resolved(cluster: Cluster, options: Options) -> Options:
     blocks, levels = open_blocks(), cluster.process_lenders
     if not (blocks or levels):
         return options
-    tenant = _inherited(cluster.config.quota_key(options.quota), blocks, levels)
-    return options if tenant is None else replace(options, tenant=tenant, is_tenant_inherited=True)
+    source = _source(cluster.config.quota_key(options.quota), blocks, levels)
+    if source is None:
+        return options
+    job = next((block for block in blocks if block.is_job), source)
+    if isinstance(source, Inherited) and source.tenant != job.tenant:
+        # A thread borrows from the job, whose tenant the cluster would prefer to an inherited one.
+        return replace(options, tenant=source.tenant or NO_TENANT)
+    return replace(options, tenant=source.tenant, is_tenant_inherited=source.tenant is not None)
 
 
-def _inherited(key: QuotaKey, blocks: Sequence[Lender], levels: Sequence[Lender]) -> str | None:
+def _source(key: QuotaKey, blocks: Sequence[Lender], levels: Sequence[Lender]) -> Lender | None:
+    """The permit or job whose tenant applies."""
+
     def has_quota(lender: Lender) -> bool:
         return bool(key.name) and lender.key.matches(key)
 
     for block in blocks:
         # What encloses a worker does not enclose its jobs, which belong to many tenants.
         if has_quota(block) or block.is_job:
-            return block.tenant
+            return block
     if level := next(filter(has_quota, levels), None):
-        return level.tenant
+        return level
     jobs_first = sorted(levels, key=lambda level: not level.is_job)
-    return next((level.tenant for level in jobs_first if level.tenant), None)
+    return next((level for level in jobs_first if level.tenant), None)

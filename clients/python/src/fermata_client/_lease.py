@@ -49,6 +49,8 @@ class Lease:
         self.cluster = cluster
         self.options = resolved(cluster, options)
         attempt = _origin.current().attempt
+        self._tenant = self.options.tenant_name
+        """Once granted, the one that the cluster chose, which may be that of a permit in a related quota."""
         self._traceparent = attempt.traceparent if attempt else None
         self.deadline = options.deadline()
         self.id = ""
@@ -99,8 +101,7 @@ class Lease:
         def is_held() -> bool:
             return self.fencing_token is not None and self.loss() is None
 
-        options = self.options
-        self._as_lender = Lender(self._quota_key(), self.id, is_held, options.tenant_name, options.borrow)
+        self._as_lender = Lender(self._quota_key(), self.id, is_held, self._tenant, self.options.borrow)
         return self._as_lender
 
     def _quota_key(self) -> QuotaKey:
@@ -310,6 +311,7 @@ class Lease:
         start = job["start_index"]
         self.fencing_token = FencingToken(start["index"], start["ordinal"])
         self._attempt, self._loss = job["attempt"], None
+        self._tenant = job.get("tenant") or self._tenant
 
     def _keep(self) -> None:
         """Renews the permit from now on."""
@@ -488,7 +490,8 @@ class Lease:
         readings = self.outcome.limits()
         if readings and await _definitions.follows_vendor(self.cluster, quota):
             report["vendor"] = readings
-        return await self._completion(self._submission, unavailable_timeout).settle(report, cost, preset_cost)
+        completion = self._completion(self._submission, unavailable_timeout)
+        return await completion.settle(report, cost, preset_cost, self._tenant)
 
     def _final_cost(self) -> PresetCost:
         if not (self._estimate and self._reservation):

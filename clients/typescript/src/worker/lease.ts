@@ -145,7 +145,9 @@ export class Lease {
       const fitted = this.#demand.estimate ? await this.#fitted(report) : report;
       if (await completion.complete(job, fitted)) await completion.withdraw();
       const charges = report.actualCost?.charges;
-      if (charges) return await completion.charge(charges, this.#demand);
+      const { tenantSource, tenant } = this.#demand;
+      if (charges)
+        return await completion.charge(charges, { tenant: job.tenant ?? tenant, tenantSource });
       return this.#demand.estimate ? undefined : completion.warning;
     } catch (error) {
       return messageOf(error);
@@ -281,7 +283,7 @@ export class Lease {
     submission.job = job;
     const { 0: page, 1: slot } = submission.renewal.hold(job.attempt, this.#holder);
     const token = job.start_index;
-    return [job.id, token?.index, token?.ordinal, page, slot, submission.warnings];
+    return [job.id, token?.index, token?.ordinal, page, slot, submission.warnings, job.tenant];
   }
 
   #deadline(submission: Submission): number {
