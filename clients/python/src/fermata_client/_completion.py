@@ -84,7 +84,7 @@ class Completion:
             named = PresetCost(dict.fromkeys(["requests", *spec.get("cost", {})], 0))
             cost = await _definitions.adjusted(self._cluster, spec["quota"], named, _costs.refunded)
             report = {"attempt": job["attempt"], "code": 1, "description": WITHDRAWN}
-            await self.settle(report, cost, PresetCost(cost))
+            await self._complete(report, cost, PresetCost(cost))
 
     async def _post(self, action: str, body: Json | None = None) -> Json | None:
         """Returns the job, also if its attempt had already ended, or None if the job is unknown."""
