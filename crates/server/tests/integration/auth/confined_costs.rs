@@ -160,18 +160,22 @@ async fn usage_id_is_confined_and_belongs_to_its_tenant() {
 
 #[tokio::test]
 async fn permit_with_another_teams_usage_id_is_billed_later() {
-    let (node, [a, b]) = teams(DAY).await;
-    let quota = json!({"rates": [{"unit": "tokens", "count": 90_000, "period": "month"}]});
-    node.expect(200, ROOT, "PUT /v1/quotas/q", quota).await;
-    let usage = json!({"cost": {"tokens": 300}, "usage_id": "batch"});
-    node.expect(200, &a, CHARGE, usage).await;
-    let permit = json!({"id": "p", "quota": "q", "executor": "caller", "confirm": true, "cost": {"tokens": 100}});
-    node.expect(201, &b, "POST /v1/jobs", permit).await;
-    let report = json!({"attempt": 1, "code": 0, "usage_id": "batch"});
-    node.expect(200, &b, "POST /v1/jobs/p/completed", report)
-        .await;
-    assert_eq!(shared_use(&node).await, 400);
-    let result = json!({"cost": {"tokens": 5_000}, "usage_id": "batch", "if_known": true});
-    node.expect(200, &b, CHARGE, result).await;
-    assert_eq!(shared_use(&node).await, 5_300);
+    // If the first charge has no tenant, only the completion's key keeps the two apart.
+    for has_tenant in [true, false] {
+        let (node, [a, b]) = teams(DAY).await;
+        let quota = json!({"rates": [{"unit": "tokens", "count": 90_000, "period": "month"}]});
+        node.expect(200, ROOT, "PUT /v1/quotas/q", quota).await;
+        let usage = json!({"cost": {"tokens": 300}, "usage_id": "batch"});
+        let first = if has_tenant { &a } else { ROOT };
+        node.expect(200, first, CHARGE, usage).await;
+        let permit = json!({"id": "p", "quota": "q", "executor": "caller", "confirm": true, "cost": {"tokens": 100}});
+        node.expect(201, &b, "POST /v1/jobs", permit).await;
+        let report = json!({"attempt": 1, "code": 0, "usage_id": "batch"});
+        node.expect(200, &b, "POST /v1/jobs/p/completed", report)
+            .await;
+        assert_eq!(shared_use(&node).await, 400);
+        let result = json!({"cost": {"tokens": 5_000}, "usage_id": "batch", "if_known": true});
+        node.expect(200, &b, CHARGE, result).await;
+        assert_eq!(shared_use(&node).await, 5_300);
+    }
 }
