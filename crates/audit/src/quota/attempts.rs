@@ -10,8 +10,8 @@ pub(super) struct Attempt<'a> {
     pub(super) job: &'a Job,
     pub(super) start: &'a Start,
     pub(super) completion: Option<&'a Completion>,
-    /// The job was in its queue from this timestamp until the start. Unknown after a refund or a
-    /// retry.
+    /// The job was in its queue from this timestamp until the start. Unknown after a refund, and
+    /// from a possible retry on, since the job may then leave its queue to wait for another worker (S204, S231).
     pub(super) queued_us: Option<i64>,
     /// The attempt was over by this timestamp.
     pub(super) over_us: i64,
@@ -52,6 +52,7 @@ impl<'a> Attempts<'a> {
         let mut queued_us = job.submitted.map(|submitted| submitted.at_us);
         let (mut last, mut last_us) = (0, queued_us.unwrap_or(i64::MIN));
         let mut starts = starts.values().copied().peekable();
+        let mut throttles = 0;
         while let Some(start) = starts.next() {
             if start.attempt - last > 1 {
                 let when = Span::new(last_us, start.at_us);
@@ -66,8 +67,11 @@ impl<'a> Attempts<'a> {
                 queued_us,
                 over_us: starts.peek().map_or(end_us, |next| next.at_us),
             });
-            queued_us = completion
-                .filter(|it| it.disposition == Some(Disposition::Requeued))
+            let throttle = completion.filter(|it| it.disposition == Some(Disposition::Requeued));
+            throttles += u32::from(throttle.is_some());
+            let may_have_retried = job.retries > 0 && throttles < start.attempt;
+            queued_us = throttle
+                .filter(|_| !may_have_retried)
                 .map(|it| it.when.latest_us);
             (last, last_us) = (start.attempt, start.at_us);
         }

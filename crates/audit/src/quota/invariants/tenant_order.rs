@@ -2,7 +2,8 @@
 //!
 //! > S69: Each tenant has its own queue in a pool. S17, S19 and S21 apply within each queue.
 //!
-//! A job is known to wait from its submission to its first start, and from a throttle to its next start.
+//! A job is known to wait from its submission to its first start, and from a throttle to its next start
+//! unless it may have been retried before.
 
 use std::cmp::Reverse;
 

@@ -45,6 +45,22 @@ fn a_throttled_job_returns_to_its_place() {
 }
 
 #[test]
+fn throttled_retry_may_be_overtaken_while_it_waits_for_another_worker() {
+    let with_retry = || submit(&["a1", "a2"]).edit("a1", |job| job.retries = 1);
+    let overtaken = |history: Builder| {
+        let running = history.start("a1", 3_000);
+        let throttled = running.throttle("a1", at(3_001), Requeued);
+        throttled.start("a2", 6_000).start("a1", 6_001)
+    };
+    overtaken(with_retry()).violates(TenantOrder);
+    let throttled_before = with_retry().start("a1", 0).throttle("a1", at(1), Requeued);
+    overtaken(throttled_before).violates(TenantOrder);
+    overtaken(submit(&["a1", "a2"]).refunded("a1", 1)).violates(TenantOrder);
+    // The first attempt has no completion, as after a lost worker.
+    overtaken(with_retry().start("a1", 1)).passes();
+}
+
+#[test]
 fn waiting_tenants_take_turns() {
     let four = || submit(&["a1", "a2", "b1", "b2"]);
     let fair = start(four(), &["a1", "b1", "a2", "b2"]);
