@@ -10,8 +10,8 @@ pub(super) struct Attempt<'a> {
     pub(super) job: &'a Job,
     pub(super) start: &'a Start,
     pub(super) completion: Option<&'a Completion>,
-    /// The job was in its queue from this timestamp until the start. Unknown after a refund, and
-    /// from a possible retry on, since the job may then leave its queue to wait for another worker (S204, S231).
+    /// The job was in its queue from this timestamp until the start. Unknown after a refund. Also unknown once
+    /// the job may have been retried, since a retry can leave its queue to wait for another worker (S204, S231).
     pub(super) queued_us: Option<i64>,
     /// The attempt was over by this timestamp.
     pub(super) over_us: i64,
