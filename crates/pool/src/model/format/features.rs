@@ -11,11 +11,11 @@ use super::{
     USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
-    CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DECLARED_LIMITS, DEDICATED_EVENTS,
-    EVENT_CONTROLS, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS,
-    LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS,
-    SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, SUSPECTS, TENANT_MONTHS, TRIGGER_SAFEGUARDS,
-    WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
+    CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DAILY_RETENTION, DECLARED_LIMITS,
+    DEDICATED_EVENTS, EVENT_CONTROLS, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS,
+    KILLED_DRAINS, LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS,
+    QUOTA_OPTIONS, SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, SUSPECTS, TENANT_MONTHS,
+    TRIGGER_SAFEGUARDS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
 };
 
 /// The rules of one format.
@@ -143,6 +143,11 @@ impl Features {
     /// Finished jobs are evicted from the group that has the most (S122).
     pub(crate) fn evicts_by_group(self) -> bool {
         self.format >= RECEIPTS
+    }
+
+    /// A worker's job stays for a day, and the event that uses the memory loses its finished jobs first (S47, S122).
+    pub(crate) fn retains_jobs_for_a_day(self) -> bool {
+        self.format >= DAILY_RETENTION
     }
 
     /// A tenant's windows are one row, and each quota has its own bound on them (S120, S121).

@@ -22,10 +22,10 @@ pub use features::Features;
 pub const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this binary supports.
-pub const FORMAT_LATEST: u32 = 8;
+pub const FORMAT_LATEST: u32 = 9;
 
 /// The format of the previous release. A leader raises an older state to it before it proposes anything.
-pub const FORMAT_SERVED_MIN: u32 = 7;
+pub const FORMAT_SERVED_MIN: u32 = 8;
 
 /// From this format on, audit records hold before and after values instead of text.
 pub const AUDIT_VALUES: u32 = 2;
@@ -247,6 +247,9 @@ pub const LIVE_OUTPUT: u32 = 8;
 
 /// From this format on, code can declare events, a worker can list over 32, and retries are spread (S49, S184, S227).
 pub const TASKS: u32 = 8;
+
+/// From this format on, a worker's job stays for a day, and whoever uses the memory loses finished jobs first (S47, S122).
+pub(crate) const DAILY_RETENTION: u32 = 9;
 
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
