@@ -173,12 +173,13 @@ pub struct WorkerPoll {
     /// this incarnation gets no more offers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub draining: bool,
-    /// With `draining`: if the worker is lost or restarts before it has reported its attempts, they are
-    /// requeued as interrupted (S217). Ignored until the cluster's upgrade is complete.
+    /// If the worker is lost or restarts before it has reported its attempts, they are requeued without using a
+    /// retry (S248). Send it in every poll, and only if the worker reports each declined retry in `no_retry` at once.
+    /// Until the cluster's upgrade is complete, it needs `draining`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub requeue: bool,
-    /// Running attempts that have declined a retry. A draining worker lists them, since it may be killed
-    /// before it can report them (S217). Ignored until the cluster's upgrade is complete.
+    /// Running attempts that decline a retry, so that they do not run again if the worker is lost. Each gets a
+    /// result in the response's `no_retry` (S188).
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",
@@ -186,8 +187,8 @@ pub struct WorkerPoll {
     )]
     pub no_retry: Vec<AttemptRef>,
     /// Whether the worker cannot begin jobs for now, as while its event loop is blocked. Its unconfirmed
-    /// attempts are requeued, and it counts as full until a poll omits this (S232). Ignored until the
-    /// cluster's upgrade is complete, and in a poll without `number`.
+    /// attempts are requeued, and it counts as full until a poll omits this (S232). Ignored in a poll
+    /// without `number`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub busy: bool,
     /// The answers to `follow`, and the last output of each completed attempt that was ever followed.
@@ -197,7 +198,7 @@ pub struct WorkerPoll {
         deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>"
     )]
     pub output: Vec<OutputChunk>,
-    /// The progress of running attempts. Send it at most once a second, and only once the cluster's upgrade is complete.
+    /// The progress of running attempts. Send it at most once a second.
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",
@@ -218,7 +219,7 @@ impl WorkerPoll {
 }
 
 /// The body of `POST /v1/servers/{id}/leave`. The worker goes offline immediately. Its `starting`
-/// attempts are requeued, and its `active` ones end as `server_lost`.
+/// attempts are requeued, and its `active` ones count as lost (S248).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `incarnation`")]
 #[non_exhaustive]
@@ -296,10 +297,14 @@ pub struct CompletedAttempt {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry: Option<bool>,
     /// The worker can begin another job at once. If this completion lets one start there, it is confirmed in the
-    /// same commit and offered with `confirmed` (S238). Ignored until the cluster's upgrade is complete, in a poll
+    /// same commit and offered with `confirmed` (S238). Ignored in a poll
     /// without `number`, and with `draining` or `busy`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub take_next: bool,
+    /// The handler returned normally without having noticed a stop. With code 0, the job then succeeds even if it
+    /// was told to stop (S249). Ignored until the cluster's upgrade is complete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub finished: bool,
     /// The job's value, which is kept if the attempt succeeds. One that is too large becomes a `value_error` (S239).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Params>)]
@@ -340,6 +345,9 @@ pub struct PollResponse {
     /// A result for each completion, in the order of the request.
     #[serde(default)]
     pub completed: Vec<AttemptResult>,
+    /// A result for each entry of `no_retry`, in the order of the request. Without an error, the cluster has stored it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub no_retry: Vec<AttemptResult>,
     /// The lease in milliseconds: `server_timeout` + `job_timeout`. Without a renewal, the worker
     /// must have stopped all jobs by then (S42).
     pub lease_ms: u64,
@@ -456,7 +464,7 @@ pub enum StopReason {
     Stale,
 }
 
-/// The result of one confirmation or completion.
+/// The result of one confirmation, completion or declined retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AttemptResult {
     /// The job.

@@ -144,7 +144,7 @@ fn report(
         format!("Jobs, results and edits after {at} are lost."),
         format!("Waiting jobs ({waiting}) that have run since then will run and be counted again."),
         format!(
-            "Active jobs ({}) will end as server_lost or lease_expired, and may be retried.",
+            "Active jobs ({}) will count as lost, and may run again.",
             jobs.active
         ),
         "Starts since then are no longer counted, so rates and budgets can be exceeded.".to_owned(),

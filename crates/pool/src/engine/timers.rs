@@ -81,7 +81,12 @@ impl ClusterState {
     /// Stops active jobs that exceeded their time limit (S50).
     fn enforce_time_limits(&mut self, now: Instant, context: &mut ApplyContext) {
         for number in Vec::from_iter(self.jobs.states().due(Timer::TimeLimit, now)) {
+            let may_clean_up = self.features().cleans_up_after_time_limit()
+                && !self.jobs.always_steps(number).is_cleaning_up;
             self.stop(number, Reason::TimeLimit, context);
+            if may_clean_up {
+                self.jobs.begin_clean_up(number, now);
+            }
         }
     }
 

@@ -17,11 +17,11 @@ use crate::model::command::Command;
 use crate::model::definitions::NODES_MAX;
 use crate::model::format::{
     ABANDONED_WORK, ATTRIBUTES, BORROWED_SLOTS, BOUND_READS, CHOSEN_IDS, CLUSTER_WORKFLOWS,
-    DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, FAN_OUTS, IMMEDIATE_CONFIRMATIONS,
-    INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, NAMED_QUOTAS, NESTED_WORK,
-    NEXT_JOBS, NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS, REFUND_RECORDS,
-    SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TASKS, TRIGGER_SAFEGUARDS, TRIGGERS,
-    VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, FAN_OUTS, FINISHED_WORK, IMMEDIATE_CONFIRMATIONS,
+    INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, LOST_JOBS, NAMED_QUOTAS,
+    NESTED_WORK, NEXT_JOBS, NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TASKS,
+    TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -196,6 +196,10 @@ pub enum Attribute {
     FirstRun(Arc<str>),
     /// The bound or restricted key that submitted a job, or its run or parent. Only stored jobs have it (S246).
     SubmittedBy(Arc<str>),
+    /// The handler of a completed attempt returned without having noticed a stop (S249).
+    Finished,
+    /// How often a job was requeued because its worker was lost. Only stored jobs have it (S248).
+    Losses(u32),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -325,6 +329,8 @@ impl Attribute {
             Self::Child(_) | Self::FanOut(_) | Self::ChildCounts(_) => ("fan-out", FAN_OUTS, &[]),
             Self::Always(_) => ("always", FAN_OUTS, &[Event]),
             Self::FirstRun(_) | Self::SubmittedBy(_) => ("origin", FAN_OUTS, &[]),
+            Self::Finished => ("finished", FINISHED_WORK, &[Completion]),
+            Self::Losses(_) => ("losses", LOST_JOBS, &[]),
         }
     }
 

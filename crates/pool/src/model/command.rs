@@ -402,7 +402,7 @@ pub enum Command {
     Notify(Box<Notification>),
     /// Submits a step of a run (S207). Since format 7.
     Step(Box<StepRequest>),
-    /// Makes a running attempt its job's last, ahead of its completion (S217). Since format 8.
+    /// Makes a running attempt its job's last, ahead of its completion (S188). Since format 8.
     DeclineRetry {
         /// The job.
         job: Box<str>,
@@ -443,6 +443,8 @@ pub enum Command {
         /// How many at most.
         count: u32,
     },
+    /// A worker asks that its attempts be requeued if it is lost (S248). Since format 9.
+    RequeueIfLost(Holder),
 }
 
 /// A change of membership or leadership.

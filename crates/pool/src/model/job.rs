@@ -470,6 +470,8 @@ pub enum Note {
         /// How many of them have to run.
         children: u32,
     },
+    /// The job was told to stop, but its work has finished (S249). Since format 9.
+    FinishedDespiteStop,
 }
 
 impl Note {
@@ -520,6 +522,9 @@ impl Failure {
 /// How often an interrupted job is requeued without using a retry (S75).
 pub const INTERRUPTIONS_MAX: u32 = 10;
 
+/// How often a job that was lost with its worker is requeued without using a retry (S248).
+pub const LOSSES_MAX: u32 = 2;
+
 /// The exit code of an interrupted attempt that reported 0 and cannot be requeued: `EX_TEMPFAIL`.
 pub const CODE_INTERRUPTED: i32 = 75;
 
@@ -552,6 +557,8 @@ pub enum RequeueCause {
     Interrupted,
     /// The worker could not begin it (S232). Since format 8.
     WorkerBusy,
+    /// The attempt was lost with its worker (S248). Since format 9.
+    WorkerLost,
 }
 
 /// A limit mismatch between two jobs in a pool (S35).

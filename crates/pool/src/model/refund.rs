@@ -73,7 +73,9 @@ impl From<RequeueCause> for RefundCause {
             RequeueCause::WorkerOffline => Self::WorkerOffline,
             RequeueCause::WorkerDraining => Self::WorkerDraining,
             RequeueCause::WorkerBusy => Self::WorkerBusy,
-            RequeueCause::Throttled | RequeueCause::Interrupted => Self::Ended,
+            RequeueCause::Throttled | RequeueCause::Interrupted | RequeueCause::WorkerLost => {
+                Self::Ended
+            }
         }
     }
 }

@@ -87,24 +87,22 @@ impl ClusterState {
         self.fleet.is_dedicated(event)
     }
 
-    /// Whether a worker's active jobs are requeued if it is lost (S217).
+    /// Whether a worker's active jobs are requeued if it is lost (S248).
     #[must_use]
     pub fn requeues_if_lost(&self, worker: &str) -> bool {
         let number = self.fleet.capacity().number(worker);
         number.is_some_and(|number| self.fleet.requeues_if_lost(number))
     }
 
-    /// Whether an attempt is active on this worker, and has not declined a retry yet (S217).
+    /// Whether an attempt has declined a retry (S188). `None` unless it is active on this worker.
     #[must_use]
-    pub fn may_decline_retry(&self, worker: &str, job: &str, attempt: u32) -> bool {
-        self.job(job).is_some_and(|view| {
+    pub fn has_declined_retry(&self, worker: &str, job: &str, attempt: u32) -> Option<bool> {
+        let view = self.job(job).filter(|view| {
             matches!(view.job.state, State::Active(_))
                 && (view.worker, view.job.attempt) == (Some(worker), attempt)
-                && !self
-                    .jobs
-                    .attributes(view.number)
-                    .contains(&Attribute::NoRetry)
-        })
+        })?;
+        let attributes = self.jobs.attributes(view.number);
+        Some(attributes.contains(&Attribute::NoRetry))
     }
 
     /// An enabled worker without an event filter that could get the event's jobs.

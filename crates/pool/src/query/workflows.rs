@@ -9,7 +9,7 @@ use crate::model::attribute::find_attribute;
 use crate::model::definitions::Node;
 use crate::model::job::JobNumber;
 use crate::model::pause::Pause;
-use crate::model::workflow::{Graph, Run, StepId, StepOutput};
+use crate::model::workflow::{Always, Graph, Run, StepId, StepOutput};
 use crate::parts::jobs::StepNeed;
 
 impl ClusterState {
@@ -39,9 +39,9 @@ impl ClusterState {
         self.jobs.step_id(job)
     }
 
-    /// The positions of a run's nodes that also run after failures (S244).
+    /// The steps of a run that also run after failures (S244).
     #[must_use]
-    pub fn always_steps(&self, run: JobNumber) -> &[u16] {
+    pub fn always_steps(&self, run: JobNumber) -> Always<'_> {
         self.jobs.always_steps(run)
     }
 

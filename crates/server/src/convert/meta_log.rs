@@ -52,6 +52,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
                 RequeueCause::WorkerOffline => "its worker went offline",
                 RequeueCause::WorkerDraining => "its worker is draining",
                 RequeueCause::WorkerBusy => "its worker is busy",
+                RequeueCause::WorkerLost => "its worker was lost",
                 RequeueCause::Throttled => "it was throttled",
                 RequeueCause::Interrupted => "its worker interrupted it",
             };
@@ -112,12 +113,11 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
         Note::ConfirmedInAdvance => "attempt 1 confirmed as its worker's next job".to_owned(),
         Note::AwaitsChildren { children: 1 } => "waits for 1 child".to_owned(),
         Note::AwaitsChildren { children } => format!("waits for {children} children"),
+        Note::FinishedDespiteStop => "finished its work before it could be stopped".to_owned(),
         Note::AvoidsSuspects => AVOIDS_SUSPECTS.to_owned(),
         Note::AwaitsOtherWorker => AWAITS_OTHER_WORKER.to_owned(),
         Note::WorkflowPaused => "waits until its workflow is resumed".to_owned(),
-        Note::RetryDeclined => {
-            "not retried: the attempt reported that a retry would not help".to_owned()
-        }
+        Note::RetryDeclined => "the attempt declined a retry, so it is the last".to_owned(),
     }
 }
 

@@ -9,7 +9,6 @@ use fermata_api::problem::ProblemDetails;
 use fermata_api::quotas::Throttled;
 use fermata_api::vendor;
 use fermata_pool::attribute::Attribute;
-use fermata_pool::format::FAN_OUTS;
 use fermata_pool::id::check_key;
 use fermata_pool::named_quota::{VendorReading, VendorRefusal};
 use fermata_pool::quota::LONG_BACKOFF_S_MAX;
@@ -44,7 +43,6 @@ pub(crate) fn output(
     value: Option<ReportedValue>,
     value_error: Option<String>,
     children: Option<u32>,
-    format: u32,
 ) -> impl Iterator<Item = Attribute> {
     const ERROR_BYTES_MAX: usize = 256;
     let checked = value.map(|value| {
@@ -55,11 +53,8 @@ pub(crate) fn output(
     let value = checked.or(value_error.map(Err)).map(|checked| {
         checked.unwrap_or_else(|cause| JobValue::Error(sanitize(&cause, ERROR_BYTES_MAX).into()))
     });
-    let attributes = value
-        .map(Attribute::Value)
-        .into_iter()
-        .chain(children.map(Attribute::Children));
-    attributes.filter(move |_| format >= FAN_OUTS)
+    let value = value.map(Attribute::Value);
+    value.into_iter().chain(children.map(Attribute::Children))
 }
 
 pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Option<Attribute> {

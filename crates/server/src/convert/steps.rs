@@ -102,10 +102,11 @@ pub(super) fn of_run(
             .take_if(|job| !visibility.sees_job_id(cluster_state, job));
         let after = graph.nodes[at].predecessors();
         shown.after = after.map(|it| nodes[it].id.to_string()).collect();
-        shown.always = always.contains(&(at as u16));
+        shown.always = always.contains(at);
         if shown.state == StepState::Pending {
             let awaited = Vec::from_iter(run.awaited(graph, always, at).map(|it| &steps[it]));
-            let (state, cause) = of_pending(cluster_state, view, &awaited);
+            let cleans_up = always.is_cleaning_up && shown.always;
+            let (state, cause) = of_pending(cluster_state, view, &awaited, cleans_up);
             (shown.state, shown.cause) = (state, Some(cause));
         } else if run.steps[at].state == workflow::StepState::Paused {
             shown.cause = pause_cause(cluster_state, view);
@@ -249,8 +250,13 @@ pub(super) fn failure_of_step(state: &ClusterState, view: &JobView<'_>) -> Optio
         })
 }
 
-/// The state of a step without a job, and its cause.
-fn of_pending(state: &ClusterState, run: &JobView<'_>, awaited: &[&Step]) -> (StepState, String) {
+/// The state of a step without a job, and its cause. One that `cleans_up` runs although its run was told to stop.
+fn of_pending(
+    state: &ClusterState,
+    run: &JobView<'_>,
+    awaited: &[&Step],
+    cleans_up: bool,
+) -> (StepState, String) {
     let names = |is_named: fn(StepState) -> bool| {
         let named = awaited.iter().filter(|it| is_named(it.state));
         text(&Vec::from_iter(named.map(|it| &*it.node)).join(", "))
@@ -265,7 +271,8 @@ fn of_pending(state: &ClusterState, run: &JobView<'_>, awaited: &[&Step]) -> (St
         return (StepState::Skipped, format!("{names} did not succeed"));
     }
     let attempt = run.job.current();
-    if matches!(run.job.state, State::Ended(_)) || attempt.is_some_and(|it| it.stop.is_some()) {
+    let is_stopped = attempt.is_some_and(|it| it.stop.is_some()) && !cleans_up;
+    if matches!(run.job.state, State::Ended(_)) || is_stopped {
         return (StepState::Skipped, "the workflow was stopped".to_owned());
     }
     let cause = match names(|_| true) {

@@ -27,6 +27,7 @@ mod harness;
 mod http_details;
 mod jobs;
 mod live_output;
+mod lost_jobs;
 mod memory;
 mod metrics;
 mod minimal;

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Settings};
-use fermata_pool::format::BOUND_READS;
-use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::named_quota::{Quota, QuotaUse};
 use fermata_pool::time::Instant;
 use sha2::{Digest, Sha256};
@@ -57,10 +55,8 @@ pub(super) async fn run(client: Client) {
             0 => lend_quota(&client).await,
             1 => change_settings(&client).await,
             2 => {
-                if client.has_format(FORMAT_LATEST) {
-                    let reset = Command::ResetAll.with(vec![Attribute::KeepBudgets]);
-                    client.commit_audited(reset).await;
-                }
+                let reset = Command::ResetAll.with(vec![Attribute::KeepBudgets]);
+                client.commit_audited(reset).await;
                 client.commit_audited(Command::ResetAll).await;
                 client.commit_audited(Command::ResetStats).await;
             }
@@ -100,12 +96,10 @@ async fn lend_quota(client: &Client) {
     let mut take = Box::new(QuotaUse::new(&name));
     take.tenant = Some("guest".into());
     let now = Instant::EPOCH.plus_us(client.user.observer.committed_us());
-    let mut attributes = vec![Attribute::Restrictions(Arc::new(restrictions))];
-    attributes.extend(
-        client
-            .has_format(BOUND_READS)
-            .then_some(Attribute::ReadsBound),
-    );
+    let attributes = vec![
+        Attribute::Restrictions(Arc::new(restrictions)),
+        Attribute::ReadsBound,
+    ];
     for command in [
         create_key.with(attributes),
         Command::put_quota(Quota::new(&name), None, Vec::new(), Vec::new()),

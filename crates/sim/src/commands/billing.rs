@@ -4,7 +4,6 @@ use fermata_pool::ClusterState;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, JobRequest};
 use fermata_pool::declaration::{Declaration, Ownership, Subject};
-use fermata_pool::format::{DECLARED_LIMITS, IMMEDIATE_CONFIRMATIONS};
 use fermata_pool::limits::Limit;
 use fermata_pool::named_quota::{PlanInheritance, Quota, QuotaUse};
 
@@ -20,9 +19,7 @@ pub(super) async fn run(client: Client) {
     quota.rates = vec![budget];
     operator::store(&client, quota).await;
     while client.continues() {
-        if client.has_format(DECLARED_LIMITS) {
-            declare(&client).await;
-        }
+        declare(&client).await;
         let before = client.read(counted);
         let Some(billed) = call(&client).await else {
             continue;
@@ -73,13 +70,12 @@ async fn call(client: &Client) -> Option<u64> {
         lease_s: Some(3_600),
         ..JobRequest::default()
     };
-    let mut attributes = vec![
+    let attributes = vec![
         Attribute::Confirm,
         Attribute::Costs(costs(TOKENS, most / 10)),
         Attribute::CostsMax(costs(TOKENS, most).into()),
+        Attribute::OnlyImmediate,
     ];
-    let confirms = client.has_format(IMMEDIATE_CONFIRMATIONS);
-    attributes.extend(confirms.then_some(Attribute::OnlyImmediate));
     client
         .commit(Command::Submit(Box::new(request)).with(attributes))
         .await?;
@@ -87,10 +83,8 @@ async fn call(client: &Client) -> Option<u64> {
         client.wait_for_start(&id).await?,
         Attribute::UsageId(id.as_str().into()),
     );
-    if confirms {
-        // A takeover may have made this attempt stale.
-        client.commit(started(&id, attempt, None)).await?;
-    }
+    // A takeover may have made this attempt stale.
+    client.commit(started(&id, attempt, None)).await?;
     client
         .commit(completed(&id, attempt, 0, None).with(vec![usage_id.clone()]))
         .await?;

@@ -9,7 +9,6 @@ use fermata_pool::access::{Restrictions, Role};
 use fermata_pool::attribute::{Attribute, find_attribute};
 use fermata_pool::children::{ChildRequest, Spawn};
 use fermata_pool::command::{Command, Event, EventKind, JobRequest, Node};
-use fermata_pool::format::FAN_OUTS;
 use fermata_pool::job::JobNumber;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, RetryLimit};
 use fermata_pool::value::JobValue;
@@ -45,9 +44,6 @@ const CASES: [(&str, Plan); 4] = [
 ];
 
 pub(super) async fn run(client: Client) {
-    while client.continues() && !client.has_format(FAN_OUTS) {
-        client.pause(100..200).await;
-    }
     define(&client).await;
     for (event, plan) in CASES.into_iter().cycle().take_while(|_| client.continues()) {
         let (id, rerun_id) = (client.new_id(), client.new_id());

@@ -12,6 +12,7 @@ pub(crate) mod events;
 pub(crate) mod family;
 mod inline;
 pub(crate) mod lanes;
+mod losses;
 mod operator;
 mod permits;
 pub(crate) mod schedules;
@@ -57,6 +58,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(inline::hold(client("holder")));
     clients.spawn(lanes::run(client("lanes")));
     clients.spawn(workers::run(client("workers")));
+    clients.spawn(losses::run(client("losses")));
     clients.spawn(events::run(client("events")));
     clients.spawn(schedules::run(client("schedules")));
     clients.spawn(workflows::run(client("workflows")));

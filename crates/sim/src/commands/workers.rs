@@ -4,7 +4,6 @@
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, JobRequest, WorkerDefinition};
 use fermata_pool::declaration::{Declaration, Ownership, Subject};
-use fermata_pool::format::{BUSY_WORKERS, CHOSEN_IDS, DEDICATED_EVENTS, KILLED_DRAINS, NEXT_JOBS};
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::outcome::JobStatus;
 use fermata_pool::rerun::{BulkKind, BulkStep};
@@ -33,9 +32,8 @@ pub(super) async fn run(client: Client) {
         if let Some(JobStatus::Starting { attempt, .. }) =
             client.read(|state| state.job_status(&job))
         {
-            let has_all_endings = client.has_format(NEXT_JOBS);
             let is_accepted = execute(&client, &worker, (&job, attempt), ending).await;
-            was_accepted[ending] |= has_all_endings && is_accepted;
+            was_accepted[ending] |= is_accepted;
         }
         retire(&client, &worker).await;
         handle_failure(&client, &job).await;
@@ -54,10 +52,11 @@ async fn register(client: &Client, holder: &Holder) {
         worker,
         if_revision,
     };
-    let mut attributes = vec![Attribute::Key(WORKER_KEY.into()), Attribute::SelfRegistered];
-    if client.has_format(DEDICATED_EVENTS) {
-        attributes.push(Attribute::Events(vec![holder.worker.clone()]));
-    }
+    let attributes = vec![
+        Attribute::Key(WORKER_KEY.into()),
+        Attribute::SelfRegistered,
+        Attribute::Events(vec![holder.worker.clone()]),
+    ];
     client.commit(put.with(attributes)).await;
     let (worker, key) = (holder.worker.clone(), WORKER_KEY.into());
     client.commit(Command::ClaimWorker { worker, key }).await;
@@ -100,12 +99,12 @@ async fn submit(client: &Client, worker: &str) -> String {
             event: Some(worker.into()),
             ..JobRequest::default()
         };
-        let mut attributes = vec![
+        let attributes = vec![
             Attribute::DedupKey(worker.into()),
             Attribute::BackoffMax(1),
             Attribute::QueueTimeout(10),
+            Attribute::ChosenId,
         ];
-        attributes.extend(client.has_format(CHOSEN_IDS).then_some(Attribute::ChosenId));
         let command = Command::Submit(Box::new(request)).with(attributes);
         client.commit(command).await;
     }
@@ -139,7 +138,7 @@ async fn execute(
             },
         ],
         // The worker is killed during its drain.
-        5 | 6 if client.has_format(KILLED_DRAINS) => {
+        5 | 6 => {
             let decline = (ending == 5).then(|| Command::DeclineRetry {
                 job: job.into(),
                 attempt,
@@ -150,7 +149,7 @@ async fn execute(
             Vec::from_iter([start].into_iter().chain(decline).chain([drain]))
         }
         // The worker takes its next job, and drains without having heard of it.
-        7 if client.has_format(NEXT_JOBS) => {
+        7 => {
             let next = JobRequest {
                 id: client.new_id().into(),
                 event: Some(holder.worker.clone()),
@@ -183,11 +182,9 @@ async fn execute(
     for command in [told].into_iter().chain(commands) {
         is_accepted &= client.commit(command).await.is_some();
     }
-    if client.has_format(BUSY_WORKERS) {
-        for is_busy in [true, false] {
-            let holder = holder.clone();
-            client.commit(Command::WorkerBusy { holder, is_busy }).await;
-        }
+    for is_busy in [true, false] {
+        let holder = holder.clone();
+        client.commit(Command::WorkerBusy { holder, is_busy }).await;
     }
     is_accepted
 }
@@ -206,10 +203,8 @@ async fn retire(client: &Client, holder: &Holder) {
         if_revision: None,
     };
     client.commit_audited(delete).await;
-    if client.has_format(DEDICATED_EVENTS) {
-        let event = worker();
-        client.commit_audited(Command::ReleaseEvent { event }).await;
-    }
+    let event = worker();
+    client.commit_audited(Command::ReleaseEvent { event }).await;
 }
 
 /// Dismisses a job if it has failed, and then reruns it after all.

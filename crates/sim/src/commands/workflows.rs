@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, EventKind, JobRequest, Node};
-use fermata_pool::format::STEPS_IN_EVENT_POOLS;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit};
 use fermata_pool::workflow::{Graph, GraphNode};
 
@@ -18,13 +17,10 @@ pub(crate) const STEP: &str = "step";
 const WORKER: &str = "steps";
 
 pub(super) async fn run(client: Client) {
-    define(&client, false).await;
     let worker = holder(WORKER);
     let mut runs: Vec<Box<str>> = Vec::new();
     for round in (0_u64..).take_while(|_| client.continues()) {
-        if client.has_format(STEPS_IN_EVENT_POOLS) {
-            define(&client, round % 3 == 0).await;
-        }
+        define(&client, round % 3 == 0).await;
         let id = client.new_id();
         let ended = |run: &mut Box<str>| {
             client.read(|state| state.job_status(run).is_none_or(|it| it.is_final()))

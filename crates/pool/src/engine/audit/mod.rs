@@ -341,6 +341,7 @@ impl<'a> Auditor<'a> {
             | Command::LeaseExpired { .. }
             | Command::WorkerDraining(_)
             | Command::WorkerBusy { .. }
+            | Command::RequeueIfLost(_)
             | Command::AttemptUnreceived { .. }
             | Command::Spawn(_)
             | Command::SubmitChildren { .. }

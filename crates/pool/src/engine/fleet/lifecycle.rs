@@ -7,7 +7,7 @@ use crate::model::command::Holder;
 use crate::model::definitions::WorkerDefinition;
 use crate::model::id::check_id;
 use crate::model::job::{JobNumber, RequeueCause, State, WorkerNumber};
-use crate::model::outcome::{Outcome, Reason, Refusal};
+use crate::model::outcome::{Outcome, Refusal};
 use crate::model::preconditions::check_revision;
 use crate::model::worker::event_filter_of;
 use crate::parts::fleet::WorkerChange;
@@ -39,6 +39,12 @@ impl ClusterState {
             self.fleet.set_requeues_if_lost(number, true);
         }
         Ok(self.drain(number, context))
+    }
+
+    pub(crate) fn requeue_if_lost(&mut self, holder: &Holder) -> Result<Outcome, Refusal> {
+        let number = self.fleet.check_incarnation(holder)?;
+        self.fleet.set_requeues_if_lost(number, true);
+        Ok(Outcome::Done)
     }
 
     pub(crate) fn worker_busy(
@@ -92,15 +98,10 @@ impl ClusterState {
 
     /// Ends the attempts of a worker that is gone.
     fn end_active(&mut self, worker: WorkerNumber, context: &mut ApplyContext) {
-        let requeues = self.fleet.requeues_if_lost(worker);
-        self.fleet.set_requeues_if_lost(worker, false);
         for number in Vec::from_iter(self.active_at(worker)) {
-            if requeues {
-                self.interrupt_lost(number, context);
-            } else {
-                self.end(number, Err(Reason::WorkerLost), "".into(), context);
-            }
+            self.lose_attempt(number, worker, context);
         }
+        self.fleet.set_requeues_if_lost(worker, false);
     }
 
     pub(crate) fn worker_seen(

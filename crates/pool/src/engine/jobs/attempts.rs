@@ -5,7 +5,7 @@
 
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{
     CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, FAILED_DESCRIPTION_BYTES_MAX, Holder,
 };
@@ -116,7 +116,12 @@ impl ClusterState {
                     DESCRIPTION_BYTES_MAX
                 };
                 let description = truncate(completion.description, bytes_max).into();
-                if completion.code == 0 && attempt.stop.is_none() {
+                let stop = attempt.stop;
+                let has_finished = |stop| self.has_finished_despite(stop, number, attributes);
+                if !has_failed && stop.is_none_or(has_finished) {
+                    if stop.is_some() {
+                        self.jobs.finish_despite_stop(number, self.now());
+                    }
                     self.end_successful_attempt(number, description, attributes, context);
                 } else {
                     self.end(number, Ok(completion.code), description, context);
@@ -126,6 +131,19 @@ impl ClusterState {
             State::Starting(_) => Err(Refusal::NotActive),
             State::Queued | State::Delayed { .. } => Err(Refusal::StaleAttempt),
         }
+    }
+
+    /// Whether an attempt that was told to stop, and reports code 0, has succeeded (S249).
+    fn has_finished_despite(
+        &self,
+        stop: Reason,
+        number: JobNumber,
+        attributes: &[Attribute],
+    ) -> bool {
+        let has_children = self.jobs.own_fan_out(number).is_some()
+            || find_attribute!(attributes, Children).is_some_and(|count| *count > 0);
+        // The children are a part of the work, and a cancellation keeps them from starting.
+        attributes.contains(&Attribute::Finished) && !(stop == Reason::Cancelled && has_children)
     }
 
     pub(crate) fn cancel(
@@ -180,24 +198,6 @@ impl ClusterState {
             self.stop(number, Reason::Cancelled, context);
         }
         self.end(number, Err(Reason::Cancelled), FORCED.into(), context);
-    }
-
-    pub(crate) fn attempt_missing(
-        &mut self,
-        job: &str,
-        attempt: u32,
-        from: &Holder,
-        context: &mut ApplyContext,
-    ) -> Result<PendingOutcome, Refusal> {
-        let number = self.attempt_of(job, attempt, Some(from))?;
-        match self.jobs.get(number).map(|job| &job.state) {
-            Some(State::Active(_)) => {
-                self.end(number, Err(Reason::WorkerLost), "".into(), context);
-                Ok(PendingOutcome::first(number))
-            }
-            Some(State::Ended(_) | State::AwaitsChildren(_)) => Err(Refusal::Final),
-            _ => Err(Refusal::NotActive),
-        }
     }
 
     pub(crate) fn decline_retry(
@@ -296,19 +296,5 @@ impl ClusterState {
         let number = self.jobs.leased_job(job)?;
         self.end(number, Err(Reason::LeaseExpired), "".into(), context);
         Ok(PendingOutcome::first(number))
-    }
-
-    /// Ends an active attempt whose worker was killed during its drain (S217).
-    pub(in crate::engine) fn interrupt_lost(
-        &mut self,
-        number: JobNumber,
-        context: &mut ApplyContext,
-    ) {
-        if self.jobs.count_interruption(number, self.features()) {
-            self.settle_unreported(number);
-            self.requeue(number, RequeueCause::Interrupted, context);
-        } else {
-            self.end(number, Err(Reason::WorkerLost), "".into(), context);
-        }
     }
 }

@@ -5,6 +5,7 @@ mod attempts;
 mod completion;
 mod creation;
 mod dedup;
+mod losses;
 mod next_job;
 mod parents;
 mod promotion;

@@ -59,7 +59,7 @@ impl ClusterState {
         Ok(Outcome::Done)
     }
 
-    /// Ends an active attempt that exited with code 0 and was not told to stop.
+    /// Ends an active attempt that has succeeded.
     pub(super) fn end_successful_attempt(
         &mut self,
         number: JobNumber,

@@ -19,7 +19,7 @@ use crate::model::limits::InvalidField;
 use crate::model::outcome::{Outcome, Reason, Refusal};
 use crate::model::submission::Submission;
 use crate::model::time::Instant;
-use crate::model::workflow::{Run, StepEnd, StepRequest, StepState};
+use crate::model::workflow::{Run, Step, StepEnd, StepRequest, StepState};
 use crate::parts::jobs::fingerprint;
 
 /// The exit code of a run with a step that did not succeed.
@@ -154,8 +154,15 @@ impl ClusterState {
             {
                 continue;
             }
+            let has_finished = self.features().credits_finished_runs()
+                && run.steps.iter().all(Step::has_succeeded);
             let (result, description) =
                 match (stop, run.failure(&self.jobs.interned(job).spec.nodes)) {
+                    (Some(_), _) if has_finished => {
+                        self.jobs.finish_despite_stop(number, self.now());
+                        self.end(number, Ok(0), "".into(), context);
+                        continue;
+                    }
                     (Some(reason), _) => (Err(reason), "".into()),
                     (None, Some(failure)) => (Ok(CODE_STEP_FAILED), failure.into()),
                     (None, None) => (Ok(0), "".into()),
@@ -193,7 +200,13 @@ impl ClusterState {
 
     fn cancel_steps(&mut self, run: JobNumber, is_forced: bool, context: &mut ApplyContext) {
         let record = self.jobs.run(run).into_iter();
-        for job in Vec::from_iter(record.flat_map(Run::unfinished_jobs)) {
+        let always = self.jobs.always_steps(run);
+        let is_spared = |job| {
+            let step = self.jobs.step_id(job);
+            always.is_cleaning_up && step.is_some_and(|it| always.contains(it.position()))
+        };
+        let jobs = record.flat_map(Run::unfinished_jobs);
+        for job in Vec::from_iter(jobs.filter(|job| !is_spared(*job))) {
             // The copy of a dry run may lack the job.
             let _ = self.cancel_job(job, is_forced, context);
         }

@@ -11,11 +11,11 @@ use super::{
     USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
-    CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DAILY_RETENTION, DECLARED_LIMITS,
-    DEDICATED_EVENTS, EVENT_CONTROLS, INHERITED_PLACES, ISOLATED_WORKERS, KEPT_RESULTS,
-    KILLED_DRAINS, LEDGER_ISOLATION, NESTED_WORK, ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS,
-    QUOTA_OPTIONS, SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, SUSPECTS, TENANT_MONTHS,
-    TRIGGER_SAFEGUARDS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
+    CLEAN_UPS, CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DAILY_RETENTION, DECLARED_LIMITS,
+    DEDICATED_EVENTS, EVENT_CONTROLS, FINISHED_WORK, INHERITED_PLACES, ISOLATED_WORKERS,
+    KEPT_RESULTS, KILLED_DRAINS, LEDGER_ISOLATION, LOST_JOBS, NESTED_WORK, ORDERED_HOLDS,
+    PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, SUSPECTS,
+    TENANT_MONTHS, TRIGGER_SAFEGUARDS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
 };
 
 /// The rules of one format.
@@ -412,9 +412,23 @@ impl Features {
 
     /// A draining worker can ask that its jobs be requeued if it is killed, and a retry limit of 0 forbids
     /// requeueing an interrupted job (S217).
-    #[must_use]
-    pub fn requeues_after_killed_drain(self) -> bool {
+    pub(crate) fn requeues_after_killed_drain(self) -> bool {
         self.format >= KILLED_DRAINS
+    }
+
+    /// Any lost attempt can be requeued, and counts as lost even if its time limit has passed (S248).
+    pub(crate) fn requeues_lost_jobs(self) -> bool {
+        self.format >= LOST_JOBS
+    }
+
+    /// A run whose steps have all succeeded succeeds, even if it was told to stop (S249).
+    pub(crate) fn credits_finished_runs(self) -> bool {
+        self.format >= FINISHED_WORK
+    }
+
+    /// A run's `always` steps run after its time limit (S250).
+    pub(crate) fn cleans_up_after_time_limit(self) -> bool {
+        self.format >= CLEAN_UPS
     }
 
     /// Workers without an event filter get the jobs of a dedicated event only through targets (S218).

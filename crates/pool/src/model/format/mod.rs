@@ -248,6 +248,15 @@ pub const LIVE_OUTPUT: u32 = 8;
 /// From this format on, code can declare events, a worker can list over 32, and retries are spread (S49, S184, S227).
 pub const TASKS: u32 = 8;
 
+/// From this format on, the jobs of a lost worker are requeued (S248).
+pub const LOST_JOBS: u32 = 9;
+
+/// From this format on, work that has finished succeeds even if it was told to stop (S249).
+pub const FINISHED_WORK: u32 = 9;
+
+/// From this format on, a run's `always` steps run after its time limit (S250).
+const CLEAN_UPS: u32 = 9;
+
 /// From this format on, a worker's job stays for a day, and whoever uses the memory loses finished jobs first (S47, S122).
 pub(crate) const DAILY_RETENTION: u32 = 9;
 
@@ -332,6 +341,7 @@ impl Command {
             Command::WorkerBusy { .. } => BUSY_WORKERS,
             Command::AttemptUnreceived { .. } => NEXT_JOBS,
             Command::Spawn(_) | Command::SubmitChildren { .. } => FAN_OUTS,
+            Command::RequeueIfLost(_) => LOST_JOBS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

@@ -8,5 +8,5 @@ mod run;
 mod targets;
 
 pub use graph::{Graph, GraphNode, NODE_PARAMS_BYTES_MAX};
-pub use run::{Run, Step, StepEnd, StepId, StepOutput, StepRequest, StepState};
+pub use run::{Always, Run, Step, StepEnd, StepId, StepOutput, StepRequest, StepState};
 pub use targets::{check_node_targets, targets_of_node};

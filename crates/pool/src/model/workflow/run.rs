@@ -92,6 +92,22 @@ pub struct StepRequest {
     pub params: Option<Box<[u8]>>,
 }
 
+/// The steps of a run that also run after failures (S244).
+#[derive(Clone, Copy, Debug)]
+pub struct Always<'a> {
+    pub(crate) nodes: &'a [u16],
+    /// The run has reached its time limit, and only these steps still run (S250).
+    pub is_cleaning_up: bool,
+}
+
+impl Always<'_> {
+    /// Whether the node at this position is one of them.
+    #[must_use]
+    pub fn contains(self, node: usize) -> bool {
+        self.nodes.contains(&(node as u16))
+    }
+}
+
 impl StepId {
     /// The step at a position of a run.
     #[must_use]
@@ -167,10 +183,10 @@ impl Run {
         count == graph.nodes.len() && count <= NODES_MAX && positions.all(|at| at < count)
     }
 
-    /// Whether a step needs a [`StepRequest`], provided that the run is active. `always` has the positions of the
-    /// nodes that also run after failures.
-    pub(crate) fn is_due(&self, graph: &Graph, always: &[u16], node: usize) -> bool {
+    /// Whether a step needs a [`StepRequest`], provided that the run is active.
+    pub(crate) fn is_due(&self, graph: &Graph, always: Always<'_>, node: usize) -> bool {
         match self.steps[node].state {
+            _ if always.is_cleaning_up && !always.contains(node) => false,
             StepState::Pending => self.awaited(graph, always, node).next().is_none(),
             StepState::Paused => true,
             StepState::Submitted | StepState::Ended(_) => false,
@@ -183,28 +199,27 @@ impl Run {
     pub fn awaited(
         &self,
         graph: &Graph,
-        always: &[u16],
+        always: Always<'_>,
         node: usize,
     ) -> impl Iterator<Item = usize> {
-        let is_always = move |at: usize| always.contains(&(at as u16));
         let is_awaited = move |at: usize| match self.steps[at].state {
-            _ if !is_always(node) => !self.steps[at].has_succeeded(),
-            StepState::Pending => is_always(at) || self.is_due(graph, always, at),
+            _ if !always.contains(node) => !self.steps[at].has_succeeded(),
+            StepState::Pending => always.contains(at) || self.is_due(graph, always, at),
             StepState::Submitted | StepState::Paused => true,
             StepState::Ended(_) => false,
         };
         // A step that runs after failures also lets the later ones run.
-        let is_passed = move |at| !is_awaited(at) && !is_always(at);
+        let is_passed = move |at| !is_awaited(at) && !always.contains(at);
         graph
             .ancestors(node, is_passed)
             .filter(move |at| is_awaited(*at))
     }
 
     /// The steps whose earlier results a repeat must not use: those that ran after a failure, and all after them (S244).
-    pub(crate) fn outdated_steps(&self, graph: &Graph, always: &[u16]) -> Vec<usize> {
+    pub(crate) fn outdated_steps(&self, graph: &Graph, always: Always<'_>) -> Vec<usize> {
         let mut outdated = Vec::new();
         for node in graph.order() {
-            let follows_failure = always.contains(&(node as u16))
+            let follows_failure = always.contains(node)
                 && (graph.ancestors(node, |_| true)).any(|at| !self.steps[at].has_succeeded());
             if follows_failure
                 || graph.nodes[node]

@@ -3,10 +3,10 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::model::attribute::Attribute;
+use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::format::Features;
 use crate::model::job::{
-    FAILED_WORKERS_MAX, INTERRUPTIONS_MAX, JobNumber, Note, PastAttempts, State,
+    FAILED_WORKERS_MAX, INTERRUPTIONS_MAX, JobNumber, LOSSES_MAX, Note, PastAttempts, State,
 };
 use crate::model::quota::THROTTLES_MAX;
 use crate::model::time::Instant;
@@ -49,33 +49,46 @@ impl Jobs {
         throttles < THROTTLES_MAX
     }
 
-    /// Counts an interruption of an active job that was not told to stop. Returns whether it may be requeued.
+    /// Whether an active job may run again without a retry. One that was told to stop must not, nor one
+    /// that has said so (S248).
+    fn may_run_again(&self, number: JobNumber, features: Features) -> bool {
+        self.get(number).is_some_and(|job| {
+            let retry = self.interned(job).rules.retry;
+            let runs_once =
+                features.requeues_after_killed_drain() && retry.is_some_and(|it| it.amount == 0);
+            matches!(&job.state, State::Active(it) if it.stop.is_none())
+                && !runs_once
+                && !self.is_last_attempt(number)
+        })
+    }
+
+    /// Counts an interruption of an active job. Returns whether it may be requeued.
     pub(crate) fn count_interruption(&mut self, number: JobNumber, features: Features) -> bool {
-        let Some(job) = self.get(number) else {
-            return false;
-        };
-        // A retry limit of 0 says that the job must not run twice (S217).
-        let runs_once = features.requeues_after_killed_drain()
-            && self
-                .interned(job)
-                .rules
-                .retry
-                .is_some_and(|it| it.amount == 0);
-        let mut past = self
-            .tables
-            .past_attempts
-            .get(&number)
-            .cloned()
-            .unwrap_or_default();
-        let may_requeue = matches!(&job.state, State::Active(it) if it.stop.is_none())
-            && !runs_once
-            && !self.is_last_attempt(number)
-            && past.interruptions < INTERRUPTIONS_MAX;
+        let mut past = self.past_attempts_of(number).cloned().unwrap_or_default();
+        let may_requeue =
+            self.may_run_again(number, features) && past.interruptions < INTERRUPTIONS_MAX;
         if may_requeue {
             past.interruptions += 1;
             self.tables.past_attempts.insert(number, past);
         }
         may_requeue
+    }
+
+    /// Counts the loss of an active job's worker, if the job may be requeued for it. Returns whether it may.
+    pub(crate) fn count_requeued_loss(&mut self, number: JobNumber, features: Features) -> bool {
+        let losses = find_attribute!(self.attributes(number), Losses).copied();
+        if !features.requeues_lost_jobs() || !self.may_run_again(number, features) {
+            return false;
+        }
+        match losses {
+            None => self.add_attribute(number, Attribute::Losses(1)),
+            Some(LOSSES_MAX..) => return false,
+            Some(losses) => self.replace_attribute(number, &Attribute::Losses(losses + 1)),
+        }
+        // The choice of a worker looks for suspects only among the jobs that have this row.
+        let past = self.past_attempts_of(number).cloned().unwrap_or_default();
+        self.tables.past_attempts.insert(number, past);
+        true
     }
 
     /// Remembers a worker on which the job failed, so that its retry can prefer another.

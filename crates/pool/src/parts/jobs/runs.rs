@@ -9,8 +9,13 @@ use core::cmp::Reverse;
 use crate::collections::sorted::SortedSet;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::{JobNumber, State};
-use crate::model::workflow::{Graph, Run, Step, StepEnd, StepId, StepOutput, StepState};
+use crate::model::time::Instant;
+use crate::model::workflow::{Always, Graph, Run, Step, StepEnd, StepId, StepOutput, StepState};
 use crate::parts::jobs::Jobs;
+
+/// A clean-up may take as long as the run's time limit, or this long. It includes the wait for the stopped steps,
+/// which a lost worker stretches to a whole lease.
+const CLEAN_UP_S_MIN: u64 = 600;
 
 /// Why a step is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,9 +56,29 @@ impl Jobs {
         find_attribute!(self.attributes(run), FirstRun).or_else(|| Some(&self.get(run)?.id))
     }
 
-    /// The positions of a run's nodes that also run after failures.
-    pub(crate) fn always_steps(&self, run: JobNumber) -> &[u16] {
-        find_attribute!(self.attributes(run), Always).map_or(&[], |nodes| nodes)
+    pub(crate) fn always_steps(&self, run: JobNumber) -> Always<'_> {
+        // An order to stop clears the deadline, and only a clean-up sets another.
+        let attempt = self.get(run).and_then(|job| job.current());
+        Always {
+            nodes: find_attribute!(self.attributes(run), Always).map_or(&[], |nodes| nodes),
+            is_cleaning_up: attempt.is_some_and(|it| it.stop.is_some() && it.deadline.is_some()),
+        }
+    }
+
+    /// Gives a run that its time limit has just stopped a deadline for its `always` steps, if it has any (S250).
+    pub(crate) fn begin_clean_up(&mut self, run: JobNumber, now: Instant) {
+        if self.always_steps(run).nodes.is_empty() {
+            return;
+        }
+        let time_s = self
+            .get(run)
+            .and_then(|job| self.interned(job).rules.time_s);
+        let clean_up_s = time_s.map_or(0, u64::from).max(CLEAN_UP_S_MIN);
+        self.transition(run, |job| {
+            if let State::Active(attempt) = &mut job.state {
+                attempt.deadline = Some(now.plus_s(clean_up_s));
+            }
+        });
     }
 
     /// `None` unless the job is a step of a run.
@@ -65,17 +90,18 @@ impl Jobs {
         self.run(id.run)?.steps.get(id.position())
     }
 
-    /// The steps that need a submission. A run has none unless it is active and was not told to stop.
+    /// The steps that need a submission. A run has none unless it is active, and either was not told to stop or cleans up.
     pub(crate) fn due_steps(&self, number: JobNumber) -> impl Iterator<Item = StepId> {
         let state = self.get(number).map(|job| &job.state);
-        let continues = matches!(state, Some(State::Active(attempt)) if attempt.stop.is_none());
+        let always = self.always_steps(number);
+        let continues = always.is_cleaning_up
+            || matches!(state, Some(State::Active(attempt)) if attempt.stop.is_none());
         let found = self.run(number).zip(self.graph(number));
         found
             .filter(|_| continues)
             .into_iter()
             .flat_map(move |(run, graph)| {
-                let always = self.always_steps(number);
-                let due = (0..run.steps.len()).filter(|node| run.is_due(graph, always, *node));
+                let due = (0..run.steps.len()).filter(move |node| run.is_due(graph, always, *node));
                 due.map(move |node| StepId::new(number, node))
             })
     }
@@ -255,7 +281,7 @@ impl Jobs {
         let found = self
             .run(number)
             .zip(self.graph(number))
-            .filter(|_| !always.is_empty());
+            .filter(|_| !always.nodes.is_empty());
         for node in found.map_or_default(|(run, graph)| run.outdated_steps(graph, always)) {
             let id = StepId::new(number, node);
             if let Some(job) = self

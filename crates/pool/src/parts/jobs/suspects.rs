@@ -1,6 +1,6 @@
 //! The jobs whose last attempt was lost with its worker (S231).
 //!
-//! Any job of a worker that dies may be the cause. If their retries met again, all would fail for good.
+//! Any job of a worker that dies may be the cause. If their next attempts met again, all would fail for good.
 
 use alloc::string::String;
 
@@ -8,7 +8,7 @@ use crate::collections::sorted::SortedSet;
 use crate::model::job::{JobNumber, Suspect, WorkerNumber};
 use crate::parts::jobs::Jobs;
 
-/// After one loss, the machine is a likelier cause than a job, so the retries are barely slowed.
+/// After one loss, the machine is a likelier cause than a job, so the next attempts are barely slowed.
 const WAIT_AFTER_ONE_LOSS_S: u64 = 15;
 const WAIT_AFTER_MORE_LOSSES_S: u64 = 3600;
 
@@ -47,8 +47,9 @@ impl Jobs {
         core::iter::successors(self.running_suspects.first().map(|it| it.0), after)
     }
 
-    /// Records that an attempt which will be retried was lost.
+    /// Records that an attempt was lost, and that its job will run again. Any earlier wait is over.
     pub(crate) fn count_loss(&mut self, number: JobNumber) {
+        self.forget_worker_wait(number);
         let earlier = self.suspect(number).map_or(0, |it| it.losses);
         let suspect = Suspect {
             losses: earlier.saturating_add(1),

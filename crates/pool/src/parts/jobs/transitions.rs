@@ -278,6 +278,25 @@ impl Jobs {
         self.mark_run_changed(number);
     }
 
+    /// Withdraws the order to stop that an active job's time limit has caused, if there is one.
+    pub(crate) fn forget_time_limit(&mut self, number: JobNumber) {
+        self.transition(number, |job| {
+            if let State::Active(attempt) = &mut job.state {
+                attempt.stop.take_if(|stop| *stop == Reason::TimeLimit);
+            }
+        });
+    }
+
+    /// Withdraws the order to stop from an active job whose work has finished (S249).
+    pub(crate) fn finish_despite_stop(&mut self, number: JobNumber, now: Instant) {
+        self.transition(number, |job| {
+            if let State::Active(attempt) = &mut job.state {
+                attempt.stop = None;
+            }
+            job.log(now, Note::FinishedDespiteStop);
+        });
+    }
+
     /// Counts a start that was not confirmed in time, and returns how many there were since the last retry.
     pub(crate) fn count_start_timeout(&mut self, number: JobNumber) -> Option<u32> {
         self.transition(number, |job| {

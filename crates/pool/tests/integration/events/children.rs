@@ -22,7 +22,7 @@ pub(super) fn child(event: &str) -> ChildRequest {
     }
 }
 
-fn value(json: &str) -> Attribute {
+pub(super) fn value(json: &str) -> Attribute {
     Attribute::Value(JobValue::Json(json.into()))
 }
 
@@ -82,7 +82,7 @@ impl Cluster {
         }
     }
 
-    fn child_ids(&self, parent: &str) -> Vec<String> {
+    pub(super) fn child_ids(&self, parent: &str) -> Vec<String> {
         let number = self.state.job(parent).expect("a job").number;
         Vec::from_iter(
             self.state
@@ -118,7 +118,7 @@ impl Cluster {
             .line
     }
 
-    fn value_of(&self, id: &str) -> Option<&JobValue> {
+    pub(super) fn value_of(&self, id: &str) -> Option<&JobValue> {
         self.state.job_value(self.state.job(id)?.number)
     }
 }

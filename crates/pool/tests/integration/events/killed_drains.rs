@@ -3,22 +3,22 @@
 use super::workflows::{cancel, limit};
 use super::*;
 
-const LOST: JobStatus = JobStatus::Aborted {
+pub(super) const LOST: JobStatus = JobStatus::Aborted {
     reason: Reason::WorkerLost,
 };
 
-fn holder(incarnation: u32) -> Holder {
+pub(super) fn holder(incarnation: u32) -> Holder {
     Holder {
         worker: "w".into(),
         incarnation: incarnation.to_string().into(),
     }
 }
 
-fn drain(incarnation: u32) -> Command {
+pub(super) fn drain(incarnation: u32) -> Command {
     Command::WorkerDraining(holder(incarnation)).with(vec![Attribute::RequeueIfLost])
 }
 
-fn confirm(cluster: &mut Cluster, job: &str) {
+pub(super) fn confirm(cluster: &mut Cluster, job: &str) {
     let attempt = cluster.state.job(job).expect("a job").job.attempt;
     let (job, from) = (job.into(), None);
     cluster.apply(Command::Started { job, attempt, from });
@@ -50,16 +50,16 @@ fn end_of_the_lease_requeues_without_a_retry() {
 }
 
 #[test]
-fn restart_requeues_ten_times() {
+fn restart_requeues_ten_times_and_then_twice_as_a_loss() {
     let mut cluster = running(None);
-    for incarnation in 1..=11 {
+    for incarnation in 1..=13 {
         cluster.apply_all(vec![
             drain(incarnation),
             Command::WorkerSeen(holder(incarnation + 1)),
         ]);
         confirm(&mut cluster, "a1");
     }
-    assert_eq!((cluster.starts.len(), cluster.status("a1")), (11, LOST));
+    assert_eq!((cluster.starts.len(), cluster.status("a1")), (13, LOST));
 }
 
 #[test]

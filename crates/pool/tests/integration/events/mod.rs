@@ -1,18 +1,21 @@
 //! The gate, workers and results of events, pauses, changes to single jobs, schedules,
-//! notifications, workflows and children (S182–S247).
+//! notifications, workflows and children (S182–S250).
 
 mod child_laws;
 mod children;
 mod chosen_ids;
+mod clean_ups;
 mod counts;
 mod dedicated;
 mod default_queue;
+mod finished_work;
 mod gates;
 mod holds;
 mod kept_jobs;
 mod killed_drains;
 mod last_attempts;
 mod laws;
+mod lost_jobs;
 mod nesting;
 mod next_jobs;
 mod notifications;

@@ -30,7 +30,12 @@ pub(crate) type JobResult = Result<(Number, bool), &'static str>;
 
 impl Model {
     pub(crate) fn command(&mut self, command: &Command) -> Response {
-        if matches!(command, Command::WorkerBusy { .. }) && !self.has_format(8) {
+        let is_too_new = match command {
+            Command::WorkerBusy { .. } => !self.has_format(8),
+            Command::RequeueIfLost(_) => !self.has_format(9),
+            _ => false,
+        };
+        if is_too_new {
             return self.respond(Err("invalid_request"));
         }
         let result = match command {
@@ -422,7 +427,11 @@ impl Model {
         if job.phase == Phase::Starting {
             return Err("not_active");
         }
-        self.end(number, Err(Reason::WorkerLost));
+        if self.has_format(9) {
+            self.lose(number, &from.worker);
+        } else {
+            self.end(number, Err(Reason::WorkerLost));
+        }
         Ok((number, false))
     }
 

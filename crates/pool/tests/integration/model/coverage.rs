@@ -67,6 +67,7 @@ pub(crate) enum Case {
     Notified(bool),
     AwaitedOtherWorker,
     AvoidedSuspects,
+    RequeuedLoss,
 }
 
 pub(crate) const TRIGGER_CASES: [Case; 8] = [

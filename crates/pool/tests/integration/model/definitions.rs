@@ -213,6 +213,12 @@ impl Model {
                     model.release_worker(&holder.worker, false);
                 })
             }
+            Command::RequeueIfLost(holder) => {
+                self.worker_command(holder, false, |model, holder| {
+                    let asked = Fact::RequeueIfLost(holder.worker.clone(), true);
+                    model.facts.push(asked);
+                })
+            }
             Command::WorkerBusy { holder, is_busy } => {
                 self.worker_command(holder, false, |model, holder| {
                     model.push(Fact::Busy(holder.worker.clone(), *is_busy));
@@ -318,10 +324,6 @@ impl Model {
 
     /// Requeues a worker's starting jobs, and aborts its active jobs if it is `lost`.
     fn release_worker(&mut self, worker: &str, lost: bool) {
-        let requeues = lost && self.requeues_if_lost(worker);
-        if requeues {
-            self.facts.push(Fact::RequeueIfLost(worker.into(), false));
-        }
         for number in self.unfinished() {
             let job = self.job(number);
             if job.worker() != Some(worker) {
@@ -330,11 +332,12 @@ impl Model {
             let phase = job.phase;
             match phase {
                 Phase::Starting => self.requeue(number, false),
-                Phase::Active if lost && !(requeues && self.interrupt(number)) => {
-                    self.end(number, Err(Reason::WorkerLost));
-                }
+                Phase::Active if lost => self.lose(number, worker),
                 _ => {}
             }
+        }
+        if lost && self.requeues_if_lost(worker) {
+            self.facts.push(Fact::RequeueIfLost(worker.into(), false));
         }
     }
 }

@@ -184,6 +184,10 @@ pub(crate) enum Fact {
     RequeuedByThrottle(Number),
     /// A job was requeued by an interruption (S75).
     Interrupted(Number),
+    /// A lost attempt was requeued (S248).
+    RequeuedByLoss(Number),
+    /// A job's order to stop no longer applies (S248, S249).
+    StopWithdrawn(Number),
     /// Whether a worker's active jobs are requeued if it is lost (S217).
     RequeueIfLost(Box<str>, bool),
     /// Whether an event is dedicated (S218).
@@ -866,6 +870,7 @@ fn note_change<'a>(jobs: &mut [Job<'a>], fact: &'a Fact, now: Instant) {
     match fact {
         Fact::RequeuedByThrottle(job) => jobs[*job].throttles += 1,
         Fact::StopRequested { job, reason } => jobs[*job].stop = Some(*reason),
+        Fact::StopWithdrawn(job) => jobs[*job].stop = None,
         Fact::Renamed(job, id) => jobs[*job].renamed = Some(id),
         Fact::Evicted(job) => jobs[*job].evicted = true,
         Fact::Joined { row, joined } => {

@@ -470,7 +470,13 @@ fn fixed_seed_lost_jobs_match_the_model() {
         1,
         RETRY_SCENARIOS,
     )
-    .assert_complete(&[coverage::Case::AvoidedSuspects], 3);
+    .assert_complete(
+        &[
+            coverage::Case::AvoidedSuspects,
+            coverage::Case::RequeuedLoss,
+        ],
+        3,
+    );
 }
 
 #[test]

@@ -192,6 +192,9 @@ impl Model {
         }
         self.settle_former_ancestors(number, report);
         let Some(throttle) = &report.throttle else {
+            if code == 0 && !is_interrupted && attributes.contains(&Attribute::Finished) {
+                self.push(Fact::StopWithdrawn(number));
+            }
             return self.end_attempt(number, code, is_interrupted);
         };
         let job = self.job(number);

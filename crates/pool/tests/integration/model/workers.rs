@@ -11,6 +11,7 @@ use fermata_pool::command::{Algo, Command, Event, JobRequest, Settings, WorkerDe
 use fermata_pool::format::FORMAT_LATEST;
 use fermata_pool::limits::{JobLimit, Limit, LimitKind, QueueLimit, RetryLimit};
 use fermata_pool::named_quota::VendorReading;
+use fermata_pool::outcome::Reason;
 use fermata_pool::time::Instant;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -26,16 +27,18 @@ impl Model {
         }
     }
 
-    /// Requeues an active job if it may run again (S75, S217).
-    pub(crate) fn interrupt(&mut self, number: Number) -> bool {
-        let is_own = |fact: &&Fact| matches!(fact, Fact::Interrupted(job) if *job == number);
+    fn may_run_again(&self, number: Number) -> bool {
         let job = self.job(number);
         let retry = job.limits.and_then(job_spec::retry);
-        if job.stop.is_some()
-            || job.is_last_attempt
-            || (self.has_format(8) && retry.is_some_and(|it| it.amount == 0))
-            || self.facts.iter().filter(is_own).count() == 10
-        {
+        job.stop.is_none()
+            && !job.is_last_attempt
+            && !(self.has_format(8) && retry.is_some_and(|it| it.amount == 0))
+    }
+
+    /// Requeues an active job if it may run again (S75, S217).
+    fn interrupt(&mut self, number: Number) -> bool {
+        let is_own = |fact: &&Fact| matches!(fact, Fact::Interrupted(job) if *job == number);
+        if !self.may_run_again(number) || self.facts.iter().filter(is_own).count() == 10 {
             return false;
         }
         self.push(Fact::Interrupted(number));
@@ -44,6 +47,30 @@ impl Model {
             timeout: false,
         });
         true
+    }
+
+    /// Requeues or ends an active job that its worker no longer runs (S42, S217, S248).
+    pub(crate) fn lose(&mut self, number: Number, worker: &str) {
+        if self.has_format(9) && self.job(number).stop == Some(Reason::TimeLimit) {
+            self.push(Fact::StopWithdrawn(number));
+        }
+        let requeues = self.requeues_if_lost(worker);
+        let drains = !self.has_format(9) || self.worker(worker).is_some_and(|it| it.draining);
+        if requeues && drains && self.interrupt(number) {
+            return;
+        }
+        let is_own = |fact: &&Fact| matches!(fact, Fact::RequeuedByLoss(job) if *job == number);
+        let has_losses_left = self.has_format(9) && self.facts.iter().filter(is_own).count() < 2;
+        if !(requeues && has_losses_left && self.may_run_again(number)) {
+            return self.end(number, Err(Reason::WorkerLost));
+        }
+        self.reach_if(true, Case::RequeuedLoss);
+        self.push(Fact::RequeuedByLoss(number));
+        self.push(Fact::Lost(number, true));
+        self.push(Fact::Requeued {
+            job: number,
+            timeout: false,
+        });
     }
 
     /// Whether a worker has asked for that since it was last lost (S217).
@@ -302,6 +329,7 @@ pub(crate) fn add_attributes(commands: &mut [Command], mut format: u32, position
             {
                 exhausted_vendor()
             }
+            Command::Completed { .. } if format >= 9 && place % 5 > 2 => Attribute::Finished,
             Command::WorkerDraining(_) if format >= 8 && !place.is_multiple_of(4) => {
                 Attribute::RequeueIfLost
             }
@@ -465,6 +493,8 @@ pub(crate) fn lost_jobs() -> impl Strategy<Value = Scenario> {
             Command::WorkerSeen(holder) => Some(holder.clone()),
             _ => None,
         }));
+        let requeuing = holders.iter().step_by(2).cloned();
+        scenario.setup.extend(requeuing.map(Command::RequeueIfLost));
         for (position, step) in scenario.steps.iter_mut().enumerate() {
             if position % 3 == 0 {
                 step.operations.push(Operation::Plain(Command::WorkerBusy {

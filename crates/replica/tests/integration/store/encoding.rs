@@ -209,6 +209,7 @@ fn ordinal(command: &Command) -> usize {
         Command::AttemptUnreceived { .. } => 72,
         Command::Spawn(_) => 73,
         Command::SubmitChildren { .. } => 74,
+        Command::RequeueIfLost(_) => 75,
     }
 }
 

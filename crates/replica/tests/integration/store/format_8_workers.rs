@@ -19,19 +19,27 @@ use super::encoding::{fixture_of, restored_fixture};
 
 /// Applies these commands to a new state, through both fixtures with this name.
 pub(super) fn pinned(name: &str, commands: Vec<Command>) -> ClusterState {
+    pinned_on(8, name, commands)
+}
+
+pub(super) fn pinned_on(format: u32, name: &str, commands: Vec<Command>) -> ClusterState {
     let entry = Entry {
         term: Term(1),
         stamp: Stamp::utc(Instant::from_ms(1_780_000_000_123)),
         commands: [
-            vec![Command::Takeover, Command::RaiseFormat { to: 8 }],
+            vec![Command::Takeover, Command::RaiseFormat { to: format }],
             commands,
         ]
         .concat(),
     };
-    let bytes = fixture_of(8, &format!("entry-{name}"), &encode_entry(&entry).unwrap());
+    let bytes = fixture_of(
+        format,
+        &format!("entry-{name}"),
+        &encode_entry(&entry).unwrap(),
+    );
     let mut state = ClusterState::new();
     state.apply(1, &decode_entry(&bytes).unwrap());
-    restored_fixture(8, &format!("snapshot-{name}"), state)
+    restored_fixture(format, &format!("snapshot-{name}"), state)
 }
 
 pub(super) fn put(id: &str, event: Event) -> Command {

@@ -14,7 +14,6 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Executor, Term};
-use fermata_pool::format::LIVE_OUTPUT;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::{Outcome, Refusal};
 use fermata_pool::query::JobView;
@@ -174,12 +173,7 @@ impl Runner<'_> {
         let (app, principal, attempt) = (self.app, self.principal, body.attempt);
         app.authorize_attempt(principal, &mut self.confirmation, &job, Some(attempt))
             .await?;
-        let description = description(
-            "description",
-            body.description,
-            body.code,
-            app.replica.applied_format(),
-        )?;
+        let description = description("description", body.description, body.code)?;
         let (tenant_only, vendor) = (
             reports::tenant_only(body.throttled.as_ref()),
             reports::vendor(body.vendor),
@@ -207,13 +201,7 @@ impl Runner<'_> {
                 .flatten(),
         );
         attributes.extend(app.reporter_attribute(principal, &attributes));
-        let format = app.replica.applied_format();
-        attributes.extend(reports::output(
-            body.value,
-            body.value_error,
-            body.children,
-            format,
-        ));
+        attributes.extend(reports::output(body.value, body.value_error, body.children));
         let command = command.with(attributes);
         Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
     }
@@ -402,10 +390,9 @@ pub(crate) fn description(
     field: &str,
     given: Option<String>,
     code: i32,
-    format: u32,
 ) -> Result<Box<str>, ProblemDetails> {
     let text = given.unwrap_or_default();
-    let bytes_max = if code != 0 && format >= LIVE_OUTPUT {
+    let bytes_max = if code != 0 {
         FAILED_DESCRIPTION_BYTES_MAX
     } else {
         DESCRIPTION_BYTES_MAX

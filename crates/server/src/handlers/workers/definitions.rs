@@ -15,7 +15,7 @@ use fermata_pool::outcome::Refusal;
 use http::{HeaderMap, StatusCode};
 
 use super::event_filters::FilterEdit;
-use super::poll::drain;
+use super::poll::requeues;
 use crate::convert::visibility::Visibility;
 use crate::convert::{from_api, rejections, to_api};
 use crate::handlers::access::ownership::WorkerAction;
@@ -149,7 +149,7 @@ pub(crate) async fn leave(
         let holds = BTreeSet::from_iter(holds);
         let refunds = app
             .replica
-            .read(|state| drain::unreceived(state, &holder, |it| holds.contains(it)));
+            .read(|state| requeues::unreceived(state, &holder, |it| holds.contains(it)));
         app.propose_all(deadline, refunds).await?;
     }
     // End the abandoned attempts now instead of waiting for the lease to expire.

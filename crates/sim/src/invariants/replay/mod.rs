@@ -6,6 +6,7 @@
 
 mod children;
 mod events;
+mod losses;
 mod readings;
 mod schedules;
 mod situations;
@@ -24,6 +25,7 @@ use fermata_replica::format::decode_entry;
 use openraft::EntryPayload;
 
 use self::children::Children;
+use self::losses::Losses;
 use self::readings::Step;
 use self::schedules::Schedules;
 use self::situations::Situations;
@@ -46,6 +48,7 @@ pub(crate) struct Replay {
     schedules: Schedules,
     workflows: Workflows,
     children: Children,
+    losses: Losses,
     /// The entries that set the time, and so may have moved it back.
     pub(super) time_changes: BTreeSet<u64>,
 }
@@ -61,6 +64,7 @@ impl Replay {
             schedules: Schedules::default(),
             workflows: Workflows::default(),
             children: Children::default(),
+            losses: Losses::default(),
             time_changes: BTreeSet::new(),
         }
     }
@@ -73,6 +77,7 @@ impl Replay {
     /// Describes what the run has not exercised yet.
     pub(crate) fn missing(&self) -> impl Iterator<Item = String> {
         let missing = self.variants.missing().chain(self.situations.missing());
+        let missing = missing.chain(self.losses.missing());
         missing.filter(|_| self.needs_every_command)
     }
 
@@ -128,6 +133,7 @@ impl Replay {
         self.schedules.add(&step, &self.state);
         self.workflows.add(&step, &self.state)?;
         self.children.add(&step, &self.state)?;
+        self.losses.add(&entry, &step, &self.state)?;
         slots::check(&step, &self.state)?;
         events::check(&step, &self.state)?;
         spending::check(&step)?;

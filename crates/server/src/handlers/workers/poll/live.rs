@@ -2,7 +2,6 @@
 
 use fermata_api::live::{OutputChunk, OutputRequest, ProgressReport};
 use fermata_api::servers::JobOffer;
-use fermata_pool::format::LIVE_OUTPUT;
 use tokio::time::Instant;
 
 use crate::state::AppState;
@@ -32,23 +31,13 @@ impl AppState {
         }
     }
 
-    pub(super) fn time_to_ask(&self, poll: &Poll, now: Instant) -> Option<Instant> {
-        let at = self.outputs.ask_at(&poll.worker, now);
-        at.filter(|_| self.may_ask())
-    }
-
     pub(super) fn ask_for_output(&self, poll: &Poll, offers: &[JobOffer]) -> Vec<OutputRequest> {
-        if self.outputs.is_empty() || !self.may_ask() {
+        if self.outputs.is_empty() {
             return Vec::new();
         }
         self.replica.read(|state| {
             self.outputs
                 .take_requests(state, &poll.worker, offers, Instant::now())
         })
-    }
-
-    /// The answer may reach another leader, and one from before that format would reject the whole poll.
-    fn may_ask(&self) -> bool {
-        self.replica.applied_format() >= LIVE_OUTPUT
     }
 }

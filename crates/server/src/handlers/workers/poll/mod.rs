@@ -25,9 +25,9 @@
 //! - A worker that does not number its polls must have only one in flight.
 //! - Each notification scans all of the worker's attempts, up to 100,000, under the replica's lock.
 
-pub(super) mod drain;
 mod live;
 mod reports;
+pub(super) mod requeues;
 mod standby;
 mod updates;
 
@@ -41,7 +41,6 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_api::servers::{AttemptRef, CompletedAttempt, PollResponse, WorkerPoll};
 use fermata_pool::command::{COMMANDS_PER_ENTRY_MAX, Command, Term};
-use fermata_pool::format::NEXT_JOBS;
 use fermata_pool::id::check_id;
 use fermata_replica::Leadership;
 use http::StatusCode;
@@ -73,10 +72,12 @@ pub(crate) async fn poll(
     let mut leadership = app.replica.leadership();
     let term = term(&leadership.borrow_and_update())
         .ok_or_else(|| ApiError::no_leader("this node is not the leader"))?;
-    // An unknown job is named in `stop`, so its id must be bounded.
-    for (position, held) in body.holds.iter().enumerate() {
-        check_id("job", &held.job)
-            .map_err(|error| from_api::invalid(error.under(&format!("holds[{position}]"))))?;
+    // The response names these jobs even if they are unknown, so their ids must be bounded.
+    for (field, attempts) in [("holds", &body.holds), ("no_retry", &body.no_retry)] {
+        for (position, listed) in attempts.iter().enumerate() {
+            check_id("job", &listed.job)
+                .map_err(|error| from_api::invalid(error.under(&format!("{field}[{position}]"))))?;
+        }
     }
     let ended = body.completed.iter().map(attempt_of).collect();
     let holder = from_api::holder(&worker, body.incarnation);
@@ -89,10 +90,7 @@ pub(crate) async fn poll(
         )));
     }
     // A lost offer is repeated in the newest poll, which the leader can tell only by its number.
-    let may_take_next = body.number.is_some()
-        && !body.draining
-        && !body.busy
-        && app.replica.applied_format() >= NEXT_JOBS;
+    let may_take_next = body.number.is_some() && !body.draining && !body.busy;
     let poll = Poll {
         takes_next: may_take_next && body.completed.iter().any(|it| it.take_next),
         arrival: app.replica.worker_came(&holder),
@@ -109,16 +107,11 @@ pub(crate) async fn poll(
     };
     app.receive_live(&poll, &body.output, &body.progress);
     let sender = |attributes: &_| app.reporter_attribute(&principal, attributes);
-    let mut completed = body.completed;
-    if completed.iter().any(|it| it.requeue) {
-        app.replica
-            .read(|state| drain::fail_unrepeatable(state, &mut completed));
-    }
     let format = app.replica.applied_format();
-    let mut reports = Reports::read(&poll, body.started, completed, sender, format)?;
+    let mut reports = Reports::read(&poll, body.started, body.completed, sender, format)?;
     reports.status = app
         .replica
-        .read(|state| drain::commands(state, &poll, body.requeue, body.no_retry));
+        .read(|state| requeues::commands(state, &poll, body.requeue, &body.no_retry));
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);
     let busy = app.replica.read(|state| poll.busy_change(state, body.busy));
@@ -135,9 +128,15 @@ pub(crate) async fn poll(
     }
     // Urgent polls renew the lease now. Idle polls renew it when they respond, by which time a
     // quorum has usually confirmed the leader anyway.
-    let is_awaited = !reports.is_empty() || poll.draining || poll.hold.is_short();
+    let has_reports = !reports.is_empty() || !body.no_retry.is_empty();
+    let is_awaited = has_reports || poll.draining || poll.hold.is_short();
     let reported = if is_awaited || !poll.arrival.is_known {
-        Some(Box::pin(app.commit_reports_of(&principal, &poll, reports)).await?)
+        let mut renewal = Box::pin(app.commit_reports_of(&principal, &poll, reports)).await?;
+        if !body.no_retry.is_empty() {
+            renewal.no_retry = (app.replica)
+                .read(|state| requeues::results_of_declines(state, &poll.worker, body.no_retry));
+        }
+        Some(renewal)
     } else {
         None
     };
@@ -162,6 +161,7 @@ impl Renewal {
         body.server_timeout_ms = millis(self.lease.worker_timeout);
         body.started = self.started;
         body.completed = self.completed;
+        body.no_retry = self.no_retry;
         body.stop = updates.stop;
         body.drain = updates.drain;
         body.launches = updates.submissions;
@@ -242,7 +242,7 @@ impl AppState {
         // The drain is committed by now, so no further attempt can be confirmed in advance.
         if poll.draining {
             let unreceived =
-                |state: &_| drain::unreceived(state, &poll.holder, |it| poll.lists(it));
+                |state: &_| requeues::unreceived(state, &poll.holder, |it| poll.lists(it));
             commands.extend(self.replica.read(unreceived));
         }
         // A rejection means that the attempt has ended in the meantime.
@@ -282,8 +282,8 @@ impl AppState {
             }
             let now = Instant::now();
             let is_new = !updates.is_empty() && self.polls.is_new(poll, &updates, now);
-            let until = self
-                .time_to_ask(poll, now)
+            let until = (self.outputs)
+                .ask_at(&poll.worker, now)
                 .map_or(until, |at| at.min(until));
             if is_new || self.is_offline(poll) || now >= until || *closing.borrow() {
                 return Ok(updates);

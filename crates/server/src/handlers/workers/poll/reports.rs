@@ -10,6 +10,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
+use fermata_pool::format::FINISHED_WORK;
 use fermata_pool::id::{check_scope_name, is_unit};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::Report;
@@ -26,7 +27,7 @@ use crate::state::{AppState, unexpected};
 
 /// Confirmations and completions, each with its command.
 pub(super) struct Reports {
-    /// What the poll changes about its worker: that it drains, or is busy.
+    /// What the poll changes about its worker: that it drains or is busy, and which attempts may be requeued.
     pub(super) status: Vec<Command>,
     started: Vec<(AttemptRef, Command)>,
     completed: Vec<(AttemptRef, Command)>,
@@ -41,6 +42,7 @@ pub(super) struct Renewal {
     pub(super) lease: WorkerLease,
     pub(super) started: Vec<AttemptResult>,
     pub(super) completed: Vec<AttemptResult>,
+    pub(super) no_retry: Vec<AttemptResult>,
 }
 
 impl Renewal {
@@ -49,6 +51,7 @@ impl Renewal {
             lease,
             started: Vec::new(),
             completed: Vec::new(),
+            no_retry: Vec::new(),
         }
     }
 
@@ -100,8 +103,9 @@ impl Reports {
                 ended.value,
                 ended.value_error,
                 ended.children,
-                format,
             ));
+            let has_finished = ended.finished && format >= FINISHED_WORK;
+            attributes.extend(has_finished.then_some(Attribute::Finished));
             attributes.extend((ended.take_next && poll.takes_next).then_some(Attribute::TakeNext));
             let command = Command::Completed {
                 job: from_api::id(&format!("{field}.job"), &ended.job)?,
@@ -111,7 +115,6 @@ impl Reports {
                     &format!("{field}.description"),
                     ended.description,
                     ended.code,
-                    format,
                 )?,
                 from: Some(poll.holder.clone()),
             };
@@ -221,6 +224,7 @@ impl AppState {
                 .into_iter()
                 .map(result)
                 .collect::<Result<_, _>>()?,
+            no_retry: Vec::new(),
         })
     }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, JobOffer, StopOrder, StopReason};
 use fermata_pool::command::Command;
-use fermata_pool::format::BUSY_WORKERS;
 use fermata_pool::job::State as JobState;
 use fermata_pool::{ClusterState, time as pool_time};
 
@@ -29,7 +28,7 @@ impl Poll {
     /// The command for a worker that has become busy, or is no longer (S232).
     pub(super) fn busy_change(&self, state: &ClusterState, is_busy: bool) -> Option<Command> {
         let has_changed = state.worker(&self.worker)?.is_busy != is_busy;
-        (has_changed && state.format() >= BUSY_WORKERS).then(|| Command::WorkerBusy {
+        has_changed.then(|| Command::WorkerBusy {
             holder: self.holder.clone(),
             is_busy,
         })
