@@ -30,6 +30,7 @@ pub struct Settings {
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub lease_s: u64,
     /// Seconds for which finished jobs and receipts are kept and their IDs stay reserved (S47). A chosen ID holds for at least 20 hours (S220).
+    /// At 3600 or more, the newest jobs of workers stay for at least a day.
     #[serde(deserialize_with = "integer::number::<_, _, 1, { bounds::DURATION_S_MAX }>")]
     pub retention_s: u64,
     /// Maximum finished jobs kept (S47), and separately the maximum receipts older than a minute.
@@ -109,6 +110,7 @@ impl MemoryBudget {
 #[non_exhaustive]
 pub struct Retention {
     /// How long failed jobs, and the jobs among each event's last results, are kept, in seconds, if that exceeds `retention_s`.
+    /// Less than a day also shortens the stay of the newest successes (S47).
     #[serde(deserialize_with = "integer::number::<_, _, 0, { bounds::DURATION_S_MAX }>")]
     pub failed_retention_s: u64,
 }

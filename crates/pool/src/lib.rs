@@ -77,9 +77,9 @@ pub use engine::context::MOVES_PER_ENTRY_MAX;
 pub use explain::{batch_dry_run, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
-    access, attribute, audit, children, declaration, format, id, job, job_spec, ledger, limits,
-    memory, outcome, queue, quota, refund, rerun, scope, series, session, time, trace, triggers,
-    value, window, worker, workflow,
+    access, attribute, audit, children, declaration, eviction, format, id, job, job_spec, ledger,
+    limits, memory, outcome, queue, quota, refund, rerun, scope, series, session, time, trace,
+    triggers, value, window, worker, workflow,
 };
 
 /// The replicated state, its header and its stored definitions.

@@ -21,6 +21,7 @@ mod declared_units;
 mod definitions;
 mod event_status;
 mod events;
+mod evictions;
 mod exec;
 mod exec_nesting;
 mod exec_quotas;

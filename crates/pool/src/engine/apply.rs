@@ -61,6 +61,7 @@ impl ClusterState {
             moves: context.moves,
             checks,
             traces,
+            evictions: self.jobs.take_evictions(),
         }
     }
 

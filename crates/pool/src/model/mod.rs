@@ -12,6 +12,7 @@ pub(crate) mod date;
 pub mod declaration;
 pub(crate) mod definitions;
 pub(crate) mod event_results;
+pub mod eviction;
 pub(crate) mod failure;
 pub mod format;
 pub mod id;

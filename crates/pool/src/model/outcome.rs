@@ -5,6 +5,7 @@
 //! one can query the state.
 
 use crate::model::command::Term;
+use crate::model::eviction::Eviction;
 use crate::model::limits::{InvalidField, Style};
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
@@ -32,6 +33,8 @@ pub struct Applied {
     pub checks: Vec<RateCheck>,
     /// The trace context of the job of each check.
     pub traces: Vec<Option<TraceContext>>,
+    /// The finished jobs that were evicted before their time, for telemetry (S122).
+    pub evictions: Vec<Eviction>,
 }
 
 /// Maximum number of rate checks reported per entry. The rest are dropped.

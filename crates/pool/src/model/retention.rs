@@ -13,6 +13,14 @@ pub const FAILED_RETENTION_S_DEFAULT: u64 = 7 * 86_400;
 /// can reuse its ID (S220).
 pub(crate) const CHOSEN_ID_S: u64 = 20 * 3_600;
 
+/// How long the newest successes of workers are kept (S47).
+pub(crate) const DAILY_S: u64 = 86_400;
+/// That holds for this many, and for this size.
+pub(crate) const DAILY_JOBS_MAX: usize = 100_000;
+pub(crate) const DAILY_BYTES_MAX: u64 = 128 << 20;
+/// It does not hold under a `retention_s` below this, its default.
+pub(crate) const DAILY_RETENTION_S_MIN: u32 = 3_600;
+
 /// A failure counts as recent for this long.
 pub const RECENT_FAILURES_S: u64 = 86_400;
 
@@ -65,7 +73,7 @@ fn has_note(job: &Job, predicate: impl Fn(&Note) -> bool) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RetentionGroup {
     is_callers: bool,
-    quota: Option<Arc<str>>,
+    pub(crate) quota: Option<Arc<str>>,
 }
 
 impl RetentionGroup {
@@ -82,28 +90,33 @@ impl RetentionGroup {
 }
 
 /// Decides how long a finished job is kept, and when it is evicted to make room.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tier {
-    /// Most successes and jobs of callers, which are kept for `retention_s`.
+    /// Most jobs of callers, and the submissions that joined a job. They are kept for `retention_s`.
     Ordinary,
+    /// Most successes of workers and runs.
+    Success,
     /// Worker jobs that were cancelled, rejected or skipped. They can come in floods.
     Dropped,
     /// The other worker jobs that did not succeed, and the failed permits of events.
     Failure,
     /// The successes among an event's last results and their steps, which last as long as failures (S212).
     Result,
-    /// The jobs that would be ordinary, but hold a chosen ID (S220).
+    /// The other successes and joined submissions that hold a chosen ID (S220).
     ChosenId,
 }
 
 impl Tier {
-    pub(crate) const ALL: [Tier; 5] = [
+    pub(crate) const ALL: [Tier; 6] = [
         Tier::Ordinary,
+        Tier::Success,
         Tier::Dropped,
         Tier::Failure,
         Tier::Result,
         Tier::ChosenId,
     ];
+    /// The tiers whose newest jobs stay for a day (S47).
+    pub(crate) const DAILY: [Tier; 2] = [Tier::Success, Tier::ChosenId];
 
     pub(crate) fn of(job: &Job, spec: &JobSpec, is_kept: bool, has_chosen_id: bool) -> Tier {
         let is_skipped = || {
@@ -115,27 +128,19 @@ impl Tier {
             Some(JobResult::Failed) if !is_skipped() => Tier::Failure,
             Some(JobResult::Succeeded) if is_kept => Tier::Result,
             Some(JobResult::Succeeded) if has_chosen_id => Tier::ChosenId,
-            None | Some(JobResult::Succeeded) => Tier::Ordinary,
+            Some(JobResult::Succeeded) => Tier::Success,
+            None => Tier::Ordinary,
             Some(_) => Tier::Dropped,
         }
     }
 }
 
 /// The finished jobs that are all kept for the same time after their end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RetentionClass {
     pub(crate) tier: Tier,
     /// Such a job must outlast a `failed_retention_s` of under 20 hours too (S220).
     pub(crate) has_chosen_id: bool,
-}
-
-impl RetentionClass {
-    pub(crate) fn of_tier(tier: Tier) -> [Self; 2] {
-        [false, true].map(|has_chosen_id| Self {
-            tier,
-            has_chosen_id,
-        })
-    }
 }
 
 /// Maximum number of expired windows, history rows or finished jobs removed per sweep. An entry

@@ -10,6 +10,8 @@ use prometheus::{
 };
 use tokio::sync::watch;
 
+use crate::state::evictions::Evictions;
+
 const LATENCY_BUCKETS_S: &[f64] = &[
     0.00025, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0,
 ];
@@ -26,6 +28,7 @@ pub(crate) struct Metrics {
     pub(crate) fsync_duration: Histogram,
     pub(crate) job_wait: Histogram,
     pub(crate) cluster_full: IntCounter,
+    pub(crate) evictions: Evictions,
     /// The latest sample, so that a scrape never waits for the disk.
     pub(crate) disk_usage: watch::Sender<Option<DiskUsage>>,
 }
@@ -60,6 +63,7 @@ impl Metrics {
         );
         Self {
             cluster_full: register(&registry, cluster_full),
+            evictions: Evictions::default(),
             requests: register(&registry, requests),
             request_duration: register(&registry, request_duration),
             commit_duration: histogram(

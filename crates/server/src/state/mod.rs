@@ -6,6 +6,7 @@ pub(crate) mod budget;
 pub(crate) mod capacity;
 mod certificates;
 pub(crate) mod denials;
+pub(crate) mod evictions;
 pub(crate) mod format;
 mod full_disks;
 pub(crate) mod metrics;

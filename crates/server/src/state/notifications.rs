@@ -162,6 +162,7 @@ mod tests {
             outcomes: Ok(Vec::new()),
             checks: Vec::new(),
             traces: Vec::new(),
+            evictions: Vec::new(),
             moves: moves
                 .iter()
                 .map(|(job, status)| Move {

@@ -65,8 +65,13 @@ impl Jobs {
             return true;
         }
         let class = self.retention_class(row, job);
-        class.tier == Tier::Ordinary
-            || (class.has_chosen_id && at < job.launched_at.plus_s(CHOSEN_ID_S))
+        // Such a row is about to be evicted.
+        let has_expired = match class.tier {
+            Tier::Ordinary => true,
+            Tier::Success => !header.features().retains_jobs_for_a_day(),
+            _ => false,
+        };
+        has_expired || (class.has_chosen_id && at < job.launched_at.plus_s(CHOSEN_ID_S))
     }
 
     /// The job to report for a submission whose id this row holds.

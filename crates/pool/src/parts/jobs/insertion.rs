@@ -110,7 +110,6 @@ impl Jobs {
         if job.current().is_some() {
             self.count_for_event(number, true);
         }
-        self.index_finished(number, true);
         self.count_and_list(number);
     }
 

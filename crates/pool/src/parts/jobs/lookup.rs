@@ -106,16 +106,21 @@ impl Jobs {
     }
 
     pub(super) fn retention_class(&self, number: JobNumber, job: &Job) -> RetentionClass {
-        let is_kept = self.references_to(number) > 0;
+        let (is_kept, attributes) = (self.references_to(number) > 0, self.attributes(number));
         let spec = self.interner.get(job.spec).required().map(|it| &*it.spec);
         // Neither a permit's ID nor that of a rejected job stands for work that must not be repeated (S220).
         let has_chosen_id = spec.is_some_and(|spec| spec.executor != Executor::Caller)
-            && self.attributes(number).contains(&Attribute::ChosenId)
+            && attributes.contains(&Attribute::ChosenId)
             && JobResult::of(job) != Some(JobResult::Rejected);
+        let tier = match spec.map(|it| Tier::of(job, it, is_kept, has_chosen_id)) {
+            // A flood of duplicates must not displace the jobs that stay for a day.
+            Some(Tier::Success) if find_attribute!(attributes, DuplicateOf).is_some() => {
+                Tier::Ordinary
+            }
+            tier => tier.unwrap_or(Tier::Ordinary),
+        };
         RetentionClass {
-            tier: spec.map_or(Tier::Ordinary, |it| {
-                Tier::of(job, it, is_kept, has_chosen_id)
-            }),
+            tier,
             has_chosen_id,
         }
     }

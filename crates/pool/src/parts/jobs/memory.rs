@@ -181,6 +181,7 @@ impl Jobs {
     pub(super) fn count_and_list(&mut self, number: JobNumber) {
         if let Some(footprint) = self.footprint(number) {
             self.sizes.add(&footprint);
+            self.index_finished(number, &footprint, true);
         }
         self.list_job(number);
         self.track_dedup_key(number, true);
@@ -190,6 +191,7 @@ impl Jobs {
     pub(super) fn uncount_and_unlist(&mut self, number: JobNumber) {
         if let Some(footprint) = self.footprint(number) {
             self.sizes.remove(&footprint);
+            self.index_finished(number, &footprint, false);
         }
         self.unlist_job(number);
         self.track_dedup_key(number, false);
@@ -197,11 +199,9 @@ impl Jobs {
 
     /// Runs a change to a job's size, or to whether it can be evicted.
     pub(super) fn resize(&mut self, number: JobNumber, change: impl FnOnce(&mut Jobs)) {
-        self.index_finished(number, false);
         self.uncount_and_unlist(number);
         change(self);
         self.count_and_list(number);
-        self.index_finished(number, true);
     }
 
     /// Gives the partial copy of a dry run the budget and memory use of the whole state. `inheritable` are
@@ -280,7 +280,7 @@ impl Jobs {
         SharedRow::Lane(job.spec, tenant.map_or(0, hash_of))
     }
 
-    fn footprint(&self, number: JobNumber) -> Option<Footprint> {
+    pub(super) fn footprint(&self, number: JobNumber) -> Option<Footprint> {
         let job = self.get(number)?;
         let interned = self.interner.get(job.spec)?;
         let params_bytes = match self.params_of(number) {
@@ -341,7 +341,7 @@ impl Jobs {
                 (!is_finished).then(|| (self.lane_row(number, job), LANE_BYTES)),
                 (!is_finished && awaited > 0).then_some((SharedRow::Spec(job.spec), awaited)),
             ],
-            group: is_finished.then(|| interned.group.clone()),
+            is_finished,
             owner: self
                 .tables
                 .job_origins

@@ -19,6 +19,7 @@
 mod children;
 mod dedup_keys;
 mod events;
+mod eviction;
 mod fan_outs;
 mod filters;
 mod idempotency;
@@ -46,12 +47,13 @@ use crate::collections::number_index::NumberIndex;
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::collections::violations::Required;
 use crate::model::change::Change;
+use crate::model::eviction::Eviction;
 use crate::model::job::{JobNumber, State};
 use crate::parts::jobs::index::children::ChildIndex;
-use crate::parts::jobs::index::finished::{Finished, FinishedGroups};
 use crate::parts::jobs::index::interner::Interner;
 use crate::parts::jobs::index::listing::{Listing, OpenFailures};
 use crate::parts::jobs::index::sizes::Sizes;
+use crate::parts::jobs::index::sources::Sources;
 use crate::parts::jobs::index::states::{IndexedState, StateIndex};
 use crate::parts::jobs::tables::JobsTables;
 use crate::schema::rows::Row;
@@ -93,8 +95,9 @@ pub(crate) struct Jobs {
     states: StateIndex,
     members: Members,
     nestings: nesting::NestingIndex,
-    finished: Finished,
-    finished_groups: FinishedGroups,
+    finished: Sources,
+    /// The jobs that the current entry has evicted before their time. Empty between entries.
+    evictions: Vec<Eviction>,
     listing: Listing,
     open_failures: OpenFailures,
     /// The open failures that make a pool `failing`: those of events, and of other jobs that workers execute.
@@ -190,14 +193,8 @@ impl Jobs {
             if self.row_with_id(&job.id) != Some(number) {
                 return Err(format!("{} is not found by its id", job.id));
             }
-            if let State::Ended(end) = &job.state {
-                let is_listed = self
-                    .finished
-                    .class(self.retention_class(number, job))
-                    .contains(&(end.at, number));
-                if is_listed == self.is_pinned(number) || job.pool.is_some() {
-                    return Err(format!("{} is not indexed as finished", job.id));
-                }
+            if matches!(job.state, State::Ended(_)) && job.pool.is_some() {
+                return Err(format!("{} has finished in a pool", job.id));
             }
             states.update(
                 number,
@@ -224,6 +221,7 @@ impl Jobs {
         self.check_fan_outs()?;
         self.check_references_to_jobs()?;
         self.check_sizes()?;
+        self.check_finished()?;
         self.check_listing()
     }
 }

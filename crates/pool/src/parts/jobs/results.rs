@@ -99,15 +99,16 @@ impl Jobs {
             return;
         }
         let changes_tier = (count == 0) != (self.references_to(number) == 0);
-        if changes_tier {
-            self.index_finished(number, false);
+        let footprint = changes_tier.then(|| self.footprint(number)).flatten();
+        if let Some(footprint) = &footprint {
+            self.index_finished(number, footprint, false);
         }
         match count {
             0 => drop(self.tables.kept.remove(&number)),
             _ => self.tables.kept.insert(number, count),
         }
-        if changes_tier {
-            self.index_finished(number, true);
+        if let Some(footprint) = &footprint {
+            self.index_finished(number, footprint, true);
         }
     }
 

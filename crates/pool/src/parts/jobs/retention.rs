@@ -1,33 +1,21 @@
-//! Evicts finished jobs (S47, S98).
+//! Decides how long finished jobs are kept (S47, S98).
 
-use crate::collections::digest::hash_of;
-use crate::collections::violations::Required;
 use crate::model::format::Features;
-use crate::model::job::{JobNumber, SpecNumber, State};
+use crate::model::job::JobNumber;
 use crate::model::limits::{DURATION_S_MAX, within};
-use crate::model::memory::{GRACE_BYTES_MAX, GRACE_S};
 use crate::model::outcome::{Outcome, Refusal};
 use crate::model::retention::{
-    CHOSEN_ID_S, FAILED_RETENTION_S_DEFAULT, RetentionClass, SWEPT_PER_ENTRY_MAX, Tier,
+    CHOSEN_ID_S, DAILY_BYTES_MAX, DAILY_JOBS_MAX, DAILY_RETENTION_S_MIN, DAILY_S,
+    FAILED_RETENTION_S_DEFAULT, RetentionClass, Tier,
 };
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
-use crate::parts::jobs::index::finished::Ending;
-use crate::parts::jobs::index::sizes::Sizes;
+use crate::parts::jobs::index::finished::{Ending, Finished};
 use crate::schema::header::Header;
-
-/// Cancelled, rejected and skipped jobs are evicted before failures once they exceed one in this many
-/// finished jobs (S98).
-const DROPPED_SHARE: usize = 10;
 
 impl Jobs {
     pub(crate) fn finished_count(&self) -> usize {
-        self.finished.len() + self.sizes.held_count as usize
-    }
-
-    /// Whether the finished jobs are too many or too large.
-    pub(crate) fn needs_room(&self, header: &Header) -> bool {
-        self.exceeds_finished_max(header) || self.must_free_memory(header)
+        self.finished.all.jobs.len() + self.sizes.held_count as usize
     }
 
     /// How long worker jobs that did not succeed are kept. Formats before 3 have no such setting.
@@ -49,151 +37,62 @@ impl Jobs {
         self.first_to_expire(header).map(|(at, _)| at)
     }
 
-    fn first_to_expire(&self, header: &Header) -> Option<(Instant, JobNumber)> {
-        let ordinary_s = u64::from(header.settings.retention_s);
-        let expiry = |class: RetentionClass| {
-            let jobs = Some(self.finished.class(class)).filter(|jobs| !jobs.is_empty())?;
-            let (ended, number) = *jobs.first()?;
-            let mut kept_s = match class.tier {
-                Tier::Ordinary | Tier::ChosenId => ordinary_s,
-                _ => ordinary_s.max(self.failed_retention_s(header.features()).unwrap_or(0)),
-            };
-            if class.has_chosen_id {
-                kept_s = kept_s.max(CHOSEN_ID_S);
+    pub(super) fn first_to_expire(&self, header: &Header) -> Option<(Instant, JobNumber)> {
+        let expiry = |(class, job): (RetentionClass, Ending)| {
+            let (ended, number) = job;
+            let mut kept_s = self.promised_s(class, header);
+            if Tier::DAILY.contains(&class.tier) && !self.is_crowded_out(class.tier, job) {
+                kept_s = kept_s.max(self.daily_s(header));
             }
-            Some((ended, ended.plus_s(kept_s), number))
+            (ended, ended.plus_s(kept_s), number)
         };
-        let classes = Tier::ALL.into_iter().flat_map(RetentionClass::of_tier);
-        let expiries = classes.filter_map(expiry);
+        let expiries = self.finished.all.jobs.oldest_by_class().map(expiry);
         let (ended, at, number) = expiries.min_by_key(|(_, at, number)| (*at, *number))?;
         (ended > Instant::EPOCH).then_some((at, number))
     }
 
-    /// The finished job to evict if there are too many, or they are too large (S98, S122).
-    fn next_victim(&self, header: &Header) -> Option<Ending> {
-        let finished = if !header.features().evicts_by_group() {
-            &self.finished
-        } else if self.exceeds_finished_max(header) {
-            self.finished_groups
-                .get(self.finished_groups.most_numerous()?)?
+    /// How long after its end a job is kept, however many newer ones there are.
+    fn promised_s(&self, class: RetentionClass, header: &Header) -> u64 {
+        let ordinary_s = u64::from(header.settings.retention_s);
+        let kept_s = match class.tier {
+            Tier::Ordinary | Tier::Success | Tier::ChosenId => ordinary_s,
+            _ => ordinary_s.max(self.failed_retention_s(header.features()).unwrap_or(0)),
+        };
+        if class.has_chosen_id {
+            kept_s.max(CHOSEN_ID_S)
         } else {
-            self.finished_groups.get(self.sizes.finished.largest()?)?
-        };
-        if !header.features().retains_failures() {
-            return finished.oldest(&Tier::ALL);
+            kept_s
         }
-        let is_majority = |tiers: &[Tier]| finished.count(tiers) * 2 > finished.len();
-        let long_lived = &[Tier::Result, Tier::ChosenId];
-        let mut order = [&[Tier::Ordinary, Tier::Dropped], long_lived];
-        // The results of thousands of events would otherwise cut every other job's retention to a minute.
-        if is_majority(long_lived) {
-            order.reverse();
-        }
-        let mut others = order.into_iter().filter_map(|tiers| finished.oldest(tiers));
-        if let Some(other) = others.find(|it| is_past_grace(*it, header)) {
-            return Some(other);
-        }
-        let Some(failure) = finished.oldest(&[Tier::Failure]) else {
-            return finished.oldest(&Tier::ALL);
-        };
-        if finished.count(&[Tier::Dropped]) > finished.len() / DROPPED_SHARE + 1 {
-            finished.oldest(&[Tier::Dropped])
-        } else if is_past_grace(failure, header) || is_majority(&[Tier::Failure]) {
-            Some(failure)
+    }
+
+    /// How long the newest successes are kept. An operator who has lowered either setting wants jobs gone sooner.
+    fn daily_s(&self, header: &Header) -> u64 {
+        let features = header.features();
+        if features.retains_jobs_for_a_day() && header.settings.retention_s >= DAILY_RETENTION_S_MIN
+        {
+            DAILY_S.min(self.failed_retention_s(features).unwrap_or(0))
         } else {
-            finished.oldest(&[Tier::Ordinary, Tier::Dropped, Tier::Result, Tier::ChosenId])
+            0
         }
     }
 
-    /// Evicts finished jobs that exceed the age, count or size limit (S47, S57). The work is
-    /// bounded, so a large reduction of a limit takes several entries.
-    pub(crate) fn evict_finished(&mut self, header: &Header) {
-        for _ in 0..SWEPT_PER_ENTRY_MAX {
-            let expired = self
-                .first_to_expire(header)
-                .filter(|(at, _)| *at <= header.now());
-            let next =
-                expired.or_else(|| self.needs_room(header).then(|| self.next_victim(header))?);
-            let Some((_, number)) = next else {
-                break;
-            };
-            self.evict(number);
-        }
-    }
-
-    /// Adds a job to the indexes of finished jobs, or removes it. One that is unfinished or held is ignored.
-    pub(super) fn index_finished(&mut self, number: JobNumber, is_listed: bool) {
-        if let Some(job) = self.tables.jobs.get(&number)
-            && let State::Ended(end) = &job.state
-            && !self.is_pinned(number)
-            && let Some(interned) = self.interner.get(job.spec).required()
-        {
-            let (class, ending) = (self.retention_class(number, job), (end.at, number));
-            if is_listed {
-                self.finished.insert(class, ending);
-                self.finished_groups.insert(&interned.group, class, ending);
-            } else {
-                self.finished.remove(class, ending);
-                self.finished_groups.remove(&interned.group, class, ending);
-            }
-        }
-    }
-
-    /// Removes a finished job.
-    pub(crate) fn evict(&mut self, number: JobNumber) {
-        self.index_finished(number, false);
-        if self.tables.kept.remove(&number).is_some() {
-            self.release_steps(number);
-        }
-        self.uncount_and_unlist(number);
-        self.forget_last_replacement(number);
-        self.remove_params(number);
-        self.remove_values(number);
-        self.discard_fan_out(number);
-        self.tables.job_origins.remove(&number);
-        self.tables.job_options.remove(&number);
-        self.tables.job_attributes.remove(&number);
-        self.tables.throttles.remove(&number);
-        self.tables.runs.remove(&number);
-        let Some(job) = self.tables.jobs.remove(&number).required() else {
-            return;
+    /// Whether the oldest job of a daily tier is not among the newest that stay for a day.
+    fn is_crowded_out(&self, tier: Tier, oldest: Ending) -> bool {
+        let jobs = &self.finished.all.jobs;
+        let exceeds = |tiers: &[Tier]| {
+            jobs.count(tiers) > DAILY_JOBS_MAX || self.finished.daily_bytes(tiers) > DAILY_BYTES_MAX
         };
-        self.job_ids.remove(hash_of(&*job.id), number.0);
-        self.release_spec(job.spec);
+        // The other tier counts only if all of it is newer, since older jobs must not displace this one.
+        exceeds(&[tier]) || (exceeds(&Tier::DAILY) && jobs.oldest(&Tier::DAILY) == Some(oldest))
     }
 
-    fn exceeds_finished_max(&self, header: &Header) -> bool {
-        let finished_max = usize::try_from(header.settings.finished_max);
-        finished_max.is_ok_and(|finished_max| self.finished.len() > finished_max)
+    /// The oldest of these jobs that stays only for the rest of its day. It holds no ID.
+    pub(super) fn oldest_surplus(&self, jobs: &Finished, header: &Header) -> Option<Ending> {
+        let is_surplus = |(class, (ended, _)): &(RetentionClass, Ending)| {
+            Tier::DAILY.contains(&class.tier)
+                && ended.plus_s(self.promised_s(*class, header)) <= header.now()
+        };
+        let surplus = jobs.oldest_by_class().filter(is_surplus);
+        surplus.map(|(_, job)| job).min()
     }
-
-    /// Whether the budget requires evicting a finished job.
-    fn must_free_memory(&self, header: &Header) -> bool {
-        let Sizes {
-            all, unfinished, ..
-        } = &self.sizes;
-        // A partial copy does not know which job is the oldest.
-        if self.omitted_params.is_some()
-            || self
-                .budget_for_jobs(header.features())
-                .is_none_or(|budget| self.all_bytes(header.features()) <= budget)
-        {
-            return false;
-        }
-        self.next_victim(header).is_some_and(|victim| {
-            is_past_grace(victim, header) || all.bytes > unfinished.bytes + GRACE_BYTES_MAX
-        })
-    }
-
-    /// Drops a reference to a job spec, and deletes the spec if it was the last.
-    pub(super) fn release_spec(&mut self, spec: SpecNumber) {
-        if self.interner.release(spec) {
-            self.tables.specs.remove(&spec);
-        }
-    }
-}
-
-/// Whether a job ended long enough ago that its submitter has read the result.
-fn is_past_grace((ended, _): Ending, header: &Header) -> bool {
-    ended.plus_s(GRACE_S) <= header.now()
 }

@@ -370,7 +370,6 @@ impl Jobs {
         self.forget_past_attempts(number);
         self.forget_losses(number);
         self.forget_place(number);
-        self.index_finished(number, true);
         self.record_end_of_step(number);
         self.record_end_of_run(number);
         self.record_end_of_child(number, header);

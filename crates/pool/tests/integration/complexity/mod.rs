@@ -5,6 +5,7 @@ mod backlog;
 mod edits;
 mod estimates;
 mod events;
+mod eviction;
 mod filters;
 mod lane_workload;
 mod lanes;

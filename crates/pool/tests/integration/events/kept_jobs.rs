@@ -6,6 +6,7 @@ use super::workflows::{JOIN, cancel, put_workflow};
 use super::*;
 
 const HOUR_S: u64 = 3_600;
+const DAY_S: u64 = 24 * HOUR_S;
 
 impl Cluster {
     fn run_to_success(&mut self, ids: impl IntoIterator<Item = String>) {
@@ -45,12 +46,12 @@ fn numbered(prefix: &str, count: usize) -> impl Iterator<Item = String> {
 fn last_twenty_stay_for_seven_days() {
     let mut cluster = cluster(1);
     cluster.run_to_success(numbered("a", 21));
-    cluster.wait(9 * HOUR_S);
+    cluster.wait(DAY_S);
     assert_eq!(cluster.retained(&["a0", "a1", "a20"]), ["a1", "a20"]);
     cluster.run_to_success(["a21".into()]);
     cluster.wait(0);
     assert_eq!(cluster.retained(&["a1", "a2"]), ["a2"]);
-    cluster.wait(7 * 24 * HOUR_S - 9 * HOUR_S);
+    cluster.wait(6 * DAY_S);
     assert_eq!(cluster.retained(&["a2", "a20", "a21"]), ["a21"]);
 }
 
@@ -62,7 +63,7 @@ fn last_success_stays_behind_twenty_failures_until_the_event_is_deleted() {
         cluster.apply(submit(&id));
         cluster.exit_with(&id, 1, Vec::new());
     }
-    cluster.wait(9 * HOUR_S);
+    cluster.wait(DAY_S);
     assert_eq!(cluster.retained(&["a"]), ["a"]);
     let (event, if_revision) = ("a".into(), None);
     cluster.apply(Command::DeleteEvent { event, if_revision });
@@ -96,7 +97,7 @@ fn steps_stay_while_a_run_that_lists_them_does() {
     cluster.finish_ok("w1.0");
     // The step's own event forgets it while the run goes on.
     cluster.run_to_success(numbered("a", 20));
-    cluster.wait(2 * HOUR_S);
+    cluster.wait(DAY_S);
     cluster.exit_with("w1.1", 1, Vec::new());
     cluster.rerun_as("w1", "w2");
     cluster.run_steps();
@@ -105,7 +106,7 @@ fn steps_stay_while_a_run_that_lists_them_does() {
             cluster.apply(submit(&id));
             cluster.run_steps();
         }
-        cluster.wait(2 * HOUR_S);
+        cluster.wait(DAY_S);
     };
     run_workflows(&mut cluster, "wa", 19);
     let jobs = ["w1.0", "w2", "w2.2"];
@@ -121,7 +122,7 @@ fn failed_permit_of_an_event_is_kept_like_a_workers_job() {
     cluster.permit("throttled", Some("a"), 75);
     cluster.permit("plain", None, 1);
     cluster.run_to_success(numbered("a", 20));
-    cluster.wait(9 * HOUR_S);
+    cluster.wait(DAY_S);
     assert_eq!(
         cluster.retained(&["failed", "throttled", "plain"]),
         ["failed"]

@@ -85,7 +85,7 @@ fn job_is_rerun_once_even_after_its_rerun_is_evicted() {
     assert_eq!(reported(&cluster.retry("j", "r2", &[])), ("r1", true));
     cluster.apply_all(exit("r1", 0));
     (0..20).for_each(|later| cluster.run_job(&format!("later{later}"), 0));
-    cluster.pass(3_600);
+    cluster.pass(86_400);
     assert_eq!(
         cluster.retry("j", "r3", &[]),
         Outcome::Refused(Refusal::Final)

@@ -8,7 +8,8 @@ use fermata_pool::outcome::Refusal;
 use fermata_pool::query::JobResult;
 
 const HOUR_S: u64 = 3_600;
-const WEEK_S: u64 = 7 * 24 * HOUR_S;
+const DAY_S: u64 = 24 * HOUR_S;
+const WEEK_S: u64 = 7 * DAY_S;
 
 fn with_finished_max(finished_max: u32) -> Cluster {
     let mut cluster = cluster();
@@ -37,11 +38,11 @@ fn failed_worker_jobs_outlast_successes_and_permits() {
     cluster.apply_all([vec![permit], exit("permit", 1)].concat());
     let ended = cluster.now;
     assert_eq!(cluster.state.next_expiry(), Some(ended.plus_s(HOUR_S)));
-    cluster.pass(HOUR_S);
+    cluster.pass(DAY_S);
     cluster.restart();
     assert_eq!(cluster.ids(|_| ()), ["bad"]);
     assert_eq!(cluster.state.next_expiry(), Some(ended.plus_s(WEEK_S)));
-    cluster.pass(WEEK_S - HOUR_S - 1);
+    cluster.pass(WEEK_S - DAY_S - 1);
     assert_eq!(failures(&cluster), 1);
     cluster.pass(1);
     assert_eq!(cluster.state.memory().used_bytes, 0);

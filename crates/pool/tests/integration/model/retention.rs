@@ -1,4 +1,6 @@
-//! Which finished jobs are kept, and when their ids are free (S47, S98, S212).
+//! Which finished jobs are kept, and when their ids are free (S47, S98, S122, S212).
+//!
+//! No scenario has owners, chosen IDs, or enough jobs to reach the bounds of a day or of the memory.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +11,7 @@ use fermata_pool::outcome::Reason;
 use fermata_pool::query::JobResult;
 
 const FAILED_RETENTION_S: u64 = 7 * 86_400;
+const DAY_S: u64 = 86_400;
 const GRACE_S: u64 = 60;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -17,6 +20,20 @@ enum Tier {
     Dropped,
     Failure,
     Result,
+}
+
+type Finished<'a, 'b> = (&'a Job<'b>, Tier);
+
+/// The jobs with the most common key. Among equals, the key of the first job wins.
+fn most_numerous<'a, 'b, K: PartialEq>(
+    jobs: &[Finished<'a, 'b>],
+    key: impl Fn(&Job<'b>) -> K,
+) -> Vec<Finished<'a, 'b>> {
+    let keys = Vec::from_iter(jobs.iter().map(|(job, _)| key(job)));
+    let count = |one: &&K| keys.iter().filter(|other| other == one).count();
+    let largest = keys.iter().rev().max_by_key(count);
+    let has_largest = |(job, _): &Finished<'a, 'b>| Some(&key(job)) == largest;
+    Vec::from_iter(jobs.iter().copied().filter(has_largest))
 }
 
 impl Model {
@@ -64,6 +81,23 @@ impl Model {
         job.is_final() && job.ended_at.plus_s(seconds) <= self.now()
     }
 
+    /// Whether a job of the ordinary tier can outlast `retention_s`, when its ID is free.
+    fn is_daily(&self, job: &Job<'_>) -> bool {
+        self.has_format(9) && job.plan.executor != Executor::Caller && job.joined.is_none()
+    }
+
+    /// Narrows the jobs of a group to those of its largest event, and then of that event's largest tenant.
+    fn largest_source<'a, 'b>(&self, mut jobs: Vec<Finished<'a, 'b>>) -> Vec<Finished<'a, 'b>> {
+        if self.has_format(9) && jobs[0].0.plan.executor != Executor::Caller {
+            jobs = most_numerous(&jobs, |job| job.plan.event.clone());
+            jobs = most_numerous(&jobs, |job| {
+                let tenant = job.tenant().filter(|_| job.joined.is_none());
+                tenant.map(str::to_owned)
+            });
+        }
+        jobs
+    }
+
     pub(crate) fn evict_finished(&mut self) {
         self.evict_receipts();
         let (settings, jobs) = (self.settings(), self.jobs());
@@ -73,8 +107,12 @@ impl Model {
         let (mut gone, mut kept): (Vec<_>, Vec<_>) = finished
             .map(|job| (job, self.tier(job, &referenced)))
             .partition(|(job, tier)| {
-                self.is_older_than(job, retention_s)
-                    && (*tier == Tier::Ordinary || self.is_older_than(job, FAILED_RETENTION_S))
+                let longer_s = match tier {
+                    Tier::Ordinary if self.is_daily(job) && retention_s >= 3_600 => DAY_S,
+                    Tier::Ordinary => 0,
+                    _ => FAILED_RETENTION_S,
+                };
+                self.is_older_than(job, retention_s.max(longer_s))
             });
         kept.sort_by_key(|(job, _)| (job.ended_at, job.number));
         let (mut all, has_groups) = (kept, self.has_format(4));
@@ -87,16 +125,14 @@ impl Model {
             })
         };
         while all.len() > settings.finished_max as usize {
-            let groups = Vec::from_iter(all.iter().map(|(job, _)| group(job)));
-            let largest = groups
-                .iter()
-                .rev()
-                .max_by_key(|one| groups.iter().filter(|other| other == one).count());
-            let kept = Vec::from_iter(
-                all.iter()
-                    .copied()
-                    .filter(|(job, _)| Some(&group(job)) == largest),
-            );
+            let surplus = all.iter().position(|(job, tier)| {
+                *tier == Tier::Ordinary && self.is_older_than(job, retention_s)
+            });
+            if let Some(at) = surplus {
+                gone.push(all.remove(at));
+                continue;
+            }
+            let kept = self.largest_source(most_numerous(&all, group));
             let first = |tier: Tier| kept.iter().position(|it| it.1 == tier);
             let count = |tier: Tier| kept.iter().filter(|it| it.1 == tier).count();
             let past_grace = |at: &usize| self.is_older_than(kept[*at].0, GRACE_S);
@@ -127,7 +163,8 @@ impl Model {
         let retention_s = self.settings().retention_s.into();
         self.job_named(id).filter(|job| {
             !self.is_older_than(job, retention_s)
-                || self.tier(job, &self.kept_jobs(&self.jobs())) == Tier::Ordinary
+                || (self.tier(job, &self.kept_jobs(&self.jobs())) == Tier::Ordinary
+                    && !self.is_daily(job))
         })
     }
 

@@ -23,7 +23,10 @@ const GROUPS = {
     max_clock_step_s: setting("Max clock step (seconds)", "Larger jumps need a majority"),
   },
   "Retention and size": {
-    retention_s: setting("Retention (seconds)", "How long finished jobs and their IDs are kept"),
+    retention_s: setting(
+      "Retention (seconds)",
+      "How long finished jobs and their IDs are kept. From 3600, the newest jobs of workers stay for a day",
+    ),
     finished_max: setting("Max finished jobs", "Older ones are removed"),
     unfinished_max: setting("Max unfinished jobs", "Further jobs are rejected"),
     params_bytes_max: setting("Max parameters (bytes)", "For each job"),

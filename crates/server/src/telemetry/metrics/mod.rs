@@ -1,6 +1,7 @@
 //! `GET /metrics`, in the Prometheus text format. `docs/reference/metrics.md` lists the metrics.
 
 mod events;
+mod evictions;
 mod jobs;
 mod node;
 mod pools;
@@ -25,6 +26,7 @@ pub(crate) async fn metrics(app: &AppState, shows_pools: bool) -> Result<Respons
     let scrape = Scrape::default();
     node::collect(app, health, &scrape);
     jobs::collect(&app.replica, &scrape);
+    evictions::collect(app, shows_pools, &scrape);
     triggers::collect(&app.replica, &scrape);
     if shows_pools {
         pools::collect(&app.replica, app.options.metrics_pools, &scrape);

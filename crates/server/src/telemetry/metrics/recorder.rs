@@ -1,4 +1,4 @@
-//! Records what happens between scrapes: job starts, disk activity and violated invariants.
+//! Records what happens between scrapes: job starts, evictions, disk activity and violated invariants.
 
 use std::time::Duration;
 
@@ -25,20 +25,22 @@ pub(crate) fn follow(app: AppState) -> impl Future<Output = ()> {
     }
     async move {
         tokio::join!(
-            starts(&app, entries),
+            applied_entries(&app, entries),
+            app.metrics.evictions.log(),
             disk_usage(&app),
             violations::log_first()
         );
     }
 }
 
-/// Only the leader records waits, so that the histograms of all nodes can be summed.
-async fn starts(app: &AppState, mut entries: AppliedEntries) {
+/// Only the leader records, so that the metrics of all nodes can be summed.
+async fn applied_entries(app: &AppState, mut entries: AppliedEntries) {
     let leadership = app.replica.leadership();
     while let Some(change) = entries.next().await {
         let is_leader = matches!(*leadership.borrow(), Leadership::Leader { .. });
         if is_leader && let Change::Applied(applied) = change {
             record_waits(app, &applied);
+            (app.metrics.evictions).record(&applied.evictions, app.options.metrics_pools);
         }
     }
 }

@@ -7,4 +7,5 @@ pub(super) mod listing;
 pub(super) mod members;
 pub(super) mod postings;
 pub(super) mod sizes;
+pub(super) mod sources;
 pub(super) mod states;

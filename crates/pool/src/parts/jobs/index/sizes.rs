@@ -2,7 +2,6 @@
 
 use crate::collections::tally::Tally;
 use crate::model::job::SpecNumber;
-use crate::model::retention::RetentionGroup;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
@@ -15,7 +14,7 @@ pub(crate) enum SharedRow {
     Lane(SpecNumber, u64),
 }
 
-type SharedRows = [Option<(SharedRow, u64)>; 2];
+pub(super) type SharedRows = [Option<(SharedRow, u64)>; 2];
 
 /// The bytes that one job owns, and the rows that it shares with their sizes.
 #[derive(Clone, Debug)]
@@ -25,8 +24,7 @@ pub(crate) struct Footprint {
     /// Its lane, and what the lanes of its spec share, until it has finished. They count from the submission,
     /// because a job that comes to wait later cannot be rejected then.
     pub(crate) lane: SharedRows,
-    /// Set once it has finished.
-    pub(crate) group: Option<RetentionGroup>,
+    pub(crate) is_finished: bool,
     pub(crate) owner: Option<Arc<str>>,
     pub(crate) is_run: bool,
     /// Whether it has finished, and cannot be evicted yet.
@@ -54,7 +52,7 @@ pub(crate) struct Total {
 }
 
 impl Total {
-    fn add(&mut self, own_bytes: u64, shared: SharedRows) {
+    pub(super) fn add(&mut self, own_bytes: u64, shared: SharedRows) {
         self.bytes += own_bytes;
         for (row, bytes) in shared.into_iter().flatten() {
             let references = self.references.entry(row).or_default();
@@ -65,7 +63,7 @@ impl Total {
         }
     }
 
-    fn remove(&mut self, own_bytes: u64, shared: SharedRows) {
+    pub(super) fn remove(&mut self, own_bytes: u64, shared: SharedRows) {
         self.bytes = self.bytes.saturating_sub(own_bytes);
         for (row, bytes) in shared.into_iter().flatten() {
             match self.references.get_mut(&row) {
@@ -127,8 +125,6 @@ pub(crate) struct Sizes {
     /// The number and the own bytes of the finished jobs that are held.
     pub(crate) held_count: u64,
     pub(crate) held_bytes: u64,
-    /// The own bytes of the other finished jobs.
-    pub(crate) finished: Tally<RetentionGroup>,
     /// The number of unfinished jobs of each owner that has any (S106).
     pub(crate) owners: BTreeMap<Arc<str>, u64>,
 }
@@ -148,9 +144,7 @@ impl Sizes {
         if job.is_pinned {
             self.held_count += 1;
             self.held_bytes += job.own_bytes;
-        } else if let Some(group) = &job.group {
-            self.finished.add(group, job.own_bytes.cast_signed());
-        } else {
+        } else if !job.is_finished {
             self.unfinished.add(job.own_bytes, job.shared);
             self.lanes.add(0, job.lane);
             if job.is_run {
@@ -170,9 +164,7 @@ impl Sizes {
         if job.is_pinned {
             self.held_count -= 1;
             self.held_bytes -= job.own_bytes;
-        } else if let Some(group) = &job.group {
-            self.finished.add(group, -job.own_bytes.cast_signed());
-        } else {
+        } else if !job.is_finished {
             self.unfinished.remove(job.own_bytes, job.shared);
             self.lanes.remove(0, job.lane);
             if job.is_run {
