@@ -3,14 +3,13 @@
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::compatibility::proxy;
 use crate::harness::{Cluster, Outcome, capture, fermata, wait_for};
 
-fn import(input: &impl ToString) -> Outcome {
+pub(crate) fn import(input: &impl ToString) -> Outcome {
     import_with(input, &[])
 }
 
-fn import_with(input: &impl ToString, flags: &[&str]) -> Outcome {
+pub(crate) fn import_with(input: &impl ToString, flags: &[&str]) -> Outcome {
     let file = NamedTempFile::new().expect("a file");
     std::fs::write(&file, input.to_string()).expect("a write");
     capture(
@@ -44,7 +43,8 @@ fn imported_event_applies_and_dropped_fields_are_listed() {
         [3, 20, 60]
     );
     assert_eq!(limits[1]["duration"], 45);
-    assert_eq!(limits[2], Value::Null);
+    assert_eq!(limits[2]["type"], "retry");
+    assert_eq!(limits[3], Value::Null);
 }
 
 #[test]
@@ -93,7 +93,8 @@ fn only_limits_that_xyops_enforces_are_kept() {
     let limits = &result["events"][0]["limits"];
     assert_eq!(limits[0]["duration"], 60);
     assert_eq!(limits[1]["amount"], 4);
-    assert_eq!(limits[2], Value::Null);
+    assert_eq!(limits[2]["type"], "retry");
+    assert_eq!(limits[3], Value::Null);
 }
 
 fn day(condition: &str, amount: i64) -> Value {
@@ -138,7 +139,9 @@ fn each_event_and_step_gets_its_lowest_day_limit() {
         .assert_exit(0, "limits[1] (day): only the conditions")
         .assert_exit(0, "limits[2] (day): an amount of 0")
         .json();
-    assert_eq!(result["categories"][0]["limits"][0], Value::Null);
+    let of_category = &result["categories"][0]["limits"];
+    assert_eq!(of_category[0]["type"], "retry");
+    assert_eq!(of_category[1], Value::Null);
     let events = &result["events"];
     for (owner, key, count) in [
         (&events[0], "day:a", 50),
@@ -196,7 +199,7 @@ fn success_wires_and_joins_become_after() {
     let outcome = import_with(&workflow(&[]), &["--run", "cluster", "--schedules"]);
     let outcome = outcome.assert_exit(0, "other is not in the input");
     let outcome = outcome.assert_exit(0, "a scheduled run is now skipped");
-    assert_eq!(outcome.stderr.lines().count(), 2, "{outcome:?}");
+    assert_eq!(outcome.stderr.lines().count(), 4, "{outcome:?}");
     let event = &outcome.json()["events"][0];
     assert_eq!(
         json!([event["run"], event["schedule"]]),
@@ -238,19 +241,6 @@ fn step_keeps_its_targets_and_params_and_an_unwired_trigger_is_dropped() {
 }
 
 #[test]
-fn longest_wait_is_kept_and_a_retried_time_limit_is_named() {
-    let result = import(&json!({"id": "e", "limits": [
-        {"type": "job", "enabled": true, "amount": 1},
-        {"type": "queue", "enabled": true, "amount": 5, "duration": 90},
-        {"type": "time", "enabled": true, "duration": 60, "abort": true},
-        {"type": "retry", "enabled": true, "amount": 2}]}));
-    let result = result
-        .assert_exit(0, "its time limit is now retried")
-        .json();
-    assert_eq!(result["events"][0]["queue_timeout_s"], 90);
-}
-
-#[test]
 fn converted_workflow_keeps_its_node_pools() {
     let outcome = import_with(&workflow(&[]), &["--run", "cluster"]);
     let cluster = Cluster::start();
@@ -265,20 +255,6 @@ fn converted_workflow_keeps_its_node_pools() {
         .assert_exit(0, "node_pools");
     assert_eq!(
         import(&workflow(&[])).json()["events"][0].get("node_pools"),
-        None
-    );
-
-    let older = proxy(&cluster, |body| {
-        let body = body.replace(r#""node_pools":true,"#, "");
-        body.replace(r#""format":8"#, r#""format":7"#)
-    });
-    cluster
-        .run(&["apply", "--check", "--url", &older, "-f", &file])
-        .assert_exit(0, "event w unchanged");
-    cluster.run(&["event", "apply", "--url", &older, "-f", &cluster.file("w.yaml",
-        "{id: w, type: workflow, run: cluster, node_pools: true, nodes: [{id: a, event: other}]}")]).assert_exit(0, "w applied");
-    assert_eq!(
-        cluster.json(&["event", "show", "w"]).get("node_pools"),
         None
     );
 }
@@ -358,6 +334,10 @@ fn invalid_input_prints_no_definitions() {
         (json!([]), "no xyOps events"),
         (json!({"title": ""}), "with an id"),
         (json!({"id": "e", "limits": 3}), "list of objects"),
+        (
+            json!({"job_universal_limits": {"default": 3}}),
+            "list of objects",
+        ),
         (json!([nightly(), {"id": "nightly"}]), "differs from"),
         (json!([nightly(), negative]), "amount"),
         (json!({"id": "e", "limits": [day("start", -1)]}), "amount"),

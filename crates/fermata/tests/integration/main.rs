@@ -31,6 +31,7 @@ mod generated_ids;
 mod harness;
 mod help;
 mod import;
+mod import_limits;
 mod incidents;
 mod jobs;
 mod leftover_processes;

@@ -173,13 +173,15 @@ fn assert_gap_is_missed(backup: &str) {
 /// Returns the schedule and zone that these triggers become, and the warnings.
 fn import(triggers: &Value, flags: &[&str]) -> (Value, String) {
     let mut triggers = triggers.clone();
+    (triggers.as_array_mut().expect("a list")).push(json!({"type": "manual"}));
     for trigger in triggers.as_array_mut().expect("a list") {
         (trigger.as_object_mut().expect("an object").entry("enabled")).or_insert(json!(true));
     }
     let file = tempfile::NamedTempFile::new().expect("a file");
     let event = json!({"id": "e", "title": "E", "triggers": triggers,
         "limits": [{"type": "job", "enabled": true, "amount": 1}]});
-    fs::write(&file, event.to_string()).expect("a write");
+    let configuration = json!({"job_universal_limits": {"default": []}});
+    fs::write(&file, format!("{event}{configuration}")).expect("a write");
     let path = file.path().to_str().expect("UTF-8");
     let command = [&["event", "import", "--from", "xyops", "-f", path], flags].concat();
     let outcome = run(&command).assert_exit(0, "");

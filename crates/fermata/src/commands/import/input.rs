@@ -1,4 +1,4 @@
-//! Finds the events and categories in the files that xyOps writes.
+//! Finds the events, categories and universal limits in the files that xyOps writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -21,6 +21,9 @@ const EVENT_FIELDS: [&str; 5] = ["category", "plugin", "targets", "triggers", "w
 /// An event has none of these. Copy to Clipboard omits the first.
 const CATEGORY_FIELDS: [&str; 2] = ["sort_order", "color"];
 
+/// The lists of `job_universal_limits` in xyOps's configuration: for plain jobs, and for workflows.
+const UNIVERSAL_LISTS: [&str; 2] = ["default", "workflow"];
+
 /// Limits the documents with definitions, plus the one that is being parsed.
 const VALUES_MAX: usize = 1_000_000;
 
@@ -30,11 +33,22 @@ pub(super) struct Item {
     pub(super) fields: Object,
 }
 
+impl Item {
+    fn nodes(&self) -> impl Iterator<Item = &Value> {
+        let graph = self.fields.get("workflow");
+        (graph.and_then(|it| it["nodes"].as_array()).into_iter()).flatten()
+    }
+}
+
 /// The definitions by id.
 #[derive(Default)]
 pub(super) struct Input {
     pub(super) events: BTreeMap<String, Item>,
     pub(super) categories: BTreeMap<String, Item>,
+    /// By the name of their list. Empty if the input lacks the configuration.
+    pub(super) universal_limits: BTreeMap<&'static str, Vec<Object>>,
+    /// The events that a workflow's nodes run.
+    pub(super) step_events: BTreeSet<String>,
     skipped_kinds: BTreeSet<String>,
     values: usize,
 }
@@ -61,6 +75,9 @@ impl Input {
             }
         }
         input.move_named_categories();
+        let steps = input.events.values().flat_map(Item::nodes);
+        let steps = steps.filter_map(|node| node["data"]["event"].as_str());
+        input.step_events = steps.map(str::to_owned).collect();
         if !input.skipped_kinds.is_empty() {
             let kinds = Vec::from_iter(std::mem::take(&mut input.skipped_kinds)).join(", ");
             warn(
@@ -76,17 +93,46 @@ impl Input {
         Ok(input)
     }
 
+    pub(super) fn universal_limits_for(&self, is_workflow: bool) -> &[Object] {
+        let list = UNIVERSAL_LISTS[usize::from(is_workflow)];
+        self.universal_limits.get(list).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns whether the document is a configuration. A later one overrides the lists that it has.
+    fn add_configuration(
+        &mut self,
+        file: &str,
+        document: &Value,
+        format: Format,
+    ) -> Result<bool, CommandError> {
+        let mut is_configuration = false;
+        for list in UNIVERSAL_LISTS {
+            // The file of overrides has paths as its keys.
+            let path = format!("job_universal_limits.{list}");
+            let nested = document["job_universal_limits"].get(list);
+            let Some(limits) = document.get(&path).or(nested) else {
+                continue;
+            };
+            let limits = serde_json::from_value(limits.clone()).map_err(|_| {
+                let detail = format!("expected `{path}` to be a list of objects");
+                invalid(file, problem(&path, detail))
+            })?;
+            self.universal_limits.insert(list, limits);
+            is_configuration = true;
+        }
+        if let Some(count @ 1..) = document["max_jobs_per_min"].as_u64() {
+            let warning = format!(
+                "{file}: dropped max_jobs_per_min, which refuses all launches beyond {count} in a minute"
+            );
+            warn(format, &warning);
+        }
+        Ok(is_configuration || document.get("max_jobs_per_min").is_some())
+    }
+
     /// Recognizes the categories that have no field of their own kind, by the events and nodes that name them.
     fn move_named_categories(&mut self) {
         let named = self.events.values().flat_map(|item| {
-            let nodes = item
-                .fields
-                .get("workflow")
-                .and_then(|it| it["nodes"].as_array());
-            let of_nodes = nodes
-                .into_iter()
-                .flatten()
-                .map(|node| &node["data"]["category"]);
+            let of_nodes = item.nodes().map(|node| &node["data"]["category"]);
             of_nodes.chain(item.fields.get("category"))
         });
         for id in BTreeSet::from_iter(named.filter_map(|id| Some(id.as_str()?.to_owned()))) {
@@ -111,6 +157,10 @@ impl Input {
         }
         let document =
             serde_json::from_str(json.get()).map_err(|error| invalid_json(file, &error))?;
+        if self.add_configuration(file, &document, format)? {
+            self.values = values;
+            return Ok(());
+        }
         let before = self.events.len() + self.categories.len();
         for (kind, value) in contents(&document) {
             self.add(file, kind, value, format)?;

@@ -2,6 +2,8 @@
 
 mod convert;
 mod input;
+mod limits;
+mod precedence;
 mod triggers;
 mod wires;
 mod workflow;
@@ -20,6 +22,7 @@ use serde_json::value::RawValue;
 
 use self::convert::Converter;
 use self::input::{Input, Item, Object};
+use self::workflow::StepEvent;
 use crate::config::definitions::{Syntax, all_valid, listed_event};
 use crate::error::CommandError;
 use crate::output::logging::warn;
@@ -28,13 +31,15 @@ use crate::output::printer::{Format, Printer, print_document};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Reads xyOps events and workflows as plain JSON, API responses, portable data files (XYPDF) or
-backups (XYBK). Include their categories, or the limits that they inherit are lost.
+backups (XYBK). Include their categories, and xyOps's config.json for its universal limits, or the
+limits that they inherit are lost. A job without a retry limit gets one of 0, so that it never runs
+twice, as in xyOps.
 
 Prints the result, and warns about everything that it drops and that affects jobs. It does not
 contact the cluster.
 
 Examples:
-  fermata event import --from xyops -f event.json -f category.json > events.json
+  fermata event import --from xyops -f event.json -f category.json -f config.json > events.json
   fermata event import --from xyops --schedules --run cluster -f export.json
   gunzip -c backup.gz | fermata event import --from xyops -f - | fermata apply -f -")]
 pub(crate) struct ImportArgs {
@@ -77,6 +82,7 @@ pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandErro
     let input = match args.from {
         System::Xyops => Input::read(&args.file, format)?,
     };
+    warn_of_universal_limits(&input, format);
     let categories = input.categories.values().map(|item| {
         let mut converter = Converter::default();
         let category = converter.category(item.fields.clone());
@@ -96,7 +102,22 @@ pub(crate) fn run(args: &ImportArgs, printer: Printer) -> Result<(), CommandErro
     print_document(&args.format.render(&definitions)?)
 }
 
-/// Converts an event. A workflow is followed by an event for each of its job nodes.
+fn warn_of_universal_limits(input: &Input, format: Format) {
+    if input.universal_limits.is_empty() {
+        let warning = "if xyOps has universal limits, add its config.json with -f: a job without a \
+                       retry limit gets one of 0, which overrides any in the cluster's settings";
+        warn(format, warning);
+    }
+    let mut converter = Converter::default();
+    for (list, limits) in &input.universal_limits {
+        converter.limits(&format!("{list}."), limits.clone());
+    }
+    for warning in converter.into_warnings() {
+        warn(format, &format!("job_universal_limits: {warning}"));
+    }
+}
+
+/// Converts an event. A workflow is followed by the events that serve only one of its nodes.
 fn events(
     item: &Item,
     input: &Input,
@@ -109,15 +130,47 @@ fn events(
         ..Converter::default()
     };
     let event = converter.event(item.fields.clone(), input);
-    let job_nodes = std::mem::take(&mut converter.job_nodes);
-    let event = finish(item, converter, event, normalize::event_definition, format);
-    let omits_enabled = !item.fields.contains_key("enabled");
-    let mut all = vec![event.and_then(|event| listed_event(&event, omits_enabled))];
-    for (node, fields) in job_nodes {
-        let place = format!("{}, node {}", item.place, excerpt(&node));
-        all.extend(events(&Item { place, fields }, input, args, format));
-    }
+    let step_events = std::mem::take(&mut converter.step_events);
+    let mut all = vec![listed(item, converter, event, format)];
+    let of_steps = step_events.into_iter();
+    all.extend(of_steps.map(|step| step_event(step, item, input, format)));
     all
+}
+
+fn step_event(
+    step: StepEvent,
+    workflow: &Item,
+    input: &Input,
+    format: Format,
+) -> Result<Box<RawValue>, CommandError> {
+    let item = Item {
+        place: format!("{}, node {}", workflow.place, excerpt(&step.node)),
+        fields: step.source,
+    };
+    let mut converter = Converter {
+        node_limits: step.limits,
+        ..Converter::default()
+    };
+    // A copy is converted under the original's ID, so that both count toward one `day` limit.
+    let mut event = converter.event(item.fields.clone(), input);
+    if let Ok(event) = &mut event {
+        event.insert("id".into(), step.id.into());
+    }
+    if step.is_copy {
+        // The original and the node have had these warnings.
+        converter = Converter::default();
+    }
+    listed(&item, converter, event, format)
+}
+
+fn listed(
+    item: &Item,
+    converter: Converter,
+    event: Result<Object, ProblemDetails>,
+    format: Format,
+) -> Result<Box<RawValue>, CommandError> {
+    let event = finish(item, converter, event, normalize::event_definition, format)?;
+    listed_event(&event, !item.fields.contains_key("enabled"))
 }
 
 /// Prints a conversion's warnings, and validates its result as the cluster would.

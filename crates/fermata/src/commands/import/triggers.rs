@@ -27,6 +27,29 @@ pub(super) fn has_schedule(triggers: &[Object]) -> bool {
     triggers.iter().any(is_recurring)
 }
 
+/// xyOps refuses a run by a user or an API key unless the event has an enabled manual trigger. fermata can
+/// refuse one only by disabling the event, which would also stop its schedule and its workflows.
+pub(super) fn stays_enabled(
+    triggers: &[Object],
+    is_step: bool,
+    warnings: &mut Vec<String>,
+) -> bool {
+    let is_manual = |trigger: &Object| text(trigger, "type") == "manual";
+    if triggers.iter().any(|it| is_manual(it) && is_enabled(it)) {
+        return true;
+    }
+    let is_switched_off =
+        triggers.iter().any(is_manual) && !triggers.iter().any(is_enabled) && !is_step;
+    let warning = if is_switched_off {
+        "its manual trigger is switched off and nothing else in the input starts it, so it is imported as disabled"
+    } else {
+        "it has no enabled manual trigger, so xyOps refuses runs by users and API keys; now every key \
+         that may submit it can run it"
+    };
+    warnings.push(warning.to_owned());
+    !is_switched_off
+}
+
 /// A workflow's trigger starts only the steps that it is wired to.
 pub(super) fn disable_unwired(
     triggers: &mut [Object],
@@ -44,7 +67,7 @@ pub(super) fn disable_unwired(
     }
 }
 
-/// Names the enabled triggers, except the manual one, because any event can be submitted.
+/// Names the enabled triggers, except the manual one, which every event has in effect.
 pub(super) fn others(triggers: &[Object]) -> impl Iterator<Item = String> {
     let kinds = triggers.iter().enumerate().filter(|(_, it)| is_enabled(it));
     let kinds = kinds.map(|(index, it)| (index, text(it, "type")));

@@ -7,10 +7,23 @@ use serde_json::Value;
 
 use super::convert::{APPROVAL, Converter, is_used, name, object, objects, take, text};
 use super::input::{Input, Object, problem};
+use super::limits::replace;
+use super::precedence::Levels;
 use super::wires::{self, Order, Wire, data_text, describe, is_disabled_action, is_join, is_step};
 
 /// Bounds the nodes and wires, whose comparison takes quadratic time. Each step may have several limits.
 const GRAPH_ITEMS_MAX: usize = 16 * NODES_MAX;
+
+/// An event that serves only one node.
+pub(super) struct StepEvent {
+    pub(super) id: String,
+    pub(super) node: String,
+    /// A job node's data, or a copy of the xyOps event that an event node runs.
+    pub(super) source: Object,
+    pub(super) is_copy: bool,
+    /// The limits that are wired to the node.
+    pub(super) limits: Vec<Object>,
+}
 
 impl Converter {
     /// Returns the workflow's `nodes`, and its `run` if the cluster is to run it and can.
@@ -48,7 +61,7 @@ impl Converter {
                 let limits = own.map(|wire| data(wire.dest)).collect::<Result<_, _>>()?;
                 let mut converted = self.node(id, node, limits, order.as_ref(), input)?;
                 if order.is_some() {
-                    keep_event_params(&mut converted, params, input);
+                    keep_event_params(&mut converted, data_text(node, "event"), params, input);
                 }
                 nodes.push(converted);
             } else if flow.iter().any(|wire| wire.dest == node)
@@ -121,31 +134,85 @@ impl Converter {
             node.extend(data.remove_entry("params").filter(|(_, it)| is_used(it)));
             self.warn_of_overrides(&prefix, &node);
         }
-        if text(source, "type") == "job" {
+        let own_id = format!("{workflow}.{id}");
+        let is_job_node = text(source, "type") == "job";
+        let (levels, own_event) = if is_job_node {
             // Only an event has a category.
-            let event = Value::from(format!("{workflow}.{id}"));
-            node.insert("event".into(), event.clone());
-            data.insert("id".into(), event);
+            data.insert("id".into(), own_id.as_str().into());
             data.extend(title.map(|title| ("title".to_owned(), title)));
             data.remove("type");
-            self.job_nodes.push((id.to_owned(), data));
+            // xyOps takes a job node's limits only from its wires.
+            let ignored = take(&mut data, &["limits"]);
+            self.drop_rest(&prefix, &ignored);
+            (Levels::of(&data, &limits, input), Some(data))
         } else {
             node.extend(take(&mut data, &["event"]));
-            if let Some(event) = node.get("event")
-                && !input.events.contains_key(text(&node, "event"))
-            {
-                (self.warnings).push(format!("{prefix}event {} is not in the input", name(event)));
-            }
             node.extend(data.remove_entry("targets").filter(|(_, it)| is_used(it)));
             self.drop_rest(&prefix, &data);
+            self.event_node(&prefix, node.get("event"), &own_id, &limits, input)
+        };
+        if let Some(source) = own_event {
+            node.insert("event".into(), own_id.as_str().into());
+            self.step_events.push(StepEvent {
+                id: own_id,
+                node: id.to_owned(),
+                source,
+                is_copy: !is_job_node,
+                limits: limits.clone(),
+            });
         }
         if let Some(after) = order.and_then(|order| order.get(id)) {
             node.insert("after".into(), after.iter().copied().collect());
         }
-        let limits = self.limits(&prefix, limits);
+        let mut limits = self.limits(&prefix, limits);
+        replace(&mut limits, levels.node_time_limit());
         let owner = format!("{workflow}:{id}");
         node.insert("limits".into(), self.with_daily_rate(&owner, limits)?);
         Ok(node)
+    }
+
+    /// Returns the step's limits, and a copy of its event if it cannot get them from the original.
+    fn event_node(
+        &mut self,
+        prefix: &str,
+        event: Option<&Value>,
+        copy_id: &str,
+        limits: &[Object],
+        input: &Input,
+    ) -> (Levels, Option<Object>) {
+        let named = event.map_or_default(name);
+        let Some(item) = event.and_then(|id| input.events.get(id.as_str()?)) else {
+            if event.is_some() {
+                let lost = if limits.is_empty() {
+                    ""
+                } else {
+                    ", so its own limits override the node's, and the duration of the node's queue is dropped"
+                };
+                (self.warnings).push(format!("{prefix}event {named} is not in the input{lost}"));
+            }
+            return (Levels::of(&Object::new(), limits, input), None);
+        };
+        let levels = Levels::of(&item.fields, limits, input);
+        let of_event = Vec::from_iter(levels.without_node().losses());
+        let losses = levels.losses().filter(|it| !of_event.contains(it));
+        (self.warnings).extend(losses.map(|loss| format!("{prefix}limits: {loss}")));
+        if levels.fits_shared_event() {
+            return (levels, None);
+        }
+        if text(&item.fields, "type") == "workflow" {
+            self.warnings.push(format!(
+                "{prefix}limits: the limits and queue timeout of workflow {named} override the node's"
+            ));
+            return (levels, None);
+        }
+        self.warnings.push(format!(
+            "{prefix}event is now {}, a copy of {named}, because a node cannot override its event's \
+             limits or queue timeout; edit, pause and disable them together",
+            excerpt(copy_id)
+        ));
+        let mut copy = item.fields.clone();
+        copy.remove("triggers");
+        (levels, Some(copy))
     }
 }
 
@@ -154,8 +221,8 @@ fn data(node: &Object) -> Result<Object, ProblemDetails> {
 }
 
 /// Copies to a node those params of its event that the workflow's would override.
-fn keep_event_params(node: &mut Object, of_workflow: &Object, input: &Input) {
-    let event = input.events.get(text(node, "event"));
+fn keep_event_params(node: &mut Object, event: &str, of_workflow: &Object, input: &Input) {
+    let event = input.events.get(event);
     let of_event = event.and_then(|it| it.fields.get("params")?.as_object());
     for (name, value) in of_event.into_iter().flatten() {
         if of_workflow.contains_key(name)
