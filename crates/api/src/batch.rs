@@ -136,6 +136,9 @@ pub struct JobSummary {
     /// Whether the request's submission joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
+    /// Whether the submission's id or idempotency key was already known, so that it created nothing; absent if not (S40).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeated: bool,
     /// Whether the active job has been asked to stop (S48, S50).
     #[serde(default)]
     pub cancel: bool,
@@ -200,6 +203,7 @@ impl From<Job> for JobSummary {
             state: job.state,
             attempt: job.attempt,
             deduplicated: job.deduplicated,
+            repeated: job.repeated,
             cancel: job.cancel,
             start_index: job.start_index,
             cost: job.cost,

@@ -324,6 +324,9 @@ pub struct Job {
     /// Whether the request's submission joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
+    /// Whether the submission's id or idempotency key was already known, so that it created nothing; absent if not (S40).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeated: bool,
     /// Why it failed: the last line of its error, or else its exit code or abort reason (S127).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -346,6 +349,12 @@ impl Job {
     #[must_use]
     pub fn has_succeeded(&self) -> bool {
         self.state == JobState::Complete && self.code == Some(0)
+    }
+
+    /// Whether the submission only repeated one whose job failed, was cancelled or was rejected, so that nothing runs.
+    #[must_use]
+    pub fn is_repeated_failure(&self) -> bool {
+        self.repeated && self.state.is_final() && !self.has_succeeded()
     }
 }
 

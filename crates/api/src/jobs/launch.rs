@@ -348,6 +348,9 @@ pub struct MinimalJob {
     /// Whether the request's submission joined this job instead of creating one; absent if not (S101).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deduplicated: bool,
+    /// Whether the submission's id or idempotency key was already known, so that it created nothing; absent if not (S40).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub repeated: bool,
     /// In the response to a submission: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -361,6 +364,7 @@ impl MinimalJob {
             id,
             state,
             deduplicated: false,
+            repeated: false,
             warnings: Vec::new(),
         }
     }

@@ -5,6 +5,7 @@ use fermata_api::routes;
 use fermata_api::why::DryRunResponse;
 use http::Method;
 
+use super::repeats::Submission;
 use crate::error::ClientError;
 use crate::ids::{has_generated_id, with_id};
 use crate::transport::Client;
@@ -48,10 +49,24 @@ impl BatchBuilder {
     pub async fn send(self) -> Result<BatchResponse, ClientError> {
         let batch: Batch = self.launches.into_iter().map(with_id).collect();
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&batch)?;
-        let call = call.with_ids(self.has_generated_ids || batch.jobs.iter().all(has_generated_id));
+        let are_generated = self.has_generated_ids || batch.jobs.iter().all(has_generated_id);
+        let (call, submission) = (
+            call.with_ids(are_generated),
+            Submission::begin(are_generated),
+        );
         let sent = self.client.send(&call).await;
         let ids = batch.jobs.into_iter().filter_map(|launch| launch.id);
-        sent.map_err(|error| error.of_launch(ids))?.value()
+        let response = sent.map_err(|error| error.of_launch(ids))?;
+        let mut batch: BatchResponse = response.value()?;
+        for result in &mut batch.results {
+            if let Some(job) = &mut result.job {
+                submission.check(job, &response);
+            }
+            if let Some(problem) = &mut result.problem {
+                submission.check_rejected(problem, &response);
+            }
+        }
+        Ok(batch)
     }
 
     /// Predicts the outcome of each submission, given the capacity that earlier ones would use.

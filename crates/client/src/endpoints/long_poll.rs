@@ -17,12 +17,13 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::query_string;
+use super::repeats::Submission;
 use super::submit::log_warnings;
 use crate::error::{Cause, ClientError};
 use crate::ids::{has_generated_id, with_id};
-use crate::transport::Client;
 use crate::transport::job_watch::Reported;
 use crate::transport::request::{ApiRequest, rounded_seconds, seconds_rounded_up};
+use crate::transport::{ApiResponse, Client};
 
 /// The maximum duration of one long poll.
 const SLICE_MAX: Duration = Duration::from_secs(10);
@@ -105,14 +106,16 @@ impl Client {
     ) -> Result<Job, ClientError> {
         let launch = with_id(launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
-        let call = call.with_ids(has_generated_id(&launch));
+        let is_generated = has_generated_id(&launch);
+        let (call, submission) = (call.with_ids(is_generated), Submission::begin(is_generated));
         let waited = async {
             let own_poll = self.own_poll();
             let is_watched = own_poll.is_none();
-            let job = match own_poll {
+            let response = match own_poll {
                 Some(_turn) => self.slice(call, wait, ends).await?,
                 None => self.launch_without_waiting(call, ends).await?,
             };
+            let job = submission.job(&response)?;
             log_warnings(&job);
             let rest = async {
                 let mut job = job.clone();
@@ -130,7 +133,7 @@ impl Client {
                 }),
                 Err(error) if error.code() == Some(ErrorCode::UnknownJob) => Ok(job),
                 waited => waited.map(|mut now| {
-                    now.warnings = job.warnings;
+                    (now.repeated, now.warnings) = (job.repeated, job.warnings);
                     now
                 }),
             }
@@ -148,13 +151,13 @@ impl Client {
         &self,
         call: ApiRequest,
         ends: Instant,
-    ) -> Result<Job, ClientError> {
+    ) -> Result<ApiResponse, ClientError> {
         let call = call.combinable();
         loop {
             let deadline = self.options().deadline + left(ends).min(SLICE_MAX);
             let sent = self.send_within(&call, deadline).await;
             if !is_worth_queueing_again(&sent, ends) {
-                return sent?.value();
+                return sent;
             }
         }
     }
@@ -175,7 +178,7 @@ impl Client {
                 problem.retry_after_ms = retry_after_ms;
                 problem
             })?,
-            None => self.slice(get_job(&job.id), wait, ends).await?,
+            None => self.slice(get_job(&job.id), wait, ends).await?.value()?,
         };
         now.deduplicated = job.deduplicated;
         Ok(now)
@@ -191,7 +194,7 @@ impl Client {
             return Ok(job);
         }
         let ends = Instant::now() + hold;
-        let job = self.slice(get_job(id), Wait::Start, ends).await?;
+        let job = self.slice(get_job(id), Wait::Start, ends).await?.value()?;
         drop(own_poll);
         self.wait_on(job, Wait::Start, ends).await
     }
@@ -215,7 +218,7 @@ impl Client {
         {
             return Ok(job);
         }
-        self.slice(get_job(id), wait, ends).await
+        self.slice(get_job(id), wait, ends).await?.value()
     }
 
     async fn watch_until(
@@ -234,7 +237,7 @@ impl Client {
         mut call: ApiRequest,
         wait: Wait,
         ends: Instant,
-    ) -> Result<Job, ClientError> {
+    ) -> Result<ApiResponse, ClientError> {
         #[derive(Serialize)]
         struct WaitsFor {
             wait: Wait,
@@ -251,7 +254,7 @@ impl Client {
             call = call.long_poll(hold.min(slice));
             let sent = self.send(&call).await;
             if !is_worth_queueing_again(&sent, ends) {
-                return sent?.value();
+                return sent;
             }
         }
     }

@@ -17,6 +17,7 @@ mod pools;
 mod quota_controls;
 pub(crate) mod quota_use;
 pub(crate) mod quotas;
+mod repeats;
 mod replace;
 pub(crate) mod report;
 mod servers;

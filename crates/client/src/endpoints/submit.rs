@@ -12,6 +12,7 @@ use http::Method;
 use tracing::warn;
 
 use super::long_poll::{Subject, WaitBuilder};
+use super::repeats::Submission;
 use crate::error::ClientError;
 use crate::ids::{has_generated_id, with_id};
 use crate::transport::Client;
@@ -66,6 +67,9 @@ impl Client {
 impl SubmitBuilder {
     /// Sets the job's id, which makes it safe to repeat the submission after a crash (S40), for 20
     /// hours (S220). Defaults to a new UUID.
+    ///
+    /// A repeat runs nothing new. It returns the earlier job, marked as `repeated`, and logs a warning
+    /// if that job did not succeed. [`Client::retry_job`] runs such a job again.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.launch.id = Some(id.into());
         self
@@ -212,10 +216,11 @@ impl SubmitBuilder {
     pub async fn send(self) -> Result<Job, ClientError> {
         let launch = with_id(self.launch);
         let call = ApiRequest::new(Method::POST, routes::JOBS).json(&launch)?;
-        let call = call.with_ids(has_generated_id(&launch));
+        let is_generated = has_generated_id(&launch);
+        let (call, submission) = (call.with_ids(is_generated), Submission::begin(is_generated));
         let sent = self.client.send(&call.combinable()).await;
         let response = sent.map_err(|error| error.of_launch(launch.id))?;
-        response.value().inspect(log_warnings)
+        submission.job(&response).inspect(log_warnings)
     }
 
     /// Predicts the outcome of the submission without consuming capacity or an id.

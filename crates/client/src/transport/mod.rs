@@ -96,8 +96,8 @@ pub(crate) struct ApiResponse {
     pub(crate) body: Bytes,
     /// Replaces `body` if a streamed request succeeded.
     stream: Option<Box<StreamedResponse>>,
-    /// Whether another copy of a hedged request may have been applied.
-    is_copy_unknown: bool,
+    /// Whether another copy of the request, a hedge or an earlier attempt, may have been applied.
+    pub(crate) is_copy_unknown: bool,
 }
 
 /// A failed attempt that may be retried.
@@ -261,7 +261,10 @@ impl Client {
                     let cause = answer.into_cause();
                     return Err(final_error(call, cause, true, began.elapsed()));
                 }
-                Ok(answer) => return Ok(answer),
+                Ok(mut answer) => {
+                    answer.is_copy_unknown |= is_unknown;
+                    return Ok(answer);
+                }
                 Err(failure) => failure,
             };
             is_unknown |= failure.is_unknown;

@@ -13,6 +13,7 @@ mod newer_servers;
 mod partial_failures;
 mod permits;
 mod quotas;
+mod repeats;
 mod requests;
 mod shared_watch;
 mod workers;

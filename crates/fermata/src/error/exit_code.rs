@@ -76,6 +76,7 @@ impl CommandError {
             | Self::System { .. }
             | Self::Output(_)
             | Self::JobFailed { .. }
+            | Self::RepeatedFailure { .. }
             | Self::DrainIncomplete { .. }
             | Self::Interrupted
             | Self::Failed(_)

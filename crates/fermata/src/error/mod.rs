@@ -121,6 +121,12 @@ pub(crate) enum CommandError {
     DrainIncomplete { stopped: usize, unreported: usize },
     #[error("job {} {}", job.id, job_status(job))]
     JobFailed { job: Box<Job> },
+    #[error("nothing was submitted, because job {id} exists and {status}; {advice}")]
+    RepeatedFailure {
+        id: String,
+        status: String,
+        advice: String,
+    },
     #[error("job {id} is still {} after {timeout_s} s", json_name(state))]
     WaitTimedOut {
         id: String,

@@ -34,13 +34,13 @@ pub(crate) fn receive(stream: &TcpStream) -> io::Result<(String, String)> {
     Ok((head, body))
 }
 
-fn send(mut stream: &TcpStream, head: &str, body: &str) -> io::Result<()> {
+pub(crate) fn send(mut stream: &TcpStream, head: &str, body: &str) -> io::Result<()> {
     let length = body.len();
     let message = format!("{head}connection: close\r\ncontent-length: {length}\r\n\r\n{body}");
     stream.write_all(message.as_bytes())
 }
 
-fn exchange(address: &str, head: &str, body: &str) -> io::Result<(String, String)> {
+pub(crate) fn exchange(address: &str, head: &str, body: &str) -> io::Result<(String, String)> {
     let node = TcpStream::connect(address)?;
     send(&node, head, body)?;
     receive(&node)

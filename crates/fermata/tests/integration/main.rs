@@ -51,6 +51,7 @@ mod quotas;
 mod reached_limits;
 mod recovery;
 mod refunds;
+mod repeated_ids;
 mod safe_quotas;
 mod schedules;
 mod secure_setup;

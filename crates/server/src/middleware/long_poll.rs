@@ -272,13 +272,13 @@ impl AppState {
                         .map(|view| to_api::job(cluster_state, &view, Detail::Full(visibility)))
                 });
                 // Only the leader's response describes the submission.
-                let of_submission = (known.deduplicated, known.warnings.clone());
+                let of_submission = (known.deduplicated, known.repeated, known.warnings.clone());
                 let (attempt, progress) = (known.attempt, known.progress);
                 let mut view = view.unwrap_or(known);
                 // Only the leader knows a newer one.
                 view.progress =
                     progress.filter(|_| view.attempt == attempt && may_have_progress(&view));
-                (view.deduplicated, view.warnings) = of_submission;
+                (view.deduplicated, view.repeated, view.warnings) = of_submission;
                 return match has_come {
                     true => WaitOutcome::Reached(view),
                     false => WaitOutcome::TimedOut(view),

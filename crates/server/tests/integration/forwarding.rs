@@ -205,8 +205,12 @@ async fn one_idempotency_key_on_all_nodes_creates_one_job() {
         submit(&nodes[2], 600),
     );
     assert_eq!([one.status, two.status, three.status], [201; 3]);
-    assert_eq!(one.json(), two.json());
-    assert_eq!(two.json(), three.json());
+    let mut jobs = [one.json(), two.json(), three.json()];
+    let objects = jobs.iter_mut().filter_map(|job| job.as_object_mut());
+    let repeats = objects.filter_map(|job| job.remove("repeated")).count();
+    assert!(repeats >= 2, "{repeats} repeats");
+    assert_eq!(jobs[0], jobs[1]);
+    assert_eq!(jobs[1], jobs[2]);
     let other = submit(&nodes[2], 601).await;
     assert_eq!(other.outcome(), (409, "id_conflict".to_owned()));
 }

@@ -21,10 +21,14 @@ fn job(id: &str) -> Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_submission_returns_its_id_and_state() {
     let node = harness::single_node().await;
-    for (id, state) in [("a", "starting"), ("b", "queued"), ("b", "queued")] {
+    for (id, expected) in [
+        ("a", json!({"id": "a", "state": "starting"})),
+        ("b", json!({"id": "b", "state": "queued"})),
+        ("b", json!({"id": "b", "state": "queued", "repeated": true})),
+    ] {
         let response = submit(&node, "/v1/jobs", "return=minimal", job(id)).await;
         assert_eq!(response.status, 201);
-        assert_eq!(response.json(), json!({"id": id, "state": state}));
+        assert_eq!(response.json(), expected);
         assert_eq!(
             response.header("preference-applied"),
             Some("return=minimal")
@@ -34,15 +38,17 @@ async fn a_submission_returns_its_id_and_state() {
     let rejected = submit(&node, "/v1/jobs", "return=minimal", job("c")).await;
     assert_eq!(rejected.outcome(), (429, "queue_full".to_owned()));
     assert_eq!(rejected.header("preference-applied"), None);
-    assert_eq!(
-        rejected.json(),
-        node.post("/v1/jobs", job("c")).await.json()
-    );
+    let mut expected = rejected.json();
+    expected["job"]["repeated"] = json!(true);
+    assert_eq!(node.post("/v1/jobs", job("c")).await.json(), expected);
 
     // A job that was admitted and aborted later is no submission error.
     node.post("/v1/jobs/b/cancel", json!({})).await;
     let repeated = submit(&node, "/v1/jobs", "return=minimal", job("b")).await;
-    assert_eq!(repeated.json(), json!({"id": "b", "state": "aborted"}));
+    assert_eq!(
+        repeated.json(),
+        json!({"id": "b", "state": "aborted", "repeated": true})
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -57,6 +63,8 @@ async fn a_batch_keeps_its_problems() {
     let mut expected = full.json();
     expected["results"][0]["job"] = json!({"id": "a", "state": "starting"});
     expected["results"][2]["job"] = json!({"id": "b", "state": "queued"});
+    let rejected = expected["results"][3]["problem"]["job"].as_object_mut();
+    assert_eq!(rejected.unwrap().remove("repeated"), Some(json!(true)));
     assert_eq!(minimal.json(), expected);
     assert_eq!(expected["results"][3]["problem"]["code"], "queue_full");
 }
@@ -90,7 +98,9 @@ async fn followers_forward_the_preference() {
                 .filter(|it| it.status != 503)
         })
         .await;
-        assert_eq!(response.json(), json!({"id": "a", "state": "delayed"}));
+        let mut job = response.json();
+        job.as_object_mut().unwrap().remove("repeated");
+        assert_eq!(job, json!({"id": "a", "state": "delayed"}));
         assert_eq!(
             response.header("preference-applied"),
             Some("return=minimal")

@@ -1,4 +1,4 @@
-//! Repeating a rejected submission can never succeed (S40), so the response suggests no retry time.
+//! The response to a repeated submission says so (S40). If the first was rejected, it suggests no retry time.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -38,6 +38,7 @@ async fn repeated_submission_has_no_retry_after() {
                 let problem = response.json();
                 assert_eq!(response.status, 429, "{problem}");
                 assert_eq!(problem["retry_with"], "new_id");
+                assert_eq!(problem["job"].get("repeated").is_none(), is_first);
                 assert_eq!(response.header("retry-after").is_some(), is_first);
                 assert_eq!(problem["retry_after_ms"].is_u64(), is_first, "{problem}");
             }
@@ -60,6 +61,41 @@ async fn repeated_batch_has_no_retry_after() {
                 let problem = &body["results"][index]["problem"];
                 assert_eq!(problem["retry_with"], "new_id", "{body}");
                 assert_eq!(problem["retry_after_ms"].is_u64(), is_first, "{body}");
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_form_of_response_marks_a_repeat() {
+    let node = harness::single_node().await;
+    let job = json!({"delay_s": 600});
+    let list = json!({"jobs": [job]});
+    let batch = |key: &str| json!({"requests": [{"path": "/v1/jobs", "body": job, "idempotency_key": key}]});
+    for prefer in ["return=representation", "return=minimal"] {
+        let forms = [
+            ("/v1/jobs", job.clone(), ""),
+            ("/v1/jobs?wait=end&timeout_s=0", job.clone(), ""),
+            ("/v1/jobs", list.clone(), "/results/0/job"),
+            (
+                "/v1/jobs?wait=end&timeout_s=0",
+                list.clone(),
+                "/results/0/job",
+            ),
+            ("/v1/batch", batch(prefer), "/responses/0/body"),
+        ];
+        for (number, (target, body, pointer)) in forms.into_iter().enumerate() {
+            let key = format!("{prefer}-{number}");
+            let mut headers = vec![("prefer", prefer)];
+            headers.extend((target != "/v1/batch").then_some(("idempotency-key", &*key)));
+            for mark in [Value::Null, json!(true)] {
+                let response = node
+                    .json(Method::POST, target, &headers, body.clone())
+                    .await;
+                let response = response.json();
+                let job = response.pointer(pointer).unwrap();
+                assert_eq!(job["state"], "delayed", "{response}");
+                assert_eq!(job["repeated"], mark, "{target} {response}");
             }
         }
     }

@@ -5,6 +5,7 @@ mod children;
 mod failures;
 mod filters;
 mod logs;
+mod repeats;
 mod rerun;
 mod short_ids;
 mod steps;

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::watch::{WaitTimeout, succeeded, wait};
-use super::{view, why};
+use super::{repeats, view, why};
 use crate::config::arguments::{id, key, number};
 use crate::config::definitions::{invalid_json, read_params};
 use crate::config::duration::seconds;
@@ -41,7 +41,10 @@ Examples:
   fermata job submit --target w1 --params @job.json      # no event: the job gets its own pool
 
 The exit code is 4 if the job is aborted immediately, or would be aborted with --dry-run. With
---wait, it is 1 if the job fails or is aborted later, and 7 if --timeout expires.",
+--wait, it is 1 if the job fails or is aborted later, and 7 if --timeout expires.
+
+Repeating an --id runs nothing new. If that job has failed or was cancelled, the exit code is 1, and
+if it was rejected, 4. `fermata job rerun` runs it again.",
     mut_arg("timeout", |timeout| timeout.requires("wait")))]
 pub(super) struct SubmitArgs {
     /// Event id. Without an event, the job shares no pool unless it has a quota or a `cap_key`
@@ -160,8 +163,10 @@ async fn submit_one(
         );
     }
     let show = |job: &Job| printer.show(job, |printer| view::line(job, printer));
-    let Some(until) = args.wait else {
-        return show(&job);
+    let Some(until) = args.wait.filter(|_| !job.is_repeated_failure()) else {
+        // A closed stdout must not hide the failure.
+        let shown = show(&job);
+        return repeats::check(&job).and(shown);
     };
     let until = match until {
         WaitArg::Start => Wait::Start,
@@ -171,7 +176,7 @@ async fn submit_one(
     if printer.format == Format::Text && !job.state.has_come(until) {
         show(&job)?;
     }
-    let deduplicated = job.deduplicated;
+    let of_submission = (job.deduplicated, job.repeated, warnings);
     let waited = tokio::select! {
         waited = wait(client, &mut job, until, args.wait_timeout) => waited,
         () = interruption(signals) => {
@@ -180,7 +185,7 @@ async fn submit_one(
             Err(CommandError::Failed("interrupted, so the step was cancelled".into()))
         }
     };
-    (job.deduplicated, job.warnings) = (deduplicated, warnings);
+    (job.deduplicated, job.repeated, job.warnings) = of_submission;
     // Print the job even if the wait failed, so that the user has its id.
     show(&job)?;
     waited?;
@@ -202,11 +207,12 @@ async fn dry_run(
 ) -> Result<(), CommandError> {
     let why = client.submit_launch(request).dry_run().await?;
     // Repeating a submission returns the existing job, whose state is no prediction.
-    let is_known = async || {
-        let known = client.get_job(&why.id).await;
-        known.is_ok_and(|job| job.state == why.state && job.reason == why.reason)
+    let known = match args.id {
+        Some(_) => client.get_job(&why.id).await.ok(),
+        None => None,
     };
-    if why.deduplicated || (args.id.is_some() && is_known().await) {
+    let known = known.filter(|job| job.state == why.state && job.reason == why.reason);
+    if why.deduplicated || known.is_some() {
         let cause = match why.deduplicated {
             true => "A waiting job has this dedup key",
             false => "This job already exists",
@@ -215,6 +221,13 @@ async fn dry_run(
         printer.show(&why, |printer| why::details(&why, printer))?;
     } else {
         printer.show(&why, |printer| why::prediction(&why, printer))?;
+    }
+    if let Some(mut job) = known {
+        job.repeated = true;
+        repeats::check(
+            &job.launched()
+                .map_err(|problem| not_submitted(problem.into()))?,
+        )?;
     }
     if why.reason.is_some() || why.state == JobState::Aborted || why.aborts_at.is_some() {
         return Err(CommandError::WouldBeAborted { reason: why.reason });
@@ -261,8 +274,9 @@ async fn submit_many(
             }
         })?;
         is_begun = true;
-        for result in response.results {
-            if let Some(problem) = &result.problem {
+        for mut result in response.results {
+            if let Some(problem) = &mut result.problem {
+                repeats::explain_rejection(problem);
                 exit_codes.push(refusal_exit_code(problem.code));
             }
             for warning in result.job.iter().flat_map(|job| &job.warnings) {
@@ -275,6 +289,10 @@ async fn submit_many(
                 (Some(job), None) => view::line(job, printer),
                 (None, None) => String::new(),
             })?;
+            if let Some(Err(error)) = result.job.as_deref().map(repeats::check) {
+                error.print(printer.format);
+                exit_codes.push(error.exit_code());
+            }
         }
     }
     CommandError::some_failed(&exit_codes, usize::try_from(count).unwrap_or(usize::MAX))
@@ -341,8 +359,15 @@ fn limits(given: Option<&str>) -> Result<Launch, CommandError> {
     })
 }
 
-/// If the outcome is unknown, adds the job id to retry with.
+/// Adds what to do next: the job id to retry with if the outcome is unknown, or how to run a rejected job again.
 fn not_submitted(error: ClientError) -> CommandError {
+    let error = match error.into_problem() {
+        Ok(mut problem) => {
+            repeats::explain_rejection(&mut problem);
+            problem.into()
+        }
+        Err(error) => error,
+    };
     let id = match &error {
         ClientError::Unknown {
             launched: submitted,

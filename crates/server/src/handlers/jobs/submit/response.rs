@@ -10,7 +10,7 @@ use fermata_api::jobs::{
 };
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_pool::ClusterState;
-use fermata_pool::outcome::{JobOutcome, JobStatus};
+use fermata_pool::outcome::JobStatus;
 use http::{HeaderValue, StatusCode};
 use serde::{Serialize, Serializer};
 
@@ -104,9 +104,9 @@ impl AppState {
     ) -> Result<Job, ProblemDetails> {
         let outcome = &submitted.outcome;
         let mut job = self.job(&outcome.job, visibility)?;
-        job.deduplicated = submitted.has_joined;
+        (job.deduplicated, job.repeated) = (submitted.has_joined, outcome.repeated);
         job.warnings.clone_from(&submitted.warnings);
-        self.explain(job, outcome, visibility)
+        self.submitted(job, visibility)
     }
 
     pub(in crate::handlers) fn submission_summary(
@@ -118,7 +118,7 @@ impl AppState {
         let read = |state: &ClusterState| Some(summary::job(state, &state.job(&outcome.job)?));
         match self.replica.read(read).filter(|it| it.reason.is_none()) {
             Some(mut job) => {
-                job.deduplicated = submitted.has_joined;
+                (job.deduplicated, job.repeated) = (submitted.has_joined, outcome.repeated);
                 job.warnings.clone_from(&submitted.warnings);
                 Ok(job)
             }
@@ -160,28 +160,13 @@ impl AppState {
     ) -> Result<MinimalJob, ProblemDetails> {
         let outcome = &submitted.outcome;
         if matches!(outcome.status, JobStatus::Aborted { .. }) {
-            self.explain(self.job(&outcome.job, visibility)?, outcome, visibility)?;
+            self.submitted_job(submitted, visibility)?;
         }
         let state = to_api::job_status(&outcome.status);
         let mut job = MinimalJob::new(String::from(&*outcome.job), state);
-        job.deduplicated = submitted.has_joined;
+        (job.deduplicated, job.repeated) = (submitted.has_joined, outcome.repeated);
         job.warnings.clone_from(&submitted.warnings);
         Ok(job)
-    }
-
-    /// A repeat of a rejected submission gets no retry time, because it can never succeed (S40).
-    fn explain(
-        &self,
-        job: Job,
-        outcome: &JobOutcome,
-        visibility: &Visibility,
-    ) -> Result<Job, ProblemDetails> {
-        self.submitted(job, visibility).map_err(|mut problem| {
-            if outcome.repeated {
-                problem.retry_after_ms = None;
-            }
-            problem
-        })
     }
 
     /// Like [`Job::launched`], with details of the limit that rejected the job.
@@ -216,13 +201,16 @@ impl AppState {
             problem.field = cause.field;
         }
         problem.detail.extend(self.overridden(&job.id));
-        problem.retry_after_ms = self.replica.read(|state| {
-            // Use the last replicated timestamp, not the local clock: it is never ahead of the
-            // leader's time.
-            let at = state.stamp().at;
-            let admits = state.admits_at(&job.id, at, &self.calendar())?;
-            Some(to_api::millis_until(admits, at))
-        });
+        // A repeat of a rejected submission gets no retry time, because it can never succeed (S40).
+        if !job.repeated {
+            problem.retry_after_ms = self.replica.read(|state| {
+                // Use the last replicated timestamp, not the local clock: it is never ahead of the
+                // leader's time.
+                let at = state.stamp().at;
+                let admits = state.admits_at(&job.id, at, &self.calendar())?;
+                Some(to_api::millis_until(admits, at))
+            });
+        }
         problem.job = Some(job);
         problem
     }
