@@ -233,10 +233,7 @@ enum Target {
 impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
-        use Target::{
-            Assignment, Backoff, Cancel, Completion, Drain, Event, NewKey, Override, Promotion,
-            Quota, QuotaUse, ResetAll, Submit, TakeBatch, Takeover, Worker,
-        };
+        use Target::*;
         match self {
             Self::Key(_) => (
                 "key",

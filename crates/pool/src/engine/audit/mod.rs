@@ -18,6 +18,7 @@ use crate::engine::scopes::BackoffSender;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::audit::{Action, Field};
 use crate::model::command::{Command, MemberChange};
+use crate::model::definitions::Category;
 use crate::model::id::QuotaWindow;
 use crate::model::ledger::QuotaCredit;
 use crate::model::legacy::commands::legacy_command;
@@ -260,20 +261,14 @@ impl<'a> Auditor<'a> {
         command: &'a Command,
         attributes: &'a [Attribute],
     ) -> Option<Audited<'a>> {
-        let definitions = self.gates.definitions;
-        let category_of = |id| definitions.category(id).map(|stored| &stored.category);
         Some(match command {
             Command::PutEvent { .. }
             | Command::DeleteEvent { .. }
             | Command::ReleaseEvent { .. } => self.audit_event(command, attributes)?,
             Command::PutCategory { category, .. } => {
-                let change = Change::Category(category_of(&category.id), Some(category));
-                (Action::PutCategory, category.id.clone(), change)
+                self.audit_category(&category.id, Some(category))
             }
-            Command::DeleteCategory { category, .. } => {
-                let change = Change::Category(category_of(category), None);
-                (Action::DeleteCategory, category.clone(), change)
-            }
+            Command::DeleteCategory { category, .. } => self.audit_category(category, None),
             Command::PutQuota { quota, .. } => {
                 self.audit_quota(&quota.name, Some(quota.with_fields_from(attributes)))
             }
@@ -355,6 +350,12 @@ impl<'a> Auditor<'a> {
             | Command::Step(_)
             | legacy_command!() => return None,
         })
+    }
+
+    fn audit_category(self, id: &str, new: Option<&'a Category>) -> Audited<'a> {
+        let old = self.gates.definitions.category(id).map(|it| &it.category);
+        let action = new.map_or(Action::DeleteCategory, |_| Action::PutCategory);
+        (action, id.into(), Change::Category(old, new))
     }
 
     fn audit_worker(

@@ -6,7 +6,6 @@ use super::job_spec;
 use super::named_quotas::limit_lists;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Event, Holder, Override};
-use fermata_pool::outcome::Reason;
 
 impl Model {
     /// A quota's pool stands for all its windows.
