@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The format to which a leader raises an older state without hearing from every member.
-const FORMAT_SERVED_MIN: u64 = 7;
+const FORMAT_SERVED_MIN: u64 = 8;
 /// The time between the recording and the start, on the nodes' clocks.
 const DOWNTIME_S: i64 = 30;
 /// The event of the last entry in the longest log, which no other node has.
@@ -198,4 +198,5 @@ recordings! {
     release_0_6: "0.6.0",
     release_0_7: "0.7.0",
     release_0_7_held: "0.7.0-held",
+    release_0_8: "0.8.0",
 }
