@@ -20,7 +20,7 @@ from .servers import Cluster, Redis, data_directory
 from .sides import Side
 
 CLIENTS = Path(__file__).resolve().parents[3] / "clients"
-RELEASED = CLIENTS / "tests/released/0.7.0"
+RELEASED = CLIENTS / "tests/released/0.8.0"
 QUIET_WINDOW_S = 0.04
 # Well above what heartbeats use, and well below a snapshot.
 QUIET_CORES_MAX = 0.25
@@ -63,8 +63,6 @@ def compare(row: Row, options: argparse.Namespace, released: dict[str, str]) -> 
     peers = () if options.no_peers else row.peers
     with ExitStack() as stack:
         builds = {"old": (options.old, released), "new": (options.new, current_clients())}
-        if row.is_new:
-            del builds["old"]
         sides = {
             f"{build}-{nodes}": Side(stack, row.system, Cluster(stack, binary, nodes), clients)
             for nodes in options.nodes
@@ -78,7 +76,7 @@ def compare(row: Row, options: argparse.Namespace, released: dict[str, str]) -> 
         if not all(cluster.is_led_by_first_node() for cluster in clusters):
             raise Failure("a cluster elected another leader; the machine may be too busy")
     for nodes in options.nodes:
-        old, new = samples.get(f"old-{nodes}", []), samples[f"new-{nodes}"]
+        old, new = samples[f"old-{nodes}"], samples[f"new-{nodes}"]
         print(table.line(row, nodes, old, new, {peer: samples[peer] for peer in peers}), flush=True)
 
 

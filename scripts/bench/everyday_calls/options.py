@@ -9,7 +9,7 @@ from .rows import ROWS, matching
 
 ROW_LIST = "\n".join(f"  {name:18}{row.title}" for name, row in ROWS.items())
 DESCRIPTION = f"""\
-Compares NEW with release 0.7.0 (OLD) and with the peers, and prints a Markdown table. Build both binaries
+Compares NEW with release 0.8.0 (OLD) and with the peers, and prints a Markdown table. Build both binaries
 with the same profile. A default run takes about 15 minutes on two idle cores, plus a few minutes a round
 for the children rows. The exit code is 1 if a measurement fails, and does not depend on whether the targets
 are met.
@@ -37,7 +37,7 @@ Method:
     the server has the last result. Their turns last 3 s, so that they include snapshots. The clusters have params_bytes_max raised to 64 KiB.
   - A chain is a workflow with "run: cluster", a Celery chain or a BullMQ flow. The caller submits one and
     waits for it, and a worker runs the steps.
-  - In the children rows, which OLD lacks, a turn is one workflow whose first step spawns, one Celery chord
+  - In the children rows, a turn is one workflow whose first step spawns, one Celery chord
     or one BullMQ flow. A worker runs 100 children at once, and the summary reads all their results. The time
     runs until the caller has the result. They warm up with 2,000 children.
 
@@ -79,7 +79,7 @@ def parse() -> argparse.Namespace:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     add = parser.add_argument
-    add("old", metavar="OLD", type=executable, help="the binary of 0.7.0")
+    add("old", metavar="OLD", type=executable, help="the binary of 0.8.0")
     add("new", metavar="NEW", type=executable, help="the binary to compare with it")
     add("rows", metavar="ROW", type=row_names, nargs="*", default=[], help="default: all")
     add("--rounds", type=int, choices=range(1, 41), default=5, metavar="1..40", help="default: 5")

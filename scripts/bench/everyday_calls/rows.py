@@ -11,31 +11,29 @@ from .measurements import Sample
 from .sides import Side
 
 Measurement = Callable[[Side], Iterator[Sample]]
+# Allows for the noise of a run.
+NO_SLOWER = "≥ 0.95"
 
 
 class Row(NamedTuple):
     title: str
     measure: Measurement
     target: str = ""
-    """On three nodes, and for the ratio to 0.7.0 unless the row is new."""
+    """On three nodes, and for the ratio to 0.8.0 unless it names something else."""
     system: str = ""
     peers: tuple[str, ...] = ()
-    is_new: bool = False
-    """Whether 0.7.0 lacks the feature."""
 
 
 def in_both_languages(
     name: str,
     title: str,
     measure: Measurement,
-    target: str,
     python_peers: tuple[str, ...] = ("celery", "dramatiq"),
     node_peer: str = "bullmq",
-    node_target: str = "",
 ) -> dict[str, Row]:
     return {
-        f"python-{name}": Row(f"Python: {title}", measure, target, "python", python_peers),
-        f"node-{name}": Row(f"Node.js: {title}", measure, node_target or target, "node", (node_peer,)),
+        f"python-{name}": Row(f"Python: {title}", measure, NO_SLOWER, "python", python_peers),
+        f"node-{name}": Row(f"Node.js: {title}", measure, NO_SLOWER, "node", (node_peer,)),
     }
 
 
@@ -48,30 +46,26 @@ FAN_OUT = f"{measurements.CHILDREN:,} empty children and a summary"
 GROWTH = f"Node.js: time per child of {measurements.MANY_CHILDREN:,}, relative to {measurements.FEW_CHILDREN:,}"
 
 ROWS = {
-    **in_both_languages("submit", "`submit` in a plain loop", submit, "≥ 2"),
-    **in_both_languages(
-        "chain", f"steps in a chain of {measurements.CHAIN_STEPS}", measurements.chain, "≥ 2", ("celery",)
-    ),
-    **in_both_languages("wait", "submit and wait, back to back", measurements.submit_and_wait, "≥ 1.6", ("celery",)),
-    **in_both_languages("empty", "empty jobs, ten at once", empty, "≥ 1.5", node_target="≥ 2"),
-    **in_both_languages("10ms", "handlers of 10 ms, ten at once", sleeping, "≥ 1.15"),
-    **in_both_languages("50kb", "params of 50 KB, submitted and run", measurements.large_params, "≥ 1.5"),
-    "python-children": Row(
-        f"Python: {FAN_OUT}", measurements.children, "≥ 4 to Celery", "python", ("celery",), is_new=True
-    ),
-    "node-children": Row(
-        f"Node.js: {FAN_OUT}", measurements.children, "≥ 0.67 to BullMQ", "node", ("bullmq",), is_new=True
-    ),
-    "children-growth": Row(GROWTH, measurements.children_growth, "≤ 1.5", "node", is_new=True),
-    "cancel": Row("`job cancel` of 1,000 IDs", partial(measurements.by_id, command="cancel"), "≥ 10"),
-    "rerun": Row("`job rerun` of 1,000 IDs", partial(measurements.by_id, command="rerun"), "≥ 10"),
-    "idle-cpu": Row("Idle nodes, % of a core", measurements.idle_cpu, "≤ 0.5"),
+    **in_both_languages("submit", "`submit` in a plain loop", submit),
+    **in_both_languages("chain", f"steps in a chain of {measurements.CHAIN_STEPS}", measurements.chain, ("celery",)),
+    **in_both_languages("wait", "submit and wait, back to back", measurements.submit_and_wait, ("celery",)),
+    **in_both_languages("empty", "empty jobs, ten at once", empty),
+    **in_both_languages("10ms", "handlers of 10 ms, ten at once", sleeping),
+    **in_both_languages("50kb", "params of 50 KB, submitted and run", measurements.large_params),
+    "python-children": Row(f"Python: {FAN_OUT}", measurements.children, "≥ 4 to Celery", "python", ("celery",)),
+    "node-children": Row(f"Node.js: {FAN_OUT}", measurements.children, "≥ 0.67 to BullMQ", "node", ("bullmq",)),
+    "children-growth": Row(GROWTH, measurements.children_growth, "≤ 1.5 as a value", "node"),
+    "cancel": Row("`job cancel` of 1,000 IDs", partial(measurements.by_id, command="cancel"), NO_SLOWER),
+    "rerun": Row("`job rerun` of 1,000 IDs", partial(measurements.by_id, command="rerun"), NO_SLOWER),
+    "idle-cpu": Row("Idle nodes, % of a core", measurements.idle_cpu, "≤ 1.05"),
     "idle-memory": Row("An idle node, resident MiB", measurements.idle_memory),
-    **in_both_languages("take", "takes, one at a time", take, "≥ 1", ("limits",), "rate-limiter-flexible"),
-    "asyncio-take": Row("Python asyncio: takes, one at a time", partial(take, workload="async-take"), "≥ 1", "python"),
-    **in_both_languages("permit", "permits, one at a time", permit, "≥ 1", ("sorted-set",), "redis-semaphore"),
+    **in_both_languages("take", "takes, one at a time", take, ("limits",), "rate-limiter-flexible"),
+    "asyncio-take": Row(
+        "Python asyncio: takes, one at a time", partial(take, workload="async-take"), NO_SLOWER, "python"
+    ),
+    **in_both_languages("permit", "permits, one at a time", permit, ("sorted-set",), "redis-semaphore"),
     "processes-permit": Row(
-        "Python: permits in 16 processes", partial(permit, processes=16), "≥ 1", "python", ("sorted-set",)
+        "Python: permits in 16 processes", partial(permit, processes=16), NO_SLOWER, "python", ("sorted-set",)
     ),
 }
 

@@ -6,7 +6,7 @@ from .measurements import Sample
 from .rows import Row
 
 HEADER = """\
-| Work | Nodes | 0.7.0 | New | Ratio | Target | Peer, and the ratio to it | Caller's CPU, µs a call |
+| Work | Nodes | 0.8.0 | New | Ratio | Target | Peer, and the ratio to it | Caller's CPU, µs a call |
 |---|---|---|---|---|---|---|---|"""
 PEER_TITLES = {"celery": "Celery", "dramatiq": "Dramatiq", "bullmq": "BullMQ"}
 
@@ -25,11 +25,10 @@ def line(row: Row, nodes: int, old: list[Sample], new: list[Sample], peers: dict
     peers = {PEER_TITLES.get(name, name): samples for name, samples in peers.items()}
     cpu = [
         f"{title} {statistics.median(times):,.0f}"
-        for title, samples in ({"0.7.0": old, "new": new} | peers).items()
+        for title, samples in ({"0.8.0": old, "new": new} | peers).items()
         if (times := [sample.caller_cpu_us for sample in samples if sample.caller_cpu_us is not None])
     ]
     against_peers = [f"{title} {median(samples)}: {ratio(new, samples)}" for title, samples in peers.items()]
     target = row.target if nodes == 3 else ""
-    old_median, against_old = (median(old), ratio(new, old)) if old else ("", "")
-    cells = [row.title, str(nodes), old_median, median(new), against_old, target]
+    cells = [row.title, str(nodes), median(old), median(new), ratio(new, old), target]
     return f"| {' | '.join([*cells, '; '.join(against_peers), '; '.join(cpu)])} |"

@@ -61,6 +61,4 @@ else:
         assert len([child.value for child in job.steps["spawn"].children()]) == job.params["children"]
 
     handlers = {"drain": compute if SYSTEM == "computing" else handle_job, "spawn": spawn, "summary": summary}
-    # The client of 0.7.0 rejects `processes`.
-    options = {} if SYSTEM == "python" else {"processes": True}
-    Fermata(URL).worker(handlers, max_jobs=int(sys.argv[1]), **options).run()
+    Fermata(URL).worker(handlers, max_jobs=int(sys.argv[1]), processes=SYSTEM != "python").run()

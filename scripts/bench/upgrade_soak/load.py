@@ -69,8 +69,7 @@ def commands(installed: Installed, program: str) -> dict[str, list[str]]:
 class Caller:
     """Calls through the released client of one language.
 
-    After the upgrade, jobs go through the current client. The cluster would keep those of the
-    released one for 20 hours, because it does not mark their IDs as generated.
+    After the upgrade, jobs go through the current client, so that the run covers both.
     """
 
     def __init__(

@@ -59,7 +59,7 @@ class Schedule:
         self, new_binary: str, resources: Resources, fan_outs: FanOuts, outputs: Outputs
     ) -> None:
         faults = self._faults
-        with self._step("load on 0.7.0"):
+        with self._step("load on 0.8.0"):
             time.sleep(OLD_RELEASE_UNTIL * self._length_s)
         self._upgrade(new_binary)
         for caller in faults.callers:
@@ -101,10 +101,10 @@ class Schedule:
                 cluster.wait_until_healthy()
                 time.sleep(UPGRADE_STEP * self._length_s)
         cluster.client_binary = binary
-        with self._step("raise the format from 7 to 8"):
-            assert cluster.api("GET", "/v1/cluster")["format"] == 7, "the format is not 7"
+        with self._step("raise the format from 8 to 9"):
+            assert cluster.api("GET", "/v1/cluster")["format"] == 8, "the format is not 8"
             cluster.run("cluster upgrade")
-            wait_for(lambda: cluster.api("GET", "/v1/cluster")["format"] == 8, "format 8")
+            wait_for(lambda: cluster.api("GET", "/v1/cluster")["format"] == 9, "format 9")
             time.sleep(UPGRADE_STEP * self._length_s)
         with self._step("upgrade the workers"):
             for name in WORKERS:

@@ -20,7 +20,7 @@ use nodes::NODES;
 use version::Version::{Current, Released};
 
 /// The format of the previous release.
-const FORMAT: u32 = 7;
+const FORMAT: u32 = 8;
 
 #[tokio::main]
 async fn main() {
