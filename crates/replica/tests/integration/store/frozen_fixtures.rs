@@ -14,6 +14,7 @@ const FROZEN: &[(u32, u32)] = &[
     (5, 0xb8f0_4625),
     (6, 0x6dac_cbd6),
     (7, 0xe55b_e1ce),
+    (8, 0xfbe1_022b),
 ];
 
 fn checksum(directory: &Path) -> u32 {

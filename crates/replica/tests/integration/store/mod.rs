@@ -46,6 +46,7 @@ mod release_0_4;
 mod release_0_5;
 mod release_0_6;
 mod release_0_7;
+mod release_0_8;
 mod released_backups;
 mod released_data;
 mod snapshots;

@@ -12,13 +12,14 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 /// Each release that has backups, and its format.
-const RELEASES: [(&str, u32); 6] = [
+const RELEASES: [(&str, u32); 7] = [
     ("0.2.0", 2),
     ("0.3.0", 3),
     ("0.4.0", 4),
     ("0.5.0", 5),
     ("0.6.0", 6),
     ("0.7.0", 7),
+    ("0.8.0", 8),
 ];
 
 fn fixtures() -> PathBuf {
