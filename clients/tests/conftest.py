@@ -77,8 +77,7 @@ def commands(
 def cases(
     request: pytest.FixtureRequest, commands: dict[str, list[str]], cluster: Cluster
 ) -> Iterator[list[Case]]:
-    has_processes = "sync" in commands and not request.config.getoption("--released")
-    if has_processes and getattr(request.module, "WITH_PROCESSES", False):
+    if "sync" in commands and getattr(request.module, "WITH_PROCESSES", False):
         commands = commands | {"processes": [*commands["sync"][:-1], "processes"]}
     cases = [Case(kind, command, cluster) for kind, command in commands.items()]
     with cluster.repaired_afterwards():

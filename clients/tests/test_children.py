@@ -4,8 +4,6 @@ import signal
 from collections import Counter
 from typing import Any
 
-import pytest
-
 from harness.cluster import Cluster
 from harness.handlers import Event, Worker
 from harness.relay import Request
@@ -16,12 +14,6 @@ WITH_PROCESSES = True
 # Unoptimized nodes take about 10 ms of CPU for a job, so one kind of each language has them all.
 CUSTOMERS = {"processes": 2000, "typescript": 2000, "sync": 100, "asyncio": 100}
 THIRD_TIMEOUT_S = 180
-
-
-@pytest.fixture(autouse=True)
-def current_packages(request: pytest.FixtureRequest) -> None:
-    if request.config.getoption("--released"):
-        pytest.skip("the released packages have neither values nor children")
 
 
 class App:

@@ -1,17 +1,9 @@
 """Code changes only the limits that it names, and a lower number takes effect."""
 
-import pytest
-
 from harness.scenario import Case, Each
 from harness.wait import wait_for
 
 BUDGET = {"unit": "tokens", "count": 1000, "period": "month"}
-
-
-@pytest.fixture(autouse=True)
-def current_packages(request):
-    if request.config.getoption("--released") == "0.7.0":
-        pytest.skip("packages before 0.8.0 only create and replace quotas")
 
 
 def admin_driver(case: Case):

@@ -11,14 +11,12 @@ from harness.wait import wait_for
 from test_children import App
 
 # A new cluster starts on the newest format, so the node is restored from the release's backup.
-BACKUP = CLIENTS.parent / "crates/replica/tests/fixtures/backups/0.7.0.backup"
-FORMAT = 7
+BACKUP = CLIENTS.parent / "crates/replica/tests/fixtures/backups/0.8.0.backup"
+FORMAT = 8
 
 
 @pytest.fixture(scope="module")
-def cluster(request, tmp_path_factory):
-    if request.config.getoption("--released"):
-        pytest.skip("the released packages have no feature of the next format")
+def cluster(tmp_path_factory):
     cluster = Cluster(str(find_binary()), tmp_path_factory.mktemp("held"))
     try:
         cluster.start_held(BACKUP)
@@ -41,10 +39,8 @@ def test_declared_quota_grants_takes_permits_and_charges(each: Each, cluster):
         admin.call("charge", quota=quota, cost={"tokens": 16})
         assert cluster.used(quota)["tokens"] == 31
 
-        # This format records no declarations, so a lower number only warns.
         admin.call("declare", quota=quota, rate="tokens=31/1h")
-        assert admin.call("try_take", quota=quota, cost={"tokens": 1})["ok"]
-        wait_for(lambda: "the stored value applies" in admin.log(), "the warning")
+        assert not admin.call("try_take", quota=quota, cost={"tokens": 1})["ok"]
 
 
 def test_permit_and_take_wait_for_their_turn(each: Each, cluster):
@@ -102,20 +98,18 @@ def test_work_in_a_handler_has_its_jobs_tenant(each: Each, cluster):
         wait_for(lambda: ledger(case, quota) == {"acme": 40, None: 5}, "the tenant's bill")
 
 
-def test_value_is_dropped_and_spawn_fails_with_the_cause(each: Each):
+def test_handler_returns_a_value_and_spawns(each: Each):
     @each
     def _(case: Case):
-        app = App(case, "act", limits=[{"type": "queue", "amount": 10}])
+        app = App(case, "act")
         app.worker()
         act = app.events["act"]
-        job = act.wait_for(act.submit({"value": 1}))
-        assert job["result"] == "succeeded" and "value" not in job
-        job = act.wait_for(act.submit({"spawn": [app.child()]}))
-        assert job["result"] == "failed" and f"format {FORMAT + 1}" in job["error"]
+        job = act.wait_for(act.submit({"value": 1, "spawn": [app.child()]}))
+        assert (job["result"], job["value"]) == ("succeeded", 1)
+        assert job["child_counts"]["succeeded"] == 1
 
 
-def test_feature_of_the_next_format_fails_with_the_cause(cluster):
-    cluster.api("PUT", "/v1/events/held", {})
-    result = cluster.cli("event", "release", "held")
-    assert result.returncode != 0
-    assert f"needs format {FORMAT + 1}" in result.stderr and "--hold-format" in result.stderr
+def test_status_names_the_holding_node(cluster):
+    result = cluster.cli("cluster", "status")
+    assert result.returncode == 0, result.stderr
+    assert "--hold-format" in result.stdout + result.stderr

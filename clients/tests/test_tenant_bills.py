@@ -5,8 +5,6 @@ import random
 import subprocess
 from collections import Counter
 
-import pytest
-
 from harness.driver import client_environment
 from harness.handlers import Event, new_key
 from harness.scenario import SHORT_LEASE_S, Case, Each
@@ -24,12 +22,6 @@ eval "$(echo "$FERMATA_PARAMS" | jq -r '.step | @sh "id=\\(.id) half=\\(.tokens 
   "$1" quota charge "$2" --cost "tokens=$half" &&
   echo "{\\"made\\": \\"$id\\"}" >> "$3"
 """
-
-
-@pytest.fixture(autouse=True)
-def current_packages(request):
-    if request.config.getoption("--released") == "0.7.0":
-        pytest.skip("packages before 0.8.0 neither confirm permits nor inherit every tenant")
 
 
 def succeed(event: Event, steps: list[Step], **fields) -> None:

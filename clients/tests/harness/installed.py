@@ -12,7 +12,7 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parent.parent
 CLIENTS = TESTS.parent
 RELEASED = TESTS / "released"
-RELEASES = ["0.7.0"]
+RELEASES = ["0.8.0"]
 
 PIP = [sys.executable, "-m", "pip"]
 NPM_INSTALL = ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund"]
