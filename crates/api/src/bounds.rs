@@ -31,7 +31,7 @@ pub const VALUE_BYTES_MAX: usize = 64 * 1024;
 pub const CHILDREN_MAX: usize = 100_000;
 /// Maximum bytes of a description (S11).
 pub const DESCRIPTION_BYTES_MAX: usize = 4 * 1024;
-/// The same if the code is not 0, once the cluster's upgrade is complete.
+/// The same if the code is not 0.
 pub const FAILED_DESCRIPTION_BYTES_MAX: usize = 16 * 1024;
 /// How much of a running attempt's output is kept for its readers.
 pub const LIVE_OUTPUT_BYTES_MAX: usize = 256 * 1024;

@@ -32,7 +32,7 @@ impl Client {
     }
 
     /// Like [`Client::save_event`], but ignores `enabled`: a stored event keeps its value, and a new
-    /// one is enabled. Nodes before 0.8.0 enable the event.
+    /// one is enabled.
     ///
     /// # Errors
     /// As [`Client::save_event`].
@@ -56,7 +56,7 @@ impl Client {
     /// starts (S218). Needs the admin role.
     ///
     /// # Errors
-    /// Codes include `event_missing`, and `membership_conflict` until the cluster's upgrade is complete.
+    /// Codes include `event_missing`.
     pub async fn release_event(&self, id: &str) -> Result<(), ClientError> {
         let call = ApiRequest::new(Method::POST, routes::path(routes::EVENT_RELEASE, id));
         self.send(&call).await?.accepted()

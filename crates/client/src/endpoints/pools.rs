@@ -2,7 +2,7 @@
 
 use fermata_api::flow::{PoolSort, PoolsQuery};
 use fermata_api::pools::{Override, OverrideChange, OverrideView, Pool, Window};
-use fermata_api::query::{Page, PageQuery, ResetQuery};
+use fermata_api::query::{Page, PageQuery};
 use fermata_api::routes;
 use fermata_api::stats::{Statistics, StatsView};
 use http::Method;
@@ -73,16 +73,12 @@ impl Client {
         self.send(&call).await?.accepted()
     }
 
-    /// Like [`Client::reset_windows`], but also tells nodes before 0.8.0 to keep those rates.
+    /// The same as [`Client::reset_windows`], which also keeps budgets.
     ///
     /// # Errors
     /// As [`Client::reset_window`].
     pub async fn reset_windows_keeping_budgets(&self) -> Result<(), ClientError> {
-        let mut query = ResetQuery::default();
-        query.keep_budgets = Some(true);
-        let target = format!("{}{}", routes::WINDOWS, super::query_string(&query)?);
-        let call = ApiRequest::new(Method::DELETE, target).once_only();
-        self.send(&call).await?.accepted()
+        self.reset_windows().await
     }
 
     /// Returns a page of overrides, by id.

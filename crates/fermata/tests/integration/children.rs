@@ -340,33 +340,6 @@ fn exec_sends_a_value_and_refuses_children() {
 }
 
 #[test]
-fn previous_format_ignores_values_and_fails_parents() {
-    let key = "0123456789abcdef0123456789abcdef";
-    let cluster = Cluster::held(key);
-    let key = format!("--api-key-file {}", cluster.file("key", key));
-    ok(&cluster, &format!("event set fresh {key}"), "");
-    let script = r#""$0" report --value 1
-        test $FERMATA_JOB = plain || echo '{"event": "fresh"}' | "$0" report --spawn -"#;
-    let mut command = cluster.client();
-    command
-        .args(words(&format!("worker --event fresh {key} --")))
-        .args(["sh", "-c", script, FERMATA]);
-    let _worker = Process::start(&mut command, cluster.path("worker.log"));
-    let submit = |id| {
-        cluster.run_line(&format!(
-            "job submit fresh --id {id} --wait end --timeout 30 {key}"
-        ))
-    };
-    submit("plain").assert_exit(0, "code 0");
-    submit("parent").assert_exit(1, "code 1");
-    ok(
-        &cluster,
-        &format!("job show parent {key}"),
-        "cannot spawn children",
-    );
-}
-
-#[test]
 fn upload_outlasts_an_outage() {
     let cluster = nightly_cluster();
     let script = r#"test $FERMATA_EVENT = sync && exit

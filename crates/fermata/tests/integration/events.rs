@@ -139,11 +139,6 @@ fn set_adds_a_queue_only_where_jobs_would_be_aborted() {
         "event set own --quota none",
         "queue: none -> 10000",
     );
-
-    let key = "0123456789abcdef0123456789abcdef";
-    let held = Cluster::held(key);
-    let line = format!("event set e --api-key-file {}", held.file("key", key));
-    ok(&held, &line, "queue: 10000");
 }
 
 #[test]

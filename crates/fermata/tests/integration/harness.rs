@@ -310,7 +310,7 @@ impl Cluster {
     pub(crate) fn held(key: &str) -> Self {
         const BACKUP: &str = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../replica/tests/fixtures/backups/0.7.0.backup"
+            "/../replica/tests/fixtures/backups/0.8.0.backup"
         );
         let directory = TempDir::new().expect("a directory");
         let data = directory.path().join("node-1");

@@ -29,6 +29,7 @@ mod failed_jobs;
 mod failover;
 mod generated_ids;
 mod harness;
+mod held_format;
 mod help;
 mod import;
 mod import_limits;

@@ -131,7 +131,7 @@ pub(crate) fn check_hold(core: &Core) -> Result<(), ReplicaError> {
     }
     let why = format!(
         "cannot hold format {format}, which this release does not serve: stop all nodes and start them without \
-         --hold-format, or start 0.7.0 and run `fermata cluster upgrade` first"
+         --hold-format, or start 0.8.0 and run `fermata cluster upgrade` first"
     );
     Err(ReplicaError::Invalid { why })
 }
@@ -174,7 +174,7 @@ fn advice(core: &Core, blockers: &[(NodeId, FormatBlocker)]) -> Option<String> {
         format!(
             "this release does not serve the cluster's format {}, and raises it for good once no running \
              node objects, but {}: stop all nodes and start this release on each without --hold-format, or \
-             roll this node back and run `fermata cluster upgrade` on 0.7.0 first",
+             roll this node back and run `fermata cluster upgrade` on 0.8.0 first",
             core.state.summary().format,
             causes.join(" and ")
         )

@@ -29,8 +29,6 @@ pub const APPEND_BYTES_MAX: u32 = 4 << 20;
 pub const SNAPSHOT_PART_BYTES_MAX: u32 = 256 << 10;
 /// Maximum size of a forwarded request, or of a response that is not sent in parts.
 pub const FORWARDED_BYTES_MAX: u32 = 16 << 20;
-/// Set in the number of every forwarded request. Without it, a leader of 0.7.0 sends no response in parts.
-pub(crate) const ACCEPTS_PARTS: u64 = 1 << 63;
 
 /// The connection type. Separate connections avoid head-of-line blocking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]

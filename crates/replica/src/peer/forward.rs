@@ -11,7 +11,7 @@
 
 use super::connection::{Connection, Dialer, PeerError, Writer};
 use crate::format::raft::{NodeId, Vote};
-use crate::format::wire::{ACCEPTS_PARTS, Answer, FORWARDED_BYTES_MAX, Purpose, Request};
+use crate::format::wire::{Answer, FORWARDED_BYTES_MAX, Purpose, Request};
 use crate::model::config::Member;
 use crate::model::request_error::ForwardError;
 use std::collections::BTreeMap;
@@ -153,7 +153,7 @@ impl Forwards {
         let link = Arc::new(Link {
             to: to.clone(),
             pending: Mutex::default(),
-            numbers: AtomicU64::new(ACCEPTS_PARTS),
+            numbers: AtomicU64::new(0),
             silent_since: Mutex::default(),
             closed: AtomicBool::new(false),
         });

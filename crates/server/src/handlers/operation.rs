@@ -13,7 +13,7 @@ use fermata_api::jobs::{AttemptAnswer, CancelOptions, CompletionReport};
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, PermitBatch};
-use fermata_pool::format::{CHOSEN_IDS, FORMAT_SERVED_MIN};
+use fermata_pool::format::FORMAT_SERVED_MIN;
 use fermata_pool::outcome::{JobOutcome, Outcome, Refusal};
 use fermata_pool::quota::Take;
 use futures_util::future::join;
@@ -196,8 +196,7 @@ impl<'a> Runner<'a> {
 
     /// The attribute of a job or charge whose ID came with the request, unless its client generated that (S220).
     pub(super) fn chosen_id(&self) -> Option<Attribute> {
-        (!self.has_generated_ids && self.app.replica.applied_format() >= CHOSEN_IDS)
-            .then_some(Attribute::ChosenId)
+        (!self.has_generated_ids).then_some(Attribute::ChosenId)
     }
 
     /// Runs a request on its own route. `form` applies only to a submission.

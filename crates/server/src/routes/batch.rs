@@ -28,16 +28,15 @@ static POSTS: LazyLock<Vec<&'static Endpoint>> = LazyLock::new(|| {
 });
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![
-        post(routes::BATCH, Executor, handle)
-            .filtered()
-            // No item needs this format, but a leader without it lacks the route.
-            .describe("send_batch", "Send several requests in one", |it| {
-                it.body(&[of::<Requests<'static>>], EXAMPLE)
-                    .ok(&[responses])
-                    .headers(&["Prefer", "traceparent"], &["Preference-Applied"])
-            }),
-    ]
+    vec![post(routes::BATCH, Executor, handle).filtered().describe(
+        "send_batch",
+        "Send several requests in one",
+        |it| {
+            it.body(&[of::<Requests<'static>>], EXAMPLE)
+                .ok(&[responses])
+                .headers(&["Prefer", "traceparent"], &["Preference-Applied"])
+        },
+    )]
 }
 
 /// Also registers the summary, which the untyped bodies do not refer to.

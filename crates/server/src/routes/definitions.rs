@@ -5,7 +5,6 @@ use fermata_api::query::PageQuery;
 use fermata_api::routes;
 use fermata_api::settings::{MemoryBudget, MemoryView, Retention, Settings};
 use fermata_api::tasks::{TasksRequest, TasksResponse};
-use fermata_pool::format::{DEDICATED_EVENTS, TASKS};
 
 use super::route::{Route, delete, get, post, put};
 use crate::handlers::definitions::{categories, events, memory, retention, settings, tasks};
@@ -48,13 +47,11 @@ pub(super) fn event_routes() -> Vec<Route> {
                 "Get the last results of an event",
                 |it| it.ok(&[of::<EventResults>]),
             ),
-        post(routes::EVENT_RELEASE, Admin, events::release)
-            .needs_format(DEDICATED_EVENTS)
-            .describe(
-                "release_event",
-                "Let workers without an event filter run an event's jobs again",
-                |it| it.no_content(),
-            ),
+        post(routes::EVENT_RELEASE, Admin, events::release).describe(
+            "release_event",
+            "Let workers without an event filter run an event's jobs again",
+            |it| it.no_content(),
+        ),
         delete(routes::EVENT, Admin, events::delete)
             .preconditions()
             .describe("delete_event", "Delete an event", |it| {
@@ -69,7 +66,6 @@ pub(super) fn task_routes() -> Vec<Route> {
     vec![
         post(routes::TASKS_DECLARE, Executor, tasks::declare)
             .filtered()
-            .needs_format(TASKS)
             .describe(
                 "declare_tasks",
                 "Create the events that code declares, and apply new, lower limits",
@@ -79,13 +75,15 @@ pub(super) fn task_routes() -> Vec<Route> {
                         .errors(&[404])
                 },
             ),
-        post(routes::TASKS_DEFINE, Admin, tasks::define)
-            .needs_format(TASKS)
-            .describe("define_tasks", "Make events what code declares", |it| {
+        post(routes::TASKS_DEFINE, Admin, tasks::define).describe(
+            "define_tasks",
+            "Make events what code declares",
+            |it| {
                 it.body(&[of::<TasksRequest>], BODY)
                     .ok(&[of::<TasksResponse>])
                     .errors(&[404])
-            }),
+            },
+        ),
     ]
 }
 

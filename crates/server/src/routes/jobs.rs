@@ -13,7 +13,6 @@ use fermata_api::jobs::{
 use fermata_api::live::{JobOutput, OutputQuery};
 use fermata_api::routes;
 use fermata_api::why::{DryRunResponse, Explanation};
-use fermata_pool::format::FAN_OUTS;
 
 use super::route::{Route, get, post};
 use crate::handlers::jobs::{
@@ -125,7 +124,6 @@ pub(super) fn child_routes() -> Vec<Route> {
     vec![
         post(routes::JOB_CHILDREN, Worker, spawn::spawn)
             .filtered()
-            .needs_format(FAN_OUTS)
             .describe("spawn_children", "Add children to a running attempt", |it| {
                 it.body(
                     &[of::<SpawnRequest>],

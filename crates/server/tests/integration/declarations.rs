@@ -78,22 +78,3 @@ async fn definition_changes_only_what_code_has_declared() {
         .await;
     assert_eq!(again["revision"], quota["revision"]);
 }
-
-#[tokio::test]
-async fn plans_and_quotas_of_format_7_keep_their_meaning() {
-    let node = Node::held().await;
-    let mut quota = per_minute(1_000);
-    (quota["per_tenant"], quota["plans"]) = (json!({"max": 2}), json!({"gold": {"none": ["max"]}}));
-    node.call(200, "PUT /v1/quotas/q", quota).await;
-    assert_eq!(send(&node, "declare", 100).await, (1_000, true));
-
-    node.call(200, "POST /v1/cluster/upgrade", json!({})).await;
-    assert_eq!(
-        node.get("/v1/quotas/q").await.json()["lifted"]["gold"],
-        json!(["max"])
-    );
-    for _ in 0..2 {
-        assert_eq!(send(&node, "declare", 100).await, (1_000, true));
-    }
-    assert_eq!(send(&node, "declare", 5).await, (5, false));
-}

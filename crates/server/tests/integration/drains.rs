@@ -214,24 +214,3 @@ async fn job_of_a_worker_that_is_lost_while_draining_is_requeued_on_request() {
         assert_eq!(states(&node).await[0], state, "{drain}");
     }
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn held_cluster_requeues_no_interrupted_job_with_0_retries() {
-    for (retries, expected) in [(0, json!(["complete", 75])), (1, json!(["starting", null]))] {
-        let node = Node::held().await;
-        node.call(200, "PUT /v1/servers/s1", json!({})).await;
-        node.poll(json!({})).await;
-        let limits = json!([{"type": "retry", "amount": retries, "duration": 600}]);
-        node.call(
-            201,
-            "POST /v1/jobs",
-            json!({"id": "active", "limits": limits}),
-        )
-        .await;
-        node.poll(json!({"holds": held(), "started": held()})).await;
-        let end = json!([{"job": "active", "attempt": 1, "code": 0, "requeue": true}]);
-        node.poll(json!({"holds": held(), "completed": end})).await;
-        let job = node.get("/v1/jobs/active").await.json();
-        assert_eq!(json!([job["state"], job["code"]]), expected, "{job}");
-    }
-}

@@ -219,12 +219,3 @@ async fn reader_is_told_that_the_worker_is_offline() {
     })
     .await;
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn worker_is_not_asked_before_the_upgrade_is_complete() {
-    let node = running(Node::held().await).await;
-    read(&node, 1, 0).await;
-    assert!(node.poll(json!({"holds": held(1)})).await["follow"].is_null());
-    let failure = json!({"incarnation": 1, "completed": [{"job": "j", "attempt": 1, "code": 1, "description": "x".repeat(4_097)}]});
-    node.call(400, "POST /v1/servers/s1/poll", failure).await;
-}

@@ -1,6 +1,7 @@
 //! The rollback window, and the values of audit records.
 
 use crate::harness::{self, Node};
+use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::outcome::Outcome;
 use fermata_server::Options;
@@ -8,37 +9,25 @@ use fermata_server::member::{FORMAT_LATEST, Start};
 use http::Method;
 use serde_json::{Value, json};
 
-const RELEASE: &str = "/v1/events/e/release";
 const VALUES: &str = "/v1/audit?values=true";
 const UPGRADE: &str = "/v1/cluster/upgrade";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn held_cluster_rejects_tasks_before_it_stores_any() {
-    let node = Node::held().await;
-    for route in ["POST /v1/tasks/define", "POST /v1/tasks/declare"] {
-        let tasks = json!({"tasks": [{"name": "task", "max": 1}]});
-        node.call(409, route, tasks).await;
-        assert_eq!(node.get("/v1/events/task").await.status, 404);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn held_cluster_upgrades_on_request() {
     let node = Node::held().await;
-    node.call(200, "PUT /v1/events/e", json!({})).await;
-    let rejected = node.post(RELEASE, json!({})).await;
-    assert_eq!(rejected.status, 409);
-    assert_eq!(rejected.header("fermata-format"), Some("7"));
-    assert_eq!(
-        rejected.json()["detail"],
-        "this request needs format 8, but the cluster is on format 7: node 1 runs with \
-         --hold-format; run `fermata cluster upgrade`"
-    );
+    let served = node.put("/v1/events/e", json!({})).await;
+    assert_eq!(served.status, 200);
+    assert_eq!(served.header("fermata-format"), Some("8"));
     let last_log = node.replica.status().last_log;
-    let outcome = node
-        .replica
-        .propose(Command::ReleaseEvent { event: "e".into() })
-        .await;
+    let completed = Command::Completed {
+        job: "j".into(),
+        attempt: 1,
+        code: 0,
+        description: "".into(),
+        from: None,
+    };
+    let of_next_format = completed.with(vec![Attribute::Finished]);
+    let outcome = node.replica.propose(of_next_format).await;
     assert!(matches!(outcome, Ok(Outcome::Refused(_))), "{outcome:?}");
     assert_eq!(node.replica.status().last_log, last_log);
     let warnings = async || node.get("/v1/cluster").await.json()["warnings"].clone();
@@ -46,7 +35,7 @@ async fn held_cluster_upgrades_on_request() {
     let typo = node.post(UPGRADE, json!({"dry_run": true})).await;
     assert_eq!(typo.json()["code"], "unknown_field");
     let view = node.get("/v1/cluster/format").await.json();
-    assert_eq!(view["format"], 7);
+    assert_eq!(view["format"], 8);
     assert_eq!(view["held_back_by"][0]["reason"], "held");
 
     for _ in 0..2 {
@@ -56,7 +45,6 @@ async fn held_cluster_upgrades_on_request() {
             json!({"format": FORMAT_LATEST, "format_max": FORMAT_LATEST, "held_back_by": []})
         );
     }
-    assert_eq!(node.post(RELEASE, json!({})).await.status, 204);
     assert_eq!(warnings().await, json!([]));
 }
 
@@ -69,18 +57,14 @@ async fn a_follower_names_an_old_leader() {
         view["held_back_by"][0]["reason"] == "unsupported"
     })
     .await;
-    for response in [
-        new.post(UPGRADE, json!({})).await,
-        new.post(RELEASE, json!({})).await,
-    ] {
-        assert_eq!(response.status, 409);
-        let detail = response.json()["detail"].to_string();
-        assert!(
-            detail.contains("node 1 runs a binary that supports only format 7"),
-            "{detail}"
-        );
-    }
-    assert_eq!(old.replica.status().format, 7);
+    let response = new.post(UPGRADE, json!({})).await;
+    assert_eq!(response.status, 409);
+    let detail = response.json()["detail"].to_string();
+    assert!(
+        detail.contains("node 1 runs a binary that supports only format 8"),
+        "{detail}"
+    );
+    assert_eq!(old.replica.status().format, 8);
 }
 
 fn full_event() -> Value {

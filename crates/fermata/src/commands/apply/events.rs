@@ -13,14 +13,6 @@ use crate::config::definitions::{Definition, Entry};
 use crate::output::logging::warn;
 use crate::output::printer::Format;
 
-/// The first format in which jobs without a `job` limit wait, and steps may count in their event's pool.
-pub(crate) const SAFE_DEFAULTS_FORMAT: u32 = 8;
-
-/// Removes what an older cluster does not accept but does anyway: each of its workflows has node pools.
-pub(super) fn fit_to_format(event: &mut EventDefinition, state_format: u32) {
-    event.node_pools &= state_format >= SAFE_DEFAULTS_FORMAT;
-}
-
 /// Whether the event's warnings can depend on other events.
 fn may_refer_to_others(event: &EventDefinition) -> bool {
     let texts = [&event.time_zone, &event.notify, &event.owner, &event.tenant];
@@ -74,19 +66,17 @@ pub(super) fn check_steps(
 pub(crate) struct EventWriter<'a> {
     client: &'a Client,
     format: Format,
-    state_format: u32,
     /// The events whose warnings a later write may settle, as by creating their `notify` target.
     deferred: RefCell<Vec<String>>,
 }
 
 impl<'a> EventWriter<'a> {
-    pub(crate) async fn new(client: &'a Client, format: Format) -> Result<Self, ClientError> {
-        Ok(Self {
+    pub(crate) fn new(client: &'a Client, format: Format) -> Self {
+        Self {
             client,
             format,
-            state_format: client.cluster_format().await?.format,
             deferred: RefCell::default(),
-        })
+        }
     }
 
     pub(crate) async fn replace(
@@ -95,7 +85,6 @@ impl<'a> EventWriter<'a> {
         mut event: EventDefinition,
         keeps_enabled: bool,
     ) -> Result<EventDefinition, ClientError> {
-        fit_to_format(&mut event, self.state_format);
         // The cluster keeps some omitted fields unless they are null.
         event.remove_absent_fields();
         let stored = if keeps_enabled {

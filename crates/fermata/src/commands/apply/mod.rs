@@ -19,7 +19,7 @@ use serde::Serialize;
 use self::plan::Change;
 use self::warnings::{Warnings, warn_about_reassignments};
 
-pub(super) use self::events::{EventWriter, SAFE_DEFAULTS_FORMAT};
+pub(super) use self::events::EventWriter;
 pub(super) use self::plan::{Outcome, found};
 pub(super) use self::stored::{KnownTargets, warn_about};
 pub(super) use self::write::{WRITES_MAX, progress};

@@ -8,7 +8,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_client::{Client, ClientError};
 use serde::Serialize;
 
-use super::events::{check_steps, fit_to_format, workflows_among_steps};
+use super::events::{check_steps, workflows_among_steps};
 use super::stored::Stored;
 use crate::config::definitions::{Definition, Entry, Kind, all_valid};
 use crate::error::CommandError;
@@ -71,7 +71,6 @@ pub(super) async fn plan(
     let workflows = workflows_among_steps(client, &entries).await?;
     let (mut categories, mut params_bytes_max) = (stored.categories, stored.params_bytes_max);
     let mut quotas = stored.quotas;
-    let state_format = client.cluster_format().await?.format;
     let changes = entries.into_iter().map(|entry| {
         let Entry {
             mut definition,
@@ -94,11 +93,11 @@ pub(super) async fn plan(
             new.keep_omitted(old, |field| origin.omits(field));
         }
         let keeps_enabled = origin.omits("enabled");
-        if let Definition::Event(event) = &mut definition {
-            fit_to_format(event, state_format);
-            if keeps_enabled && let Some(Definition::Event(old)) = &old {
-                event.enabled = old.enabled;
-            }
+        if keeps_enabled
+            && let (Definition::Event(event), Some(Definition::Event(old))) =
+                (&mut definition, &old)
+        {
+            event.enabled = old.enabled;
         }
         let change = stored
             .parents

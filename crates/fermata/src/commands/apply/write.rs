@@ -39,7 +39,7 @@ pub(super) async fn write_all(
     printer: Printer,
     mut on_done: impl FnMut(&Change),
 ) -> Result<(), CommandError> {
-    let events = &EventWriter::new(client, printer.format).await?;
+    let events = &EventWriter::new(client, printer.format);
     let has_failed = &Cell::new(false);
     let (mut done, mut errors) = (0, Vec::new());
     for group in

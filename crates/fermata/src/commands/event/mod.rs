@@ -154,7 +154,7 @@ async fn apply(client: &Client, files: &[PathBuf], printer: Printer) -> Result<(
         ));
     }
     warn_about(client, &entries, printer.format).await?;
-    let writer = &EventWriter::new(client, printer.format).await?;
+    let writer = &EventWriter::new(client, printer.format);
     // Of several events with one id, the last must win.
     let ids: BTreeSet<_> = events.iter().map(|(id, ..)| id).collect();
     let writes_max = if ids.len() == events.len() {

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::schedule;
 use crate::commands::apply::KnownTargets;
-use crate::commands::apply::{Outcome, SAFE_DEFAULTS_FORMAT, found};
+use crate::commands::apply::{Outcome, found};
 use crate::config::arguments::{Clearable, id, key, number, or_none, priority};
 use crate::config::definitions::read_params;
 use crate::config::duration::seconds;
@@ -123,12 +123,7 @@ pub(super) async fn run(
     let mut attempt = 1;
     let (old, mut event) = loop {
         let old = found(client.get_event(&args.id).await)?;
-        let mut new = merge(
-            old.as_ref(),
-            args,
-            params.as_ref(),
-            client.last_seen_format(),
-        )?;
+        let mut new = merge(old.as_ref(), args, params.as_ref())?;
         if old.as_ref() == Some(&new) {
             break (old, new);
         }
@@ -180,7 +175,6 @@ fn merge(
     old: Option<&EventDefinition>,
     args: &SetArgs,
     params: Option<&Params>,
-    state_format: Option<u32>,
 ) -> Result<EventDefinition, CommandError> {
     let mut event = old.map_or_else(|| EventDefinition::new(&args.id), Clone::clone);
     if let Some(Clearable(quota)) = &args.quota {
@@ -200,12 +194,10 @@ fn merge(
     if let Some(title) = &args.title {
         event.title = Some(title.clone()).filter(|it| !it.is_empty() && it != "none");
     }
-    // A `job` limit that takes over from a quota aborts the jobs that would have waited. An older cluster
-    // aborts them even without one.
+    // A `job` limit that takes over from a quota aborts the jobs that would have waited.
     let has_job_limit =
         (event.limits.iter()).any(|it| matches!(it, Limit::Job(job) if job.enabled));
-    let aborts_without_queue = has_job_limit || state_format < Some(SAFE_DEFAULTS_FORMAT);
-    let needs_queue = aborts_without_queue
+    let needs_queue = has_job_limit
         && event.quota.is_none()
         && old.is_none_or(|old| old.quota.is_some())
         && event.category.is_none()

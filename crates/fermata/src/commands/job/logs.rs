@@ -18,7 +18,7 @@ use crate::config::arguments::id;
 use crate::error::CommandError;
 use crate::output::printer::{Format, Printer};
 
-/// How long the first request waits for the worker. One from before 0.8.0 never answers.
+/// How long the first request waits for the worker. A worker may never answer.
 const FIRST_WAIT_MS: u64 = 3_000;
 /// How often a run is read for steps that have got a job.
 const RUN_INTERVAL: Duration = Duration::from_millis(500);

@@ -38,7 +38,7 @@ pub(super) async fn all(
         }
         text
     } else {
-        client.reset_windows_keeping_budgets().await?;
+        client.reset_windows().await?;
         format!("all windows reset{affected}")
     };
     printer.show_next(&response, |_| text)

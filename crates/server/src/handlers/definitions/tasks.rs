@@ -13,7 +13,6 @@ use fermata_api::query::CallQuery;
 use fermata_api::tasks::{TaskChanges, TaskResult, TasksRequest, TasksResponse};
 use fermata_pool::command::Command;
 use fermata_pool::declaration::{Declaration, Declarations, Ownership, Subject};
-use fermata_pool::format::TASKS;
 use futures_util::future::try_join_all;
 use http::StatusCode;
 
@@ -88,8 +87,6 @@ struct Plan {
 
 impl Edit {
     async fn run(&self, body: TasksRequest) -> Result<Response, ApiError> {
-        // The events could be stored on an older format, but their record could not.
-        self.app.require_format(TASKS).await?;
         let mut names = BTreeSet::new();
         let mut tasks = Vec::new();
         for task in body.tasks {

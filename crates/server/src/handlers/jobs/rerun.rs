@@ -146,7 +146,6 @@ pub(crate) async fn step(
     Query(CallQuery { .. }): Query<CallQuery>,
     Json(mut body): Json<RetryRequest>,
 ) -> Result<Response, ApiError> {
-    // A preview proposes nothing, and must not promise what the format cannot do.
     if body.reason.is_none() {
         body.result.get_or_insert(JobResult::Failed);
     }

@@ -101,19 +101,9 @@ impl Edit {
         self.record(&declared).await?;
         let mut quota = read(&self.app, &self.principal.visibility(), &self.name)?;
         let stored = Settings::of(quota.clone().with_lifted_in_plans());
-        let can_declare = self
-            .app
-            .replica
-            .read(ClusterState::features)
-            .records_declarations();
-        let until = if can_declare {
-            ""
-        } else {
-            " until the cluster's upgrade is complete"
-        };
         warnings.extend(declared.iter().filter_map(|setting| {
             let message = format!(
-                "quota {:?} {}; the stored value applies{until}, and define_quota or `fermata quota set` changes it",
+                "quota {:?} {}; the stored value applies, and define_quota or `fermata quota set` changes it",
                 self.name,
                 stored.difference(setting)?
             );
@@ -174,7 +164,7 @@ impl Edit {
         };
         let is_new = |state: &ClusterState| {
             let record = state.declarations(&self.name);
-            state.features().records_declarations() && record.clone().with(&declaration) != record
+            record.clone().with(&declaration) != record
         };
         if self.app.replica.read(is_new) {
             let command = Command::Declare(Box::new(declaration));

@@ -9,8 +9,6 @@ use fermata_api::query::{CallQuery, Page, PageQuery};
 use fermata_api::warnings::{EditWarning, QuotaCheck, QuotaCheckResult};
 use fermata_pool::ClusterState;
 use fermata_pool::command::Command;
-use fermata_pool::format::DECLARED_LIMITS;
-use fermata_pool::named_quota;
 use http::{HeaderMap, StatusCode};
 use tokio::task::yield_now;
 
@@ -56,30 +54,16 @@ pub(super) fn put_command(
     body: Quota,
     if_revision: Option<u64>,
 ) -> Result<(Command, Vec<EditWarning>), ApiError> {
-    let mut quota = named_quotas::stored(body, name)?;
-    let copied = fit_to_format(app, &mut quota);
+    let quota = named_quotas::stored(body, name)?;
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
     let (at, edits) = (app.replica.now(), std::slice::from_ref(&quota));
-    let mut warnings = app
+    let warnings = app
         .replica
         .read(|state| warnings(state, &quota, edits, &NewLimits::new(), at));
-    warnings.extend(copied);
     Ok((
         Command::put_quota(quota, if_revision, calendars, Vec::new()),
         warnings,
     ))
-}
-
-/// Format 7 stores the limits that a plan follows as if they were its own. Returns a warning if there are any.
-fn fit_to_format(app: &AppState, quota: &mut named_quota::Quota) -> Option<EditWarning> {
-    if app.replica.applied_format() >= DECLARED_LIMITS {
-        return None;
-    }
-    let inheritance = std::mem::take(&mut quota.inheritance);
-    let has_copies = inheritance.iter().any(|it| !it.followed.is_empty());
-    let message = "until the cluster's upgrade is complete, a plan gets a copy of the ordinary limits that it \
-                   omits, and does not follow their changes; apply its definition again afterwards";
-    has_copies.then(|| EditWarning::new("not_applied", message.to_owned()))
 }
 
 pub(crate) async fn check(
@@ -95,8 +79,7 @@ pub(crate) async fn check(
         error.problem.field = field.map(|it| it.trim_start_matches("quota.").to_owned());
         error
     })?;
-    let mut quota = named_quotas::stored(body.quota, &name)?;
-    let copied = fit_to_format(&app, &mut quota);
+    let quota = named_quotas::stored(body.quota, &name)?;
     let calendars = app.replica.calendars_for(&quota).map_err(invalid)?;
     let moved = new_limits(&quota, &body.assignments).map_err(invalid)?;
     let mut edits = vec![quota.clone()];
@@ -117,7 +100,6 @@ pub(crate) async fn check(
     result.warnings = app
         .replica
         .read(|state| warnings(state, &quota, &edits, &moved, at));
-    result.warnings.extend(copied);
     Ok(json(StatusCode::OK, &result))
 }
 

@@ -269,7 +269,7 @@ async fn one_invalid_task_is_named_and_nothing_is_stored() {
 }
 
 #[tokio::test]
-async fn worker_lists_over_32_events_once_the_upgrade_is_complete() {
+async fn worker_lists_1024_events() {
     let events = Vec::from_iter((0..1_024).map(|number| format!("task-{number}")));
     let tasks = Vec::from_iter(events.iter().map(|name| json!({"name": name})));
     let node = secured().await;
@@ -279,10 +279,4 @@ async fn worker_lists_over_32_events_once_the_upgrade_is_complete() {
         .expect(200, ROOT, "PUT /v1/servers/w", json!({"events": events}))
         .await;
     assert_eq!(worker["events"].as_array().unwrap().len(), 1_024);
-
-    let held = Node::held().await;
-    held.call(200, "PUT /v1/servers/w", json!({"events": events[..32]}))
-        .await;
-    held.call(409, "PUT /v1/servers/w", json!({"events": events[..33]}))
-        .await;
 }

@@ -2,7 +2,6 @@
 
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::IMMEDIATE_CONFIRMATIONS;
 use fermata_pool::outcome::Outcome;
 use fermata_pool::trace::TraceContext;
 
@@ -21,12 +20,6 @@ impl Runner<'_> {
     pub(super) fn submit_step(&mut self, mut job: NewJob, sender: &[Attribute]) -> Step {
         if job.may_hold_id() {
             job.parts_mut().1.extend(self.chosen_id());
-        }
-        if self.app.replica.applied_format() < IMMEDIATE_CONFIRMATIONS {
-            // The caller copes with a start that is confirmed for it.
-            job.parts_mut()
-                .1
-                .retain(|it| *it != Attribute::OnlyImmediate);
         }
         let replaces = job.has(&Attribute::Replace);
         let joiner = || Box::new(Joiner::new(&job.submission()));
