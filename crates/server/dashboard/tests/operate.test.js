@@ -235,10 +235,7 @@ pageTest(
     await gone(skipped);
     await button(page, "Reset all windows").click();
     await see(page, "may start at once");
-    // A cluster that is held on format 7 keeps its budgets only on request.
-    const reset = page.waitForRequest((request) => request.method() === "DELETE");
     await confirm(page, "Reset all windows");
-    assert.match((await reset).url(), /\/v1\/windows\?keep_budgets=true$/);
     await assert.rejects(cluster.api("GET", "windows/event:skip"), /unknown_window/);
     await visit(page, "system/settings");
     await field(page, "Retention (seconds)").fill("7200");

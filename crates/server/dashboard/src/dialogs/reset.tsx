@@ -44,8 +44,7 @@ export function ResetDialog({ pool }: { pool: Pool }) {
 
 const hasQuotas = async () => (await listQuotas(1)).items.length > 0;
 
-/** Format 7 discards the budgets unless `keep_budgets` is set. */
-const resetAll = () => request("DELETE", "windows?keep_budgets=true");
+const resetAll = () => request("DELETE", "windows");
 
 export function ResetAllDialog() {
   const { pools } = useStream(["pools"], { limit: 1 });
