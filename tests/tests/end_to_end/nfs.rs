@@ -1,4 +1,4 @@
-//! Nodes on a file system with the locks of NFS and no `RENAME_EXCHANGE`, which `nfs.c` emulates.
+//! Nodes on a file system with the locks and renames of NFS, which `nfs.c` emulates.
 
 use std::fs;
 use std::path::Path;
@@ -53,9 +53,9 @@ async fn node_restarts_and_its_directory_can_be_inspected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn compaction_warns_once_and_copies_nothing() {
-    const WARNING: &str = "cannot exchange directories";
-    let (mut cluster, _library) = start_on_nfs().await;
+async fn snapshot_database_shrinks() {
+    const SMALL_BYTES: u64 = 4 << 20;
+    let (cluster, _library) = start_on_nfs().await;
     let api = cluster.api(1);
     let settings = json!({"retention_s": 1, "params_bytes_max": 64 << 10});
     api.must_put("/v1/settings", &settings).await;
@@ -68,23 +68,12 @@ async fn compaction_warns_once_and_copies_nothing() {
     }
     // A backup takes a snapshot, which the cancellation then makes obsolete.
     assert_eq!(api.get("/v1/backup").await.status, 200);
+    let file = cluster.node(1).data.join("state/db");
+    let bytes = || fs::metadata(&file).map(|it| it.len());
+    assert!(bytes().expect("the database") > 3 * SMALL_BYTES);
     api.post("/v1/cancel", &json!({"event": "e"})).await;
-    wait_for("the warning", 2 * DEADLINE, async || {
-        let log = cluster.node(1).process().output();
-        log.contains(WARNING).then_some(())
+    wait_for("a small database", 2 * DEADLINE, async || {
+        bytes().ok().filter(|bytes| *bytes < SMALL_BYTES)
     })
     .await;
-
-    // Each snapshot would start a compaction, and every copy changes the directory's timestamp.
-    let data = cluster.node(1).data.clone();
-    let modified = || fs::metadata(&data).and_then(|it| it.modified());
-    let before = modified().expect("a timestamp");
-    for number in 0..3 {
-        cluster.define_event(&format!("e{number}"), json!({})).await;
-        assert_eq!(api.get("/v1/backup").await.status, 200);
-    }
-    assert_eq!(modified().expect("a timestamp"), before);
-    assert!(!data.join("state.partial").exists());
-    let log = cluster.stop(1).await.output;
-    assert_eq!(log.matches(WARNING).count(), 1, "{log}");
 }

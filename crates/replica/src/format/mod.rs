@@ -10,10 +10,10 @@
 //! | Log id, vote | Write-ahead log | Tag byte | 1 | 1 | Log checksum |
 //! | Payload: blank, entry, membership | Write-ahead log, peers | First two bytes | 1 | 1 | Log or frame checksum |
 //! | Identity | `IDENTITY` file, sled | [`record`] | 1 | 1 | [`record`] |
-//! | Snapshot chunk | sled | [`record`] | 1 | 1 | [`record`], including its key |
+//! | Snapshot chunk | sled, file of a transfer | [`record`] | 1 | 1 | [`record`], including its key |
 //! | Snapshot manifest | sled | [`record`] | 1 | 2 | [`record`] |
-//! | Partial snapshot outline | sled | [`record`] | 1 | 1 | [`record`] |
-//! | Stale directory marker | sled | [`record`] | 1 | 1 | [`record`] |
+//! | Partial snapshot outline | File | [`record`] | 1 | 1 | [`record`] |
+//! | Stale directory marker | File; sled up to 0.8.0 | [`record`] | 1 | 1 | [`record`] |
 //! | Snapshot row | Chunk stream | Format in the header row | 1 | The format | Stream checksum, state digest |
 //! | Backup | File | Byte after the magic | 1 | 1 | Header and stream checksums, state digest |
 //! | Peer frame | Network | First byte | 1 | 1 | Frame checksum |

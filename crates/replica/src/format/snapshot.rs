@@ -13,7 +13,7 @@ use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
 use fermata_pool::snapshot::Row;
 use serde::{Deserialize, Serialize};
 
-/// Maximum chunk size with header. sled would put larger values outside its synced file.
+/// Maximum chunk size with header. sled would put larger values in separate files.
 pub const STORED_CHUNK_BYTES_MAX: usize = 4 << 10;
 /// Stream bytes in every chunk but the last.
 pub const CHUNK_BYTES: usize = STORED_CHUNK_BYTES_MAX - HEADER_BYTES;

@@ -6,7 +6,7 @@ use crate::core::Core;
 use crate::model::error::ReplicaError;
 use crate::store::disk_space::DiskSpace;
 use crate::store::state_machine::Pace;
-use crate::store::{DiskMonitor, SYNC_EVERY_BYTES};
+use crate::store::{DiskMonitor, FINISHING_SYNCS, SYNC_EVERY_BYTES};
 use openraft::async_runtime::WatchReceiver;
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ async fn save_state(core: &Core, monitor: Option<&DiskMonitor>) {
         if space.await.is_some_and(|space| !leaves_room(space)) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let syncs = core.state.next_snapshot().known_bytes / SYNC_EVERY_BYTES as u64;
+        let bytes = core.state.next_snapshot().known_bytes;
+        let syncs = bytes / SYNC_EVERY_BYTES as u64 + FINISHING_SYNCS;
         if core.network.disks.own.sync_time().mul_f64(syncs as f64) > SAVE_TIMEOUT {
             return Err(io::Error::other(
                 "the disk is too slow to finish it in time",

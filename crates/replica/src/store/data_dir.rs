@@ -1,10 +1,10 @@
 //! Locks, validates, creates and opens the data directory.
 
-use super::database::{self, Database};
 use super::durable::{sync, write_durably};
 use super::log::{self, LogStore};
 use super::log_file;
 use super::snapshot::Recovery;
+use super::state_dir::{self, StateDir};
 use super::state_machine::StateMachine;
 use crate::format::raft::NodeId;
 use crate::format::snapshot::Identity;
@@ -159,29 +159,23 @@ impl Store {
         let log = match ours {
             Some(_) => {
                 // First, because opening needs free space.
-                database::discard_copy(&subdirectories.state);
+                state_dir::tidy(&subdirectories.state)?;
                 Some(LogStore::open(&subdirectories.log, &lock)?)
             }
             None => None,
         };
-        let mut database = Database::open(&subdirectories.state)?;
+        let mut state = StateDir::open(&subdirectories.state)?;
         make_private(&subdirectories.state)?;
-        let (identity, log) = match (database.identity()?, ours.zip(log)) {
-            (Some((theirs, finished)), Some((ours, log))) if theirs == ours => {
-                if !finished {
-                    database.set_identity(&ours, true)?;
-                }
-                (ours, log)
-            }
-            (None | Some((_, false)), None) => subdirectories.make(&database, owner, &lock)?,
+        let (identity, log) = match (state.identity()?, ours.zip(log)) {
+            (Some((theirs, _)), Some((ours, log))) if theirs == ours => (ours, log),
+            (None | Some((_, false)), None) => subdirectories.make(&mut state, owner, &lock)?,
             (theirs, ours) => {
                 return Err(subdirectories
                     .mismatch(theirs.map(|(theirs, _)| theirs), ours.map(|(ours, _)| ours)));
             }
         };
-        database.ensure_not_rolled_back()?;
-        let recovered = database.recover()?;
-        let arriving = database.arriving()?;
+        state.ensure_not_rolled_back()?;
+        let mut recovered = state.recover()?;
         let covered = recovered.as_ref().and_then(|found| found.manifest.last);
         if let Some(purged) = log.purged()
             && covered.is_none_or(|last| last.index < purged.index)
@@ -194,7 +188,9 @@ impl Store {
                 ),
             });
         }
-        let machine = StateMachine::new(Recovery::serve(database, lock, arriving)?, recovered)?;
+        let mut snapshots = state.accept(identity, recovered.as_mut())?;
+        let arriving = snapshots.load_arriving()?;
+        let machine = StateMachine::new(Recovery::serve(snapshots, lock, arriving)?, recovered)?;
         Ok(Store {
             identity,
             log,
@@ -226,7 +222,7 @@ impl Subdirectories {
     fn under(directory: &Path) -> Subdirectories {
         Subdirectories {
             log: directory.join(LOG),
-            state: directory.join(database::FOLDER),
+            state: directory.join(state_dir::FOLDER),
         }
     }
 
@@ -251,7 +247,7 @@ impl Subdirectories {
                     wanted,
                 });
             }
-            if !database::exists(&self.state) {
+            if !state_dir::has_database(&self.state) {
                 return Err(ReplicaError::NotWhole {
                     file: self.state.clone(),
                     why: "the log exists, but the snapshots are missing".to_owned(),
@@ -301,11 +297,11 @@ impl Subdirectories {
     /// written last; nothing is acknowledged before it exists.
     fn make(
         &self,
-        database: &Database,
+        state: &mut StateDir,
         owner: Owner,
         lock: &Arc<DirectoryLock>,
     ) -> Result<(Identity, LogStore), ReplicaError> {
-        if database.identity()?.is_none() && self.first_log_file()?.is_some() {
+        if state.identity()?.is_none() && self.first_log_file()?.is_some() {
             return Err(ReplicaError::NotWhole {
                 file: self.log.join(IDENTITY),
                 why: "file is missing, but a log exists".to_owned(),
@@ -316,13 +312,12 @@ impl Subdirectories {
             node: owner.node,
             store: random(),
         };
-        database.set_identity(&identity, false)?;
+        state.initialize(&identity, false)?;
         let log = LogStore::open(&self.log, lock)?;
         write_durably(&self.log, IDENTITY, &identity.to_bytes()?)?;
         if let Some(directory) = self.log.parent() {
             sync(directory)?;
         }
-        database.set_identity(&identity, true)?;
         Ok((identity, log))
     }
 }

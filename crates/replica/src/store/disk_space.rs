@@ -12,9 +12,9 @@ use super::monitor::DiskUsage;
 use super::state_machine::{Shared, SnapshotSize};
 
 /// sled stores a snapshot in about twice its size.
-pub(super) const STORED_FACTOR: u64 = 2;
-/// Free space that snapshots and compaction leave to the log, since a failed append stops the node.
-pub(super) const LOG_RESERVE_BYTES: u64 = 8 << 20;
+const STORED_FACTOR: u64 = 2;
+/// Free space that snapshots leave to the log, since a failed append stops the node.
+const LOG_RESERVE_BYTES: u64 = 8 << 20;
 /// Space for the entries that finish and cancel work, besides half the size of a snapshot.
 const DRAIN_BYTES_MIN: u64 = 8 << 20;
 /// A disk is almost full once its headroom is below this plus the size of a snapshot.
@@ -33,9 +33,9 @@ fn signed(bytes: u64) -> i64 {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSpace {
     pub(crate) available_bytes: u64,
-    /// The space in sled that the next snapshot can reuse.
-    reusable_bytes: u64,
-    /// The space of the last snapshot, which becomes reusable after the next.
+    /// The space that the next snapshot has taken so far.
+    draft_bytes: u64,
+    /// The space of the last snapshot, which the next one frees.
     replaced_bytes: u64,
     snapshot_bytes: u64,
     snapshot_bytes_max: u64,
@@ -44,16 +44,14 @@ pub(crate) struct DiskSpace {
 impl DiskSpace {
     /// `None` if the file system does not report its size.
     pub(crate) fn of(usage: DiskUsage, state: &Shared) -> Option<Self> {
-        let last = state.growth().snapshot_bytes;
-        Self::new(usage, last, state.next_snapshot())
+        Self::new(usage, state.next_snapshot())
     }
 
-    fn new(usage: DiskUsage, last_snapshot_bytes: u64, next: SnapshotSize) -> Option<Self> {
-        let replaced_bytes = last_snapshot_bytes * STORED_FACTOR;
+    fn new(usage: DiskUsage, next: SnapshotSize) -> Option<Self> {
         usage.has_size().then_some(Self {
             available_bytes: usage.available_bytes,
-            reusable_bytes: usage.state_bytes.saturating_sub(replaced_bytes),
-            replaced_bytes,
+            draft_bytes: usage.draft_bytes,
+            replaced_bytes: usage.state_bytes.saturating_sub(usage.draft_bytes),
             snapshot_bytes: next.known_bytes,
             snapshot_bytes_max: next.bytes_max,
         })
@@ -67,20 +65,20 @@ impl DiskSpace {
         }
     }
 
-    /// The same disk after the next snapshot. The first ones take space that sled does not return.
+    /// The same disk after the next snapshot has replaced the last.
     pub(crate) fn after_snapshot(self) -> Self {
-        let stored_bytes = self.snapshot_bytes * STORED_FACTOR;
+        let available_bytes = self.available_bytes + self.replaced_bytes;
         Self {
-            available_bytes: self.available_bytes.saturating_sub(self.needed_bytes()),
-            reusable_bytes: self.reusable_bytes.saturating_sub(stored_bytes) + self.replaced_bytes,
-            replaced_bytes: stored_bytes,
+            available_bytes: available_bytes.saturating_sub(self.needed_bytes()),
+            draft_bytes: 0,
+            replaced_bytes: self.snapshot_bytes * STORED_FACTOR,
             ..self
         }
     }
 
-    /// What the next snapshot takes from the file system.
+    /// What the next snapshot has yet to take from the file system.
     fn needed_bytes(self) -> u64 {
-        (self.snapshot_bytes * STORED_FACTOR).saturating_sub(self.reusable_bytes)
+        (self.snapshot_bytes * STORED_FACTOR).saturating_sub(self.draft_bytes)
     }
 
     /// The free space that a snapshot may need. One that runs out of space stops the node.
@@ -116,12 +114,13 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn usage(available: u64, state: u64) -> DiskUsage {
+    fn usage(available: u64, [last, draft]: [u64; 2]) -> DiskUsage {
         DiskUsage {
             log_bytes: 0,
-            state_bytes: state * MIB,
+            state_bytes: (last + draft) * MIB,
+            draft_bytes: draft * MIB,
             available_bytes: available * MIB,
-            capacity_bytes: (available + state) * MIB,
+            capacity_bytes: (available + last + draft) * MIB,
         }
     }
 
@@ -133,34 +132,34 @@ mod tests {
         }
     }
 
-    fn space(available: u64, state: u64, [last, next]: [u64; 2]) -> DiskSpace {
-        DiskSpace::new(usage(available, state), last * MIB, size(next, next)).unwrap()
+    fn space(available: u64, stored: [u64; 2], next: u64) -> DiskSpace {
+        DiskSpace::new(usage(available, stored), size(next, next)).unwrap()
     }
 
     #[test]
     fn file_system_without_a_size_is_unknown() {
-        assert!(DiskSpace::new(usage(0, 0), 0, size(1, 1)).is_none());
+        assert!(DiskSpace::new(usage(0, [0, 0]), size(1, 1)).is_none());
     }
 
     #[test]
     fn upper_bound_postpones_a_snapshot_and_refuses_no_work() {
-        let space = DiskSpace::new(usage(700, 0), 0, size(20, 420)).unwrap();
+        let space = DiskSpace::new(usage(700, [0, 0]), size(20, 420)).unwrap();
         assert!(!space.is_almost_full() && !space.fits_snapshot());
     }
 
     #[test]
     fn no_snapshot_takes_a_healthy_disk_to_full() {
         for available in 1..1_000 {
-            let healthy = Some(space(available, 0, [0, 100])).filter(|it| !it.is_almost_full());
+            let healthy = Some(space(available, [0, 0], 100)).filter(|it| !it.is_almost_full());
             assert!(healthy.is_none_or(|it| it.after_snapshot().headroom_bytes() > 0));
         }
-        let after = space(600, 0, [0, 100]).after_snapshot().headroom_bytes();
-        assert_eq!(after, space(400, 200, [100, 100]).headroom_bytes());
+        let after = space(600, [0, 0], 100).after_snapshot().headroom_bytes();
+        assert_eq!(after, space(400, [200, 0], 100).headroom_bytes());
     }
 
     #[test]
     fn growing_backlog_warns_then_stops_while_a_snapshot_fits() {
-        let backlog = |size| space(1_000 - size, 0, [0, size]);
+        let backlog = |size| space(1_000 - size, [0, 0], size);
         let first = |is: fn(DiskSpace) -> bool| (0..1_000).find(|size| is(backlog(*size)));
         assert_eq!(first(DiskSpace::is_almost_full), Some(177));
         assert_eq!(first(|it| it.headroom_bytes() <= 0), Some(282));
@@ -169,15 +168,22 @@ mod tests {
 
     #[test]
     fn headroom_stays_the_same_while_a_snapshot_is_written() {
-        let [before, during] = [0, 150].map(|it| space(500 - it, 200 + it, [100, 100]));
+        let [before, during] = [0, 150].map(|it| space(500 - it, [200, it], 100));
         assert_eq!(before.headroom_bytes(), during.headroom_bytes());
+    }
+
+    #[test]
+    fn snapshot_of_the_same_size_leaves_the_headroom() {
+        let before = space(500, [200, 0], 100);
+        let after = before.after_snapshot();
+        assert_eq!(before.headroom_bytes(), after.headroom_bytes());
     }
 
     #[test]
     fn documented_disk_size_raises_no_warning() {
         for size in [1, 100, 2_000] {
-            let (disk, state, log) = (7 * size + 512, 4 * size, 200 + size * 3 / 2);
-            assert!(!space(disk - state - log, state, [size, size]).is_almost_full());
+            let (disk, state, log) = (7 * size + 512, 2 * size, 200 + size * 3 / 2);
+            assert!(!space(disk - state - log, [state, 0], size).is_almost_full());
         }
     }
 }

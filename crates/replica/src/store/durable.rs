@@ -1,15 +1,12 @@
 //! Makes changes to files and directories durable.
 
+use super::files;
 use crate::model::error::ReplicaError;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
 /// Writes a file atomically and durably.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the file is synced before it, the directory after"
-)]
 pub(super) fn write_durably(
     directory: &Path,
     name: &str,
@@ -21,8 +18,7 @@ pub(super) fn write_durably(
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
         .map_err(ReplicaError::io("writing", &partial))?;
-    fs::rename(&partial, &path).map_err(ReplicaError::io("renaming", &partial))?;
-    sync(directory)
+    rename(&partial, &path)
 }
 
 pub(super) fn write_number(directory: &Path, name: &str, number: u64) -> Result<(), ReplicaError> {
@@ -40,4 +36,24 @@ pub(super) fn sync(path: &Path) -> Result<(), ReplicaError> {
     File::open(path)
         .and_then(|file| file.sync_all())
         .map_err(ReplicaError::io("syncing", path))
+}
+
+/// Syncs a file, or a directory and everything in it.
+pub(super) fn sync_tree(path: &Path) -> Result<(), ReplicaError> {
+    if path.is_dir() {
+        for name in files::names(path)? {
+            sync_tree(&path.join(name))?;
+        }
+    }
+    sync(path)
+}
+
+/// Durably renames a file or directory, which must be synced already.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the caller has synced the files, and the directory is synced here"
+)]
+pub(super) fn rename(from: &Path, to: &Path) -> Result<(), ReplicaError> {
+    fs::rename(from, to).map_err(ReplicaError::io("renaming", from))?;
+    sync(&to.with_file_name("."))
 }

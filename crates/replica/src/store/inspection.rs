@@ -1,17 +1,18 @@
 //! Read-only inspection of a stopped node's data directory.
 //!
-//! Opening a store writes to it: the log truncates a torn tail, and sled writes on open and close.
+//! Opening a store writes to it: the log truncates a torn tail, and an older release's database is replaced.
 //! The directory is therefore copied under its lock, and the copy is opened as at startup. Errors
 //! are the same and name the original files; automatic repairs are reported. The state is rebuilt
 //! from the newest valid snapshot and the committed entries, and its invariants are checked.
 //!
-//! Limitations: the copy needs as much space as the original. Entries past the local commit index
-//! are counted but not applied. A node started meanwhile finds its directory locked.
+//! Limitations: the copy needs as much space as the original, and an older release's `state` counts
+//! twice. Entries past the local commit index are counted but not applied. A node started
+//! meanwhile finds its directory locked.
 
 use super::data_dir::{self, Owner, Store};
-use super::database::{self, Database};
-use super::log_file;
+use super::state_dir::{self, StateDir};
 use super::state_machine::StateMachine;
+use super::{files, log_file};
 use crate::format::log::{LogId, MembershipRecord, Vote};
 use crate::format::raft::LogEntry;
 use crate::format::snapshot::{Identity, Manifest};
@@ -34,7 +35,7 @@ pub struct Inspection {
     pub vote: Option<Vote>,
     /// The log.
     pub log: LogFound,
-    /// The snapshots, newest first. Normally one, or two during a build.
+    /// The snapshots, newest first. One, or two if a release up to 0.8.0 was killed during a build.
     pub snapshots: Vec<SnapshotFound>,
     /// The applied membership.
     pub members: MembershipRecord,
@@ -119,7 +120,7 @@ pub async fn inspect<T>(
     }
     let _lock = lock(directory)?;
     data_dir::ensure_not_rebuilding(directory)?;
-    copy(directory, scratch)?;
+    files::copy(directory, scratch)?;
     let found = inspect_copy(directory, scratch, query).await;
     found.map_err(|error| of_original(error, directory, scratch))
 }
@@ -130,12 +131,12 @@ async fn inspect_copy<T>(
     query: impl FnOnce(&ClusterState) -> T,
 ) -> Result<(Inspection, T), ReplicaError> {
     let files = log_files(scratch)?;
-    let state = scratch.join(database::FOLDER);
+    let state = scratch.join(state_dir::FOLDER);
     let Some(identity) = Store::identity(scratch)? else {
         return Err(without_identity(directory, scratch, files.is_empty())?);
     };
-    let (snapshots, mut flaw) = match database::exists(&state) {
-        true => snapshots(&Database::open(&state)?)?,
+    let (snapshots, mut flaw) = match state_dir::has_database(&state) {
+        true => snapshots(&StateDir::open(&state)?)?,
         // `Store::open` reports the missing database.
         false => (Vec::new(), None),
     };
@@ -197,29 +198,6 @@ fn lock(directory: &Path) -> Result<Option<File>, ReplicaError> {
     Ok(Some(file))
 }
 
-pub(super) fn copy(from: &Path, to: &Path) -> Result<(), ReplicaError> {
-    fs::create_dir_all(to).map_err(ReplicaError::io("creating", to))?;
-    let entries = fs::read_dir(from).map_err(ReplicaError::io("reading", from))?;
-    for entry in entries {
-        let path = entry.map_err(ReplicaError::io("reading", from))?.path();
-        let target = to.join(path.file_name().unwrap_or_default());
-        if path.is_dir() {
-            copy(&path, &target)?;
-        } else {
-            copy_file(&path, &target)?;
-        }
-    }
-    Ok(())
-}
-
-/// Copies contents without permissions, so that the copy of a read-only directory is writable.
-fn copy_file(from: &Path, to: &Path) -> Result<(), ReplicaError> {
-    let mut original = File::open(from).map_err(ReplicaError::io("reading", from))?;
-    let mut copy = File::create(to).map_err(ReplicaError::io("creating", to))?;
-    io::copy(&mut original, &mut copy).map_err(ReplicaError::io("copying", from))?;
-    Ok(())
-}
-
 /// The log's files, with their lengths.
 fn log_files(directory: &Path) -> Result<BTreeMap<PathBuf, u64>, ReplicaError> {
     let directory = directory.join(data_dir::LOG);
@@ -255,9 +233,9 @@ fn without_identity(
     scratch: &Path,
     has_no_log: bool,
 ) -> Result<ReplicaError, ReplicaError> {
-    let state = scratch.join(database::FOLDER);
-    let is_unfinished = match database::exists(&state) {
-        true => !matches!(Database::open(&state)?.identity()?, Some((_, true))),
+    let state = scratch.join(state_dir::FOLDER);
+    let is_unfinished = match state_dir::has_database(&state) {
+        true => !matches!(StateDir::open(&state)?.identity()?, Some((_, true))),
         false => has_no_log,
     };
     if is_unfinished {
@@ -273,11 +251,9 @@ fn without_identity(
 }
 
 /// Returns the valid snapshots, newest first, and the error of an invalid one.
-fn snapshots(
-    database: &Database,
-) -> Result<(Vec<SnapshotFound>, Option<ReplicaError>), ReplicaError> {
+fn snapshots(state: &StateDir) -> Result<(Vec<SnapshotFound>, Option<ReplicaError>), ReplicaError> {
     let (mut found, mut flaw) = (Vec::new(), None);
-    for snapshot in database.verified()? {
+    for snapshot in state.verified()? {
         match snapshot {
             Ok(Manifest {
                 last, rows, bytes, ..

@@ -8,13 +8,12 @@
 //! DIR/log/catching-up exists from a repair until the node has caught up
 //! DIR/log/repairs     the number of repairs, for a metric
 //! DIR/log/last-backup the time of the last backup, for a metric
-//! DIR/state/          sled: a copy of the identity, complete and partial snapshots
-//! DIR/state.partial/  exists only while `state` is being compacted
+//! DIR/state/          sled: a copy of the identity, and the newest snapshot; see `state_dir`
 //! DIR/damaged-*/      log files that a recovery could not read
 //! ```
 //!
 //! **Durable before acknowledged** is enforced in two places: `log` syncs votes and appends, and
-//! `database` syncs a snapshot's chunks and then its manifest.
+//! `state_dir` syncs a snapshot's whole database before it replaces the previous one.
 //!
 //! A purged log needs its snapshot, and a node that lost its log could vote twice. Both therefore
 //! carry the same random id, and a directory is rejected if either is missing or mismatched.
@@ -31,6 +30,7 @@ pub(crate) mod data_dir;
 mod database;
 pub(crate) mod disk_space;
 mod durable;
+mod files;
 mod group_sync;
 mod inspection;
 mod log_repair;
@@ -38,6 +38,7 @@ mod monitor;
 mod partial_snapshot;
 pub(crate) mod rebuild;
 mod restore;
+mod state_dir;
 pub(crate) mod sync_tracker;
 mod write_behind;
 
@@ -47,6 +48,7 @@ pub use inspection::{Inspection, LogFound, SnapshotFound, StateFound, inspect};
 pub use log::LogStore;
 pub use monitor::{DiskMonitor, DiskUsage};
 pub use snapshot::{Generations, Recovery, SnapshotReader, SnapshotWriter};
+pub(crate) use state_dir::FINISHING_SYNCS;
 pub use sync_tracker::{PendingSync, SyncTracker};
 
 use self::state_machine::StateMachine;

@@ -2,6 +2,7 @@
 
 use super::durable::{read_number, write_number};
 use super::log_repair::REPAIRS;
+use super::state_dir;
 use crate::model::error::ReplicaError;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -30,8 +31,10 @@ pub struct DiskMonitor {
 pub struct DiskUsage {
     /// Space allocated to the write-ahead log.
     pub log_bytes: u64,
-    /// Space allocated to the snapshot database.
+    /// Space allocated to snapshots.
     pub state_bytes: u64,
+    /// The part of that which the next snapshot has taken so far.
+    pub draft_bytes: u64,
     /// Space on the log's file system that an unprivileged process can still use.
     pub available_bytes: u64,
     /// The size of that file system, or 0 if it reports none.
@@ -105,9 +108,19 @@ impl DiskMonitor {
     /// The directory cannot be read.
     pub fn usage(&self) -> io::Result<DiskUsage> {
         let file_system = rustix::fs::statvfs(&self.log_dir)?;
+        let (mut state_bytes, mut draft_bytes) = (0, 0);
+        for entry in fs::read_dir(self.log_dir.with_file_name(state_dir::FOLDER))? {
+            let entry = entry?;
+            let bytes = allocated_bytes(&entry)?;
+            state_bytes += bytes;
+            if state_dir::is_draft(&entry.file_name().to_string_lossy()) {
+                draft_bytes += bytes;
+            }
+        }
         Ok(DiskUsage {
-            log_bytes: allocated_bytes(&self.log_dir)?,
-            state_bytes: allocated_bytes(&self.log_dir.with_file_name(super::database::FOLDER))?,
+            log_bytes: directory_bytes(&self.log_dir)?,
+            state_bytes,
+            draft_bytes,
             available_bytes: file_system.f_bavail.saturating_mul(file_system.f_frsize),
             capacity_bytes: file_system.f_blocks.saturating_mul(file_system.f_frsize),
         })
@@ -120,17 +133,22 @@ impl fmt::Debug for DiskMonitor {
     }
 }
 
-pub(super) fn allocated_bytes(dir: &Path) -> io::Result<u64> {
-    let mut total = 0;
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        total += match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => allocated_bytes(&entry.path())?,
-            Ok(metadata) => metadata.blocks() * BLOCK_BYTES,
-            // The stores delete files at any time.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-            Err(error) => return Err(error),
-        };
+fn directory_bytes(directory: &Path) -> io::Result<u64> {
+    let entries = fs::read_dir(directory)?;
+    entries.map(|entry| allocated_bytes(&entry?)).sum()
+}
+
+fn allocated_bytes(entry: &fs::DirEntry) -> io::Result<u64> {
+    let bytes = entry.metadata().and_then(|metadata| {
+        if metadata.is_dir() {
+            directory_bytes(&entry.path())
+        } else {
+            Ok(metadata.blocks() * BLOCK_BYTES)
+        }
+    });
+    match bytes {
+        // The stores delete files and directories at any time.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+        bytes => bytes,
     }
-    Ok(total)
 }

@@ -4,15 +4,14 @@
 //! outline sends only the rest; a different one replaces the partial snapshot. There is at most
 //! one, and it is dropped once installed or covered by a newer snapshot.
 //!
-//! Stored data is reread before resuming. If a chunk's checksum or the stream's fails, everything
-//! is discarded and the transfer restarts.
+//! Stored data is reread before resuming. The transfer continues at the first chunk that is missing or
+//! corrupt. If the stream's checksum fails, everything is discarded and the transfer restarts.
 //!
 //! The newest connection wins, because a leader reconnects long before this node notices that the
 //! old connection is dead.
 //!
 //! The sender also starts over if the receiver is too old to resume.
 
-use super::database::{Database, KEY_PARTIAL, chunk_key, key_number};
 use super::snapshot::{
     Backend, Generation, Recovery, Request, Retention, SnapshotReader, SnapshotWriter,
 };
@@ -197,79 +196,5 @@ impl Recovery {
         {
             slot.abandon();
         }
-    }
-}
-
-impl Database {
-    /// The partial snapshot left by the previous run, if any.
-    pub(super) fn arriving(&mut self) -> Result<Option<Arriving>, ReplicaError> {
-        let record = self.db.get(KEY_PARTIAL);
-        let Some(record) = record.map_err(|cause| self.failed(cause))? else {
-            return Ok(None);
-        };
-        let found = match Arriving::from_bytes(&record) {
-            Ok(found) => {
-                let whole = self.manifests.contains_key(found.generation.to_be_bytes());
-                let whole = whole.map_err(|cause| self.failed(cause))?;
-                (!whole).then_some(found)
-            }
-            Err(error) => {
-                tracing::warn!(%error, "discarding partial snapshot");
-                None
-            }
-        };
-        match &found {
-            Some(found) => {
-                self.arriving = Some(found.generation);
-                // The generation may have no chunks yet.
-                self.next = self.next.max(found.generation + 1);
-            }
-            None => self.remove_partial_record()?,
-        }
-        Ok(found)
-    }
-
-    /// Stores a generation's outline. Writes are ordered, so it is durable with the first chunk.
-    pub(super) fn record_partial(
-        &mut self,
-        generation: u64,
-        outline: SnapshotOutline,
-    ) -> Result<(), ReplicaError> {
-        let record = Arriving {
-            generation,
-            outline,
-        };
-        self.db
-            .insert(KEY_PARTIAL, record.to_bytes()?)
-            .map_err(|cause| self.failed(cause))?;
-        self.arriving = Some(generation);
-        Ok(())
-    }
-
-    /// Removes the outline if it belongs to `generation`.
-    pub(super) fn clear_partial(&mut self, generation: u64) -> Result<(), ReplicaError> {
-        if self.arriving == Some(generation) {
-            self.arriving = None;
-            self.remove_partial_record()?;
-        }
-        Ok(())
-    }
-
-    fn remove_partial_record(&self) -> Result<(), ReplicaError> {
-        let removed = self.db.remove(KEY_PARTIAL);
-        removed.map_err(|cause| self.failed(cause))?;
-        Ok(())
-    }
-
-    /// A generation's stored bytes, assuming that its chunks have no gaps.
-    pub(super) fn held(&self, generation: u64) -> Result<u64, ReplicaError> {
-        let range = chunk_key(generation, 0)..=chunk_key(generation, u64::MAX);
-        let Some(key) = self.chunks.range(range).keys().next_back() else {
-            return Ok(0);
-        };
-        let key = key.map_err(|cause| self.failed(cause))?;
-        let last = key_number(key.get(8..).unwrap_or_default());
-        let bytes = self.chunk(generation, last)?.len();
-        Ok(last * CHUNK_BYTES as u64 + bytes as u64)
     }
 }

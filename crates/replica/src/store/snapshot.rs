@@ -4,8 +4,8 @@
 //! or has a handle, so it cannot vanish during a transfer to a follower.
 
 use super::data_dir::DirectoryLock;
-use super::database::Database;
 use super::partial_snapshot::{PartialSlot, WritePermit};
+use super::state_dir::Snapshots;
 use crate::format::snapshot::{Arriving, CHUNK_BYTES, Manifest, RollbackMarker};
 use crate::format::wire::SnapshotOutline;
 use crate::model::error::ReplicaError;
@@ -272,14 +272,14 @@ impl Backend {
 }
 
 impl Recovery {
-    /// Moves the database to its own thread, which ends when all handles are dropped.
+    /// Moves the snapshots to their own thread, which ends when all handles are dropped.
     pub(super) fn serve(
-        database: Database,
+        snapshots: Snapshots,
         lock: Arc<DirectoryLock>,
         arriving: Option<Arriving>,
     ) -> Result<Recovery, ReplicaError> {
         let (requests, receiver) = mpsc::sync_channel(REQUESTS_MAX);
-        let thread = database.serve(receiver)?;
+        let thread = snapshots.serve(receiver)?;
         let backend = Backend::Thread(Arc::new(DatabaseThread {
             requests: Some(requests),
             thread: Some(thread),
@@ -469,7 +469,7 @@ impl SnapshotReader {
         backend.read(*number, offset, bytes_max).await
     }
 
-    /// Durably writes the manifest, which completes the snapshot.
+    /// Completes the snapshot with its manifest. It or a newer one is then durable.
     pub(crate) async fn complete(&self, manifest: Manifest) -> Result<(), ReplicaError> {
         let complete = |responder| Request::Complete {
             generation: self.generation.number,

@@ -1,58 +1,47 @@
-//! Stores snapshots and the identity in sled. No other file names sled.
+//! One sled database, with the node's identity and a snapshot. No other file names sled.
 //!
-//! Each snapshot is a generation: its chunks are made durable first, then its manifest. The
-//! previous generation stays until then, so an acknowledged snapshot always exists. Startup loads
-//! the newest that verifies, down to the state's digest, and removes the others.
+//! No crash is safe for a database that is being written. sled syncs with `sync_file_range`, which
+//! flushes neither the disk cache nor the file's length, and then reuses the segments that it takes
+//! for replaced. So each database is written once, and counts only when it is finished.
 //!
-//! One thread owns the database, so neither Raft nor the state machine blocks in sled. It deletes
-//! old generations in small steps when idle.
+//! sled has no read-only mode. Opening zeroes the unused space, and writes a new index if the
+//! database has changed. Reading splits and merges the nodes that it visits. [`Database::finish`]
+//! therefore reopens and reads a database until that changes nothing. From then on, opening only
+//! writes zeros over zeros, and reading writes nothing.
 //!
-//! **Durable before acknowledged**: sled's `flush` uses `sync_file_range`, which flushes neither
-//! the disk cache nor the file length, so [`Database::sync`] adds an `fdatasync`. A failed write or
-//! sync ends the thread, since a retry could falsely succeed. Values stay within
-//! [`STORED_CHUNK_BYTES_MAX`], because sled puts larger ones in separate, unsynced files.
-//!
-//! sled reuses freed space but never releases it, so [`compaction`] replaces a database that is
-//! mostly empty.
+//! Releases up to 0.8.0 kept several generations of snapshots in one database, so the keys have a
+//! generation. They can open these databases too.
 //!
 //! Limitations: sled's errors are passed through unchanged.
 
-mod compaction;
-mod worker;
+pub(super) mod closed;
 
-pub(super) use compaction::discard_copy;
-
-use super::durable;
 use super::restore::restore_in_parallel;
 use crate::format::record::{Kind, open, seal};
 use crate::format::snapshot::{
-    CHUNK_BYTES, Identity, Manifest, RollbackMarker, STORED_CHUNK_BYTES_MAX, stream_format,
+    CHUNK_BYTES, Identity, Manifest, STORED_CHUNK_BYTES_MAX, stream_format,
 };
-use crate::format::wire::SnapshotOutline;
 use crate::model::error::ReplicaError;
 use fermata_pool::ClusterState;
 use fermata_pool::format::{FORMAT_FIRST, FORMAT_LATEST};
-use std::fs::{self, File, TryLockError};
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 /// Size of sled's page cache. Snapshots are read and written in order, so a larger one does not help.
 const CACHE_BYTES: u64 = 4 << 20;
 /// The log's `fdatasync` queues behind snapshot writes on the same disk. Syncing a whole snapshot
 /// at once would stall commits for hundreds of milliseconds.
 pub(crate) const SYNC_EVERY_BYTES: usize = 256 << 10;
-/// Chunks deleted between checks for new requests.
-const REMOVE_CHUNKS_MAX: usize = 64;
+/// A new database needs two or three. An older release's may need some for each level of its tree.
+const REOPENINGS_MAX: usize = 32;
+/// The generation of the snapshot in a new database.
+pub(super) const GENERATION: u64 = 0;
 
 const KEY_BEGUN: &[u8] = b"begun";
 const KEY_IDENTITY: &[u8] = b"identity";
-pub(super) const KEY_PARTIAL: &[u8] = b"arriving";
 const KEY_ROLLBACK: &[u8] = b"put_back";
-
-/// How long sled's threads may outlive a closed database.
-const CLOSING_MAX: Duration = Duration::from_secs(10);
-const CLOSING_POLL: Duration = Duration::from_millis(1);
 
 /// The snapshot loaded at startup.
 #[derive(Debug)]
@@ -62,64 +51,85 @@ pub(crate) struct Recovered {
     pub(crate) state: ClusterState,
 }
 
-/// The snapshot database.
+/// An open database.
 #[derive(Debug)]
 pub(super) struct Database {
     directory: PathBuf,
-    pub(super) db: sled::Db,
-    pub(super) chunks: sled::Tree,
-    pub(super) manifests: sled::Tree,
+    /// The path that errors name, since `directory` may be temporary.
+    name: PathBuf,
+    db: sled::Db,
+    chunks: sled::Tree,
+    manifests: sled::Tree,
     /// sled's data file, kept open for syncing.
     file: File,
-    pub(super) next: u64,
-    /// The partially received generation, if any.
-    pub(super) arriving: Option<u64>,
     /// Snapshot bytes written since the last sync.
     unsynced_bytes: usize,
 }
 
-/// The database's subdirectory.
-pub(super) const FOLDER: &str = "state";
-
-pub(super) fn exists(directory: &Path) -> bool {
-    directory.join("db").exists()
-}
-
 impl Database {
-    pub(super) fn open(directory: &Path) -> Result<Database, ReplicaError> {
-        let failed = |cause| sled_error(directory, cause);
-        await_closed(directory)?;
+    /// Opens or creates a database. Unless it is finished, a crash from here on can destroy it.
+    pub(super) fn open(directory: &Path, name: &Path) -> Result<Database, ReplicaError> {
+        let failed = |cause| sled_error(name, cause);
+        closed::await_closed(directory)?;
         let db = sled::Config::new()
             .path(directory)
             .cache_capacity(CACHE_BYTES)
             // sled's flusher thread reads the current write buffer without an epoch guard, so a flush
-            // on this thread can free that buffer under it. Writes also collect garbage without it.
+            // on this thread can free that buffer under it. It also moves data in an idle database.
             .flush_every_ms(None)
             .open()
             .map_err(failed)?;
-        let chunks = db.open_tree(b"chunks").map_err(failed)?;
-        let manifests = db.open_tree(b"manifests").map_err(failed)?;
-        let path = directory.join("db");
-        let file = File::open(&path).map_err(ReplicaError::io("opening", &path))?;
-        let mut next = 0;
-        for tree in [&chunks, &manifests] {
-            if let Some((key, _)) = tree.last().map_err(failed)? {
-                next = next.max(key_number(&key) + 1);
-            }
-        }
-        let database = Database {
+        let path = directory.join(closed::DATA_FILE);
+        Ok(Database {
             directory: directory.to_path_buf(),
+            name: name.to_path_buf(),
+            chunks: db.open_tree(b"chunks").map_err(failed)?,
+            manifests: db.open_tree(b"manifests").map_err(failed)?,
             db,
-            chunks,
-            manifests,
-            file,
-            next,
-            arriving: None,
+            file: File::open(&path).map_err(ReplicaError::io("opening", &path))?,
             unsynced_bytes: 0,
-        };
-        database.sync()?;
-        sync_tree(directory)?;
-        Ok(database)
+        })
+    }
+
+    /// Closes the database in a state that opening and reading do not change. The caller syncs its files.
+    pub(super) fn finish(self) -> Result<(), ReplicaError> {
+        let (directory, name) = (self.directory.clone(), self.name.clone());
+        let unverified = |why| ReplicaError::io("verifying", &name)(io::Error::other(why));
+        // The last leaf may be due for a split, which would cost further rounds below.
+        self.chunks.last().map_err(|cause| self.failed(cause))?;
+        let written = self.close()?;
+        let mut previous = None;
+        for _ in 0..REOPENINGS_MAX {
+            let database = Database::open(&directory, &name)?;
+            // The first round always changes the index, so it cannot be the last.
+            if previous.is_some() {
+                for key in database.chunks.iter().keys() {
+                    key.map_err(|cause| database.failed(cause))?;
+                }
+            }
+            // sled drops all that follows an unreadable record, and these were written last.
+            if database.close()? != written {
+                return Err(unverified("the new database differs from what was written"));
+            }
+            let checksum = closed::checksum(&directory)?;
+            if previous.as_ref() == Some(&checksum) {
+                return closed::mark_finished(&directory, &checksum);
+            }
+            previous = Some(checksum);
+        }
+        Err(unverified("the new database changes whenever it is opened"))
+    }
+
+    /// Returns the records other than chunks, once no thread writes to the files.
+    fn close(self) -> Result<Vec<(sled::IVec, sled::IVec)>, ReplicaError> {
+        let records: Result<_, _> = self.db.iter().chain(self.manifests.iter()).collect();
+        let records = records.map_err(|cause| self.failed(cause))?;
+        // Dropping would hide a failed write.
+        self.sync()?;
+        let directory = self.directory.clone();
+        drop(self);
+        closed::await_closed(&directory)?;
+        Ok(records)
     }
 
     /// The identity, and whether initialization finished.
@@ -134,7 +144,7 @@ impl Database {
         Ok(None)
     }
 
-    /// Durably stores the identity, as provisional or finished.
+    /// Stores the identity, and whether initialization finished.
     pub(super) fn set_identity(
         &self,
         identity: &Identity,
@@ -144,39 +154,18 @@ impl Database {
         self.db
             .insert(key, identity.to_bytes()?)
             .map_err(|cause| self.failed(cause))?;
-        self.sync()
+        Ok(())
     }
 
-    /// Fails if the directory is marked as rolled back.
-    pub(super) fn ensure_not_rolled_back(&self) -> Result<(), ReplicaError> {
-        let mark = self.db.get(KEY_ROLLBACK);
-        match mark.map_err(|cause| self.failed(cause))? {
-            None => Ok(()),
-            Some(bytes) => Err(self.rollback_error(&RollbackMarker::from_bytes(&bytes)?)),
-        }
+    /// The record with which releases up to 0.8.0 marked a directory as rolled back.
+    pub(super) fn rollback_record(&self) -> Result<Option<Vec<u8>>, ReplicaError> {
+        let record = self.db.get(KEY_ROLLBACK);
+        Ok(record
+            .map_err(|cause| self.failed(cause))?
+            .map(|it| it.to_vec()))
     }
 
-    /// Durably marks the directory as rolled back, and returns the error that stops the node.
-    fn mark_rolled_back(&self, found: &RollbackMarker) -> Result<ReplicaError, ReplicaError> {
-        self.db
-            .insert(KEY_ROLLBACK, found.to_bytes()?)
-            .map_err(|cause| self.failed(cause))?;
-        self.sync()?;
-        Ok(self.rollback_error(found))
-    }
-
-    fn rollback_error(&self, found: &RollbackMarker) -> ReplicaError {
-        ReplicaError::NotWhole {
-            file: self
-                .directory
-                .parent()
-                .unwrap_or(&self.directory)
-                .to_path_buf(),
-            why: found.why(),
-        }
-    }
-
-    /// Loads the newest valid snapshot, if there is any, and removes the others.
+    /// Loads the newest valid snapshot, if there is any.
     ///
     /// # Errors
     /// Snapshots exist, but none is valid.
@@ -217,15 +206,12 @@ impl Database {
                 if let Some(error) = fault {
                     tracing::error!(%error, "corrupt snapshot; using the previous one");
                 }
-                for (_, generation) in manifests {
-                    self.remove_manifest(generation)?;
-                }
                 Ok(Some(found))
             }
         }
     }
 
-    /// Verifies every snapshot against its manifest, without removing any.
+    /// Verifies every snapshot against its manifest.
     pub(super) fn verified(&self) -> Result<Vec<Result<Manifest, ReplicaError>>, ReplicaError> {
         let mut found = Vec::new();
         for entry in &self.manifests {
@@ -279,27 +265,10 @@ impl Database {
         Ok(body.to_vec())
     }
 
-    /// Allocates a generation. Finishes pending removals first, so that they cannot pile up.
-    fn begin(
-        &mut self,
-        arriving: Option<Box<SnapshotOutline>>,
-        removals: &mut Vec<u64>,
-    ) -> Result<u64, ReplicaError> {
-        while let Some(&generation) = removals.last() {
-            while self.remove_chunks(generation)? {}
-            removals.pop();
-        }
-        let generation = self.next;
-        self.next += 1;
-        if let Some(outline) = arriving {
-            self.record_partial(generation, *outline)?;
-        }
-        Ok(generation)
-    }
-
-    fn write(&mut self, generation: u64, first: u64, stream: &[u8]) -> Result<(), ReplicaError> {
+    /// Stores part of the snapshot's stream, from chunk `first` on.
+    pub(super) fn write(&mut self, first: u64, stream: &[u8]) -> Result<(), ReplicaError> {
         for (chunk, body) in (first..).zip(stream.chunks(CHUNK_BYTES)) {
-            let key = chunk_key(generation, chunk);
+            let key = chunk_key(GENERATION, chunk);
             let record = seal(Kind::Chunk, &key, body);
             debug_assert!(record.len() <= STORED_CHUNK_BYTES_MAX);
             self.chunks
@@ -314,112 +283,30 @@ impl Database {
         Ok(())
     }
 
-    fn complete(&mut self, generation: u64, manifest: &Manifest) -> Result<(), ReplicaError> {
-        let key = generation.to_be_bytes();
-        let record = manifest.to_bytes_for(self.format_of(generation, manifest)?, &key)?;
-        self.sync()?;
+    pub(super) fn set_manifest(&self, manifest: &Manifest) -> Result<(), ReplicaError> {
+        let key = GENERATION.to_be_bytes();
+        let record = manifest.to_bytes_for(self.format_of(GENERATION, manifest)?, &key)?;
         self.manifests
             .insert(key, record)
             .map_err(|cause| self.failed(cause))?;
-        self.sync()?;
-        self.clear_partial(generation)
-    }
-
-    fn read(&self, generation: u64, offset: u64, bytes: usize) -> Result<Vec<u8>, ReplicaError> {
-        let chunk_bytes = CHUNK_BYTES as u64;
-        let mut stream = Vec::with_capacity(bytes + 2 * CHUNK_BYTES);
-        let skipped = (offset % chunk_bytes) as usize;
-        for chunk in offset / chunk_bytes.. {
-            if stream.len() >= skipped + bytes {
-                break;
-            }
-            stream.extend_from_slice(&self.chunk(generation, chunk)?);
-        }
-        stream.truncate(skipped + bytes);
-        stream.drain(..skipped);
-        Ok(stream)
-    }
-
-    fn remove(&mut self, generation: u64) -> Result<(), ReplicaError> {
-        self.clear_partial(generation)?;
-        self.remove_manifest(generation)
-    }
-
-    fn remove_manifest(&self, generation: u64) -> Result<(), ReplicaError> {
-        self.manifests
-            .remove(generation.to_be_bytes())
-            .map_err(|cause| self.failed(cause))?;
         Ok(())
     }
 
-    /// Deletes one batch of a generation's chunks. Returns false when none remain.
-    fn remove_chunks(&self, generation: u64) -> Result<bool, ReplicaError> {
-        let range = generation.to_be_bytes().to_vec()..(generation + 1).to_be_bytes().to_vec();
-        let mut removed = 0;
-        for key in self.chunks.range(range).keys().take(REMOVE_CHUNKS_MAX) {
-            let key = key.map_err(|cause| self.failed(cause))?;
-            self.chunks
-                .remove(key)
-                .map_err(|cause| self.failed(cause))?;
-            removed += 1;
-        }
-        Ok(removed == REMOVE_CHUNKS_MAX)
-    }
-
-    /// Deletes one batch and syncs, to keep each burst of IO small.
-    fn remove_step(&self, generation: u64) -> Result<bool, ReplicaError> {
-        let more = self.remove_chunks(generation)?;
-        self.sync()?;
-        Ok(more)
-    }
-
-    /// The generations that have chunks.
-    fn generations(&self) -> Result<Vec<u64>, ReplicaError> {
-        let mut found = Vec::new();
-        let mut from = 0_u64;
-        while let Some(key) = self.chunks.range(from.to_be_bytes()..).keys().next() {
-            let generation = key_number(&key.map_err(|cause| self.failed(cause))?);
-            found.push(generation);
-            from = generation + 1;
-        }
-        Ok(found)
-    }
-
-    /// Orphaned generations: chunks with no manifest and no transfer to resume.
-    fn leftovers(&self) -> Result<Vec<u64>, ReplicaError> {
-        let mut found = Vec::new();
-        for generation in self.generations()? {
-            let whole = self
-                .manifests
-                .contains_key(generation.to_be_bytes())
-                .map_err(|cause| self.failed(cause))?;
-            if !whole && self.arriving != Some(generation) {
-                found.push(generation);
-            }
-        }
-        Ok(found)
-    }
-
-    /// Makes all earlier changes durable.
     fn sync(&self) -> Result<(), ReplicaError> {
         self.db.flush().map_err(|cause| self.failed(cause))?;
+        let path = self.directory.join(closed::DATA_FILE);
         self.file
             .sync_data()
-            .map_err(ReplicaError::io("syncing", &self.directory.join("db")))?;
-        let blobs = self.directory.join("blobs");
-        if fs::read_dir(&blobs).is_ok_and(|mut files| files.next().is_some()) {
-            sync_tree(&blobs)?;
-        }
-        Ok(())
+            .map_err(ReplicaError::io("syncing", &path))
     }
 
-    pub(super) fn failed(&self, cause: sled::Error) -> ReplicaError {
-        sled_error(&self.directory, cause)
+    fn failed(&self, cause: sled::Error) -> ReplicaError {
+        sled_error(&self.name, cause)
     }
 
-    pub(super) fn damaged(&self, why: impl Into<String>) -> ReplicaError {
+    fn damaged(&self, why: impl Into<String>) -> ReplicaError {
         ReplicaError::Damaged {
-            file: self.directory.clone(),
+            file: self.name.clone(),
             why: why.into(),
         }
     }
@@ -432,55 +319,9 @@ pub(super) fn chunk_key(generation: u64, chunk: u64) -> [u8; 16] {
     key
 }
 
-pub(super) fn key_number(key: &[u8]) -> u64 {
+fn key_number(key: &[u8]) -> u64 {
     key.first_chunk::<8>()
         .map_or(0, |bytes| u64::from_be_bytes(*bytes))
-}
-
-/// Waits for sled's file lock. The data directory is already locked, so the holder can only be a
-/// background thread of a database that this process closed; sled does not join those.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "opening is blocking anyway, and a lock release has no notification"
-)]
-pub(super) fn await_closed(directory: &Path) -> Result<(), ReplicaError> {
-    if !exists(directory) {
-        return Ok(());
-    }
-    let path = directory.join("db");
-    let file = File::open(&path).map_err(ReplicaError::io("opening", &path))?;
-    let begun = Instant::now();
-    loop {
-        // On NFS an exclusive lock needs write access. A shared one also conflicts with sled's.
-        match file.try_lock_shared() {
-            Ok(()) => return file.unlock().map_err(ReplicaError::io("unlocking", &path)),
-            Err(TryLockError::WouldBlock) if begun.elapsed() < CLOSING_MAX => {
-                std::thread::sleep(CLOSING_POLL);
-            }
-            Err(TryLockError::WouldBlock) => {
-                return Err(ReplicaError::InUse {
-                    directory: directory.to_path_buf(),
-                });
-            }
-            Err(TryLockError::Error(cause)) => {
-                return Err(ReplicaError::io("locking", &path)(cause));
-            }
-        }
-    }
-}
-
-/// Syncs a directory recursively.
-fn sync_tree(path: &Path) -> Result<(), ReplicaError> {
-    let entries = fs::read_dir(path).map_err(ReplicaError::io("reading", path))?;
-    for entry in entries {
-        let inner = entry.map_err(ReplicaError::io("reading", path))?.path();
-        if inner.is_dir() {
-            sync_tree(&inner)?;
-        } else {
-            durable::sync(&inner)?;
-        }
-    }
-    durable::sync(path)
 }
 
 fn sled_error(directory: &Path, cause: sled::Error) -> ReplicaError {

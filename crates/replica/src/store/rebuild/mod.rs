@@ -13,8 +13,10 @@ mod source;
 
 use self::source::Source;
 use super::data_dir::{self, DirectoryLock, LOCK, LOG, Owner, RECOVERED, RESTORING, Store};
+use super::durable::{self, rename};
+use super::files::remove;
 use super::inspection::{self, StateFound};
-use super::{database, durable};
+use super::state_dir;
 use crate::format::log::LogId;
 use crate::format::raft::NodeId;
 use crate::model::error::ReplicaError;
@@ -81,7 +83,7 @@ pub async fn restore(
     ensure_empty(directory)?;
     let staging = directory.join(RESTORING);
     create(&staging)?;
-    for name in [LOG, database::FOLDER] {
+    for name in [LOG, state_dir::FOLDER] {
         remove(&staging.join(name))?;
     }
     seed::write(&staging, source, rebuilt.owner, rebuilt.index).await?;
@@ -195,7 +197,7 @@ fn ensure_empty(directory: &Path) -> Result<(), ReplicaError> {
             .file_name();
         match name.to_str() {
             Some(LOCK | "lost+found") => {}
-            Some(RESTORING | LOG | database::FOLDER) if is_interrupted => {}
+            Some(RESTORING | LOG | state_dir::FOLDER) if is_interrupted => {}
             _ => {
                 return Err(invalid(format!(
                     "invalid data directory: {} contains {name:?}; expected an empty directory or a new path",
@@ -209,7 +211,7 @@ fn ensure_empty(directory: &Path) -> Result<(), ReplicaError> {
 
 /// Moves a complete store into place. Can be repeated after a crash at any point.
 fn install(staging: &Path, directory: &Path) -> Result<(), ReplicaError> {
-    for name in [database::FOLDER, LOG] {
+    for name in [state_dir::FOLDER, LOG] {
         let (new, old) = (staging.join(name), directory.join(name));
         if new
             .try_exists()
@@ -234,22 +236,6 @@ fn create(directory: &Path) -> Result<(), ReplicaError> {
         .create(directory)
         .map_err(ReplicaError::io("creating", directory))?;
     durable::sync(&directory.join(".."))
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the store has synced its files, and the parent directory is synced here"
-)]
-fn rename(from: &Path, to: &Path) -> Result<(), ReplicaError> {
-    fs::rename(from, to).map_err(ReplicaError::io("renaming", from))?;
-    durable::sync(&to.join(".."))
-}
-
-fn remove(directory: &Path) -> Result<(), ReplicaError> {
-    match fs::remove_dir_all(directory) {
-        Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(ReplicaError::io("removing", directory)),
-    }
 }
 
 fn invalid(why: String) -> ReplicaError {

@@ -5,7 +5,8 @@ use crate::format::log::{LogId, MemberRecord, MembershipRecord};
 use crate::format::raft::{StoredMembership, Vote};
 use crate::model::error::ReplicaError;
 use crate::store::data_dir::{Owner, Store};
-use crate::store::database;
+use crate::store::database::closed::await_closed;
+use crate::store::state_dir;
 use fermata_pool::ClusterState;
 use openraft::storage::{RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use std::io;
@@ -40,7 +41,7 @@ pub(super) async fn write(
     persist(store, last)
         .await
         .map_err(ReplicaError::io("writing", directory))?;
-    database::await_closed(&directory.join(database::FOLDER))?;
+    await_closed(&directory.join(state_dir::FOLDER))?;
     Ok(digest)
 }
 
@@ -54,7 +55,7 @@ pub(super) fn verify(directory: &Path, owner: Owner, digest: u64) -> Result<(), 
         let cause = io::Error::other("the state differs from what was written");
         return Err(ReplicaError::io("verifying", directory)(cause));
     }
-    database::await_closed(&directory.join(database::FOLDER))
+    await_closed(&directory.join(state_dir::FOLDER))
 }
 
 async fn persist(mut store: Store, last: LogId) -> io::Result<()> {

@@ -6,9 +6,11 @@ use crate::format::log::LogId;
 use crate::format::snapshot::{Identity, stream_format};
 use crate::model::error::ReplicaError;
 use crate::store::data_dir::{LOG, Owner, Store};
-use crate::store::database::{self, Database};
+use crate::store::database::closed::await_closed;
+use crate::store::files;
 use crate::store::inspection::{self, LogFound, Replay};
 use crate::store::restore::RowRestore;
+use crate::store::state_dir::{self, StateDir};
 use fermata_pool::ClusterState;
 use fermata_pool::format::FORMAT_LATEST;
 use std::fs::File;
@@ -70,19 +72,19 @@ pub(super) async fn read_directory(
     (copy, damaged): (&Path, &Path),
     identity: Identity,
 ) -> Result<Source, ReplicaError> {
-    inspection::copy(&directory.join(LOG), &copy.join(LOG))?;
-    let [state, copied] = [directory, copy].map(|it| it.join(database::FOLDER));
-    if database::exists(&state) {
-        inspection::copy(&state, &copied)?;
+    files::copy(&directory.join(LOG), &copy.join(LOG))?;
+    let [state, copied] = [directory, copy].map(|it| it.join(state_dir::FOLDER));
+    if state_dir::has_database(&state) {
+        files::copy(&state, &copied)?;
     } else {
         // The log alone suffices if it was never trimmed, which opening the store checks.
-        Database::open(&copied)?.set_identity(&identity, true)?;
+        StateDir::open(&copied)?.initialize(&identity, true)?;
     }
     let source = match cut_at_damage(copy, damaged) {
         Ok(is_damaged) => replay(copy, identity, is_damaged.then_some(directory)).await,
         Err(error) => Err(error),
     };
-    database::await_closed(&copy.join(database::FOLDER))?;
+    await_closed(&copy.join(state_dir::FOLDER))?;
     source.map_err(|error| inspection::of_original(error, directory, copy))
 }
 

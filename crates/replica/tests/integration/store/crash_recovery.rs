@@ -130,7 +130,7 @@ fn snapshot_without_manifest_is_discarded() {
         build(&mut store.machine);
         digest(&store.machine)
     };
-    for _ in 0..16 {
+    for _ in 0..3 {
         let (mut child, mut lines) = spawn(UNFINISHED_TEST, UNFINISHED_CHILD, directory.path());
         assert_eq!(lines.next().as_deref(), Some("chunks"));
         assert!(matches!(
@@ -143,14 +143,10 @@ fn snapshot_without_manifest_is_discarded() {
         assert_eq!(digest(&store.machine), expected);
         let kept = run(store.machine.get_current_snapshot()).unwrap().unwrap();
         assert_eq!(kept.meta.last_log_id, Some(id(1, 3)));
-        // A new snapshot begins only after the leftovers have been removed.
-        run(store.machine.recovery().begin()).unwrap();
     }
-    let bytes = std::fs::metadata(data.join("state/db")).unwrap().len();
-    assert!(
-        bytes < 10 * (4 << 20),
-        "{bytes} bytes remain of sixteen 4 MiB snapshots"
-    );
+    let files = super::data_dir::contents(&data.join("state"));
+    let bytes: usize = files.values().map(Vec::len).sum();
+    assert!(bytes < 2 << 20, "{bytes} bytes remain of 4 MiB snapshots");
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn open_error(directory: &Path, owner: Owner) -> ReplicaError {
 }
 
 /// The contents of every file, by path.
-fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(super) fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();

@@ -127,19 +127,18 @@ fn writes_are_synced_before_acknowledgement() {
             &|call| call.text.contains("\"MADE\""),
         ],
     );
-    let written = |call: &Syscall| call.name == "pwrite64" && call.file.ends_with("/state/db");
-    let synced = |call: &Syscall| {
-        call.name == "fdatasync" && call.file.ends_with("/state/db") && call.succeeded()
+    let synced = |call: &Syscall, file: &str| {
+        call.name == "fsync" && call.file.ends_with(file) && call.succeeded()
     };
     assert_order(
         &calls,
-        "a snapshot: chunks, synced, manifest, synced, then acknowledged",
+        "a snapshot: written, synced, renamed, the directory synced, then acknowledged",
         &[
             &|call| call.text.contains("\"BEGIN\""),
-            &written,
-            &synced,
-            &written,
-            &synced,
+            &|call| call.name == "pwrite64" && call.file.ends_with(".draft/db"),
+            &|call| synced(call, ".draft/db"),
+            &|call| call.name.starts_with("rename") && call.text.contains("/state/db"),
+            &|call| synced(call, "/state"),
             &|call| call.text.contains("\"SNAPSHOT\""),
         ],
     );

@@ -1,10 +1,11 @@
 //! Raft conformance and crash recovery of the store.
 
-mod compaction;
 mod conformance;
 mod corruption;
 mod crash_recovery;
 mod data_dir;
+#[cfg(target_os = "linux")]
+mod disk_images;
 mod encoding;
 mod format_2;
 mod format_2_keys;
@@ -50,6 +51,7 @@ mod release_0_8;
 mod released_backups;
 mod released_data;
 mod snapshots;
+mod state_dir;
 
 use fermata_pool::command::{Command, Entry, Term};
 use fermata_pool::time::{Instant, Stamp};

@@ -5,17 +5,18 @@ use super::snapshots::{apply, build, digest, submission_entry};
 use super::{open, run};
 use fermata_replica::ReplicaError;
 use fermata_replica::format::log::MembershipRecord;
-use fermata_replica::format::snapshot::CHUNK_BYTES;
+use fermata_replica::format::snapshot::{CHUNK_BYTES, STORED_CHUNK_BYTES_MAX};
 use fermata_replica::format::wire::SnapshotOutline;
 use fermata_replica::raft::SnapshotMeta;
 use fermata_replica::store::{Recovery, SnapshotReader, SnapshotWriter, Store};
 use openraft::storage::RaftStateMachine;
-use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use tempfile::TempDir;
 
 /// The size of each read and write.
 const PIECE_BYTES: usize = 100_000;
+/// The received part of the first transfer.
+const CHUNKS: &str = "state/1.arriving/chunks";
 
 /// The sender's description of a snapshot.
 fn outline(meta: &SnapshotMeta, reader: &SnapshotReader) -> SnapshotOutline {
@@ -195,34 +196,25 @@ fn corrupt_partial_snapshot_resumes_before_corruption() {
         send(&mut resume(&recovery, &outline), &reader, 3);
         resume(&recovery, &outline).bytes()
     };
-    let file = target.path().join("state/db");
+    let file = target.path().join(CHUNKS);
     let whole = std::fs::read(&file).unwrap();
     let used: Vec<usize> = (0..whole.len()).filter(|&at| whole[at] != 0).collect();
-    let mut shorter = 0;
     for part in 0..30 {
         let at = used[part * used.len() / 30];
         let directory = TempDir::new().unwrap();
         super::copy_directory(target.path(), directory.path());
         let mut bytes = whole.clone();
         bytes[at] ^= 0x40;
-        std::fs::write(directory.path().join("state/db"), bytes).unwrap();
-        // If the database fails or panics, nothing is resumed either.
-        let resumed = std::panic::catch_unwind(AssertUnwindSafe(|| {
-            let store = Store::open(directory.path(), super::OWNER).ok()?;
-            let mut writer = run(store.machine.recovery().resume(&outline)).ok()?;
-            let from = writer.bytes();
-            while writer.bytes() < outline.bytes {
-                send(&mut writer, &reader, 1);
-            }
-            Some((from, run(writer.finish()).unwrap().checksum()))
-        }));
-        if let Ok(Some((from, checksum))) = resumed {
-            assert_eq!(checksum, outline.checksum, "byte {at}");
-            shorter += usize::from(from < before);
+        std::fs::write(directory.path().join(CHUNKS), bytes).unwrap();
+        let store = open(directory.path());
+        let mut writer = resume(&store.machine.recovery(), &outline);
+        let intact = at / STORED_CHUNK_BYTES_MAX * CHUNK_BYTES;
+        assert_eq!(writer.bytes(), intact as u64, "byte {at}");
+        assert!(writer.bytes() < before);
+        while writer.bytes() < outline.bytes {
+            send(&mut writer, &reader, 1);
         }
+        let checksum = run(writer.finish()).unwrap().checksum();
+        assert_eq!(checksum, outline.checksum, "byte {at}");
     }
-    assert!(
-        shorter > 10,
-        "only {shorter} of 30 flips were detected; they may miss the stored data"
-    );
 }
