@@ -269,7 +269,10 @@ async fn completion_declines_the_retry_on_each_route() {
             json!([ended["state"], ended["result"]]),
             json!(["complete", "failed"])
         );
-        assert!(ended["meta"].to_string().contains("not retried"), "{ended}");
+        assert!(
+            ended["meta"].to_string().contains("declined a retry"),
+            "{ended}"
+        );
     }
 }
 
