@@ -173,7 +173,7 @@ def last_seen_alive(pid: int) -> float:
 def test_process_exits_before_its_lease_ends(each: Each, cluster, block_s):
     @each
     def _(case: Case):
-        event, relay = Event(case), case.relay()
+        event, relay = Event(case, retries=0), case.relay()
         worker = event.worker({"FERMATA_URL": relay.url})
         told = event.running(worker)
         deaf = event.running(worker, on_stop="deaf", block_s=block_s)
@@ -261,8 +261,9 @@ def test_drain_whose_job_is_not_requeued_is_an_error(each: Each, cluster, retrie
 
 def reported_drain(relay, declined: list[str]) -> bool:
     polls = [it for it in relay.requests if it.path.endswith("/poll") and it.status == 200]
-    lists = [json.loads(poll.body).get("no_retry") for poll in polls]
-    return [{"job": job, "attempt": 1} for job in declined] in lists
+    bodies = [json.loads(poll.body) for poll in polls]
+    stored = {it["job"] for body in bodies for it in body.get("no_retry", [])}
+    return any(body["draining"] for body in bodies) and stored == set(declined)
 
 
 @pytest.mark.parametrize("requeue", [{}, {"requeue_interrupted": False}], ids=["default", "off"])
@@ -286,6 +287,31 @@ def test_kill_during_a_drain_requeues_jobs_that_allow_it(each: Each, cluster, re
             event.release()
             event.worker(server=worker_id)
             assert event.wait_for(job)["result"] == "succeeded"
+
+
+def test_lost_workers_jobs_run_again_although_a_time_limit_has_passed(each: Each, cluster, request):
+    if request.config.getoption("--released"):
+        pytest.skip("the released packages requeue only during a drain")
+
+    @each
+    def _(case: Case):
+        event, other, relay = Event(case), Event(case), case.relay()
+        killed, cut_off = event.worker(), other.worker({"FERMATA_URL": relay.url})
+        deaf = other.running(cut_off, on_stop="deaf")
+        limits = [{"type": "time", "duration": WORKER_TIMEOUT_S}]
+        limited = event.submit({"until": str(event.gate)}, limits=limits)
+        killed.wait_for("begin", limited)
+        killed.kill()
+        jobs = [limited, deaf]
+        with relay.partitioned():
+            for job in jobs:
+                event.wait_for(job, "queued", "aborted")
+        cut_off.kill()
+        event.release()
+        other.release()
+        event.worker(events=[event.id, other.id])
+        ends = [(job["result"], job["attempt"]) for job in map(event.wait_for, jobs)]
+        assert ends == [("succeeded", 2)] * 2
 
 
 @pytest.mark.parametrize("how", ["raise", "block", "wait"])

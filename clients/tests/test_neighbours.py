@@ -60,14 +60,17 @@ class Supervisor:
 
 
 @pytest.mark.parametrize("name", MISBEHAVIOURS)
-def test_healthy_jobs_succeed_beside_a_misbehaving_one(each: Each, cluster, name):
+def test_healthy_jobs_succeed_beside_a_misbehaving_one(each: Each, cluster, name, request):
     params, errors = MISBEHAVIOURS[name]
+    # The released packages do not ask for their lost jobs to be requeued.
+    requeues = 0 if request.config.getoption("--released") else 2
 
     @each
     def _(case: Case):
         if not (error := errors.get(case.kind) or errors.get("")):
             return
-        event = Event(case, retries=2)
+        losses = requeues if error == "server_lost" else 0
+        event = Event(case, retries=2 - losses or None)
         supervisor = Supervisor(event, grace=0.2)
         first = supervisor.workers[0]
         healthy = [event.running(first, sleep_s=0.5) for _ in range(3)]
@@ -78,7 +81,8 @@ def test_healthy_jobs_succeed_beside_a_misbehaving_one(each: Each, cluster, name
             return any("retry 1" in line["text"] for line in cluster.job(job)["meta"])
 
         def has_done_harm():
-            return was_retried(culprit) or "within the grace period" in first.log()
+            has_exited = first.process.poll() is not None
+            return has_exited or was_retried(culprit) or "within the grace period" in first.log()
 
         def has_ended(job):
             commands = [note["pid"] for note in supervisor.find("child", culprit)]
@@ -93,7 +97,7 @@ def test_healthy_jobs_succeed_beside_a_misbehaving_one(each: Each, cluster, name
         assert error in cluster.job(culprit)["error"]
         assert len(supervisor.find("begin", culprit)) == 3
         assert not any(is_alive(note["pid"]) for note in supervisor.find("child"))
-        assert error == "server_lost" or not any(map(was_retried, healthy))
+        assert (error == "server_lost" and not losses) or not any(map(was_retried, healthy))
         if case.kind == "processes" or name == "background":
             assert len(supervisor.workers) == 1 and len(supervisor.find("begin")) == 6
 
@@ -145,9 +149,13 @@ def test_exit_outside_any_job_counts_as_a_loss(cluster, installed):
     case = Case("typescript", installed.driver_command("typescript"), cluster)
     with case.cleanup:
         event = Event(case)
-        worker = event.worker()
-        job = event.running(worker)
-        worker.process.send_signal(signal.SIGUSR2)
+        job = event.submit({"until": "/never"})
+        # A drain's jobs would be requeued more often.
+        for _ in range(3):
+            worker = event.worker()
+            worker.wait_for("begin", job)
+            worker.process.send_signal(signal.SIGUSR2)
+            worker.exit_code()
         assert event.wait_for(job)["reason"] == "server_lost"
 
 

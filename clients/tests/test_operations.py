@@ -138,7 +138,10 @@ def test_deduplicate_and_retry_jobs(each: Each, cluster):
         first = driver.call("submit", event=event, dedup_key="a", params={"n": 1})
         assert first == {"id": first["id"], "state": "queued"}
         duplicate = {"event": event, "dedup_key": "a", "id": case.name(), "params": {"n": 1}}
-        assert driver.call("submit", **duplicate) == {**first, "deduplicated": True}
+        joined = driver.call("submit", **duplicate)
+        # Its first response is lost, so the chosen ID is repeated.
+        joined.pop("repeated", None)
+        assert joined == {**first, "deduplicated": True}
 
         cluster.api("DELETE", f"/v1/windows/cap:{quota}")
         assert driver.call("wait_job", id=first["id"])["result"] == "failed"

@@ -29,7 +29,8 @@ def test_replace_cancels_only_the_tenants_waiting_job(each: Each, cluster):
         assert driver.call("wait_job", id=old["id"]) == replaced
 
         repeat = driver.call("submit", **deploy, id=old["id"], tenant="acme", params={"commit": 1})
-        assert repeat == replaced
+        assert repeat.items() >= replaced.items()
+        assert all(f"job {new['id']} has replaced it" in it for it in repeat.get("warnings", ()))
         assert [cluster.job(job["id"])["state"] for job in (other, new)] == ["queued", "queued"]
         assert cluster.job(new["id"])["params"] == {"commit": 2}
 

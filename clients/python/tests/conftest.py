@@ -34,7 +34,6 @@ class Node:
         self.jobs = {}
         self.is_full = False
         self.definition = {}
-        self.format = 8
         self.intercept = lambda request, body: None
         self.intercept_batch = lambda request, items: None
 
@@ -55,7 +54,7 @@ class Node:
     async def exchange(self, request):
         method, node, path, headers, content = request
         response = await self.handle(httpx2.Request(method, node + path, headers=headers, content=content))
-        leader = {"fermata-members": "", "fermata-format": str(self.format)}
+        leader = {"fermata-members": ""}
         return RawResponse(response.status_code, dict(response.headers) | leader, response.content)
 
     async def handle(self, request):

@@ -55,7 +55,7 @@ def server(node, monkeypatch):
     monkeypatch.setattr(_direct_lease, "FRESH_S", 20)
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.url, server.direct = f"http://127.0.0.1:{server.server_port}", []
-        server.headers = {"fermata-members": "", "fermata-format": "8"}
+        server.headers = {"fermata-members": ""}
         threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         yield server
         server.shutdown()

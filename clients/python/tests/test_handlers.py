@@ -200,13 +200,13 @@ def test_handler_that_did_not_return_fails(executor, handler, line, caplog):
 @pytest.mark.parametrize("executor", [Threads, AsyncioTasks])
 @pytest.mark.parametrize("handler", [handle, raising(SystemExit), raising(SystemExit, 0)])
 def test_return_or_clean_exit_succeeds(executor, handler):
-    assert result_of(handler, executor) == {"code": 0}
+    assert result_of(handler, executor) == {"code": 0, "finished": True}
 
 
 @pytest.mark.parametrize("handler", [lambda job: ahandle(job), lambda job: Awaitable()])
 def test_returned_awaitable_needs_an_event_loop(handler):
     assert "needs AsyncFermata" in result_of(handler, Threads)["description"]
-    assert result_of(handler, AsyncioTasks) == {"code": 0}
+    assert result_of(handler, AsyncioTasks) == {"code": 0, "finished": True}
 
 
 def test_coroutine_that_a_coroutine_returns_is_awaited():
@@ -242,19 +242,6 @@ def drained(node, handler):
     worker = Fermata().worker({"a": draining})
     worker.run()
     return next(poll["completed"][0] for poll in node.bodies("/poll") if poll.get("completed"))
-
-
-@pytest.mark.parametrize("format", [7, 8])
-def test_drain_and_declined_retry_are_reported_at_once(node, format):
-    def handler(job):
-        job.report(retry=False)
-        if format == 8:
-            wait_for(lambda: node.bodies("/poll")[-1]["no_retry"] == [{"job": "j", "attempt": 1}])
-
-    node.format = format
-    assert drained(node, handler)["code"] == 0
-    for poll in node.bodies("/poll"):
-        assert poll.get("requeue", False) == ("no_retry" in poll) == (poll["draining"] and format == 8)
 
 
 def test_error_of_a_child_is_an_interruption_however_late_it_is_raised(node):

@@ -40,7 +40,7 @@ def in_job(fermata, tenant, handler):
             results.append(handler())
 
     contextvars.copy_context().run(call)
-    assert execution.result == {"code": 0}
+    assert execution.result == {"code": 0, "finished": True}
     return results[0]
 
 

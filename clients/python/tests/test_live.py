@@ -59,20 +59,20 @@ def test_each_follow_is_answered_once(ledger, live):
     ledger.offers["offered", 1] = {}
     live.follow([follow("running", 1), follow("offered"), follow("unknown")])
     output = [follow("offered") | {"text": ""}, follow("running", 1) | {"text": "bc\n"}]
-    assert live.fields([], 8) == {"output": output}
-    assert live.fields([], 8) == {}
+    assert live.fields([]) == {"output": output}
+    assert live.fields([]) == {}
 
 
 def test_every_completion_of_a_followed_attempt_has_its_last_lines(ledger, live):
     completion, buffer = {"job": "a", "attempt": 1, "code": 1, "description": "why"}, OutputBuffer()
     buffer.budget = Budget()
     buffer.write(b"seen\nnew\n")
-    ledger.end(("a", 1), completion, buffer, 8)
+    ledger.end(("a", 1), completion, buffer)
     live.follow([follow("a", 5)])
     for _ in range(2):
-        assert live.fields([completion], 8) == {"output": [follow("a", 5) | {"text": "new\nwhy\n"}]}
+        assert live.fields([completion]) == {"output": [follow("a", 5) | {"text": "new\nwhy\n"}]}
     ledger.forget(("a", 1))
-    assert live.fields([], 8) == {} and buffer.budget.used_bytes == 0
+    assert live.fields([]) == {} and buffer.budget.used_bytes == 0
 
 
 def test_progress_is_listed_once_a_second_and_for_a_reader(ledger, live, monkeypatch):
@@ -81,14 +81,13 @@ def test_progress_is_listed_once_a_second_and_for_a_reader(ledger, live, monkeyp
     begin(ledger, "silent")
     begin(ledger, "a").progress(1, 2)
     progress = [{"job": "a", "attempt": 1, "done": 1, "total": 2}]
-    assert live.fields([], 7) == {}
-    assert live.fields([], 8) == {"progress": progress}
+    assert live.fields([]) == {"progress": progress}
     time = 0.9
-    assert live.fields([], 8) == {}
+    assert live.fields([]) == {}
     live.follow([follow("silent")])
-    assert live.fields([], 8)["progress"] == progress
+    assert live.fields([])["progress"] == progress
     time = 2
-    assert live.fields([], 8) == {"progress": progress}
+    assert live.fields([]) == {"progress": progress}
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -182,7 +181,7 @@ def test_long_descriptions_and_output_keep_polls_small(node):
 
 def test_last_poll_shortens_descriptions_before_it_drops_a_value(ledger):
     for job in range(40):
-        ledger.end((str(job), 1), {"code": 1, "description": "why"}, buffer_of("a" * 20_000), 8)
-    ledger.end(("last", 1), {"code": 0, "value": b"1" * 60_000}, OutputBuffer(), 8)
+        ledger.end((str(job), 1), {"code": 1, "description": "why"}, buffer_of("a" * 20_000))
+    ledger.end(("last", 1), {"code": 0, "value": b"1" * 60_000}, OutputBuffer())
     *failed, succeeded = ledger.last_completions()
     assert "value" in succeeded and all(it["description"].endswith("a\nwhy") for it in failed)

@@ -34,6 +34,7 @@ def serve(node: Node, first: list[Json], on_poll: Callable[[Json], Json | None])
             "launches": first if body["number"] == 1 else [],
             "started": [it | {"state": "active"} for it in body.get("started", [])],
             "completed": [it | {"state": "complete"} for it in body.get("completed", [])],
+            "no_retry": [it | {"state": "active"} for it in body.get("no_retry", [])],
             "stop": [],
         }
         return httpx2.Response(200, json=response | (changes or {}))
@@ -127,16 +128,6 @@ def test_draining_worker_neither_asks_for_a_job_nor_lists_one(node: Node) -> Non
     assert "take_next" not in reported(node, "completed")[0]
 
 
-@pytest.mark.parametrize("format", [7, 8])
-def test_only_a_current_cluster_gets_the_new_fields(node: Node, format: int) -> None:
-    node.format = format
-    serve(node, [offer("1")], lambda poll: {"drain": True} if completes(poll, "1") else None)
-    work("threads")
-    is_current = format == 8
-    assert ("take_next" in reported(node, "completed")[0]) == is_current
-    assert ("holds" in node.bodies("/leave")[0]) == is_current
-
-
 def test_rejected_completion_stays_listed_and_is_repeated_with_less(node: Node) -> None:
     def on_poll(poll: Json) -> Json | None:
         if not completes(poll, "1"):
@@ -162,7 +153,7 @@ def test_blocked_event_loop_asks_for_no_job(node: Node) -> None:
 
     serve(node, [offer("1", confirmed=True), offer("2", confirmed=True)], on_poll)
     work("asyncio", lambda job: job.id == "2" and is_reported.wait(20))
-    assert reported(node, "completed")[0] == {"job": "1", "attempt": 1, "code": 0}
+    assert reported(node, "completed")[0] == {"job": "1", "attempt": 1, "code": 0, "finished": True}
 
 
 def test_next_jobs_and_confirmations_share_the_width() -> None:

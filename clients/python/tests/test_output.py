@@ -159,10 +159,10 @@ def test_buffers_over_their_budget_keep_less(monkeypatch):
     assert budget.used_bytes == len(second.read(0)[1]) == KEPT_BYTES_MAX
 
 
-def description_of(log, cluster_format=8, **completion):
+def description_of(log, **completion):
     buffer = OutputBuffer()
     buffer.write(log.encode())
-    finish_output(completion, buffer, cluster_format)
+    finish_output(completion, buffer)
     return completion.get("description")
 
 
@@ -173,12 +173,12 @@ def test_description_has_the_log_and_then_the_cause():
     assert description_of("a\n", code=1, description="why") == "a\nwhy"
 
 
-@pytest.mark.parametrize(("code", "cluster_format", "size"), [(0, 8, 4096), (1, 8, 16384), (1, 7, 4096)])
-def test_description_is_cut_within_its_limit(code, cluster_format, size):
-    assert description_of("a" * size + "\n", cluster_format, code=code) == "a" * size
-    assert description_of("a" * size + "b\n", cluster_format, code=code) == CUT + "a" * (size - 26) + "b"
+@pytest.mark.parametrize(("code", "size"), [(0, 4096), (1, 16384)])
+def test_description_is_cut_within_its_limit(code, size):
+    assert description_of("a" * size + "\n", code=code) == "a" * size
+    assert description_of("a" * size + "b\n", code=code) == CUT + "a" * (size - 26) + "b"
     for suffix in ("", "a", "aa"):
-        cut = description_of(f"{'€' * size}{suffix}\n", cluster_format, code=code)
+        cut = description_of(f"{'€' * size}{suffix}\n", code=code)
         assert cut == CUT + "€" * ((size - len(CUT + suffix)) // 3) + suffix
 
 

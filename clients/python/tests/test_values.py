@@ -31,7 +31,9 @@ def completion_of(node, handler, kind="threads", **fields):
     serve(node, [offer("1", **fields)], lambda poll: {"drain": True} if completes(poll, "1") else None)
     work(kind, handler)
     completion = reported(node, "completed")[-1]
-    return {name: it for name, it in completion.items() if name not in ("job", "attempt", "take_next")}
+    return {
+        name: it for name, it in completion.items() if name not in ("job", "attempt", "take_next", "finished")
+    }
 
 
 class Unprintable(BaseException):
@@ -87,12 +89,6 @@ def test_empty_and_largest_values_are_sent(node, value):
 def test_unusable_value_does_not_fail_the_job(node, kind, make, cause):
     result = completion_of(node, lambda job: make(), kind)
     assert cause in result.pop("value_error") and result == {"code": 0}
-
-
-@pytest.mark.parametrize("value", [1, {1}])
-def test_older_cluster_gets_no_value(node, value):
-    node.format = 7
-    assert completion_of(node, lambda job: value) == {"code": 0}
 
 
 @pytest.mark.parametrize("status", [200, 400, 413])
@@ -152,16 +148,14 @@ def test_job_has_its_value_and_relatives(node):
 
 
 @pytest.mark.parametrize(
-    ("fields", "format", "message"),
+    ("fields", "message"),
     [
-        ({"state": "active"}, 8, "job a has no value, because it has not ended"),
-        ({"result": "failed", "error": "KeyError: 'id'"}, 8, "job a failed: KeyError: 'id'"),
-        ({"result": "cancelled"}, 8, "job a was cancelled"),
-        ({"result": "succeeded", "value_error": "too large"}, 8, "was not stored: too large"),
-        ({"result": "succeeded"}, 7, "values need format 8, and the cluster has format 7"),
+        ({"state": "active"}, "job a has no value, because it has not ended"),
+        ({"result": "failed", "error": "KeyError: 'id'"}, "job a failed: KeyError: 'id'"),
+        ({"result": "cancelled"}, "job a was cancelled"),
+        ({"result": "succeeded", "value_error": "too large"}, "was not stored: too large"),
     ],
 )
-def test_missing_value_raises_with_the_cause(node, fields, format, message):
-    node.format = format
+def test_missing_value_raises_with_the_cause(node, fields, message):
     with pytest.raises(FermataError, match=message):
         _ = read(node, **fields).value

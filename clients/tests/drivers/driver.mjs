@@ -41,6 +41,7 @@ const jobReply = ({ id, state, result, deduplicated, retryOf, retriedAs, ...job 
   state,
   result,
   deduplicated: deduplicated || undefined,
+  repeated: job.repeated || undefined,
   retry_of: retryOf,
   retried_as: retriedAs,
   replaced_by: job.replacedBy,

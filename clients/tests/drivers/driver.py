@@ -88,12 +88,13 @@ def describe_job(job):
         "state",
         "result",
         "deduplicated",
+        "repeated",
         "retry_of",
         "retried_as",
         "replaced_by",
         "warnings",
     )
-    return {name: value for name in names if (value := getattr(job, name))}
+    return {name: value for name in names if (value := getattr(job, name, None))}
 
 
 class Driver:

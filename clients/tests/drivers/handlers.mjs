@@ -9,6 +9,7 @@ import { Fermata } from "fermata-client";
 const options = JSON.parse(process.argv[2]);
 const permits = new Fermata({ apiKey: options.permit_key });
 const ms = (seconds) => (seconds === undefined ? undefined : seconds * 1000);
+const block = (seconds) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms(seconds));
 
 class WorkError extends Error {}
 
@@ -48,8 +49,15 @@ async function crash(how) {
 async function work(job, params) {
   const { tenant_only: tenantOnly, ...report } = params.report ?? {};
   if (job.attempt === 1) job.report({ tenantOnly, ...report });
+  if (params.kill_worker) process.kill(process.pid, "SIGKILL");
+  while (!existsSync(params.block_until ?? "/")) block(0.02);
+  if (params.decline) {
+    job.report({ retry: false });
+    note("declined", job);
+  }
+  for (const { event, ...child } of params.spawn ?? []) job.spawn(event, child);
   if (params.echo) note("echo", job, { text: String(params.echo) });
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms(params.block_s ?? 0));
+  block(params.block_s ?? 0);
   if (params.permit) await permits.quota(params.permit).run(({ id }) => note("permit", job, { id }));
   if (params.child) await runChild(job, params.child);
   if (params.sleep_s) await sleep(ms(params.sleep_s));
@@ -69,11 +77,12 @@ async function work(job, params) {
     throw new WorkError(params.raise, { cause: new AggregateError([new WorkError(params.cause)]) });
   }
   if (params.raise) throw new (params.broken ? BrokenError : WorkError)(params.raise);
+  return params.value;
 }
 
 async function handle(job) {
   note("begin", job, { event: job.event, tenant: job.tenant ?? null, pid: process.pid });
-  await work(job, job.params).finally(() => note("end", job));
+  return work(job, job.params).finally(() => note("end", job));
 }
 
 process.on("SIGUSR2", () => process.exit(0));

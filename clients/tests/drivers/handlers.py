@@ -29,6 +29,7 @@ events, permit_key = options.pop("events"), options.pop("permit_key", None)
 groups = [[event] for event in events] if options.pop("worker_each", False) else [events]
 if kind == "processes":
     options["processes"] = True
+worker_pid = os.getpid()
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
 if database := options.pop("django", None):
@@ -61,6 +62,16 @@ def handling(job):
     try:
         if job.attempt == 1:
             job.report(**job.params.get("report", {}))
+        if job.params.get("kill_worker"):
+            os.kill(worker_pid, signal.SIGKILL)
+            threading.Event().wait()
+        while not os.path.exists(job.params.get("block_until", "/")):
+            time.sleep(0.02)
+        if job.params.get("decline"):
+            job.report(retry=False)
+            note("declined", job)
+        for child in job.params.get("spawn", []):
+            job.spawn(**child)
         if "echo" in job.params:
             note("echo", job, text=str(job.params["echo"]))
         if "fork" in job.params:
@@ -168,11 +179,12 @@ def handle(job):
             except Exception as error:
                 note("told", job, why=str(error))
                 if params.get("on_stop") == "return":
-                    return
+                    break
                 if params.get("on_stop") != "linger":
                     raise
                 params["on_stop"] = "deaf"
             time.sleep(0.02)
+        return params.get("value")
 
 
 background = []
@@ -192,7 +204,8 @@ async def ahandle(job):
             await (await asyncio.create_subprocess_exec(*child_command(job))).wait()
         elif "child" in params:
             await asyncio.to_thread(run_child, job)
-        await asyncio.sleep(params.get("sleep_s", 0))
+        if "sleep_s" in params:
+            await asyncio.sleep(params["sleep_s"])
         if params.get("crash") == "background":
             background.append(asyncio.create_task(crash_in_task("background")))
         elif params.get("crash") == "callback":
@@ -206,9 +219,10 @@ async def ahandle(job):
             except asyncio.CancelledError as error:
                 note("told", job, why=str(error))
                 if params.get("on_stop") == "return":
-                    return
+                    break
                 if params.get("on_stop") not in ("linger", "deaf"):
                     raise
+        return params.get("value")
 
 
 async def run_all():

@@ -85,6 +85,7 @@ class Relay:
         self._seen: set[object] | None = None
         self._withheld: str | None = None
         self._is_lost: Callable[[Request], bool] | None = None
+        self._status_of: Callable[[Request], int | None] = lambda request: None
         self._edit: Callable[[Any], Any] | None = None
         self._around_write: Callable[[Request], AbstractContextManager[None]] | None = None
         self._is_partitioned = False
@@ -124,6 +125,11 @@ class Relay:
         """The cluster executes these requests, but their connections close without a response."""
         self.unused_faults.add("lose")
         self._is_lost = is_lost
+
+    def refuse(self, status_of: Callable[[Request], int | None]) -> None:
+        """A request for which this has a status reaches no node, and gets a proxy's error page."""
+        self.unused_faults.add("refuse")
+        self._status_of = status_of
 
     def withhold_response(self, route: str) -> None:
         """The cluster executes the next request with such a call, but no response follows."""
@@ -182,6 +188,9 @@ class Relay:
         self._resumed.wait()
         if self._is_partitioned:
             return self._stay_silent(exchange, "partition")
+        if status := self._status_of(request):
+            self.unused_faults.discard("refuse")
+            return exchange.respond(status, "<h1>Error</h1>", {"content-type": "text/html"})
         if (stall := self._stall) and request.is_write:
             if stall == "held":
                 return self._stay_silent(exchange, "stall")

@@ -13,7 +13,6 @@ import {
   type JobView,
   submissionTenantFields,
   type TenantChoice,
-  VALUES_FORMAT,
 } from "./protocol";
 import type { Session } from "./session";
 import { checkMs } from "./time";
@@ -25,7 +24,7 @@ export interface WorkflowStep {
 }
 
 export interface SubmitOptions {
-  /** Submitting the same job with the same ID again has no effect. Default: a random ID. */
+  /** Submitting the same job again returns the first one, marked `repeated`. Default: a random ID. */
   id?: string;
   /** Returns the tenant's waiting job with this event and key, if any. Its ID differs from `id`. */
   dedupKey?: string;
@@ -73,6 +72,11 @@ export type AnyValue = any;
 
 type StoredValue = Pick<JobView, "value" | "value_error">;
 
+interface ChildrenPage {
+  items: JobView[];
+  after?: string;
+}
+
 const CHILDREN_PAGE = 1000;
 
 /** A job as it was when it was read. */
@@ -101,6 +105,8 @@ export class Job<Value = AnyValue> {
   readonly progress: JobProgress | undefined;
   /** Whether `submit` returned a waiting job with the same `dedupKey`. */
   readonly deduplicated: boolean;
+  /** Whether `submit` found a job with the given `id`, and so created none. That job may have failed. */
+  readonly repeated: boolean;
   /** What `submit` logged, such as that it joined a job with other params. */
   readonly warnings: readonly string[];
   /** The ID of the job that was submitted with `replace` in place of this one. */
@@ -130,6 +136,7 @@ export class Job<Value = AnyValue> {
     this.progress = view.progress;
     this.#stored = view;
     this.deduplicated = Boolean(view.deduplicated);
+    this.repeated = Boolean(view.repeated);
     this.warnings = view.warnings ?? [];
     this.replacedBy = view.replaced_by;
     this.retryOf = view.retry_of;
@@ -149,12 +156,7 @@ export class Job<Value = AnyValue> {
     }
     // A job that was cancelled or rejected has no error.
     const failure = this.succeeded ? undefined : (this.error ?? this.reason ?? `code ${this.code}`);
-    const value = readValue(name, failure, this.#stored);
-    const { format } = this.#session;
-    if (value !== null || !format || format >= VALUES_FORMAT) return value as Value;
-    throw new FermataError(
-      `the value of ${name} was not stored: that needs cluster format ${VALUES_FORMAT}, and the cluster has ${format}`,
-    );
+    return readValue(name, failure, this.#stored) as Value;
   }
 
   /** Its children in the order of spawning, with their values. They are read a page at a time. */
@@ -168,7 +170,7 @@ export class Job<Value = AnyValue> {
   async wait(options: { signal?: AbortSignal } = {}): Promise<Job<Value>> {
     checkNames(options, ["signal"]);
     const { signal } = options;
-    return new Job(this.#session, await this.#session.call("wait", [this.id], signal));
+    return this.#updated(await this.#session.call("wait", [this.id], signal));
   }
 
   /** Cancels the job unless it has ended. A running job ends once its worker has stopped it. */
@@ -199,7 +201,12 @@ export class Job<Value = AnyValue> {
       if (!(error instanceof ApiError && error.code === "final")) throw error;
       return this.#session.request<JobView>({ method: "GET", path: jobPath(this.id) });
     });
-    return new Job(this.#session, view);
+    return this.#updated(view);
+  }
+
+  /** Only the response to a submission says that it was repeated. */
+  #updated(view: JobView): Job<Value> {
+    return new Job(this.#session, this.repeated ? { ...view, repeated: true } : view);
   }
 
   /** Reruns a job that did not succeed, and returns the new job. A repeat returns the same one. */
@@ -229,7 +236,9 @@ export async function* childrenOf(session: Session, id: string, step?: string): 
   const query = new URLSearchParams({ limit: `${CHILDREN_PAGE}`, ...(step && { step }) });
   for (;;) {
     const request = { method: "GET", path: `${jobPath(id)}/children?${query.toString()}` } as const;
-    const { items, after } = await session.request<{ items: JobView[]; after?: string }>(request);
+    const { items, after } = await (step
+      ? session.requestForAttempt<ChildrenPage>(request)
+      : session.request<ChildrenPage>(request));
     for (const item of items) yield new Job(session, item);
     if (!after) return;
     query.set("after", after);

@@ -4,7 +4,7 @@ import { Borrower, Lender } from "./borrowing";
 import { checkCost } from "./cost";
 import { FermataError, LeaseLost, messageOf, shown } from "./errors";
 import { describe } from "./failure";
-import { currentAttempt } from "./handlers/attempt";
+import { type Attempt, currentAttempt } from "./handlers/attempt";
 import { checkBoolean, checkNames, checkNoOptions } from "./options";
 import {
   type PresetCost,
@@ -29,6 +29,8 @@ interface Origin {
   signal: AbortSignal | undefined;
   /** Set if the permit is nested, and may borrow. */
   borrower: Borrower | undefined;
+  /** Set in a handler. */
+  attempt: Attempt | undefined;
 }
 
 /** Waits with a new job, or with the throttled one that `report` is about. */
@@ -92,10 +94,10 @@ export class Permit {
 
   /** @internal */
   static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
-    const traceparent = currentAttempt()?.traceparent;
-    if (traceparent) demand.traceparent = traceparent;
+    const attempt = currentAttempt();
+    if (attempt?.traceparent) demand.traceparent = attempt.traceparent;
     const borrower = mayBorrow ? Borrower.find(session) : undefined;
-    const origin = { session, lease: nextId(), demand, signal, borrower };
+    const origin = { session, lease: nextId(), demand, signal, borrower, attempt };
     const submit = request(origin);
     const wait = () => borrower?.acquire(signal, submit) ?? submit(signal);
     const { quota } = demand;
@@ -292,6 +294,7 @@ export class Permit {
 
   #lose(reason: string): void {
     if (this.#controller?.signal.aborted) return;
+    if (this.#origin.attempt) this.#origin.attempt.hasLostPermit = true;
     this.#abort(new LeaseLost(`permit ${this.id} was lost: ${reason}`));
   }
 

@@ -67,9 +67,6 @@ export type JobState = "delayed" | "queued" | "starting" | "active" | "complete"
 /** `rejected` means that a limit aborted the job at its submission. */
 export type JobResult = "succeeded" | "failed" | "cancelled" | "rejected";
 
-/** The first cluster format that stores values. */
-export const VALUES_FORMAT = 8;
-
 export interface ChildCounts {
   total: number;
   succeeded: number;
@@ -101,6 +98,7 @@ export interface JobView {
   parent?: string;
   progress?: JobProgress;
   reason?: string;
+  repeated?: boolean;
   replaced_by?: string;
   result?: JobResult;
   retried_as?: string;
@@ -278,7 +276,7 @@ export interface LeaderRoute {
 
 /** What a response says about the cluster. Only the worker handles a change of it. */
 export const clusterView = (header: (name: string) => string | undefined) =>
-  `${header("fermata-leader")} ${header("fermata-cluster")} ${header("fermata-format")} ${header("fermata-members")}`;
+  `${header("fermata-leader")} ${header("fermata-cluster")} ${header("fermata-members")}`;
 
 /** Where and when the application's thread has sent a request. */
 export interface Sent {
@@ -291,6 +289,8 @@ export interface Sent {
 export interface Operations {
   /** Sends a request on its own route. */
   request: [[ApiRequest], unknown];
+  /** The same, through any outage and a proxy's refusals, until it is aborted. */
+  persist: [[ApiRequest], unknown];
   /** `chosen` has the positions of the jobs whose ID the application chose. */
   submit: [[bodies: string[], chosen: number[]], void];
   declare: [[quota: string, body: string, deadline: number], StoredQuota];
@@ -361,7 +361,6 @@ export type FromWorker =
   | [type: "granted", id: number, values: unknown[]]
   | [type: "warning", id: number, message: string]
   | [type: "route", client: number, LeaderRoute | undefined]
-  | [type: "format", client: number, format: number]
   // Another cluster has taken the place of the one that it knew.
   | [type: "replaced", client: number]
   | [type: "lost", lease: number, reason: string]

@@ -7,13 +7,13 @@ import { FermataError, Unavailable } from "./errors";
 import { currentAttempt } from "./handlers/attempt";
 import type { ApiRequest, Connection, Demand, Operations, PackedReport } from "./protocol";
 import { type Route, routing } from "./routing";
-import { begin, call, clusterFormat, clusterIdentity, type Reply } from "./thread";
+import { begin, call, clusterIdentity, type Reply } from "./thread";
 import { now } from "./time";
 
 const FAIL_OPEN_WARNING_INTERVAL_MS = 10_000;
 const WARNING_KEYS_MAX = 1000;
 /** The operations that may wait long, and that end when a handler's job must stop. */
-const WAITS: ReadonlySet<keyof Operations> = new Set(["acquire", "take", "wait"]);
+const WAITS: ReadonlySet<keyof Operations> = new Set(["acquire", "take", "wait", "persist"]);
 
 /** What a client shares with its quotas, permits and jobs. */
 export class Session {
@@ -64,14 +64,6 @@ export class Session {
    */
   get clusterIdentity(): object {
     return clusterIdentity(this.#settings);
-  }
-
-  /**
-   * The cluster's format, or 0 until a response has named it.
-   * @internal
-   */
-  get format(): number {
-    return clusterFormat(this.#routed?.settings ?? this.#ownSettings);
   }
 
   /** The test node that this client uses instead of its own cluster. */
@@ -148,6 +140,14 @@ export class Session {
 
   request<T>(request: ApiRequest): Promise<T> {
     return this.call("request", [request]) as Promise<T>;
+  }
+
+  /**
+   * In a handler, repeats the request until the job must stop, as it must before its lease ends.
+   * @internal
+   */
+  requestForAttempt<T>(request: ApiRequest): Promise<T> {
+    return this.call(currentAttempt() ? "persist" : "request", [request]) as Promise<T>;
   }
 
   warn(message: string): void {

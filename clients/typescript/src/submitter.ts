@@ -5,7 +5,7 @@ import { inContext } from "./context";
 import { ApiError, FermataError, messageOf, shown } from "./errors";
 import { chooseTenant } from "./inherited-tenant";
 import { checkSubmitOptions, encodeSubmission, Job, type SubmitOptions } from "./job";
-import { decodeError, isFailed } from "./protocol";
+import { decodeError, isFailed, type JobView } from "./protocol";
 import type { Session } from "./session";
 import type { TaskRegistry } from "./tasks/registry";
 import { briefJob } from "./worker/api-response";
@@ -24,6 +24,18 @@ const isEventMissing = (error: unknown) =>
 
 const asOutcome = (error: unknown) =>
   error instanceof FermataError ? error : new FermataError(messageOf(error), { cause: error });
+
+function repeatWarnings(job: JobView): string[] {
+  if (job.result !== "failed" && job.result !== "cancelled") return [];
+  const outcome = job.result === "failed" ? "has failed" : "was cancelled";
+  return [`job ${job.id} was submitted before and ${outcome}, so nothing runs; ${advice(job)}`];
+}
+
+function advice({ id, retried_as, replaced_by }: JobView): string {
+  if (retried_as) return `its rerun is job ${retried_as}`;
+  if (replaced_by) return `job ${replaced_by} has replaced it`;
+  return `rerun it with job.retry() or \`fermata job rerun ${id}\``;
+}
 
 /** @internal */
 export class Submitter {
@@ -92,8 +104,11 @@ export class Submitter {
       const outcome = await session.submit(body, hasChosenId);
       if (typeof outcome === "string") return new Job(session, briefJob(id, outcome));
       if (isFailed(outcome)) throw decodeError(outcome.error);
-      for (const text of outcome.warnings ?? []) session.warn(`event "${event}": ${text}`);
-      return new Job(session, outcome);
+      // Only this client's own retry can have repeated a generated ID.
+      const repeated = hasChosenId && outcome.repeated;
+      const warnings = [...(outcome.warnings ?? []), ...(repeated ? repeatWarnings(outcome) : [])];
+      for (const text of warnings) session.warn(`event "${event}": ${text}`);
+      return new Job(session, { ...outcome, repeated, warnings });
     });
   }
 }

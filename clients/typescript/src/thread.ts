@@ -34,7 +34,7 @@ export interface Holder {
 
 export type Reply = Exclude<
   FromWorker,
-  ["route" | "format" | "replaced" | "lost" | "unrenewed", ...unknown[]]
+  ["route" | "replaced" | "lost" | "unrenewed", ...unknown[]]
 >;
 
 export const holders = new Table<Holder>();
@@ -42,7 +42,6 @@ const pending = new Table<(reply: Reply) => void>();
 /** The numbers under which the worker knows the clients' settings, by their JSON. */
 const clients = new Map<string, number>();
 const directs = new Map<number, Direct>();
-const formats = new Map<number | undefined, number>();
 const identities = new Map<string, object>();
 /** Passes a call to the worker if another call follows it in the same tick. */
 let onNextCall: (() => void) | undefined;
@@ -68,8 +67,6 @@ export function clusterIdentity(settings: string): object {
   if (!identity) identities.set(settings, (identity = {}));
   return identity;
 }
-
-export const clusterFormat = (settings: string) => formats.get(clients.get(settings)) ?? 0;
 
 function noteReplacement(replaced: number): void {
   for (const [settings, client] of clients) if (client === replaced) identities.delete(settings);
@@ -220,7 +217,6 @@ function start(): Worker {
   thread.on("message", (messages: FromWorker[]) => {
     for (const message of messages) {
       if (message[0] === "route") directs.get(message[1])!.route = message[2];
-      else if (message[0] === "format") formats.set(message[1], message[2]);
       else if (message[0] === "replaced") noteReplacement(message[1]);
       else if (message[0] === "lost") holders.get(message[1])?.lose(message[2]);
       else if (message[0] === "unrenewed") holders.get(message[1])?.warnUnrenewed(message[2]);

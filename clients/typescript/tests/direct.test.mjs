@@ -16,7 +16,7 @@ const keyOf = (request) => request.body.requests[0].idempotency_key;
 /** A leader that grants each take, unless `replies` has a function for the next batch. */
 async function connect(t) {
   const replies = [];
-  const headers = { "fermata-members": "-", "fermata-format": 8 };
+  const headers = { "fermata-members": "-" };
   const server = await serve(t, async ({ path, body }, response) => {
     if (path !== "/v1/batch") return [200, { leader: { term: 1 } }];
     const item = (await replies.shift()?.(response)) ?? GRANT;

@@ -53,7 +53,7 @@ test("made-up job stops with its signal", () => {
 });
 
 /** Runs a worker whose node offers one job for each handler, and ends the jobs in `state`. */
-async function working(t, handlers, { format = 8, state = "complete", ...options } = {}) {
+async function working(t, handlers, { state = "complete", ...options } = {}) {
   const offers = Object.keys(handlers).map((event) => ({ job: event, event, attempt: 1 }));
   const respond = ({ path, body }) => {
     if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
@@ -63,7 +63,7 @@ async function working(t, handlers, { format = 8, state = "complete", ...options
     const response = [200, { ...lease, launches: offers.splice(0), started, completed, stop: [] }];
     return body.wait_ms ? HANG : response;
   };
-  const headers = { "fermata-members": "http://127.0.0.1:0", "fermata-format": format };
+  const headers = { "fermata-members": "http://127.0.0.1:0" };
   const cluster = await node(t, respond, headers);
   const logger = { warn() {} };
   const worker = new Fermata({ url: cluster.url, logger }).worker(handlers, options);
@@ -108,26 +108,6 @@ test("a handler that did not return fails, and the worker goes on", async (t) =>
   worker.drain();
   await ran;
 });
-
-for (const format of [7, 8]) {
-  test(`a drain and a declined retry are reported at once, in format ${format}`, async (t) => {
-    let job, end;
-    const waits = (running) => new Promise((resolve) => ([job, end] = [running, resolve]));
-    const { worker, ran, polls } = await working(t, { waits }, { format });
-    await eventually(() => job);
-    worker.drain();
-    await eventually(() => polls().some((poll) => poll.draining));
-    job.report({ retry: false });
-    if (format === 8)
-      await eventually(() => polls().some((poll) => poll.no_retry?.[0]?.job === "waits"));
-    end();
-    await ran;
-    for (const { draining, requeue, no_retry } of polls()) {
-      assert.equal(requeue, (draining && format === 8) || undefined);
-      assert.equal(no_retry !== undefined, draining && format === 8);
-    }
-  });
-}
 
 test("a child's error is an interruption, however late it is thrown", async (t) => {
   const cause = await promisify(execFile)("false").catch((error) => error);

@@ -134,19 +134,6 @@ test("answer to a follow lists the progress of all running attempts", async (t) 
   await finish();
 });
 
-test("format 7 gets no progress, and 4 KiB of a failure", async (t) => {
-  const { jobs, ask, end, polls, result, finish } = await running(t, ["a"], { format: 7 });
-  jobs.a.progress(1, 2);
-  jobs.a.log("x".repeat(20 * KIB));
-  await eventually(async () => (await ask(follow("a"))).output[0].text);
-  end("a", Promise.reject(new Error("boom")));
-  const { description } = await result("a");
-  assert.equal(Buffer.byteLength(description), 4 * KIB);
-  assert.match(description, /^\[earlier output was cut]\nx+\nError: boom\n.*\nError: boom$/s);
-  assert.ok(polls().every((poll) => !poll.progress));
-  await finish();
-});
-
 test("rejected children are the last line after the log", async (t) => {
   const respond = ({ path }) => path.endsWith("/children") && problem(400, "invalid_request");
   const parent = (job) => (job.log("spawning"), job.spawn("child"));

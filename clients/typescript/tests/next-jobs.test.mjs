@@ -9,7 +9,7 @@ const confirmed = (job) => offer(job, { confirmed: true });
 const jobsOf = (list = []) => list.map(({ job }) => job);
 
 /** The first poll gets `first`. `onCompleted` returns fields for the response to a completion. */
-async function working(t, { first, onCompleted = () => {}, handler = () => {}, format = 8 }) {
+async function working(t, { first, onCompleted = () => {}, handler = () => {} }) {
   const respond = ({ path, body }) => {
     if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
     if (body.wait_ms) return HANG;
@@ -22,7 +22,7 @@ async function working(t, { first, onCompleted = () => {}, handler = () => {}, f
     const lease = { lease_ms: 150_000, server_timeout_ms: 30_000 };
     return [200, { ...lease, launches: first.splice(0), started, completed, stop: [], ...extra }];
   };
-  const headers = { "fermata-members": "http://127.0.0.1:0", "fermata-format": format };
+  const headers = { "fermata-members": "http://127.0.0.1:0" };
   const cluster = await node(t, respond, headers);
   const runs = [];
   const a = (job) => (runs.push(job), handler(job));
@@ -144,10 +144,4 @@ test("rejected result is sent again in a barer form, and is no success", async (
       [1],
     ],
   );
-});
-
-test("cluster on format 7 gets none of the new fields", async (t) => {
-  const { result, leave } = await working(t, { first: [offer("a")], format: 7 });
-  assert.equal((await result("a")).take_next, undefined);
-  assert.equal((await leave()).holds, undefined);
 });

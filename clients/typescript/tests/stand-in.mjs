@@ -90,7 +90,7 @@ export async function node(t, override = () => {}, headers = {}) {
   const server = await serve(
     t,
     (request) => (request.path === "/v1/batch" ? batch(request, respond) : respond(request)),
-    { "fermata-members": "-", "fermata-format": 8, ...headers },
+    { "fermata-members": "-", ...headers },
   );
   const report = (job) => watches.report(job);
   return { ...server, exchanges: server.requests, requests, bodies: bodiesOf(requests), report };

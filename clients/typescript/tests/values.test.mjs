@@ -81,17 +81,13 @@ test("a value that is no JSON becomes a value_error, and the job succeeds", asyn
   await finish();
 });
 
-test("no value is sent for nothing, for a refused attempt, or below format 8", async (t) => {
+test("no value is sent for nothing, or for a refused attempt", async (t) => {
   const throttled = (job) => (job.report({ throttled: 1 }), 1);
-  for (const [format, handlers] of [
-    [8, { ...returning([undefined, null]), throttled }],
-    [7, returning([1, NaN])],
-  ]) {
-    const { completions, result, finish } = await working(t, handlers, { format });
-    for (const job of Object.keys(handlers)) await result(job);
-    await finish();
-    assert.doesNotMatch(JSON.stringify(completions()), /value/);
-  }
+  const handlers = { ...returning([undefined, null]), throttled };
+  const { completions, result, finish } = await working(t, handlers);
+  for (const job of Object.keys(handlers)) await result(job);
+  await finish();
+  assert.doesNotMatch(JSON.stringify(completions()), /value/);
 });
 
 test("large values are spread over polls", async (t) => {
@@ -121,16 +117,13 @@ for (const [name, rejection] of Object.entries({
 }
 
 test("reading a missing value throws its cause, but logging the job does not", async (t) => {
-  for (const [fields, cause, format = 8] of [
+  for (const [fields, cause] of [
     [{ value_error: "it is too large" }, /value of job j was not stored: it is too large/],
     [{ result: "failed", code: 1, error: "Error: gone" }, /job j did not succeed: Error: gone/],
     [{ state: "aborted", reason: "cancelled", code: undefined }, /did not succeed: cancelled/],
     [{ state: "active", ended_at: undefined }, /has not ended/],
-    [{}, /needs cluster format 8, and the cluster has 7/, 7],
   ]) {
-    const cluster = await node(t, () => [200, { ...ENDED, ...fields }], {
-      "fermata-format": format,
-    });
+    const cluster = await node(t, () => [200, { ...ENDED, ...fields }]);
     const job = await new Fermata(cluster.url).job("j");
     assert.throws(() => job.value, { name: "FermataError", message: cause });
     for (const text of [inspect(job), JSON.stringify(job), inspect({ ...job })]) {

@@ -10,7 +10,7 @@ const results = (list = [], state) => list.map(({ job, attempt }) => ({ job, att
  * replace any response, and `update(fields)` ends the long poll with those fields. With
  * `task`, the handlers are those of tasks with these options.
  */
-export async function working(t, handlers, { format = 8, offer, respond, task, ...options } = {}) {
+export async function working(t, handlers, { offer, respond, task, ...options } = {}) {
   const launches = Object.keys(handlers).map((event) => {
     return { job: event, event, attempt: 1, confirmed: true, ...offer };
   });
@@ -26,7 +26,7 @@ export async function working(t, handlers, { format = 8, offer, respond, task, .
     if (body.wait_ms) return (longPoll = Promise.withResolvers()).promise;
     return reply({ launches: launches.splice(0), completed: results(body.completed, "complete") });
   };
-  const headers = { "fermata-members": "http://127.0.0.1:0", "fermata-format": format };
+  const headers = { "fermata-members": "http://127.0.0.1:0" };
   const cluster = await node(t, (it) => respond?.(it, reply) || usual(it), headers);
   const warnings = [];
   const fermata = new Fermata({ url: cluster.url, logger: { warn: (it) => warnings.push(it) } });

@@ -1,19 +1,25 @@
 """What the calls that a handler makes know of its job, and how the handler is told to stop."""
 
 import asyncio
+import functools
 import math
+import os
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from ._errors import JobStopped
 from ._output import Output, OutputBuffer
-from ._runtime import now
+from ._runtime import Blocked, now
 
 T = TypeVar("T")
 
 SHUTDOWN = "the worker is shutting down"
 LEASE_ENDING = "the worker's lease could not be renewed in time"
+STALE = "the attempt is no longer current"
+
+# How often a handler that waits for its declined retry to be stored looks at the lease.
+LEASE_CHECK_S = 0.05
 
 
 class Attempt:
@@ -26,8 +32,15 @@ class Attempt:
         self.has_ended = False
         self.is_interrupted = False
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
+        self.has_lost_permit = False
+        """The loss of a permit tells the handler to stop too, so its return proves nothing."""
         self.on_stop: set[Callable[[], object]] = set()
         self.on_report: Callable[[], object] = lambda: None
+        self.pid: int | None = None
+        """Of the process that runs the handler. A job in a unit test has none."""
+        self.is_decline_stored: bool | None = None
+        """Whether the cluster has stored that the job declines a retry. None until that is decided."""
+        self.on_decline_result: set[Callable[[], object]] = set()
         self.job_waits = 0
         """How many of the handler's calls wait for a job to end."""
         self.on_job_wait: Callable[[], object] = lambda: None
@@ -62,10 +75,43 @@ class Attempt:
 
     def check(self) -> None:
         # After a pause of the process, the handler may run before the background loop does.
-        reason = self.stop_reason or (LEASE_ENDING if now() >= self.usable_until() else None)
-        if reason:
-            self.is_interrupted = True
-            raise JobStopped(f"job {self.job} must stop: {reason}")
+        if reason := self.stop_reason or self._lease_end():
+            self._interrupt(reason)
+
+    def _lease_end(self) -> str | None:
+        return LEASE_ENDING if now() >= self.usable_until() else None
+
+    def _interrupt(self, reason: str) -> NoReturn:
+        self.is_interrupted = True
+        raise JobStopped(f"job {self.job} must stop: {reason}")
+
+    def set_decline_result(self, is_stored: bool) -> None:
+        if self.is_decline_stored is None:
+            self.is_decline_stored = is_stored
+            for listener in list(self.on_decline_result):
+                listener()
+
+    def wait_for_decline(self) -> None:
+        """Blocks until the cluster has stored the declined retry, and raises if it cannot.
+
+        A stop does not end the wait, because a handler may decline a retry during its cleanup.
+        """
+        if self.pid is None or self.is_decline_stored:
+            return
+        if self.pid != os.getpid():
+            raise RuntimeError("a forked process cannot decline a retry; do so in the handler's own process")
+        waiter = Blocked()
+        wake = functools.partial(waiter.complete, None, None)
+        self.on_decline_result.add(wake)
+        try:
+            while self.is_decline_stored is None:
+                if reason := "its handler has returned" if self.has_ended else self._lease_end():
+                    self._interrupt(reason)
+                waiter.result(LEASE_CHECK_S)
+        finally:
+            self.on_decline_result.discard(wake)
+        if not self.is_decline_stored:
+            self._interrupt(self.stop_reason or STALE)
 
     async def interruptible(self, wait: Coroutine[Any, Any, T]) -> T:
         """Ends a wait on the background loop at a stop, because a blocked thread cannot call `check`."""

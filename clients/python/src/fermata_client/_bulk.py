@@ -13,7 +13,7 @@ from ._cluster import Cluster
 from ._errors import ApiError, FermataError, Unavailable
 from ._job import AsyncJob, Job, read_job
 from ._strict import check_names
-from ._submission import SubmitOptions, log_warnings, submission_body
+from ._submission import SubmitOptions, note_submitted, submission_body
 from ._tasks import events
 
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ class BulkSubmission:
                 outcomes.append(_failure(item, Unavailable(str(error))) if is_outage else error)
                 continue
             job = result["job"]
-            log_warnings(item.body.get("event"), job)
+            note_submitted(item.body.get("event"), job, item.has_chosen_id)
             if prefer and job["state"] in ("complete", "aborted"):
                 # A repeat after a failover has found it ended.
                 with contextlib.suppress(FermataError):

@@ -21,6 +21,8 @@ RESPONSE_TIMEOUT_S = 3.0
 REPLACED = "the cluster was replaced by another at the same address"
 # The cluster holds the IDs and keys of a request for 20 hours, unless it has this preference.
 GENERATED_IDS = "generated-ids"
+# The cluster's own reasons for a 429.
+LIMIT_CODES = ("rate_limited", "concurrency_limited", "queue_full")
 PART_ITEMS_MAX = 1000
 # Proxies commonly limit a body to 1 MiB.
 PART_BYTES_MAX = 512 * 1024

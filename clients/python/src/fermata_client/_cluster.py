@@ -126,6 +126,13 @@ class Cluster:
         """Chooses the sender only once it runs, which is after `_route`."""
         return await self.sender.send(call)
 
+    async def send_for_attempt(self, call: Call) -> Json:
+        """In a handler, repeats the call until the job must stop, as it must before its lease ends."""
+        attempt = _origin.current().attempt
+        if attempt is None or attempt.has_ended:
+            return await self.send(call)
+        return await attempt.interruptible(self.sender.persist(call))
+
     def _route(self, operation: Coroutine[Any, Any, object]) -> None:
         """Under pytest, moves this client to the current test node before the operation starts."""
         if router := _testing.router():

@@ -42,7 +42,7 @@ def _would_block(error: OSError) -> bool:
 def cluster_view(headers: Mapping[str, str]) -> tuple[str | None, ...]:
     """What a response says about the cluster. Only the loop handles a change of it."""
     get = headers.get
-    return get("fermata-leader"), get("fermata-cluster"), get("fermata-members"), get("fermata-format")
+    return get("fermata-leader"), get("fermata-cluster"), get("fermata-members")
 
 
 class Route(NamedTuple):

@@ -44,6 +44,7 @@ class _Job(Generic[V]):
         """The job as last read: all fields after `job(id)` and `retry()`, and otherwise a summary."""
         # Later reads do not report these.
         self._deduplicated = bool(data.get("deduplicated"))
+        self._repeated = bool(data.get("repeated"))
         self._warnings: tuple[str, ...] = tuple(data.get("warnings", ()))
 
     def __repr__(self) -> str:
@@ -80,7 +81,7 @@ class _Job(Generic[V]):
     @property
     def value(self) -> V:
         """What its handler returned. Raises `FermataError` unless it has succeeded and that was stored."""
-        value = value_of(self.data, f"job {self.id}", self._cluster.sender.cluster_format)
+        value = value_of(self.data, f"job {self.id}")
         return cast(V, self._task.signature.load_value(value) if self._task else value)
 
     @property
@@ -106,6 +107,11 @@ class _Job(Generic[V]):
     def deduplicated(self) -> bool:
         """Whether `submit` returned a waiting job with the same `dedup_key`."""
         return self._deduplicated
+
+    @property
+    def repeated(self) -> bool:
+        """Whether `submit` found a job with the given `id`, and so created none. That job may have failed."""
+        return self._repeated
 
     @property
     def warnings(self) -> list[str]:
@@ -259,4 +265,5 @@ class Children:
 
     async def _page(self, after: str | None) -> Json:
         query = urlencode(present(limit=PAGE_ITEMS_MAX, step=self._step, after=after))
-        return await self._cluster.send(Call("GET", f"{path('jobs', self._job, 'children')}?{query}"))
+        send = self._cluster.send_for_attempt if self._step else self._cluster.send
+        return await send(Call("GET", f"{path('jobs', self._job, 'children')}?{query}"))

@@ -48,7 +48,7 @@ class Lease:
         """A preset's `estimate` replaces the cost of the options, and is fitted to the quota."""
         self.cluster = cluster
         self.options = resolved(cluster, options)
-        attempt = _origin.current().attempt
+        attempt = self._enclosing_attempt = _origin.current().attempt
         self._tenant = self.options.tenant_name
         """Once granted, the one that the cluster chose, which may be that of a permit in a related quota."""
         self._traceparent = attempt.traceparent if attempt else None
@@ -93,6 +93,8 @@ class Lease:
             return "it belongs to the parent process"
         if self._loss is None and not self.is_released and now() >= self._usable_until:
             self._loss = "its lease could not be renewed in time"
+        if self._loss and self._enclosing_attempt:
+            self._enclosing_attempt.has_lost_permit = True
         return self._loss or ("it was released" if self.is_released else None)
 
     def lend(self) -> Lender:

@@ -23,8 +23,6 @@ class Nodes:
     def __init__(self, seeds: list[str], probe: Callable[[str], None]) -> None:
         self.seeds = set(seeds)
         self.cluster_id: str | None = None
-        self.format = 0
-        """The cluster's format, or 0 until a response has named it."""
         self.epoch = 0
         """How many times the cluster was replaced."""
         self._foreign_since = math.inf
@@ -84,9 +82,6 @@ class Nodes:
         if "fermata-cluster" in headers:
             self._foreign_since = math.inf
         self._proven.add(url)
-        if "fermata-members" in headers:
-            named = headers.get("fermata-format", "")
-            self.format = int(named) if named.isdecimal() else 0
         members = headers.get("fermata-members", self._members)
         if members != self._members or (url.startswith("https:") and not self._requires_tls):
             self._members = members

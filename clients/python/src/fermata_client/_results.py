@@ -6,9 +6,6 @@ from ._call import Json
 from ._errors import FermataError
 from ._strict import strict
 
-# The first that stores values.
-VALUES_FORMAT = 8
-
 
 @strict
 @dataclass(frozen=True, kw_only=True)
@@ -47,7 +44,7 @@ def error_of(data: Json) -> str | None:
     return data.get("error") or data.get("error_line")
 
 
-def value_of(data: Json, name: str, cluster_format: int) -> object:
+def value_of(data: Json, name: str) -> object:
     """Raises unless the value is known, because None would pass for what the handler returned."""
     result = data.get("result")
     if result is None:
@@ -58,7 +55,4 @@ def value_of(data: Json, name: str, cluster_format: int) -> object:
         raise FermataError(f"{name} {outcome}: {error}" if error else f"{name} {outcome}")
     if "value_error" in data:
         raise FermataError(f"the value of {name} was not stored: {data['value_error']}")
-    if "value" not in data and 0 < cluster_format < VALUES_FORMAT:
-        cause = f"values need format {VALUES_FORMAT}, and the cluster has format {cluster_format}"
-        raise FermataError(f"the value of {name} was not stored: {cause}")
     return data.get("value")

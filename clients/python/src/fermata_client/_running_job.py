@@ -17,6 +17,7 @@ from ._call import Json, present
 from ._options import DURATION_MAX_S, Duration, boolean
 from ._refusals import http_date
 from ._results import JobProgress
+from ._runtime import log
 from ._spawned import Spawned, encode_child
 from ._steps import Steps
 from ._strict import strict
@@ -140,7 +141,8 @@ class RunningJob:
     ) -> None:
         """Adds a child, without a request. It starts once this attempt has succeeded, and `delay` has passed.
 
-        The job ends when all its children have. By default a child has this job's tenant and priority.
+        The job ends when all its children have. A child's default tenant and priority are its event's, or
+        else this job's.
         If this raises, the attempt fails even if the handler catches the error.
         """
         self._spawned.add(encode_child(event, params, tenant, cost, priority, delay))
@@ -162,6 +164,9 @@ class RunningJob:
 
         `throttled` is the vendor's delay in seconds, or its `Retry-After` header. The job's quota or
         windows then back off, or only its `window` or its tenant, and the job is requeued.
+
+        `retry=False` says that the job must not run again, and cannot be taken back. It blocks until the
+        cluster has stored that, also in a coroutine, and raises `JobStopped` if the cluster cannot.
         """
         costs = self.reported.get("cost", {}) | _costs.checked(cost)
         if len(costs) > _costs.COST_NAMES_MAX or not all(isinstance(unit, str) for unit in costs):
@@ -175,12 +180,18 @@ class RunningJob:
         scope = present(window=window, tenant=boolean("tenant_only", tenant_only) or None)
         if len(scope) > 1 or (scope and throttled is ...):
             raise ValueError("window, tenant_only: expected at most one, and only with throttled")
-        self.reported |= present(
+        fields = present(
             cost=costs or None,
             throttled=None if throttled is ... else {"retry_after_s": _delay(throttled), **scope},
             retry=None if retry is None else boolean("retry", retry),
         )
+        if retry and self.reported.get("retry") is False:
+            log.warning("job %s has declined a retry, so retry=True has no effect", self.id)
+            del fields["retry"]
+        self.reported |= fields
         self._attempt.on_report()
+        if retry is False:
+            self._attempt.wait_for_decline()
 
 
 def current_job(caller: str) -> RunningJob:

@@ -2,13 +2,25 @@
 
 import asyncio
 import math
+import random
 from collections import defaultdict
 
 from ._batch import ITEM_BYTES_MAX, Batcher, Outcome
-from ._call import Call, CallerTimeout, Failure, Json, Response, batch_body, batch_preferences, error_of, path
+from ._call import (
+    LIMIT_CODES,
+    Call,
+    CallerTimeout,
+    Failure,
+    Json,
+    Response,
+    batch_body,
+    batch_preferences,
+    error_of,
+    path,
+)
 from ._config import Config
 from ._direct import Direct, Exchange
-from ._errors import FermataError, Unavailable
+from ._errors import ApiError, FermataError, Unavailable
 from ._http import Http
 from ._outage import Outage
 from ._retries import FAILOVER_S, Retries
@@ -18,6 +30,9 @@ from ._watch import Watch
 # Connections for the calls that cannot go in a batch.
 ALONE_MAX = 4
 ATTEMPT_MIN_S = 0.25
+# Between the repeats of a call that a proxy has refused, or that has outlasted the unavailable timeout.
+REPEAT_PAUSE_MIN_S = 0.1
+REPEAT_PAUSE_MAX_S = 1
 # The pause between probes during an outage.
 PROBE_S = 0.5
 # No quota has this unit. The cluster finds that out only after it has committed the charge.
@@ -42,10 +57,6 @@ class Sender:
             self._probe.cancel()
         self.watch.close()
         self._http.close()
-
-    @property
-    def cluster_format(self) -> int:
-        return self._http.nodes.format
 
     @property
     def epoch(self) -> int:
@@ -80,6 +91,32 @@ class Sender:
         if status >= 300:
             raise error_of(status, body)
         return body
+
+    async def persist(self, call: Call) -> Json:
+        """Like `send`, but goes on through any outage and a proxy's refusals, until it is cancelled."""
+        while True:
+            try:
+                status, body = await self.insist(call)
+            except Unavailable:
+                await asyncio.sleep(REPEAT_PAUSE_MIN_S)
+                continue
+            if status >= 300:
+                raise error_of(status, body)
+            return body
+
+    async def insist(self, call: Call) -> Response:
+        """Like `request`, but repeats the call for as long as a proxy responds with 429."""
+        pause = REPEAT_PAUSE_MIN_S
+        while True:
+            try:
+                status, body = await self.request(call)
+                if status != 429 or body.get("code") in LIMIT_CODES:
+                    return status, body
+            except ApiError as error:
+                if error.status != 429:
+                    raise
+            await asyncio.sleep(pause * random.uniform(0.5, 1))
+            pause = min(pause * 2, REPEAT_PAUSE_MAX_S)
 
     async def request(self, call: Call) -> Response:
         """Returns the final response, even a refusal. Raises `Unavailable` if no leader was found in time."""

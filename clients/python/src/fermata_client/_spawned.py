@@ -62,7 +62,9 @@ def encode_child(
         raise TypeError(f"event: expected the ID of an event, got {event!r}")
     options = Options("", cost, tenant, priority).in_context()
     if options.tenant is NO_TENANT:
-        raise ValueError("tenant: a child cannot have NO_TENANT; without a tenant, it has its parent's")
+        raise ValueError(
+            "tenant: a child cannot have NO_TENANT; without a tenant, it has its event's or its parent's"
+        )
     delay_s = 0 if delay is None else whole_seconds("delay", delay)
     if delay_s > DURATION_MAX_S:
         raise ValueError(f"delay: expected 0 seconds to 366 days, got {delay!r}")

@@ -52,7 +52,7 @@ class Step:
     @property
     def value(self) -> Any:
         """What its handler returned. Raises `FermataError` unless it has succeeded and that was stored."""
-        return value_of(self.data, f"step {self.node!r}", self._cluster.sender.cluster_format)
+        return value_of(self.data, f"step {self.node!r}")
 
     @property
     def child_counts(self) -> ChildCounts | None:
@@ -101,5 +101,5 @@ class Steps(Mapping[str, Step]):
         return self._steps or {}
 
     async def _load(self, cluster: Cluster) -> None:
-        steps = (await cluster.send(Call("GET", path("jobs", self._job, "steps"))))["steps"]
+        steps = (await cluster.send_for_attempt(Call("GET", path("jobs", self._job, "steps"))))["steps"]
         self._steps = {node: Step(cluster, self._job, node, data) for node, data in steps.items()}

@@ -17,6 +17,8 @@ from ._tasks import events
 if TYPE_CHECKING:
     from ._tasks.declaration import Declaration
 
+_UNSUCCESSFUL: dict[object, str] = {"failed": "has failed", "cancelled": "was cancelled"}
+
 
 class WorkflowStep(TypedDict):
     job: str
@@ -26,7 +28,8 @@ class WorkflowStep(TypedDict):
 
 class JobOptions(TypedDict, total=False):
     id: str
-    """Makes it safe to repeat the submission. The default is a random one."""
+    """Makes it safe to repeat the submission, which then returns the first job, marked `repeated`.
+    The default is a random one."""
     dedup_key: str | None
     """Returns the tenant's waiting job with this event and key, if any. Its ID then differs from `id`."""
     replace: bool
@@ -129,14 +132,29 @@ class Submission:
         return Call("POST", "/v1/jobs", encode(body), is_batched=True, has_chosen_id=has_chosen_id)
 
     def _logged(self, job: Json) -> Json:
-        log_warnings(self._event, job)
+        note_submitted(self._event, job, has_chosen_id=self._options.get("id") is not None)
         return job
 
 
-def log_warnings(event: str | None, job: Json) -> None:
+def note_submitted(event: str | None, job: Json, has_chosen_id: bool) -> None:
+    """Logs the warnings about a job that a submission has returned."""
+    if not has_chosen_id:
+        # Only this client's own retry can have repeated a generated ID.
+        job.pop("repeated", None)
+    elif job.get("repeated") and (outcome := _UNSUCCESSFUL.get(job.get("result"))):
+        repeat = f"job {job['id']} was submitted before and {outcome}, so nothing runs"
+        job["warnings"] = [*job.get("warnings", ()), f"{repeat}; {_advice(job)}"]
     for warning in job.get("warnings", ()):
         # Not `warn_once`, whose memory the warnings of many jobs could fill.
         log.warning("event %r: %s", event, warning)
+
+
+def _advice(job: Json) -> str:
+    if rerun := job.get("retried_as"):
+        return f"its rerun is job {rerun}"
+    if newer := job.get("replaced_by"):
+        return f"job {newer} has replaced it"
+    return f"rerun it with job.retry() or `fermata job rerun {job['id']}`"
 
 
 def _job_of(result: Result | None) -> Json | None:

@@ -7,7 +7,9 @@ import type { Spawns } from "./spawn";
 
 /** @internal */
 export interface AttemptListener {
-  onRetryReport(retry: boolean): void;
+  /** Blocks until the cluster has stored a declined retry. Returns the cause if it cannot. */
+  storeDecline(): Stop | undefined;
+  warn(message: string): void;
   onLog(line: string): void;
   onProgress(done: number, total: number): void;
   /** An error of the job's code that nothing has caught, also after the job's end. */
@@ -23,6 +25,9 @@ export class Attempt {
   skipsDelays = false;
   /** Set by the handler's first `spawn`. */
   spawns: Spawns | undefined;
+  /** The loss of a permit tells the handler to stop too, so its return proves nothing. */
+  hasLostPermit = false;
+  #isDeclineStored = false;
   #stop: Stop | undefined;
   /** Created on demand, because it is costly. */
   #controller: AbortController | undefined;
@@ -37,6 +42,7 @@ export class Attempt {
   ) {}
 
   get interruptedBy(): Stop | undefined {
+    if (this.hasLostPermit) return this.#stop ?? this.readStop();
     return this.#isListening ? this.#stop : undefined;
   }
 
@@ -47,6 +53,18 @@ export class Attempt {
 
   check(): void {
     if (this.#stop ?? this.readStop()) this.signal.throwIfAborted();
+  }
+
+  /** A stop does not end the wait, because a handler may decline a retry during its cleanup. */
+  declineRetry(): void {
+    if (this.#isDeclineStored) return;
+    if (this.hasReturned)
+      throw new JobStopped(`job ${this.job} must stop: its handler has returned`);
+    const cause = this.listener.storeDecline();
+    this.#isDeclineStored = !cause;
+    if (!cause) return;
+    this.stop(this.readStop() ?? cause);
+    this.signal.throwIfAborted();
   }
 
   stop(stop: Stop): void {

@@ -59,6 +59,8 @@ export interface Result extends Reported {
   spawned?: string[];
   /** Its error is not in the task's `retryOn`. Unlike `retry: false`, this allows a requeue. */
   isPermanent?: boolean;
+  /** The handler has returned, and nothing had told it to stop. */
+  finished?: boolean;
 }
 
 export const CODE_INTERRUPTED = 75;
@@ -91,11 +93,11 @@ export type ToHandlers =
  *
  * `crashed` says that a job, which may have ended, is ending the process.
  *
- * `log` and `progress` share the memory of a `SharedLog` or `SharedProgress`.
+ * `log`, `progress` and `decline` share the memory of a `SharedLog`, `SharedProgress` or `SharedDecline`.
  */
 export type FromHandlers =
   | [type: "ended", id: number, call: number, Result, cause: Cause | undefined]
-  | [type: "retry", id: number, call: number, retry: boolean]
+  | [type: "decline", id: number, call: number, SharedArrayBuffer]
   | [type: "log" | "progress", id: number, call: number, SharedArrayBuffer]
   | [type: "failed", id: number, call: number, description: string]
   | [type: "settled", id: number, lastCall: number]
@@ -104,7 +106,7 @@ export type FromHandlers =
 
 export const FROM_HANDLERS: ReadonlySet<string> = new Set<FromHandlers[0]>([
   "ended",
-  "retry",
+  "decline",
   "log",
   "progress",
   "failed",
@@ -136,6 +138,10 @@ export class SharedStopState {
   /** Calls are numbered from 1. */
   stopOf(call: number, now: number): Stop | undefined {
     const stop = STOPS[this.#values[call % SLOTS]! - call * STOPS.length];
-    return stop ?? (now >= this.#values[SLOTS]! ? "lease" : undefined);
+    return stop ?? (this.isLeaseEnding(now) ? "lease" : undefined);
+  }
+
+  isLeaseEnding(now: number): boolean {
+    return now >= this.#values[SLOTS]!;
   }
 }

@@ -22,7 +22,7 @@ export interface WorkerOptions {
   graceMs?: number;
   /** When a drain stops the remaining jobs. Default: an hour. 0 waits for ever. */
   drainTimeoutMs?: number;
-  /** Whether the jobs that a shutdown interrupts are requeued, without using a retry. Default: true. */
+  /** Whether jobs are requeued, without using a retry, if the worker stops them or is lost. Default: true. */
   requeueInterrupted?: boolean;
 }
 /** @internal */

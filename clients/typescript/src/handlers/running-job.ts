@@ -56,7 +56,10 @@ export interface JobReport {
   window?: string;
   /** Backs off only the job's tenant. */
   tenantOnly?: boolean;
-  /** False ends the job with this attempt. */
+  /**
+   * False says that the job must not run again, and cannot be taken back. `report` then blocks the
+   * event loop until the cluster has stored that, and throws `JobStopped` if the cluster cannot.
+   */
   retry?: boolean;
 }
 
@@ -213,8 +216,14 @@ export class RunningJob<Params = AnyParams> {
     }
     if (cost) this.reported.cost = cost;
     if (retry === undefined) return;
+    if (retry && this.reported.retry === false) {
+      this.#attempt?.listener.warn(
+        `job ${this.id} has declined a retry, so retry: true has no effect`,
+      );
+      return;
+    }
     this.reported.retry = retry;
-    this.#attempt?.listener.onRetryReport(retry);
+    if (!retry) this.#attempt?.declineRetry();
   }
 }
 

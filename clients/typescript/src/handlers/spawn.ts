@@ -14,10 +14,10 @@ const PRIORITY_MAX = 100;
 export interface SpawnOptions {
   /** Default: the event's. */
   params?: object;
-  /** Default: the parent's, or else the event's. */
+  /** Default: the event's, or else the parent's. */
   tenant?: string;
   cost?: Cost;
-  /** Default: the parent's. */
+  /** Default: the event's, or else the parent's. */
   priority?: number;
   /** Seconds from the end of the parent's attempt, rounded up. */
   delay?: number;

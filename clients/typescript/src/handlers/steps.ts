@@ -57,7 +57,7 @@ class EarlierStep implements Step {
  */
 export async function readSteps(session: Session, job: string): Promise<Record<string, Step>> {
   const request = { method: "GET", path: `${jobPath(job)}/steps` } as const;
-  const { steps } = await session.request<{ steps: Record<string, StepView> }>(request);
+  const { steps } = await session.requestForAttempt<{ steps: Record<string, StepView> }>(request);
   return Object.fromEntries(
     Object.entries(steps).map(([node, view]) => [
       node,

@@ -27,10 +27,12 @@ import {
   type Offer,
   type Result,
   SharedStopState,
+  type Stop,
   type WorkerSettings,
 } from "./messages";
 import { checkWorker, type WorkerOptions } from "./options";
 import { RunningJob } from "./running-job";
+import { SharedDecline } from "./shared-decline";
 import { SharedProgress } from "./shared-progress";
 import { readSteps } from "./steps";
 import { monitorStrayErrors } from "./stray-errors";
@@ -40,6 +42,8 @@ import type { Workload } from "./workload";
 
 /** Once `runUntilIdle` has failed, a handler may be waiting for something that never comes. */
 const IDLE_DRAIN_MS = 1000;
+/** How often a handler that waits for its declined retry to be stored looks at the lease. */
+const LEASE_CHECK_MS = 50;
 
 interface Call {
   attempt: Attempt;
@@ -271,12 +275,23 @@ export class Worker {
     guarded(() => this.#session.warn(`${what}: ${details}`));
   }
 
+  #storeDecline(call: number): Stop | undefined {
+    const decline = new SharedDecline();
+    postNow(["decline", this.#id!, call, decline.memory]);
+    while (!this.#stopState.isLeaseEnding(now())) {
+      const isStored = decline.wait(LEASE_CHECK_MS);
+      if (isStored !== undefined) return isStored ? undefined : "stale";
+    }
+    return "lease";
+  }
+
   #prepare(call: number, offer: Offer, traceparent: string | undefined): Call {
     const { job: id, event, params, tenant, scheduled_at: due, first_run: firstRun } = offer;
     const readStop = () => this.#stopState.stopOf(call, now());
     let progress: SharedProgress | undefined;
     const attempt: Attempt = new Attempt(id, traceparent, readStop, {
-      onRetryReport: (retry) => postNow(["retry", this.#id!, call, retry]),
+      storeDecline: () => this.#storeDecline(call),
+      warn: (message) => guarded(() => this.#session.warn(message)),
       onLog: (line) => this.#logs.append(call, line),
       onProgress: (done, total) => {
         const isFirst = !progress;
@@ -336,6 +351,7 @@ export class Worker {
     this.#waiting.remove(call);
     lender.close();
     let cause: Cause | undefined = attempt.interruptedBy;
+    if (result.code === 0 && !cause && !attempt.hasLostPermit) result.finished = true;
     if (
       !cause &&
       result.code !== 0 &&

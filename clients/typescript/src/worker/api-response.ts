@@ -12,6 +12,8 @@ import {
 
 /** Server errors that are the leader's decision. All others may pass. */
 const FINAL_CODES: unknown[] = ["no_server", "cluster_full"];
+/** The cluster's own reasons for a 429. */
+const LIMIT_CODES: unknown[] = ["rate_limited", "concurrency_limited", "queue_full"];
 
 export interface ApiResponse {
   status: number;
@@ -26,6 +28,9 @@ export interface ApiResponse {
 /** Whether a retry cannot help. */
 export const isFinal = (status: number, body: unknown) =>
   status < 500 ? status !== 421 : FINAL_CODES.includes(pick(body, "code"));
+
+export const isProxyRefusal = ({ status, body }: ApiResponse) =>
+  status === 429 && !LIMIT_CODES.includes(pick(body, "code"));
 
 export const isSuccess = ({ status, body }: ApiResponse) =>
   status < 300 && typeof body === "object" && body !== null;
@@ -73,7 +78,11 @@ export function submitOutcome(response: ApiResponse): Outcomes["submit"] {
   const job = response.body as JobView;
   const hasHistory = job.ended_at ?? job.retry_of ?? job.replaced_by ?? job.description ?? job.code;
   const hasDetails =
-    job.deduplicated || job.warnings || job.child_counts || hasHistory !== undefined;
+    job.deduplicated ||
+    job.repeated ||
+    job.warnings ||
+    job.child_counts ||
+    hasHistory !== undefined;
   if (hasDetails || !job.state) return job;
   return job.tenant ? `${job.state} ${job.tenant}` : job.state;
 }

@@ -121,12 +121,13 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
     client.connection,
     (it) => post(["route", call[2], it]),
     () => post(["replaced", call[2]]),
-    (it) => post(["format", call[2], it]),
   ));
   const waits = (client.waits ??= new LongWaits(cluster, warn, heldCounter(cluster)));
   switch (call[0]) {
     case "request":
       return cluster.send(call[3]).then(bodyOf);
+    case "persist":
+      return cluster.insist(call[3], { signal, persistMs: Infinity }).then(bodyOf);
     case "submit":
       return submit(cluster, call[3], new Set(call[4]), settler(call[1]));
     case "declare":

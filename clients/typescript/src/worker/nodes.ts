@@ -21,8 +21,6 @@ export class Nodes {
   term = 0;
   /** Keeps a node of another cluster from applying a request. */
   clusterId: string | undefined;
-  /** The cluster's format, or 0 until a response has named it. */
-  format = 0;
   /** How many times the cluster was replaced. */
   epoch = 0;
   #asked = 0;
@@ -36,7 +34,6 @@ export class Nodes {
   constructor(
     seeds: readonly string[],
     private readonly probe: (url: string) => void,
-    private readonly onFormat: (format: number) => void,
   ) {
     this.seeds = seeds;
     this.current = seeds[0] ?? "";
@@ -116,8 +113,6 @@ export class Nodes {
     this.#proven.add(url);
     this.#requiresTls ||= url.startsWith("https:");
     const members = header("fermata-members");
-    const format = members ? Number(header("fermata-format")) || 0 : this.format;
-    if (format !== this.format) this.onFormat((this.format = format));
     if (members && members !== this.#members) {
       this.#members = members;
       this.#keep([...this.seeds, url, ...members.split(",").map((it) => this.#add(it))]);

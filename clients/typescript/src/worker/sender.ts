@@ -13,7 +13,7 @@ import {
 } from "../protocol";
 import { Table } from "../table";
 import { now } from "../time";
-import { type ApiResponse, isFinal, rejection } from "./api-response";
+import { type ApiResponse, isFinal, isProxyRefusal, rejection } from "./api-response";
 import { hedged } from "./hedge";
 import { Http, type HttpResponse } from "./http";
 import { Nodes } from "./nodes";
@@ -36,6 +36,9 @@ const ASK_TIMEOUT_MS = 500;
 const HEDGED_MS_MAX = 3_600_000;
 /** The connections for requests that cannot be batched. */
 const LONE_REQUESTS_MAX = 64;
+/** Between the repeats of a request that a proxy has refused. */
+const REFUSED_PAUSE_MS_MIN = 100;
+const REFUSED_PAUSE_MS_MAX = 1000;
 const RECOVERY_CHECK_MS = 20;
 const TIMEOUT_FIRST =
   "the call's timeout ended before the cluster responded; slow disks need a longer one";
@@ -99,10 +102,9 @@ export class Sender {
     connection: Connection,
     private readonly onRoute: (route: LeaderRoute | undefined) => void = () => {},
     private readonly onReplaced: () => void = () => {},
-    onFormat: (format: number) => void = () => {},
   ) {
     this.#connection = connection;
-    this.#nodes = new Nodes(connection.urls, (url) => void this.#probeAddress(url), onFormat);
+    this.#nodes = new Nodes(connection.urls, (url) => void this.#probeAddress(url));
     this.#http = new Http(connection.caCert);
     this.#apiKey = connection.apiKey;
     const probe = (request: ApiRequest) => this.#probeRecovery(request);
@@ -112,10 +114,6 @@ export class Sender {
   /** The longest that a hedged request stays open. */
   get hedgedMs(): number {
     return Math.min(Math.max(this.#connection.unavailableTimeoutMs, ATTEMPT_MS_MIN), HEDGED_MS_MAX);
-  }
-
-  get format(): number {
-    return this.#nodes.format;
   }
 
   /** Whether a request has failed since a node last responded. */
@@ -153,6 +151,16 @@ export class Sender {
         await sleep(pauseMs(retry.failures));
       }
     });
+  }
+
+  /** Like `send`, but repeats the request for as long as a proxy responds with 429. */
+  async insist(request: ApiRequest, options: SendOptions): Promise<ApiResponse> {
+    for (let waitMs = REFUSED_PAUSE_MS_MIN; ; waitMs = Math.min(waitMs * 2, REFUSED_PAUSE_MS_MAX)) {
+      const response = await this.send(request, options);
+      if (!isProxyRefusal(response)) return response;
+      await sleep(waitMs * (0.5 + Math.random() / 2));
+      options.signal?.throwIfAborted();
+    }
   }
 
   /** Runs a call that may fail open. */

@@ -47,9 +47,9 @@ class Admission:
         self._admitted += unadmitted
         self._probe()
 
-    def update(self, may_return_offers: bool, is_watching: bool) -> float:
+    def update(self, is_watching: bool) -> float:
         """Returns when to call it again. With `is_watching`, `blocked_s` stays current without offers."""
-        if self._event_loop is None or (self.is_busy() and not may_return_offers):
+        if self._event_loop is None:
             self._ledger.admit(math.inf)
             return math.inf
         if self.is_busy():

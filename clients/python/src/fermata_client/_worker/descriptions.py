@@ -5,8 +5,6 @@ from .._output import OutputBuffer
 
 SUCCESS_BYTES_MAX = 4 * 1024
 FAILURE_BYTES_MAX = 16 * 1024
-# The first that stores more of a failure than of a success.
-LONG_FAILURE_FORMAT = 8
 CUT_MARK = b"[earlier output was cut]\n"
 
 
@@ -18,12 +16,11 @@ def tail(text: str, bytes_max: int, is_cut: bool = False) -> str:
     return encoded.decode(errors="ignore")
 
 
-def finish_output(completion: Json, buffer: OutputBuffer, cluster_format: int) -> None:
+def finish_output(completion: Json, buffer: OutputBuffer) -> None:
     """Appends the completion's description to the output, and replaces it with the end of that output."""
     if cause := completion.get("description"):
         buffer.add_cause(cause)
-    is_long = completion["code"] != 0 and cluster_format >= LONG_FAILURE_FORMAT
-    bytes_max = FAILURE_BYTES_MAX if is_long else SUCCESS_BYTES_MAX
+    bytes_max = FAILURE_BYTES_MAX if completion["code"] else SUCCESS_BYTES_MAX
     # The trailing newline does not count.
     offset, text = buffer.read(0, bytes_max + 1)
     if description := tail(text.removesuffix("\n"), bytes_max, is_cut=offset > 0):

@@ -73,7 +73,7 @@ class Execution:
             job.steps = Steps(job.id, cluster)
         execution = cls(job, JobLender(cluster.config, job.id, job.attempt, job.tenant), on_end)
         execution.offer, execution.attempt.traceparent = offer, offer["traceparent"]
-        pid = execution._pid
+        pid = execution.attempt.pid = execution._pid
         # A forked child never learns of a renewal.
         execution.attempt.usable_until = lambda: usable_until() if pid == os.getpid() else math.inf
         return execution
@@ -88,12 +88,16 @@ class Execution:
             exit_child(error)
         spawned = self.job._spawned
         children = spawned.close()
+        if self.attempt.has_lost_permit and self.attempt.stop_reason:
+            self.attempt.is_interrupted = True
         # Any use of an exception can run the application's code, which can raise another.
         with contextlib.suppress(BaseException):
             if error is None or self._is_return(error):
                 error = self.attempt.subtask_error if spawned.error is None else spawned.error
             if error is None:
                 self.result = {"code": 0, **self.value}
+                if not self.attempt.has_lost_permit:
+                    self.result["finished"] = True
                 if children:
                     self.result["children"] = children
             else:

@@ -37,8 +37,12 @@ class Stop(NamedTuple):
     reason: str
 
 
+class DeclineResult(NamedTuple):
+    is_stored: bool
+
+
 class Reported(NamedTuple):
-    """Sent at once, because a crash must not lose a cost or a declined retry."""
+    """Sent at once, because a crash must not lose a cost, and a declined retry waits for its result."""
 
     reported: Json
 
@@ -98,7 +102,9 @@ class JobProcess:
         with signals.listening(lambda: None):
             with contextlib.suppress(EOFError, OSError):
                 self._listen()
-            if self._execution:
+            if execution := self._execution:
+                # Its handler could take the end of its commands for the end of its work.
+                execution.attempt.is_interrupted = True
                 descendants.end(self._pid)
                 descendants.send(signal.SIGKILL, -self._pid)
             atexit._run_exitfuncs()
@@ -113,8 +119,10 @@ class JobProcess:
             message = self._connection.recv()
             if isinstance(message, Start):
                 self._start(message)
-            elif execution := self._execution:
+            elif (execution := self._execution) and isinstance(message, Stop):
                 loop().post(execution.attempt.stop, message.reason)
+            elif execution:
+                loop().post(execution.attempt.set_decline_result, message.is_stored)
 
     def _start(self, start: Start) -> None:
         execution = Execution.of(start.offer, self._cluster, self._lease.usable_until, self._on_end)

@@ -45,6 +45,8 @@ class Ledger:
         """Failures in `ended` that a signal may yet turn into interruptions, and until when."""
         self.uploads: dict[Key, asyncio.Task[None]] = {}
         """Successes in `ended` whose children are still being sent."""
+        self.declining: dict[Key, Execution] = {}
+        """Those in `running` that wait for the cluster to store their declined retry."""
         self.watchers: list[set[Key]] = []
         """For each poll in flight, what was forgotten since. Its response may still offer or stop those."""
         self._admitted: dict[Key, None] = {}
@@ -76,11 +78,12 @@ class Ledger:
         execution = self.execution(key)
         return execution.attempt.output if execution else self.buffers.get(key)
 
-    def end(self, key: Key, completion: Json, buffer: OutputBuffer, cluster_format: int) -> None:
+    def end(self, key: Key, completion: Json, buffer: OutputBuffer) -> None:
         """The completion's description is why the attempt has ended, which follows the handler's log."""
         self.ended[key], self.buffers[key] = completion, buffer
+        self.declining.pop(key, None)
         if buffer.end() or "description" in completion:
-            descriptions.finish_output(completion, buffer, cluster_format)
+            descriptions.finish_output(completion, buffer)
 
     def _room(self, width: float) -> float:
         """How many more jobs may be on their way to a handler."""
@@ -97,13 +100,14 @@ class Ledger:
         return len(keys)
 
     def has_reports(self) -> bool:
-        return len(self.ended) > len(self.withheld) + len(self.uploads) or bool(self._confirmable())
+        has_completions = len(self.ended) > len(self.withheld) + len(self.uploads)
+        return has_completions or bool(self.declining or self._confirmable())
 
     def _confirmable(self) -> list[Key]:
         return [key for key in self._admitted if key[0] not in self.running]
 
     def reports(self, width: float) -> Json:
-        """The confirmations and completions for the next poll.
+        """The confirmations, completions and declined retries for the next poll.
 
         Completions ask for the next job, up to `width` with the jobs that are on their way already.
         """
@@ -119,7 +123,8 @@ class Ledger:
             self.ended[key] | {"take_next": True} if width and key in self._taking_next else self.ended[key]
             for key in ended
         ]
-        return {"started": references(started), "completed": completed}
+        no_retry = {"no_retry": references(list(self.declining))} if self.declining else {}
+        return {"started": references(started), "completed": completed, **no_retry}
 
     def _fitting(self, keys: Iterable[Key]) -> list[Key]:
         """Skips the completions that do not fit in one poll."""
@@ -144,11 +149,6 @@ class Ledger:
         """Returns when the next one is due."""
         self.withheld = {key: until for key, until in self.withheld.items() if time < until}
         return min(self.withheld.values(), default=math.inf)
-
-    def declining_retry(self) -> list[Key]:
-        jobs = (execution.job for execution in self.running.values())
-        running = [(job.id, job.attempt) for job in jobs if job.reported.get("retry") is False]
-        return running + [key for key in self.uploads if self.ended[key].get("retry") is False]
 
     def awaits_requeue(self, key: Key) -> bool:
         return "requeue" in self.ended.get(key, {})
@@ -175,13 +175,13 @@ class Ledger:
         for forgotten in self.watchers:
             forgotten.add(key)
 
-    def fail_upload(self, key: Key, code: int, cause: str, cluster_format: int) -> None:
+    def fail_upload(self, key: Key, code: int, cause: str) -> None:
         self.uploads.pop(key).cancel()
         completion = self.ended[key]
-        for name in ("value", "value_error", "children"):
+        for name in ("value", "value_error", "children", "finished"):
             completion.pop(name, None)
         completion.update(code=code, description=cause)
-        descriptions.finish_output(completion, self.buffers[key], cluster_format)
+        descriptions.finish_output(completion, self.buffers[key])
 
     def drop_value(self, key: Key) -> bool:
         return values.drop_value(self.ended.get(key, {}), "the request that reported it was rejected")

@@ -14,8 +14,6 @@ TEXT_BYTES_MAX = 512 * 1024
 # Of the text and the results together. Proxies commonly limit a body to 1 MiB.
 PAYLOAD_BYTES_MAX = 768 * 1024
 PROGRESS_INTERVAL_S = 1
-# The first whose polls may have `progress`.
-PROGRESS_FORMAT = 8
 
 
 class Live:
@@ -37,14 +35,14 @@ class Live:
         self._offsets.clear()
         self._due.clear()
 
-    def fields(self, completed: list[Json], cluster_format: int) -> Json:
+    def fields(self, completed: list[Json]) -> Json:
         """For a poll with these completions. If that poll fails, the leader asks again."""
         fields: Json = {}
         due, self._due = self._due, set()
         if self._offsets and (output := self._output(due, completed)):
             fields["output"] = output
         lists_progress = due or now() >= self._progress_listed_at + PROGRESS_INTERVAL_S
-        if lists_progress and cluster_format >= PROGRESS_FORMAT and (progress := self._progress()):
+        if lists_progress and (progress := self._progress()):
             fields["progress"], self._progress_listed_at = progress, now()
         return fields
 

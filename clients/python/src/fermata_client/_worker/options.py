@@ -33,7 +33,7 @@ class WorkerOptions(TypedDict, total=False):
     drain_timeout: float | None
     """Seconds after which a drain stops the remaining jobs. The default is an hour. None waits for ever."""
     requeue_interrupted: bool
-    """Whether the jobs that a shutdown interrupts are requeued, without using a retry. True by default."""
+    """Whether jobs are requeued without a retry if the worker stops them or is lost. True by default."""
 
 
 @dataclass(frozen=True)

@@ -29,10 +29,6 @@ QUIET_S = 0.005
 SLOW_REPORT_S = 0.25
 # Another node may accept a key that is being replaced.
 DENIALS_MAX = 5
-# The first whose polls may have `busy`, `requeue` and `no_retry`, and whose `leave` has `holds`.
-STATUS_FORMAT = 8
-# The first whose completions may have `take_next`.
-TAKE_NEXT_FORMAT = 8
 
 # Applies a response, except for the attempts given. Returns whether it changed anything.
 OnResponse = Callable[[Json, set[Key]], bool]
@@ -77,7 +73,7 @@ class Polls:
         self._long_poll_at = -math.inf
         self._renewed_at = -math.inf
         self._worker_timeout = 0.0
-        self._reported_status: Json = {"draining": False}
+        self._reported_status = self._status()
         self._failing_since = math.inf
         self._has_warned = False
         self._denials = 0
@@ -100,24 +96,20 @@ class Polls:
         self.number += 1
         holds = references(self._ledger.holds())
         body = {"incarnation": self.incarnation, "number": self.number, "holds": holds, **self._status()}
-        return body | reports | self._live.fields(reports.get("completed", []), self._sender.cluster_format)
-
-    def can_report_busy(self) -> bool:
-        return self._sender.cluster_format >= STATUS_FORMAT
+        return body | reports | self._live.fields(reports.get("completed", []))
 
     def _status(self) -> Json:
-        """Whether the worker takes jobs, and what the cluster must do if it is killed during its drain."""
-        if self._sender.cluster_format < STATUS_FORMAT:
-            return {"draining": self.is_draining}
-        if not self.is_draining:
-            return {"draining": False, "busy": True} if self.is_busy else {"draining": False}
-        no_retry = references(self._ledger.declining_retry())
-        return {"draining": True, "requeue": self._settings.requeue_interrupted, "no_retry": no_retry}
+        """Whether the worker takes jobs, and what the cluster must do with them if it is lost."""
+        status = {"draining": self.is_draining}
+        if self.is_busy and not self.is_draining:
+            status["busy"] = True
+        if self._settings.requeue_interrupted:
+            status["requeue"] = True
+        return status
 
     def _reports(self) -> Json:
         can_begin = not (self.is_draining or self.is_busy) and now() < self.usable_until
-        takes_next = can_begin and self._sender.cluster_format >= TAKE_NEXT_FORMAT
-        return self._ledger.reports(self._admission.next_jobs_width() if takes_next else 0)
+        return self._ledger.reports(self._admission.next_jobs_width() if can_begin else 0)
 
     async def _poll(self, kind: PollKind) -> None:
         if pause := self._pauses[kind]:
@@ -193,6 +185,9 @@ class Polls:
         if isinstance(error, ApiError) and self._reduce_poll(error, body):
             return True
         if not isinstance(error, ApiError) or error.status == 413 or error.status >= 500:
+            return self._note_failure(error)
+        if error.code == "unexpected_response":
+            # A proxy's response says nothing about this worker.
             return self._note_failure(error)
         if error.code == "unknown_server" and sent_at < self._renewed_at:
             # It may have been registered since.

@@ -19,7 +19,7 @@ from .._runtime import log, loop, now, resolve, wait_until
 from . import shutdown
 from .fork_server import NOT_STARTED, ForkServer
 from .handlers import Execution, Executor, Handlers
-from .job_process import Ended, JobProcess, Reported, SharedLease, Start, Stop, Waiting
+from .job_process import DeclineResult, Ended, JobProcess, Reported, SharedLease, Start, Stop, Waiting
 from .options import Settings
 from .shared_output import SharedOutput, create_file, map_file
 
@@ -64,6 +64,7 @@ class Processes(Executor):
             child.output.reset()
             execution.attempt.output = child.output
             execution.attempt.on_stop.add(functools.partial(self._stop, execution))
+            execution.attempt.on_decline_result.add(functools.partial(self._pass_decline_result, execution))
             _send(child, Start(execution.offer, execution.attempt.stop_reason))
 
     def kill(self, execution: Execution) -> bool:
@@ -96,6 +97,10 @@ class Processes(Executor):
         if (child := self._busy.get(execution)) and (reason := execution.attempt.stop_reason):
             _send(child, Stop(reason))
 
+    def _pass_decline_result(self, execution: Execution) -> None:
+        if child := self._busy.get(execution):
+            _send(child, DeclineResult(bool(execution.attempt.is_decline_stored)))
+
     def _kill(self, child: _Child) -> None:
         self._idle.pop(child.number, None)
         if not child.is_killed:
@@ -126,6 +131,8 @@ class Processes(Executor):
         execution.result, execution.attempt.is_interrupted, execution.has_child_error, must_be_killed = (
             message
         )
+        # The kill of its commands may be why the handler has returned.
+        execution.attempt.is_interrupted |= child.is_killed
         if must_be_killed or child.is_killed:
             child.has_result = True
             self._kill(child)
@@ -174,7 +181,7 @@ def _end(execution: Execution) -> None:
     execution.end()
 
 
-def _send(child: _Child, message: Start | Stop) -> None:
+def _send(child: _Child, message: Start | Stop | DeclineResult) -> None:
     # If the child has ended, the fork server says so next.
     with contextlib.suppress(OSError):
         child.connection.send(message)

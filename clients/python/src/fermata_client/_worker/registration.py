@@ -37,7 +37,7 @@ async def register(sender: Sender, settings: Settings, worker_id: str | None) ->
 
 
 async def _default_id(sender: Sender) -> str:
-    _, session = await sender.request(Call("GET", "/v1/session"))
+    _, session = await sender.insist(Call("GET", "/v1/session"))
     host = re.split(r"[^\w-]", socket.gethostname(), flags=re.ASCII)[0][:HOST_LENGTH_MAX]
     # Containers can share both a host name and a process ID.
     return session.get("server") or f"{host or 'worker'}-{os.urandom(4).hex()}"
@@ -45,7 +45,7 @@ async def _default_id(sender: Sender) -> str:
 
 async def _define(sender: Sender, settings: Settings, worker_id: str) -> bool:
     """Returns false after a concurrent edit, which may have disabled the worker."""
-    status, known = await sender.request(Call("GET", path("servers", worker_id)))
+    status, known = await sender.insist(Call("GET", path("servers", worker_id)))
     if status >= 300 and known.get("code") != "unknown_server":
         raise error_of(status, known)
     body = {
@@ -55,7 +55,7 @@ async def _define(sender: Sender, settings: Settings, worker_id: str) -> bool:
         "enabled": known.get("enabled", True),
         "revision": known.get("revision", 0),
     }
-    status, stored = await sender.request(Call("PUT", path("servers", worker_id), body, prefer="ephemeral"))
+    status, stored = await sender.insist(Call("PUT", path("servers", worker_id), body, prefer="ephemeral"))
     if stored.get("code") == "revision_conflict":
         return False
     if status >= 300:
@@ -68,7 +68,7 @@ async def _define(sender: Sender, settings: Settings, worker_id: str) -> bool:
                 "an admin has set the %s of worker %s; it has %s", field, worker_id, stored.get(field)
             )
     for event in settings.handlers:
-        status, _ = await sender.request(Call("GET", path("events", event)))
+        status, _ = await sender.insist(Call("GET", path("events", event)))
         if status == 404:
             log.warning("event %r does not exist yet; check its spelling", event)
     return True

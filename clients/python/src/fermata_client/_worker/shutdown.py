@@ -20,7 +20,6 @@ from .._errors import ApiError, FermataError
 from .._runtime import Blocked, log, loop, spawn
 from .._sender import Sender
 from . import descendants
-from .polls import STATUS_FORMAT
 from .values import encode_poll
 
 FLUSH_TIME_S = 0.02
@@ -33,13 +32,9 @@ async def leave(sender: Sender, worker_id: str, incarnation: int, holds: list[Js
 
     The cluster refunds the attempts that came confirmed and that `holds` omits.
     """
-    body = {
-        "incarnation": incarnation,
-        **({"holds": holds} if sender.cluster_format >= STATUS_FORMAT else {}),
-    }
-    call = Call("POST", path("servers", worker_id, "leave"), body)
+    call = Call("POST", path("servers", worker_id, "leave"), {"incarnation": incarnation, "holds": holds})
     try:
-        await asyncio.wait_for(sender.send(call), LEAVE_TIME_S)
+        await asyncio.wait_for(sender.persist(call), LEAVE_TIME_S)
     except (FermataError, asyncio.TimeoutError) as error:
         log.warning("worker %s failed to leave the cluster: %s", worker_id, str(error) or "no response")
 
@@ -77,22 +72,48 @@ def _exit() -> NoReturn:
         os._exit(1)
 
 
+def can_report_after_exit() -> bool:
+    """In a frozen or embedded program, the executable is not an interpreter."""
+    return os.name == "posix" and os.path.basename(sys.executable or "").startswith(("python", "pypy"))
+
+
+async def report_and_exit(why: str, sender: Sender, worker_id: str, poll: Json) -> NoReturn:
+    """For a process that cannot report afterwards. Its handlers go on until the cluster has responded."""
+    _print(why)
+    try:
+        descendants.end(os.getpid())
+        await asyncio.wait_for(_send_last_poll(sender, worker_id, poll), LEAVE_TIME_S)
+    finally:
+        _flush_output()
+        _exit()
+
+
 def exit_and_report(why: str, config: Config, worker_id: str, poll: Json) -> NoReturn:
     _print(why)
     _flush_output()
-    # In a frozen or embedded program, the executable is not an interpreter.
-    is_python = os.path.basename(sys.executable or "").startswith(("python", "pypy"))
     try:
-        if is_python and os.name == "posix":
-            settings = config.portable._replace(url=config.urls, api_key=config.key, api_key_file=None)
-            with tempfile.TemporaryFile() as file:
-                pickle.dump((settings, worker_id, poll), file)
-                file.seek(0)
-                os.dup2(file.fileno(), 0)
-            code = f"import sys; sys.path[:] = {sys.path!r}; import {__name__} as it; it.report()"
-            os.execv(sys.executable, [sys.executable, "-c", code])
+        settings = config.portable._replace(url=config.urls, api_key=config.key, api_key_file=None)
+        with tempfile.TemporaryFile() as file:
+            pickle.dump((settings, worker_id, poll), file)
+            file.seek(0)
+            os.dup2(file.fileno(), 0)
+        code = f"import sys; sys.path[:] = {sys.path!r}; import {__name__} as it; it.report()"
+        os.execv(sys.executable, [sys.executable, "-c", code])
     finally:
         _exit()
+
+
+async def _send_last_poll(sender: Sender, worker_id: str, poll: Json) -> None:
+    def call() -> Call:
+        return Call("POST", path("servers", worker_id, "poll"), encode_poll(poll | {"wait_ms": 0}))
+
+    try:
+        await sender.persist(call())
+    except ApiError as error:
+        # Rejected output must not take the results with it.
+        if error.status not in (400, 413) or not poll.pop("output", None):
+            raise
+        await sender.persist(call())
 
 
 def report() -> NoReturn:
@@ -102,18 +123,9 @@ def report() -> NoReturn:
     settings, worker_id, poll = pickle.load(sys.stdin.buffer)
     done = Blocked()
 
-    def call() -> Call:
-        return Call("POST", path("servers", worker_id, "poll"), encode_poll(poll | {"wait_ms": 0}))
-
     async def send() -> None:
         sender = Sender(settings.load())
-        try:
-            await sender.send(call())
-        except ApiError as error:
-            # Rejected output must not take the results with it.
-            if error.status not in (400, 413) or not poll.pop("output", None):
-                raise
-            await sender.send(call())
+        await _send_last_poll(sender, worker_id, poll)
         await leave(sender, worker_id, poll["incarnation"], poll["holds"])
 
     loop().post(lambda: spawn(send()).add_done_callback(lambda _: done.complete(None, None)))

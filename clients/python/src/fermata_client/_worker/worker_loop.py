@@ -6,14 +6,14 @@ working ──► draining: jobs finish ──► stopping: handlers are told �
 import asyncio
 import functools
 import math
+from typing import NoReturn
 
-from .._attempt import LEASE_ENDING, SHUTDOWN
+from .._attempt import LEASE_ENDING, SHUTDOWN, STALE
 from .._call import Json
 from .._cluster import Cluster
 from .._completion import ENDED_CODES
 from .._errors import FermataError
 from .._output import Budget
-from .._results import VALUES_FORMAT
 from .._runtime import log, loop, now, resolve, spawn, wait_until
 from .._sender import Sender
 from .._spawned import without_delay
@@ -37,8 +37,8 @@ SLEEP_MAX_S = 1
 # A wrapper such as `timeout` can deliver one signal twice.
 DEBOUNCE_S = 0.2
 
-STALE = "the attempt is no longer current"
-_STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": "it exceeded its time limit", "stale": STALE}
+TIME_LIMIT = "it exceeded its time limit"
+_STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": TIME_LIMIT, "stale": STALE}
 # The cluster has not asked for these. A handler can notice the lease's end before a reason is set.
 _OWN_STOPS = (SHUTDOWN, LEASE_ENDING, None)
 
@@ -95,7 +95,7 @@ class WorkerLoop:
         self.drain()
         if self._reports_end is None:
             if self._ledger.running:
-                log.warning("stopping %d jobs: %s", len(self._ledger.running), why)
+                log.warning("telling %d jobs to stop: %s", len(self._ledger.running), why)
             self._reports_end = now() + self._settings.grace + REPORT_TIME_S
             for execution in self._ledger.running.values():
                 self._tell(execution, SHUTDOWN)
@@ -166,10 +166,12 @@ class WorkerLoop:
         while True:
             if polls.error:
                 self.stop(str(polls.error))
+                while ledger.declining:
+                    ledger.declining.popitem()[1].attempt.set_decline_result(False)
             self._child_processes.observe()
             self._stall.observe(ledger.running.values(), now())
-            next_at = min(self._enforce_deadlines(), self._ledger.release_withheld(now()))
-            next_at = min(next_at, self._admission.update(polls.can_report_busy(), bool(self._grace_ends)))
+            next_at = min(await self._enforce_deadlines(), self._ledger.release_withheld(now()))
+            next_at = min(next_at, self._admission.update(bool(self._grace_ends)))
             polls.is_draining, polls.is_busy = self._drain_ends is not None, self._admission.is_busy()
             gives_up = polls.error or (self._reports_end is not None and now() >= self._reports_end)
             if polls.is_draining and (ledger.is_empty() or (gives_up and not ledger.running)):
@@ -183,13 +185,16 @@ class WorkerLoop:
     def _is_lingering(self) -> bool:
         """A report also waits for the event loop's response, without which it cannot ask for more jobs."""
         is_awaited = self._last_started or self._admission.is_probing()
-        return bool(self._ledger.ended and is_awaited) and now() < self._linger_ends
+        return (
+            bool(self._ledger.ended and is_awaited and not self._ledger.declining)
+            and now() < self._linger_ends
+        )
 
     def _wake(self) -> None:
         if self._wakeup:
             resolve(self._wakeup)
 
-    def _enforce_deadlines(self) -> float:
+    async def _enforce_deadlines(self) -> float:
         """Returns the next one."""
         running, polls = self._ledger.running, self._polls
         # Read once, or a deadline that passes during this call would be neither due nor awaited.
@@ -206,11 +211,11 @@ class WorkerLoop:
             self._interrupt_uploads()
         overdue = [execution for execution, ends in self._grace_ends.items() if time >= ends]
         if not all(map(self._executor.kill, overdue)):
-            self._on_overdue(overdue)
+            await self._on_overdue(overdue)
         times = (polls.usable_until, polls.exit_at, self._drain_ends or 0, *self._grace_ends.values())
         return min([time + SLEEP_MAX_S, *(due for due in times if due > time)])
 
-    def _on_overdue(self, overdue: list[Execution]) -> None:
+    async def _on_overdue(self, overdue: list[Execution]) -> None:
         """Only the end of the process stops a function, so that waits for the other jobs."""
         jobs = ", ".join(execution.job.id for execution in overdue)
         why = f"these jobs did not stop within the grace period: {jobs}"
@@ -220,18 +225,26 @@ class WorkerLoop:
             self.drain()
         # The others cannot finish either while the event loop is blocked.
         is_blocked = self._admission.blocked_s() >= max(self._settings.grace, BLOCKED_S)
-        if is_blocked or len(overdue) == len(self._ledger.running):
-            for execution in list(self._ledger.running.values()):
+        if is_blocked or (len(overdue) == len(self._ledger.running) and not self._ledger.uploads):
+            await self._exit(why, overdue)
+
+    async def _exit(self, why: str, overdue: list[Execution]) -> NoReturn:
+        polls, reports_afterwards = self._polls, shutdown.can_report_after_exit()
+        for execution in list(self._ledger.running.values()):
+            # An unreported job counts as lost, so one that is over its time limit would overrun again.
+            if reports_afterwards or execution.attempt.stop_reason == TIME_LIMIT:
                 whose = "the handler" if execution in overdue else "another handler"
                 execution.result = {"code": 1, "description": f"{whose} did not stop, so its worker exited"}
                 execution.attempt.is_interrupted = True
                 execution.attempt.output.close()
                 self._on_end(execution)
-            self._interrupt_uploads()
-            polls = self._polls
-            polls.is_draining = True
-            report = polls.body({"completed": self._ledger.last_completions()})
+        self._interrupt_uploads()
+        polls.is_draining = True
+        polls.close()
+        report = polls.body({"completed": self._ledger.last_completions()})
+        if reports_afterwards:
             shutdown.exit_and_report(why, self._config, polls.worker_id, report)
+        await shutdown.report_and_exit(why, self._sender, polls.worker_id, report)
 
     def _tell(self, execution: Execution, reason: str) -> bool:
         is_new = execution not in self._grace_ends
@@ -248,6 +261,7 @@ class WorkerLoop:
         """Returns whether the response has changed anything."""
         self._executor.renew(self._polls.usable_until, self._polls.exit_at)
         changes = [self._on_completed(result) for result in response["completed"]]
+        changes += [self._on_decline_result(result) for result in response.get("no_retry", ())]
         started: list[Execution] = []
         traces = response.get("traceparents", {})
         for result in response["started"]:
@@ -280,6 +294,22 @@ class WorkerLoop:
             self._ledger.forget(key)
             return True
         return False
+
+    def _on_report(self, execution: Execution) -> None:
+        job = execution.job
+        is_undecided = job.reported.get("retry") is False and execution.attempt.is_decline_stored is None
+        if is_undecided and self._ledger.running.get(job.id) is execution:
+            self._ledger.declining[job.id, job.attempt] = execution
+            self._wake()
+
+    def _on_decline_result(self, result: Json) -> bool:
+        error, key = result.get("error"), key_of(result)
+        if error not in (None, *ENDED_CODES) or not (execution := self._ledger.declining.pop(key, None)):
+            return False
+        if error:
+            self._on_stop_order(result | {"reason": "stale"})
+        execution.attempt.set_decline_result(error is None)
+        return True
 
     def _on_invalid(self, key: Key) -> bool:
         """The attempt stays listed, or the cluster could deliver it again as one that has not begun."""
@@ -328,7 +358,7 @@ class WorkerLoop:
             lambda: self._polls.usable_until,
             functools.partial(loop().post, self._on_return),
         )
-        execution.attempt.on_report = lambda: loop().post(self._wake)
+        execution.attempt.on_report = lambda: loop().post(self._on_report, execution)
         execution.attempt.buffer.budget = self._budget
         return execution
 
@@ -339,8 +369,9 @@ class WorkerLoop:
             if is_stale:
                 self._stale.add(execution)
             return self._tell(execution, _STOP_REASONS.get(reason, reason))
-        if key in self._ledger.uploads and not is_stale:
-            self._fail_upload(key, CODE_INTERRUPTED, f"stopped: {_STOP_REASONS.get(reason, reason)}")
+        # After a time limit the children still start, because the handler has finished.
+        if key in self._ledger.uploads and reason == "cancelled":
+            self._ledger.fail_upload(key, CODE_INTERRUPTED, f"stopped: {_STOP_REASONS[reason]}")
             return True
         # Only the completion's result says whether the job was requeued.
         if not is_stale or self._ledger.awaits_requeue(key):
@@ -367,8 +398,11 @@ class WorkerLoop:
         elif "throttled" in job.reported and result["code"] == 0:
             # It is the job's error if the cluster cannot requeue it.
             result = {"code": 0, "description": "refused by the vendor"}
-        elif self._sender.cluster_format < VALUES_FORMAT:
-            result = {name: it for name, it in result.items() if name not in ("value", "value_error")}
+        elif "finished" in result and attempt.stop_reason:
+            outcome = "too late to count" if execution in self._stale else "and is reported as finished"
+            log.warning(
+                "job %s returned without noticing its stop, %s: %s", job.id, outcome, attempt.stop_reason
+            )
         key = job.id, job.attempt
         if "retry" in result:
             if attempt.is_interrupted or job.reported.keys() & {"retry", "throttled"}:
@@ -376,7 +410,7 @@ class WorkerLoop:
             else:
                 self._outside_retry_on = {key, *(self._outside_retry_on & self._ledger.withheld.keys())}
         completion = job.reported | {"job": job.id, "attempt": job.attempt} | result
-        self._ledger.end(key, completion, attempt.buffer, self._sender.cluster_format)
+        self._ledger.end(key, completion, attempt.buffer)
         if execution in self._stale:
             self._stale.remove(execution)
             self._ledger.forget(key)
@@ -400,17 +434,14 @@ class WorkerLoop:
             await upload(self._sender, self._polls.epoch, key, children)
         except Exception as error:
             log.error("job %s failed, because its children were rejected: %s", key[0], error)
-            self._fail_upload(key, 1, f"cannot spawn: {one_line(error)}")
+            self._ledger.fail_upload(key, 1, f"cannot spawn: {one_line(error)}")
         else:
             del self._ledger.uploads[key]
         self._wake()
 
-    def _fail_upload(self, key: Key, code: int, cause: str) -> None:
-        self._ledger.fail_upload(key, code, cause, self._sender.cluster_format)
-
     def _interrupt_uploads(self) -> None:
         for key in list(self._ledger.uploads):
-            self._fail_upload(key, CODE_INTERRUPTED, f"stopped: {SHUTDOWN}")
+            self._ledger.fail_upload(key, CODE_INTERRUPTED, f"stopped: {SHUTDOWN}")
             self._interrupt(key)
 
     def _suspects_child(self, execution: Execution) -> bool:

@@ -27,12 +27,11 @@ export class Admission {
   }
 
   /** Returns when to call it again. With `isWatching`, `blockedMs` stays current without offers. */
-  update(mayReturnOffers: boolean, isWatching: boolean): number {
+  update(isWatching: boolean): number {
     if (this.isBusy) {
       this.#admitted = 0;
       this.ledger.cancelTakeNext();
-      if (mayReturnOffers) this.ledger.dropOffers();
-      else this.ledger.admit(Infinity);
+      this.ledger.dropOffers();
       return Infinity;
     }
     const isStale = isWatching && now() > this.#respondedAt + BLOCKED_MS;

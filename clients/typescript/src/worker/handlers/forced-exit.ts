@@ -11,6 +11,8 @@ import { now } from "../../time";
 import { descendants, endProcesses } from "./descendants";
 
 const HANDOVER_MS = 5000;
+/** How long the other process tries to report. */
+const REPORT_MS = 30_000;
 /** A process that was suspended past its deadline must still end its commands. */
 const SEARCH_MS_MIN = 100;
 
@@ -19,9 +21,10 @@ const REPORTER = `
 require("node:stream/consumers").json(process.stdin).then(({ source, connection, requests }) => {
   const thread = new (require("node:worker_threads").Worker)(source, { eval: true, workerData: 0 });
   const next = () =>
-    requests.length ? thread.postMessage([["request", 2, 1, requests.shift()]]) : process.exit();
+    requests.length ? thread.postMessage([["persist", 2, 1, requests.shift()]]) : process.exit();
   thread.on("message", (replies) => replies.some(([it]) => /^(result|error)$/.test(it)) && next());
   thread.postMessage([["connect", 1, connection]]);
+  setTimeout(process.exit, ${REPORT_MS});
   next();
 });`;
 
@@ -30,6 +33,11 @@ export class ForcedExit {
     readonly settings: ProcessSettings,
     private readonly connection: Connection,
   ) {}
+
+  /** In a packaged program, the executable is not an interpreter. */
+  get canReportAfterwards(): boolean {
+    return basename(process.execPath).startsWith("node");
+  }
 
   /** The search ends at `deadline`, because this process's handlers run on during it. */
   endDescendants(deadline: number, spared?: number): void {
@@ -45,8 +53,6 @@ export class ForcedExit {
   async killAndReport(requests: ApiRequest[], deadline: number): Promise<void> {
     let reporter: number | undefined;
     try {
-      // In a packaged program, the executable is not an interpreter.
-      if (!basename(process.execPath).startsWith("node")) return;
       const child = spawn(process.execPath, ["-e", REPORTER], {
         detached: true,
         stdio: ["pipe", "ignore", "ignore"],

@@ -1,5 +1,6 @@
 // Tracks each attempt from its offer until its completion is acknowledged.
 import type { Offer, Result, Stop } from "../../handlers/messages";
+import type { SharedDecline } from "../../handlers/shared-decline";
 import { ABORTED, type Signal } from "../signal";
 import { inParts, PART_BYTES_MAX, variableBytes } from "./bodies";
 import type { Parents } from "./descendants";
@@ -42,6 +43,8 @@ export class Ledger {
   readonly withheld = new Map<string, number>();
   /** Successes in `ended` whose children are being sent. */
   readonly uploading = new Map<string, Signal>();
+  /** Those in `running` that wait for the cluster to store their declined retry. */
+  readonly declining = new Map<string, [Reference, SharedDecline]>();
   /** For each poll in flight, what was forgotten since. Its response may still offer or stop those. */
   readonly watchers = new Set<Set<string>>();
   /** The offers to confirm. */
@@ -61,9 +64,8 @@ export class Ledger {
   }
 
   get hasReports(): boolean {
-    return (
-      this.ended.size > this.withheld.size + this.uploading.size || this.#confirmable().length > 0
-    );
+    const hasCompletions = this.ended.size > this.withheld.size + this.uploading.size;
+    return hasCompletions || this.declining.size > 0 || this.#confirmable().length > 0;
   }
 
   holds(): Reference[] {
@@ -126,7 +128,7 @@ export class Ledger {
     this.#takingNext.clear();
   }
 
-  /** The confirmations and completions for the next poll. */
+  /** The confirmations, completions and declined retries for the next poll. */
   reports(mayTakeNext: boolean) {
     const started = this.#confirmable().map(referenceTo);
     for (const reference of started) this.#sent.add(keyOf(reference));
@@ -140,7 +142,8 @@ export class Ledger {
       const takesNext = mayTakeNext && this.#takingNext.has(key);
       completed.push(takesNext ? { ...result, take_next: true } : result);
     }
-    return { started, completed };
+    const declined = Array.from(this.declining.values(), ([it]) => referenceTo(it));
+    return { started, completed, no_retry: declined.length > 0 ? declined : undefined };
   }
 
   /** Returns when the next one is due. */
@@ -153,10 +156,10 @@ export class Ledger {
     return Infinity;
   }
 
-  decliningRetry(): Reference[] {
-    const running = this.running.values().filter((it) => it.declinesRetry);
-    const uploading = this.uploading.keys().map((key) => this.ended.get(key)!);
-    return [...running, ...uploading.filter((it) => it.retry === false)].map(referenceTo);
+  /** Tells the attempt's handler. Returns false if that does not wait for the result. */
+  endDecline(key: string, isStored: boolean): boolean {
+    this.declining.get(key)?.[1].setResult(isStored);
+    return this.declining.delete(key);
   }
 
   awaitsRequeue(key: string): boolean {

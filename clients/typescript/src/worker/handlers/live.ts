@@ -10,8 +10,6 @@ import { variableBytes } from "./bodies";
 import { type Completion, keyOf, type Ledger, type Reference, type Running } from "./ledger";
 import { Output } from "./output";
 
-/** The first that accepts `progress`, and the longer description of a failure. */
-const LIVE_FORMAT = 8;
 const DESCRIPTION_BYTES_MAX = 4 * 1024;
 const FAILURE_BYTES_MAX = 16 * 1024;
 const TEXT_BYTES_MAX = 512 * 1024;
@@ -41,7 +39,6 @@ export class Live {
 
   constructor(
     private readonly ledger: Pick<Ledger, "has">,
-    private readonly cluster: { readonly format: number },
     /** Lets the application's thread reuse the buffers of a call's log. */
     private readonly release: (call: number) => void,
   ) {}
@@ -69,8 +66,7 @@ export class Live {
     const output = this.#outputs.get(key)?.output;
     if (!output) return;
     output.finish(description);
-    const keepsMore = code !== 0 && this.cluster.format >= LIVE_FORMAT;
-    const bytesMax = keepsMore ? FAILURE_BYTES_MAX : DESCRIPTION_BYTES_MAX;
+    const bytesMax = code === 0 ? DESCRIPTION_BYTES_MAX : FAILURE_BYTES_MAX;
     completion.description = output.description(bytesMax) || undefined;
   }
 
@@ -128,7 +124,7 @@ export class Live {
   }
 
   #takeProgress(isFollowDue: boolean): LiveFields["progress"] {
-    if (this.#progress.size === 0 || this.cluster.format < LIVE_FORMAT) return undefined;
+    if (this.#progress.size === 0) return undefined;
     if (!isFollowDue && now() < this.#progressListedAt + PROGRESS_INTERVAL_MS) return undefined;
     this.#progressListedAt = now();
     return Array.from(this.#progress.values(), ([{ job, attempt }, progress]) => {

@@ -23,8 +23,6 @@ const QUIET_MS = 5;
 const SLOW_REPORT_MS = 250;
 /** Another node may accept a key that is being replaced. */
 const DENIALS_MAX = 5;
-/** The first whose polls may have `busy`, `requeue`, `no_retry` and `take_next`. */
-const STATUS_FORMAT = 8;
 
 export interface AttemptResult extends Reference {
   state?: string;
@@ -37,6 +35,7 @@ export interface PollResponse {
   launches: Offer[];
   started: AttemptResult[];
   completed: AttemptResult[];
+  no_retry?: AttemptResult[];
   stop: (Reference & { reason: string })[];
   follow?: Follow[];
   traceparents?: Record<string, string>;
@@ -81,7 +80,7 @@ export class Polls {
   #longPollAt = -Infinity;
   #renewedAt = -Infinity;
   #workerTimeoutMs = 0;
-  #reportedStatus = JSON.stringify({ draining: false });
+  #reportedStatus: string;
   #failingSince = Infinity;
   #hasWarned = false;
   #denials = 0;
@@ -93,7 +92,9 @@ export class Polls {
     private readonly ledger: Ledger,
     private readonly live: Live,
     private readonly listener: Listener,
-  ) {}
+  ) {
+    this.#reportedStatus = JSON.stringify(this.#status());
+  }
 
   /** Starts the polls that are due. Returns when to call it again, unless it wakes the worker first. */
   send(): number {
@@ -109,10 +110,6 @@ export class Polls {
 
   close(): void {
     for (const slot of [this.#longPoll, this.#report]) slot.signal?.abort(ABORTED);
-  }
-
-  get acceptsStatus(): boolean {
-    return this.sender.format >= STATUS_FORMAT;
   }
 
   /** The polls that another process sends for this one, without reading their responses. */
@@ -132,13 +129,15 @@ export class Polls {
     return { method: "POST", path: `${workerPath(this.workerId)}/poll`, body };
   }
 
-  /** Whether the worker takes jobs, and what the cluster must do if it is killed during its drain. */
+  /** Whether the worker takes jobs, and what the cluster must do with them if it is lost. */
   #status(): object {
-    const draining = this.isDraining;
-    if (!this.acceptsStatus) return { draining };
-    if (!draining) return this.isBusy ? { draining, busy: true } : { draining };
-    const requeue = this.settings.requeueInterrupted && !this.hasCrashed;
-    return { draining, requeue, no_retry: this.ledger.decliningRetry() };
+    // The cluster blames a loss during a drain on the deploy, and would not run those jobs apart.
+    const draining = this.isDraining && !this.hasCrashed;
+    return {
+      draining,
+      busy: (!draining && (this.isBusy || this.hasCrashed)) || undefined,
+      requeue: this.settings.requeueInterrupted || undefined,
+    };
   }
 
   async #poll(slot: Slot): Promise<void> {
@@ -171,9 +170,14 @@ export class Polls {
     const waitMs = isReport || wasFailing ? 0 : intervalMs;
     const status = JSON.stringify(this.#status());
     const canBegin = !this.isDraining && !this.isBusy && now() < this.usableUntil;
-    const reports = isReport ? this.ledger.reports(canBegin && this.acceptsStatus) : undefined;
+    const reports = isReport ? this.ledger.reports(canBegin) : undefined;
     const live = this.live.takeFields(reports?.completed);
-    const fields = { started: reports?.started, wait_ms: waitMs, ...live };
+    const fields = {
+      started: reports?.started,
+      no_retry: reports?.no_retry,
+      wait_ms: waitMs,
+      ...live,
+    };
     const request = this.#request(fields, reports?.completed);
     // A report waits for a commit.
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;

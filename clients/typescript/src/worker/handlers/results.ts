@@ -1,12 +1,16 @@
 // Turns the end of a handler into its attempt's completion.
 import { CODE_INTERRUPTED, type Result, type Stop, STOP_REASONS } from "../../handlers/messages";
-import { VALUES_FORMAT } from "../../protocol";
 import type { Completion, Reference, Running } from "./ledger";
 
 /** The cluster has not asked for these. */
 export const isOwn = (stop: Stop) => stop === "shutdown" || stop === "lease";
 
 export const hasSucceeded = ({ code, throttled }: Completion) => code === 0 && !throttled;
+
+/** Removes what only a success has. */
+export function dropSuccess(completion: Completion): void {
+  completion.value = completion.value_error = completion.finished = undefined;
+}
 
 /** The completions that decline a retry only because of their error. */
 const permanent = new WeakSet<Completion>();
@@ -28,7 +32,6 @@ export function completionOf(
   { job, attempt }: Reference,
   result: Result,
   interruptedBy: Stop | undefined,
-  format: number,
 ): Completion {
   const completion = { job, attempt, ...result };
   if (result.spawned) delete completion.spawned;
@@ -46,8 +49,6 @@ export function completionOf(
     // It is the job's error if the cluster cannot requeue it.
     completion.description = "refused by the vendor";
   }
-  if (!hasSucceeded(completion) || format < VALUES_FORMAT) {
-    completion.value = completion.value_error = undefined;
-  }
+  if (!hasSucceeded(completion)) dropSuccess(completion);
   return completion;
 }

@@ -10,6 +10,7 @@ import { inParts, withJson } from "./bodies";
 import { type Completion, keyOf, type Ledger } from "./ledger";
 import type { Live } from "./live";
 import type { Warn } from "./registration";
+import { dropSuccess } from "./results";
 
 const PART_CHILDREN_MAX = 1000;
 
@@ -32,7 +33,7 @@ export class Uploads {
       for (const part of inParts(children, PART_CHILDREN_MAX, (json) => Buffer.byteLength(json))) {
         const body = withJson({ attempt, offset }, "children", `[${part.join()}]`);
         const request = { method: "POST", path: `${jobPath(job)}/children`, body } as const;
-        const response = await this.sender.send(request, { signal, epoch, persistMs: Infinity });
+        const response = await this.sender.insist(request, { signal, epoch, persistMs: Infinity });
         signal.throwIfAborted();
         if (response.status >= 300) throw decodeError(rejection(response.status, response.body));
         offset += part.length;
@@ -56,8 +57,8 @@ export class Uploads {
   }
 
   #fail(completion: Completion, code: number, description: string): void {
-    // Only a success has a value.
-    Object.assign(completion, { code, description, value: undefined, value_error: undefined });
+    Object.assign(completion, { code, description });
+    dropSuccess(completion);
     this.live.finish(completion);
   }
 }

@@ -2,7 +2,7 @@
 //
 // working ──► draining: jobs finish ──► stopping: handlers are told ──► the process exits if one goes on
 import { writeSync } from "node:fs";
-import { FermataError, messageOf } from "../../errors";
+import { FermataError } from "../../errors";
 import type {
   Cause,
   FromHandlers,
@@ -14,27 +14,25 @@ import type {
 } from "../../handlers/messages";
 import { CHILD_WINDOW_MS } from "../../handlers/messages";
 import { forHandler, SharedStopState, STOP_REASONS } from "../../handlers/messages";
-import type { ApiRequest } from "../../protocol";
+import { SharedDecline } from "../../handlers/shared-decline";
 import { now } from "../../time";
-import { bodyOf } from "../api-response";
 import { ENDED_CODES } from "../renewal";
 import type { Sender } from "../sender";
 import { ABORTED, Signal } from "../signal";
-import { until } from "../tasks";
 import { Admission, BLOCKED_MS } from "./admission";
+import { Departure } from "./departure";
 import type { ForcedExit } from "./forced-exit";
 import { keyOf, Ledger, type Reference, type Running } from "./ledger";
 import { Live } from "./live";
 import { Orphans } from "./orphans";
 import { type AttemptResult, type PollResponse, Polls } from "./polls";
-import { register, workerPath, type Warn } from "./registration";
+import { register, type Warn } from "./registration";
 import { completionOf, hasSucceeded, isOwn, requeue, resultAtExit } from "./results";
 import { Unsettled } from "./unsettled";
 import { Uploads } from "./uploads";
 
 /** How long a worker that has stopped its jobs tries to report them. */
 const REPORT_MS = 10_000;
-const LEAVE_MS = 3000;
 /** How long a process may take to begin its exit. Its event loop may be blocked. */
 const HALT_MS = 1000;
 /** Leaves an exiting process the time to report an upload that did not finish. */
@@ -66,6 +64,7 @@ export class WorkerLoop {
   readonly #told = new Set<Running>();
   readonly #registering = new Signal();
   #polls!: Polls;
+  #departure!: Departure;
   #wake = () => {};
   #lastCall = 0;
   /** Until then, results wait for the first turn of the handlers that have just begun. */
@@ -97,7 +96,7 @@ export class WorkerLoop {
   ) {
     this.#stopState = new SharedStopState(memory);
     this.#orphans = new Orphans(forcedExit.settings.ancestorMark);
-    this.#live = new Live(this.#ledger, sender, (call) => post(["logReleased", id, call]));
+    this.#live = new Live(this.#ledger, (call) => post(["logReleased", id, call]));
     this.#uploads = new Uploads(sender, this.#ledger, this.#live, () => this.#wake(), warn);
   }
 
@@ -120,8 +119,8 @@ export class WorkerLoop {
         this.#admission.onResponse(this.#lastCall - message[2]);
         if (message[2] === this.#lastCall) this.#lingerEnds = -Infinity;
         break;
-      case "retry":
-        this.#onRetryReport(message[2], message[3]);
+      case "decline":
+        this.#onDecline(message[2], new SharedDecline(message[3]));
         break;
       case "drain":
         this.#shutDown();
@@ -137,7 +136,7 @@ export class WorkerLoop {
     exit.onAbort(() => this.#onExit());
     const define = (workerId = this.settings.workerId) =>
       register(
-        (request) => this.sender.send(request, { signal: this.#registering }),
+        (request) => this.sender.insist(request, { signal: this.#registering }),
         { ...this.settings, workerId },
         this.warn,
       );
@@ -152,12 +151,15 @@ export class WorkerLoop {
       wake: () => this.#wake(),
       warn: this.warn,
     }));
+    this.#departure = new Departure(sender, polls, this.#ledger, this.#live);
     await this.#work().finally(() => {
       polls.close();
       this.#stopUploads();
+      // A later exit listener must not wait for a declined retry that nobody sends.
+      if (this.#isExiting) this.#stopState.setUsableUntil(-Infinity);
     });
     if (polls.error) throw polls.error;
-    if (!polls.isOnStandby) await this.#leave();
+    if (!polls.isOnStandby) await this.#departure.leave(this.warn);
     const unreported = this.#ledger.ended.size;
     if (this.#failure || this.#notRequeued || unreported) {
       const counts = `jobs stopped and not requeued: ${this.#notRequeued}, results not reported: ${unreported}`;
@@ -167,9 +169,12 @@ export class WorkerLoop {
 
   async #work(): Promise<void> {
     for (const [ledger, polls] = [this.#ledger, this.#polls]; ;) {
-      if (polls.error) this.#stop(polls.error.message);
+      if (polls.error) {
+        this.#stop(polls.error.message);
+        for (const key of ledger.declining.keys()) ledger.endDecline(key, false);
+      }
       let nextAt = Math.min(this.#enforceDeadlines(), ledger.releaseWithheld(now()));
-      nextAt = Math.min(nextAt, this.#admission.update(polls.acceptsStatus, this.#told.size > 0));
+      nextAt = Math.min(nextAt, this.#admission.update(this.#told.size > 0));
       [polls.isDraining, polls.isBusy] = [this.#drainEnds !== undefined, this.#admission.isBusy];
       const givesUp = polls.error ?? now() >= (this.#reportsEnd ?? Infinity);
       if (polls.isDraining && (ledger.isEmpty || (givesUp && ledger.running.size === 0))) return;
@@ -182,24 +187,6 @@ export class WorkerLoop {
       });
       clearTimeout(timer);
     }
-  }
-
-  /** Tells the cluster that it need not wait for the lease to end. */
-  async #leave(): Promise<void> {
-    const { workerId } = this.#polls;
-    await until(now() + LEAVE_MS, new Signal(), (signal) =>
-      this.sender.send(this.#leaveRequest(), { signal }).then(bodyOf),
-    ).catch((error) =>
-      this.warn(`worker ${workerId} failed to leave the cluster: ${messageOf(error)}`),
-    );
-  }
-
-  #leaveRequest(): ApiRequest {
-    const { workerId, incarnation, acceptsStatus } = this.#polls;
-    // The cluster refunds what `take_next` has confirmed beyond these. Format 7 has no such field.
-    const holds = acceptsStatus ? this.#ledger.begun() : undefined;
-    const body = JSON.stringify({ incarnation, holds });
-    return { method: "POST", path: `${workerPath(workerId)}/leave`, body };
   }
 
   #drain(): void {
@@ -219,7 +206,7 @@ export class WorkerLoop {
   #stop(why: string): void {
     this.#drain();
     if (this.#reportsEnd !== undefined) return;
-    if (this.#calls.size > 0) this.warn(`stopping ${this.#calls.size} jobs: ${why}`);
+    if (this.#calls.size > 0) this.warn(`telling ${this.#calls.size} jobs to stop: ${why}`);
     this.#reportsEnd = now() + this.settings.graceMs + REPORT_MS;
     this.#uploadsEnd = Math.min(this.#uploadsEnd, now() + this.settings.graceMs);
     for (const running of this.#calls.values()) this.#tell(running, "shutdown");
@@ -235,7 +222,7 @@ export class WorkerLoop {
     } else if (this.#signals === 2) {
       this.#stop("a second signal; signal again to exit at once");
     } else {
-      this.#reportsEnd = now();
+      this.#reportsEnd = this.#uploadsEnd = now();
       for (const running of this.#told) running.graceEnds = now();
     }
   }
@@ -256,10 +243,10 @@ export class WorkerLoop {
     // An application may exit from a signal listener of its own.
     const hasCause = this.#crash || this.#isShuttingDown || this.#killAt !== undefined;
     for (const running of this.#calls.values()) {
-      if (hasCause || running.stop || running.declinesRetry) {
+      if (hasCause || running.stop) {
         this.#onEnd(running.call, resultAtExit(running), running.stop ?? "shutdown");
       } else {
-        // Any of them may be the cause. They count as lost, so the cluster keeps their retries apart.
+        // Any of them may be the cause. They count as lost, so the cluster runs them again apart.
         this.#polls.hasCrashed = true;
         this.#remove(running);
         this.#ledger.abandon(running);
@@ -270,16 +257,9 @@ export class WorkerLoop {
   }
 
   #killAndReport(): void {
-    const [polls, { requeueInterrupted }] = [this.#polls, this.settings];
-    const interrupted = [...this.#calls.values()].map((running) => {
-      const completion = { job: running.job, attempt: running.attempt, ...resultAtExit(running) };
-      return { ...completion, requeue: requeueInterrupted && isOwn(running.stop ?? "shutdown") };
-    });
-    for (const completion of interrupted) this.#live.finish(completion);
-    this.#stopUploads();
-    const reports = polls.finalReports([...this.#ledger.ended.values(), ...interrupted]);
     this.#killAt = Infinity;
-    void this.forcedExit.killAndReport([...reports, this.#leaveRequest()], polls.killedBy);
+    this.#stopUploads();
+    void this.#departure.kill(this.forcedExit, this.settings.requeueInterrupted);
   }
 
   /** Returns the next one. */
@@ -305,7 +285,9 @@ export class WorkerLoop {
       this.#drain();
       // Only the end of the process stops a function, so that waits for the other jobs if they can finish.
       const isBlocked = this.#admission.blockedMs >= Math.max(this.settings.graceMs, BLOCKED_MS);
-      if (isBlocked || overdue.length === this.#calls.size) this.#halt(why);
+      const areOthersDone =
+        overdue.length === this.#calls.size && this.#ledger.uploading.size === 0;
+      if (isBlocked || areOthersDone) this.#halt(why);
     }
     const times = [
       usableUntil,
@@ -354,6 +336,7 @@ export class WorkerLoop {
     const earlierCall = this.#lastCall;
     const changes = [
       ...response.completed.map((result) => this.#onCompleted(result)),
+      ...(response.no_retry ?? []).map((result) => this.#onDeclineResult(result)),
       ...response.started.map((result) => this.#onConfirmed(result, traces.get(result.job))),
       ...response.stop.map((order) => !forgotten.has(keyOf(order)) && this.#onStopOrder(order)),
     ];
@@ -429,16 +412,28 @@ export class WorkerLoop {
       running.isStale ||= isStale;
       return this.#tell(running, stop);
     }
-    if (!isStale) return this.#uploads.stop(keyOf(order), stop);
+    // After a time limit the children still start, because the handler has finished.
+    if (!isStale) return stop === "cancelled" && this.#uploads.stop(keyOf(order), stop);
     // Only the completion's result says whether the job was requeued.
     if (this.#ledger.awaitsRequeue(keyOf(order))) return false;
     this.#ledger.forget(keyOf(order));
     return true;
   }
 
-  #onRetryReport(call: number, retry: boolean): void {
+  #onDecline(call: number, decline: SharedDecline): void {
     const running = this.#calls.get(call);
-    if (running) running.declinesRetry = !retry;
+    if (!running) return decline.setResult(false);
+    running.declinesRetry = true;
+    this.#ledger.declining.set(keyOf(running), [running, decline]);
+    // The blocked handler keeps the event loop from the turn that results wait for.
+    this.#lingerEnds = -Infinity;
+  }
+
+  #onDeclineResult({ error, ...result }: AttemptResult): boolean {
+    const key = keyOf(result);
+    if ((error && !ENDED_CODES.includes(error)) || !this.#ledger.declining.has(key)) return false;
+    if (error) this.#onStopOrder({ ...result, reason: "stale" });
+    return this.#ledger.endDecline(key, !error);
   }
 
   #onEnd(call: number, result: Result, cause: Cause | undefined): void {
@@ -447,7 +442,12 @@ export class WorkerLoop {
     this.#remove(running);
     const interruptedBy = cause === "child" ? undefined : cause;
     const key = keyOf(running);
-    const completion = completionOf(running, result, interruptedBy, this.sender.format);
+    const completion = completionOf(running, result, interruptedBy);
+    if (completion.finished && running.stop) {
+      const outcome = running.isStale ? "too late to count" : "and is reported as finished";
+      const why = STOP_REASONS[running.stop];
+      this.warn(`job ${running.job} returned without noticing its stop, ${outcome}: ${why}`);
+    }
     this.#live.finish(completion);
     this.#ledger.ended.set(key, completion);
     if (running.isStale) this.#ledger.forget(key);
@@ -470,6 +470,7 @@ export class WorkerLoop {
     this.#calls.delete(running.call);
     this.#told.delete(running);
     this.#ledger.running.delete(running.job);
+    this.#ledger.endDecline(keyOf(running), false);
   }
 
   #interrupt(key: string): void {
