@@ -66,7 +66,8 @@ pub enum ReadScope {
     All,
     /// Its owner's jobs, and the events, quotas and pools that it is bound to.
     Own,
-    /// The same for a submitter, with every tenant of those quotas unless it lists some (S230).
+    /// The same for a submitter, with every tenant of those quotas unless it lists some. A key that lists only
+    /// tenants sees every event and quota (S230).
     Bound,
 }
 
@@ -145,7 +146,7 @@ pub struct KeyRequest {
     /// Makes the request safe to retry. If absent, the server generates the secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Secret>,
-    /// What the key can read. By default, a key with `events` or `capacity_keys` reads only those.
+    /// What the key can read. By default, a key with `events`, `capacity_keys` or `tenants` reads only those.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -166,7 +167,8 @@ pub struct KeyRequest {
         deserialize_with = "names::<_, BINDINGS_MAX>"
     )]
     pub groups: Option<Vec<String>>,
-    /// The tenants that a submitter may use. The first is its default.
+    /// The tenants that a submitter may use. The first is its default. Unless `read` is `all`, the key sees no job
+    /// of another tenant.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",

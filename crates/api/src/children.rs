@@ -23,7 +23,7 @@ pub struct Child {
     /// The parameters. Default to the event's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Params>,
-    /// The tenant. Defaults to the parent's, or else the event's.
+    /// The tenant. Defaults to the event's, or else the parent's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
     /// The cost of a start, by unit or window id; 1 by default (S62).
@@ -33,7 +33,7 @@ pub struct Child {
         deserialize_with = "costs::<_, 1>"
     )]
     pub cost: BTreeMap<String, u64>,
-    /// The priority. Defaults to the parent's.
+    /// The priority. Defaults to the event's, or to the parent's if the event's is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<Priority>,
     /// Seconds from the end of the parent's attempt until the child is submitted.

@@ -122,10 +122,10 @@ pub struct CancelRequest {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct CancelProgress {
-    /// The jobs that this step aborted or asked to stop.
+    /// The jobs that this step aborted or asked to stop, including children that had not been submitted.
     pub cancelled: u64,
-    /// The `launch_number` of the newest job that this step selected, or 0. After a dry run, begin with the
-    /// highest of these plus 1 as `before`, to leave later jobs alone.
+    /// The `launch_number` of the newest job that this step selected, or 0. A child without a job has its parent's.
+    /// After a dry run, begin with the highest of these plus 1 as `before`, to leave later jobs alone.
     #[serde(default)]
     pub newest: u64,
     /// The cursor for the next step; absent after the last.

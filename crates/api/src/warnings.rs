@@ -15,7 +15,7 @@ pub const PLAN_CHANGES_MAX: usize = 1_000;
 pub struct EditWarning {
     /// `below_usage`, `tiny_amount`, `similar_unit`, `not_applied`, `unprotected_budget`, `overridden`,
     /// `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets`,
-    /// `unknown_name`, `replaces_override`, `too_many_units` or `misses_steps`. More may follow.
+    /// `unknown_name`, `replaces_override`, `too_many_units`, `misses_steps` or `other_tenants`. More may follow.
     pub code: String,
     /// For humans. The wording may change.
     pub message: String,

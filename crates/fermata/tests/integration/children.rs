@@ -83,7 +83,7 @@ fn nightly_sync_fans_out_and_its_rerun_repeats_only_the_failures() {
 
     let run = complete(&cluster, "nightly", "n1");
     assert!(
-        text(&run["error"]).contains("20 of 200 children failed: no c"),
+        text(&run["error"]).ends_with("0 (in 20 of 200 children of step sync)"),
         "{run}"
     );
     assert_eq!(step(&run, 1)["value"], json!({"rows": 2160, "run": "n1"}));
@@ -184,6 +184,43 @@ fn waiting_parent_shows_its_progress_and_leads_to_a_child() {
     ok(&cluster, "job cancel p", "");
     cluster.wait_for_state("p", "aborted");
     assert_eq!(list(&cluster, "--parent p --result cancelled").len(), 2);
+}
+
+#[test]
+fn filter_cancels_and_counts_delayed_children() {
+    let cluster = nightly_cluster();
+    let script =
+        r#"printf '{"event": "%s", "delay_s": 3600}\n' sync sync sync | "$0" report --spawn -"#;
+    let _worker = worker(&cluster, "", script);
+    ok(&cluster, "job submit sync-all --id p", "");
+    wait_for("the children", || {
+        cluster.json(&words("job show p"))["child_counts"]["total"].as_u64()
+    });
+    ok(
+        &cluster,
+        "job cancel --event sync --dry-run",
+        "3 jobs would be cancelled",
+    );
+    ok(&cluster, "job cancel --event sync", "3 jobs cancelled");
+    let parent = cluster.wait_for_state("p", "complete");
+    assert_eq!(parent["error"], "3 of 3 children failed: cancelled");
+}
+
+#[test]
+fn endless_recursion_fails_with_its_cause() {
+    let cluster = nightly_cluster();
+    let _worker = worker(
+        &cluster,
+        "",
+        r#"echo '{"event": "sync"}' | "$0" report --spawn -"#,
+    );
+    let job = complete(&cluster, "sync", "p");
+    let error = text(&job["error"]);
+    assert!(
+        error.ends_with("10 levels deep (in 1 of 1 children)"),
+        "{error}"
+    );
+    assert_eq!(error.matches("1 of 1").count(), 1, "{error}");
 }
 
 #[test]

@@ -269,6 +269,7 @@ impl ClusterState {
             Command::SubmitChildren { event, count } => {
                 Ok(self.submit_children(event, *count, context))
             }
+            Command::CancelChild(child) => return self.cancel_child(*child, context),
             Command::Dismiss(job) => return self.dismiss(*job),
             Command::AssignPlan(assignment) => {
                 self.quota_editor().assign_plan(assignment, attributes)

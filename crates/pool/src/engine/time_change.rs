@@ -83,6 +83,7 @@ macro_rules! unshifted_row {
             | Row::EventDeclarations(..)
             | Row::IsolatedWorker(..)
             | Row::BoundReader(..)
+            | Row::TenantReader(..)
             | Row::Suspect(..)
             | Row::BusyWorker(..)
             | Row::Value(..)

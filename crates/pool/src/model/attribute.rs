@@ -20,7 +20,7 @@ use crate::model::format::{
     DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, FAN_OUTS, FINISHED_WORK, IMMEDIATE_CONFIRMATIONS,
     INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, LOST_JOBS, NAMED_QUOTAS,
     NESTED_WORK, NEXT_JOBS, NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
-    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TASKS,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TASKS, TENANT_READS,
     TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
@@ -200,6 +200,8 @@ pub enum Attribute {
     Finished,
     /// How often a job was requeued because its worker was lost. Only stored jobs have it (S248).
     Losses(u32),
+    /// Of its owner's jobs, a new key sees and owns only those of its tenants (S230).
+    ReadsTenants,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -234,6 +236,7 @@ impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::*;
+        let has_unknown_window = |it: &VendorReading| it.per_seconds == Some(WINDOW_UNKNOWN);
         match self {
             Self::Key(_) => (
                 "key",
@@ -270,11 +273,7 @@ impl Attribute {
             Self::Dismissed => ("dismissed", QUOTA_CONTROLS, &[]),
             Self::PeriodStarts(_) => ("period starts", QUOTA_CONTROLS, &[Quota, Assignment]),
             Self::QuotaOptions(_) => ("parents, plans or follow_vendor", QUOTA_OPTIONS, &[Quota]),
-            Self::Vendor(readings)
-                if readings
-                    .iter()
-                    .any(|it| it.per_seconds == Some(WINDOW_UNKNOWN)) =>
-            {
+            Self::Vendor(readings) if readings.iter().any(has_unknown_window) => {
                 ("vendor", VENDOR_CALLS, &[Completion])
             }
             Self::Vendor(_) => ("vendor", QUOTA_OPTIONS, &[Completion]),
@@ -328,6 +327,7 @@ impl Attribute {
             Self::FirstRun(_) | Self::SubmittedBy(_) => ("origin", FAN_OUTS, &[]),
             Self::Finished => ("finished", FINISHED_WORK, &[Completion]),
             Self::Losses(_) => ("losses", LOST_JOBS, &[]),
+            Self::ReadsTenants => ("read", TENANT_READS, &[NewKey]),
         }
     }
 

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::attribute::Attribute;
 use crate::model::command::JobRequest;
 use crate::model::job::JobNumber;
+use crate::model::limits::DURATION_S_MAX;
 use crate::model::outcome::Reason;
 use crate::model::quota::Cost;
 use crate::model::time::Instant;
@@ -224,6 +225,14 @@ impl FanOut {
         let (variant, node) = (low >> 48, low & 0xffff_ffff_ffff);
         format!("{time:08x}-{middle:04x}-{version:04x}-{variant:04x}-{node:012x}")
     }
+
+    /// The inverse of [`Self::job_id`] in the current round, for an ID as a number.
+    pub(crate) fn position_of(&self, id: u128) -> Option<u32> {
+        let (high, low) = self.first_id;
+        let first = low.wrapping_add(u64::from(self.round) * u64::from(self.counts.total));
+        let position = u32::try_from((id as u64).wrapping_sub(first)).ok()?;
+        ((id >> 64) as u64 == high && position < self.counts.total).then_some(position)
+    }
 }
 
 impl ChildCounts {
@@ -266,6 +275,17 @@ impl Child {
     pub(crate) fn awaits_round(&self, round: u32) -> bool {
         let failed_earlier = self.round < round && self.end().is_some_and(|it| it.error.is_some());
         self.state == ChildState::Spawned || failed_earlier
+    }
+
+    /// Whether it has to run in this round, and has no job yet.
+    pub(crate) fn awaits_submission(&self, round: u32) -> bool {
+        matches!(self.state, ChildState::Pending { .. }) || self.awaits_round(round)
+    }
+
+    /// The end of its delay, in a round that began at `opened_at`. A child that has had a job has waited it out.
+    pub(crate) fn due(&self, opened_at: Instant) -> Option<Instant> {
+        let delay_s = self.request.delay_s.min(DURATION_S_MAX);
+        (delay_s > 0 && self.job.is_none()).then(|| opened_at.plus_s(delay_s))
     }
 
     /// The job to which the record holds a reference.

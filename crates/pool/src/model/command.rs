@@ -16,7 +16,7 @@ use crate::model::access::ApiKey;
 use crate::model::attribute::Attribute;
 use crate::model::batch::{PermitBatch, TakeBatch};
 use crate::model::calendar::ZoneCalendar;
-use crate::model::children::Spawn;
+use crate::model::children::{ChildId, Spawn};
 use crate::model::declaration::Declaration;
 use crate::model::definitions::{Category, Event, Override, Settings, WorkerDefinition};
 use crate::model::job::JobNumber;
@@ -445,6 +445,8 @@ pub enum Command {
     },
     /// A worker asks that its attempts be requeued if it is lost (S248). Since format 9.
     RequeueIfLost(Holder),
+    /// Cancels a child, whether or not it has been submitted (S241). Since format 9.
+    CancelChild(ChildId),
 }
 
 /// A change of membership or leadership.

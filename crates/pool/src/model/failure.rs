@@ -11,7 +11,7 @@ use super::retention::JobResult;
 use super::validation::truncate;
 use crate::collections::digest::hash_of;
 
-const LINE_BYTES_MAX: usize = 200;
+pub(super) const LINE_BYTES_MAX: usize = 200;
 
 /// What runtimes and libraries print after every error.
 const TRAILERS: [&str; 5] = [
@@ -78,13 +78,15 @@ fn last_line(output: &str) -> Option<&str> {
     let mut lines = output
         .rsplit(['\n', '\r'])
         .filter(|line| line.contains(char::is_alphanumeric));
-    // Stack frames are indented.
-    let is_message = |line: &&str| {
-        !line.starts_with(char::is_whitespace)
-            && !TRAILERS.iter().any(|trailer| line.starts_with(trailer))
-    };
-    let line = lines.clone().find(is_message).or_else(|| lines.next())?;
+    let message = lines.clone().find(|line| is_message(line));
+    let line = message.or_else(|| lines.next())?;
     Some(truncate(line.trim(), LINE_BYTES_MAX))
+}
+
+/// False for a stack frame, which is indented, and for a trailer.
+pub(super) fn is_message(line: &str) -> bool {
+    !line.starts_with(char::is_whitespace)
+        && !TRAILERS.iter().any(|trailer| line.starts_with(trailer))
 }
 
 fn group_of(line: &str) -> u32 {

@@ -14,6 +14,7 @@ pub(crate) mod definitions;
 pub(crate) mod event_results;
 pub mod eviction;
 pub(crate) mod failure;
+pub(crate) mod failure_summary;
 pub mod format;
 pub mod id;
 pub(crate) mod interned_spec;

@@ -62,6 +62,23 @@ impl Restrictions {
         self.tenants.as_ref()?.first().cloned()
     }
 
+    /// Whether the key may name a tenant.
+    #[must_use]
+    pub fn allows_tenant(&self, tenant: &str) -> bool {
+        let listed = self.tenants.as_ref();
+        listed.is_none_or(|listed| listed.iter().any(|it| **it == *tenant))
+    }
+
+    /// Whether a key that is kept to its tenants has its owner's jobs of this one (S230). A team's key also has those
+    /// without a tenant, such as the jobs of its schedules.
+    #[must_use]
+    pub fn covers_jobs_of(&self, tenant: Option<&str>) -> bool {
+        match tenant {
+            Some(tenant) => self.allows_tenant(tenant),
+            None => self.reads_own || self.default_tenant().is_none(),
+        }
+    }
+
     /// Lowers a priority that the request did not choose to the highest allowed one.
     #[must_use]
     pub fn cap_priority(&self, priority: i8) -> i8 {

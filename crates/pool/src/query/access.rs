@@ -30,6 +30,12 @@ impl ClusterState {
         self.access.reads_bound(key)
     }
 
+    /// Whether a key sees and owns only the jobs of its tenants (S230).
+    #[must_use]
+    pub fn reads_tenants(&self, key: &ApiKey) -> bool {
+        self.access.reads_tenants(key)
+    }
+
     /// Whether this key must claim the worker before it polls (S108, S229).
     #[must_use]
     pub fn must_claim(&self, key: &ApiKey, worker: &str) -> bool {

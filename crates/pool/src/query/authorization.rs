@@ -1,6 +1,7 @@
 //! What an API key may do, for the checks that the HTTP server makes before it proposes.
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::engine::ClusterState;
@@ -58,6 +59,12 @@ impl ClusterState {
     #[must_use]
     pub fn owns_job(&self, key: &ApiKey, job: JobNumber) -> bool {
         self.authorizer().owns_job(key, job)
+    }
+
+    /// The keys of which one must allow each child of a job, in the order to try. `None` if the job needs no key.
+    #[must_use]
+    pub fn keys_of_parent(&self, parent: JobNumber) -> Option<Vec<&Arc<ApiKey>>> {
+        self.authorizer().keys_of_parent(parent)
     }
 
     /// The id that a request of this API key must use in place of a derived one, if it differs.

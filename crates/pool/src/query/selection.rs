@@ -2,11 +2,13 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use fermata_ids::has_short_id;
 
 use crate::engine::ClusterState;
+use crate::model::access::Restrictions;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::failure::JobError;
 use crate::model::id::ScopeId;
@@ -37,6 +39,8 @@ pub struct JobSelector {
     pub tenant: Option<Box<str>>,
     /// The owner of the submitting key.
     pub owner: Option<Box<str>>,
+    /// Selects only the [tenants](Restrictions::covers_jobs_of) of a key with these restrictions.
+    pub tenants_of: Option<Arc<Restrictions>>,
     /// How the job ended.
     pub result: Option<JobResult>,
     /// Why it was aborted.
@@ -60,6 +64,18 @@ pub struct JobSelector {
 }
 
 impl JobSelector {
+    /// The tenant that every selected job has, whose index spares a search the other jobs of a shared owner.
+    fn only_tenant(&self) -> Option<&str> {
+        let of_key = || {
+            let key = self.tenants_of.as_deref()?;
+            match key.tenants.as_deref()? {
+                [only] if !key.covers_jobs_of(None) => Some(&**only),
+                _ => None,
+            }
+        };
+        self.tenant.as_deref().or_else(of_key)
+    }
+
     fn wants(&self, class: Class) -> bool {
         let is_final = |state| matches!(state, StateKind::Complete | StateKind::Aborted);
         !(self.is_unfinished && class.result.is_some())
@@ -238,8 +254,8 @@ impl<'a> QueryView<'a> {
             );
             return page;
         }
-        let [event, tenant, owner] =
-            [&selector.event, &selector.tenant, &selector.owner].map(Option::as_deref);
+        let [event, owner] = [&selector.event, &selector.owner].map(Option::as_deref);
+        let tenant = selector.only_tenant();
         let lists = pools.iter().flat_map(|pool| {
             let labels = Labels::new([event, *pool, tenant, owner]);
             let wanted = selector.summary(&labels);
@@ -268,7 +284,7 @@ impl<'a> QueryView<'a> {
     }
 
     /// A pool, and those of its quota's descendants.
-    fn pools_under(self, pool: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(super) fn pools_under(self, pool: &'a str) -> impl Iterator<Item = &'a str> {
         let number = self.gates.windows.number(pool).into_iter();
         let descendants = number.flat_map(|pool| self.gates.definitions.subtree(pool).skip(1));
         core::iter::once(pool).chain(descendants.filter_map(move |pool| self.scope_name(pool)))
@@ -292,6 +308,7 @@ impl<'a> QueryView<'a> {
                 .is_some(),
         };
         let at = listed_time(view.job);
+        let tenant = self.gates.jobs.job_options(view.number).tenant.as_deref();
         selector.wants(class)
             && (selector.short_id.as_deref()).is_none_or(|it| has_short_id(&view.job.id, it))
             && selector
@@ -302,10 +319,8 @@ impl<'a> QueryView<'a> {
             && selector.until.is_none_or(|until| at < until)
             && asked(&selector.event, view.spec.event.as_deref())
             && asked(&selector.worker, worker)
-            && asked(
-                &selector.tenant,
-                self.gates.jobs.job_options(view.number).tenant.as_deref(),
-            )
+            && asked(&selector.tenant, tenant)
+            && (selector.tenants_of.as_ref()).is_none_or(|key| key.covers_jobs_of(tenant))
             && (selector.owner.is_none()
                 || asked(&selector.owner, self.gates.jobs.job_owner(view.number)))
             && (!selector.is_open_failure || self.gates.jobs.is_open_failure(view.number, view.job))

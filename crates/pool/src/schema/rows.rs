@@ -20,7 +20,8 @@ use crate::model::format::{
     KEPT_RESULTS, KILLED_DRAINS, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET,
     NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
     REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, SUSPECTS, TENANT_MONTHS,
-    TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    TENANT_READS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
+    WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
     ClassNumber, EventResults, Job, JobNumber, Params, PastAttempts, Promotion, ResultJobs,
@@ -329,4 +330,6 @@ rows! {
     StepOutput(StepId, StepOutput) since FAN_OUTS;
     /// What code has declared of an event (S227).
     EventDeclarations(Box<str>, Declarations) since DECLARED_LIMITS;
+    /// A key that sees and owns only the jobs of its tenants (S230).
+    TenantReader(Arc<str>) since TENANT_READS;
 }

@@ -15,6 +15,7 @@ use super::rejections::reason;
 use super::selector::group_id;
 use super::summary::admitted_result;
 use super::to_api::{self, Detail, time};
+use super::visibility::Visibility;
 
 const FAILURE_GROUPS_MAX: usize = 10;
 
@@ -31,14 +32,14 @@ pub(crate) fn value(stored: Option<&JobValue>) -> (Option<Params>, Option<String
     }
 }
 
-pub(crate) fn request(child: &Child, parent_priority: i8) -> ChildRequest {
+pub(crate) fn request(child: &Child, default_priority: i8) -> ChildRequest {
     ChildRequest {
         event: child.event.as_str().into(),
         params: child
             .params
             .as_ref()
             .map(|it| it.as_json().as_bytes().into()),
-        priority: child.priority.map_or(parent_priority, Priority::get),
+        priority: child.priority.map_or(default_priority, Priority::get),
         delay_s: child.delay_s.unwrap_or(0),
         targets: Vec::new(),
         tenant: child.tenant.as_deref().map(Into::into),
@@ -62,8 +63,19 @@ pub(super) fn parent_id(state: &ClusterState, job: JobNumber) -> Option<String> 
     )
 }
 
-pub(super) fn failures(state: &ClusterState, parent: JobNumber) -> Vec<ChildFailures> {
-    let groups = state.child_failures(parent).take(FAILURE_GROUPS_MAX);
+/// Whether whoever sees its parent sees the child.
+pub(crate) fn is_visible(view: &ChildView<'_>, visibility: &Visibility) -> bool {
+    visibility.sees_jobs_of(view.child.request.tenant.as_deref())
+}
+
+pub(super) fn failures(
+    state: &ClusterState,
+    parent: JobNumber,
+    visibility: &Visibility,
+) -> Vec<ChildFailures> {
+    let groups = state.child_failures(parent);
+    let visible = groups.filter(|(_, first)| is_visible(first, visibility));
+    let groups = visible.take(FAILURE_GROUPS_MAX);
     Vec::from_iter(groups.filter_map(|(jobs, first)| {
         let mut shown = ChildFailures::default();
         shown.error = first.child.end()?.error.as_deref()?.to_owned();

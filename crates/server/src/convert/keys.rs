@@ -6,7 +6,7 @@ use fermata_api::problem::ProblemDetails;
 use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, KeyHash, Restrictions, Role, StoredKey};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::format::BOUND_READS;
+use fermata_pool::format::TENANT_READS;
 use fermata_pool::limits::InvalidField;
 use fermata_pool::time::Instant;
 
@@ -37,17 +37,19 @@ macro_rules! show_restrictions {
 
 pub(crate) use show_restrictions;
 
-/// A key that is bound reads only its bindings, unless the request says otherwise (S230).
-fn read_scope(body: &KeyRequest, format: u32) -> Result<ReadScope, ProblemDetails> {
+/// A key that is bound or has tenants reads only those, unless the request says otherwise (S230).
+fn read_scope(body: &KeyRequest) -> Result<ReadScope, ProblemDetails> {
     let is_bound = !(body.events.is_empty() && body.capacity_keys.is_empty());
-    let is_bound_submitter = is_bound && body.role == auth::Role::Submitter;
+    let is_bound_submitter =
+        (is_bound || body.tenants.is_some()) && body.role == auth::Role::Submitter;
     Ok(match (body.read, body.role) {
         (Some(ReadScope::Bound), _) if !is_bound_submitter => {
-            let allowed = "all or own, unless the key is a submitter with events or capacity_keys";
+            let allowed =
+                "all or own, unless the key is a submitter with events, capacity_keys or tenants";
             return Err(invalid(InvalidField::new("read", "bound", allowed)));
         }
         (Some(scope), _) => scope,
-        (None, _) if is_bound_submitter && format >= BOUND_READS => ReadScope::Bound,
+        (None, _) if is_bound_submitter => ReadScope::Bound,
         (None, auth::Role::Billing | auth::Role::Admin) => ReadScope::All,
         (None, _) if is_bound => ReadScope::Own,
         (None, _) => ReadScope::All,
@@ -60,7 +62,15 @@ pub(crate) fn from_request(
     hash: KeyHash,
     format: u32,
 ) -> Result<(ApiKey, Vec<Attribute>), ProblemDetails> {
-    let read = read_scope(&body, format)?;
+    let read = read_scope(&body)?;
+    let is_bound = !(body.events.is_empty() && body.capacity_keys.is_empty());
+    // An older format can give what `own` or `bound` meant there, if the request asks for it. Otherwise the attribute
+    // makes the request fail, and name the nodes that hold the format back.
+    let suits_older_format =
+        body.read == Some(ReadScope::Own) || (is_bound && body.read == Some(ReadScope::Bound));
+    let reads_tenants = body.tenants.is_some()
+        && read != ReadScope::All
+        && (format >= TENANT_READS || !suits_older_format);
     let is_billing = body.role == auth::Role::Billing;
     if is_billing && body.capacity_keys.is_empty() {
         return Err(invalid(InvalidField::new(
@@ -106,7 +116,9 @@ pub(crate) fn from_request(
     let restrictions =
         (restrictions != Restrictions::NONE).then(|| Attribute::Restrictions(restrictions.into()));
     let bound = (read == ReadScope::Bound).then_some(Attribute::ReadsBound);
-    Ok((key, restrictions.into_iter().chain(bound).collect()))
+    let tenants = reads_tenants.then_some(Attribute::ReadsTenants);
+    let attributes = [restrictions, bound, tenants].into_iter().flatten();
+    Ok((key, attributes.collect()))
 }
 
 fn stored<T: From<String>>(names: Vec<String>) -> Vec<T> {

@@ -81,7 +81,7 @@ pub(crate) fn job(cluster_state: &ClusterState, view: &JobView<'_>, detail: Deta
     if let Detail::Full(visibility) = detail {
         shown.params = view.params.and_then(params);
         (shown.value, shown.value_error) = children::value(cluster_state.job_value(view.number));
-        shown.child_failures = children::failures(cluster_state, view.number);
+        shown.child_failures = children::failures(cluster_state, view.number, visibility);
         shown.steps = steps::of_run(cluster_state, view, visibility);
         let lines = job.meta.iter();
         shown.meta = lines

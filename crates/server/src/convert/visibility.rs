@@ -13,7 +13,7 @@ use fermata_pool::command::Event;
 use fermata_pool::id::{QuotaWindow, ScopeId};
 use fermata_pool::limits::{Limit, LimitKind};
 use fermata_pool::named_quota::{Quota, pool_of};
-use fermata_pool::query::JobView;
+use fermata_pool::query::{JobSelector, JobView};
 
 use super::rejections::unknown_job;
 
@@ -29,6 +29,8 @@ struct Own {
     restrictions: Arc<Restrictions>,
     /// Whether its `read` is `bound` (S230).
     reads_bound: bool,
+    /// Whether it sees only the jobs of its tenants (S230).
+    reads_tenants: bool,
 }
 
 impl PartialEq for Visibility {
@@ -44,12 +46,14 @@ impl Visibility {
         key: Option<&Arc<ApiKey>>,
         restrictions: Option<&Arc<Restrictions>>,
         reads_bound: bool,
+        reads_tenants: bool,
     ) -> Self {
         let is_limited = reads_bound || restrictions.is_some_and(|it| it.reads_own);
         Self(key.filter(|_| is_limited).map(|key| Own {
             key: Arc::clone(key),
             restrictions: restrictions.cloned().unwrap_or_default(),
             reads_bound,
+            reads_tenants,
         }))
     }
 
@@ -62,9 +66,17 @@ impl Visibility {
         self.0.as_ref().map(|own| &*own.key)
     }
 
-    /// The owner to which lists of jobs are limited.
+    /// The key's owner, unless it reads everything.
     pub(crate) fn owner(&self) -> Option<&Arc<str>> {
         self.key().map(|key| &key.owner)
+    }
+
+    /// Limits a list to the visible jobs. Those on a worker key's workers are left out.
+    pub(crate) fn select_visible(&self, filter: &mut JobSelector) {
+        if let Some(own) = &self.0 {
+            filter.owner = Some(Box::from(&*own.key.owner));
+            filter.tenants_of = own.reads_tenants.then(|| Arc::clone(&own.restrictions));
+        }
     }
 
     fn allows(&self, check: impl FnOnce(&Own) -> bool) -> bool {
@@ -86,9 +98,15 @@ impl Visibility {
         self.allows(|Own { key, .. }| {
             let owner = Some(&*key.owner);
             let worker = view.worker.filter(|_| key.role == Role::Worker);
-            state.job_owner(view.number) == owner
-                || worker.is_some_and(|worker| state.worker_owner(worker) == owner)
+            let is_own = state.job_owner(view.number) == owner
+                && self.sees_jobs_of(state.job_options(view.number).tenant.as_deref());
+            is_own || worker.is_some_and(|worker| state.worker_owner(worker) == owner)
         })
+    }
+
+    /// Whether the tenant of a job or child lets it be seen. A child or step may have another than its parent or run.
+    pub(crate) fn sees_jobs_of(&self, tenant: Option<&str>) -> bool {
+        self.allows(|own| !own.reads_tenants || own.restrictions.covers_jobs_of(tenant))
     }
 
     pub(crate) fn sees_job_id(&self, state: &ClusterState, id: &str) -> bool {
@@ -106,6 +124,9 @@ impl Visibility {
                 return is_listed;
             }
             let event = state.event(id);
+            if own.has_only_tenants() {
+                return event.is_some();
+            }
             event.is_some_and(|it| own.has_pool_of(state, it.definition))
                 && !own.events_of_others(state).any(|it| it == id)
         })
@@ -120,7 +141,8 @@ impl Visibility {
 
     pub(crate) fn sees_quota(&self, state: &ClusterState, name: &str) -> bool {
         self.allows(|own| {
-            lists(&own.key.capacity_keys, name)
+            (own.has_only_tenants() && (own.key.limits || state.quota(name).is_some()))
+                || lists(&own.key.capacity_keys, name)
                 || own.has_event_with(state, ScopeId::Capacity(name))
                 || own.ancestors(state).any(|quota| *quota.name == *name)
         })
@@ -131,7 +153,9 @@ impl Visibility {
         self.allows(|own| match ScopeId::parse(id) {
             Some(ScopeId::Capacity(key)) => self.sees_quota(state, key),
             Some(scope @ ScopeId::Rate(key)) => {
-                lists(&own.key.capacity_keys, key) || own.has_event_with(state, scope)
+                (own.has_only_tenants() && own.key.limits)
+                    || lists(&own.key.capacity_keys, key)
+                    || own.has_event_with(state, scope)
             }
             Some(ScopeId::Event(event)) => self.sees_event(state, event),
             Some(ScopeId::Job(job) | ScopeId::Node { job, .. }) => self.sees_job_id(state, job),
@@ -181,6 +205,9 @@ impl Visibility {
 
     pub(crate) fn events(&self, state: &ClusterState) -> Names {
         let own = self.0.as_ref()?;
+        if own.has_only_tenants() && !own.needs_events_listed() {
+            return None;
+        }
         let listed = own.key.events.iter().map(ToString::to_string);
         if own.needs_events_listed() || own.key.capacity_keys.is_empty() {
             return Some(listed.collect());
@@ -216,6 +243,9 @@ impl Visibility {
             ids.extend([ScopeId::Capacity(key).name(), ScopeId::Rate(key).name()]);
         }
         ids.extend(own.ancestors(state).map(|quota| pool_of(&quota.name)));
+        if own.has_only_tenants() {
+            ids.extend(state.quotas("").map(|it| pool_of(&it.definition.name)));
+        }
         let quotas = Vec::from_iter(ids.iter().filter_map(|id| state.quota_of_pool(id)));
         for quota in quotas {
             ids.extend(quota.rates.iter().map(|rate| quota.window_id(rate, None)));
@@ -245,6 +275,12 @@ impl Own {
     fn needs_events_listed(&self) -> bool {
         let targets = self.restrictions.targets.as_ref();
         (!self.reads_bound && !self.key.events.is_empty()) || targets.is_some_and(Vec::is_empty)
+    }
+
+    /// Such a key may use every event and quota, so it sees them. Without the `limits` right it sees no other capacity
+    /// or rate key, which may be named after a customer.
+    fn has_only_tenants(&self) -> bool {
+        self.reads_bound && self.key.events.is_empty() && self.key.capacity_keys.is_empty()
     }
 
     fn sees_all_tenants(&self) -> bool {

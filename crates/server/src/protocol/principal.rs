@@ -6,10 +6,12 @@ use axum::extract::FromRequestParts;
 use fermata_api::auth::Denial;
 use fermata_api::events::EventDefinition;
 use fermata_api::problem::{ErrorCode, ProblemDetails};
+use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, BOOTSTRAP, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::declaration::Ownership;
 use fermata_pool::limits::InvalidField;
+use fermata_pool::query::JobSelector;
 use fermata_pool::session::Session;
 use fermata_pool::time::Instant;
 use http::request::Parts;
@@ -40,6 +42,8 @@ pub(crate) struct Principal {
     pub(crate) restrictions: Option<Arc<Restrictions>>,
     /// Whether the key has `read: "bound"`.
     pub(crate) reads_bound: bool,
+    /// Whether the key sees and owns only the jobs of its tenants.
+    pub(crate) reads_tenants: bool,
     /// Set if the sender used a session cookie.
     pub(crate) session: Option<Session>,
     /// Set for an anonymous sender in a cluster that requires keys, who must see no secrets.
@@ -56,6 +60,7 @@ impl Principal {
         key: None,
         restrictions: None,
         reads_bound: false,
+        reads_tenants: false,
         session: None,
         is_guest: false,
     };
@@ -65,8 +70,19 @@ impl Principal {
             key: Some(key),
             restrictions: None,
             reads_bound: false,
+            reads_tenants: false,
             session: None,
             is_guest: false,
+        }
+    }
+
+    /// A key of the state, with its rights.
+    pub(crate) fn of_stored(state: &ClusterState, key: Arc<ApiKey>) -> Self {
+        Self {
+            restrictions: state.restrictions(&key).cloned(),
+            reads_bound: state.reads_bound(&key),
+            reads_tenants: state.reads_tenants(&key),
+            ..Self::of(key)
         }
     }
 
@@ -107,8 +123,13 @@ impl Principal {
     }
 
     pub(crate) fn may_name_tenant(&self, tenant: &str) -> bool {
-        let listed = self.restrictions().tenants.as_ref();
-        listed.is_none_or(|listed| listed.iter().any(|it| **it == *tenant))
+        self.restrictions().allows_tenant(tenant)
+    }
+
+    /// Limits a bulk action to the jobs that the sender owns.
+    pub(crate) fn select_own(&self, filter: &mut JobSelector) {
+        filter.owner = self.restricted_key().map(|key| Box::from(&*key.owner));
+        filter.tenants_of = self.restrictions.clone().filter(|_| self.reads_tenants);
     }
 
     /// The key, unless it reads everything.

@@ -15,6 +15,7 @@ impl Principal {
             self.key.as_ref(),
             self.restrictions.as_ref(),
             self.reads_bound,
+            self.reads_tenants,
         )
     }
 }

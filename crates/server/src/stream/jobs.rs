@@ -33,7 +33,7 @@ pub(super) async fn read(
     visibility: &Visibility,
 ) -> JobsEvent {
     let mut filter = selection.filter.clone();
-    filter.owner = visibility.owner().map(|owner| Box::from(&**owner));
+    visibility.select_visible(&mut filter);
     let mut items = Vec::new();
     let mut before = selection.before;
     for _ in 0..STEPS_MAX {

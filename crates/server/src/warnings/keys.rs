@@ -3,6 +3,7 @@
 use fermata_api::warnings::EditWarning;
 use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Role};
+use fermata_pool::format::TENANT_READS;
 use fermata_pool::named_quota::{Quota, QuotaRate};
 
 use crate::convert::names;
@@ -13,6 +14,15 @@ pub(crate) fn warnings(state: &ClusterState, key: &ApiKey) -> Vec<EditWarning> {
     let (mut warnings, restrictions) = (Vec::new(), state.restrictions(key));
     if !key.is_billing() && !state.reads_bound(key) && restrictions.is_none_or(|it| !it.reads_own) {
         return warnings;
+    }
+    let has_tenants = restrictions.is_some_and(|it| it.tenants.is_some());
+    if has_tenants && key.owner != key.id && !state.reads_tenants(key) {
+        let message = format!(
+            "this key sees all jobs of its owner {:?}, whatever their tenant; replace it once the cluster has \
+             format {TENANT_READS}",
+            key.owner
+        );
+        warnings.push(EditWarning::new("other_tenants", message));
     }
     let unknown = |kind, name| {
         EditWarning::new(

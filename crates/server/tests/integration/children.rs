@@ -177,3 +177,24 @@ async fn later_step_reads_children_and_rerunning_one_reruns_its_run() {
     let offer = async || node.poll(json!({})).await["launches"].get(0).cloned();
     assert_eq!(harness::until("an offer", offer).await["tenant"], "b");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_tenant_and_priority_come_before_the_parents() {
+    let node = node().await;
+    let own = json!({"tenant": "billing", "priority": -4});
+    node.call(200, "PUT /v1/events/own", own).await;
+    let parent = json!({"id": "p", "event": "all", "tenant": "acme", "priority": 3});
+    node.call(201, "POST /v1/jobs", parent).await;
+    let children = json!([{"event": "own"}, {"event": "own", "tenant": "b", "priority": 0}, {"event": "sync"}]);
+    assert_eq!(spawn(&node, "p", children).await.status, 204);
+    complete(&node, "p", json!({"code": 0, "children": 3})).await;
+    starting_under(&node, "p", 3).await;
+    let from_inside = json!({"event": "own", "tenant": "acme", "tenant_inherited": true});
+    let submitted = node.call(201, "POST /v1/jobs", from_inside).await;
+    let page = node.get("/v1/jobs?parent=p").await.json();
+    let jobs = page["items"].as_array().unwrap().iter().chain([&submitted]);
+    assert_eq!(
+        Value::from_iter(jobs.map(|job| json!([job["tenant"], job["priority"]]))),
+        json!([["billing", -4], ["b", 0], ["acme", 3], ["billing", -4]])
+    );
+}

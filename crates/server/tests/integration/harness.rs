@@ -243,6 +243,10 @@ impl Node {
 
     /// A single node that was upgraded from the previous release, and runs with `--hold-format`.
     pub(crate) async fn held() -> Self {
+        Self::held_with(Options::default()).await
+    }
+
+    pub(crate) async fn held_with(options: Options) -> Self {
         let directory = TempDir::new().unwrap();
         let mut member = member_config(1, Start::Bootstrap, &directory);
         let mut previous = member.clone();
@@ -255,7 +259,7 @@ impl Node {
         founder.shutdown().await.unwrap();
         drop(founder);
         member.upgrade = member::UpgradePolicy::Hold;
-        let node = Self::open(Handle::current(), member, directory, Options::default()).await;
+        let node = Self::open(Handle::current(), member, directory, options).await;
         node.until_ready().await;
         node
     }

@@ -11,6 +11,7 @@ mod bad_requests;
 mod bad_workers;
 mod batch;
 mod callers;
+mod child_cancellation;
 mod children;
 mod chosen_ids;
 mod dashboard;

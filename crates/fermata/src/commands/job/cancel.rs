@@ -22,10 +22,10 @@ use crate::output::printer::{Format, Printer};
     override_usage = "fermata job cancel [OPTIONS] <ID>...
        fermata job cancel [OPTIONS] <--pool <POOL>|--event <EVENT>|--tenant <TENANT>>",
     after_help = "\
-Filters cancel up to 1,000 jobs per step, newest first, and need the admin role. Jobs
-submitted meanwhile are kept. With a filter or a long list of ids, a queued job can start before
-the command reaches it, and is then stopped. To avoid that, first use `fermata pause`. If the
-command is interrupted, run it again.
+Filters cancel up to 1,000 jobs per step, newest first, and need the admin role. They cover
+children that have no job yet. Other jobs submitted meanwhile are kept. With a filter or a long
+list of ids, a queued job can start before the command reaches it, and is then stopped. To avoid
+that, first use `fermata pause`. If the command is interrupted, run it again.
 
 Examples:
   fermata job cancel import-7 import-8

@@ -79,7 +79,7 @@ pub(super) struct CreateArgs {
 #[derive(Debug, clap::Args)]
 struct RestrictionArgs {
     /// all; bound: only the owner's jobs, and the key's events and quotas with their tenants; own: of
-    /// those tenants only the key's [default: bound for a submitter with --quota or --event]
+    /// those tenants only the key's [default: bound for a submitter with --quota, --event or --tenant]
     #[arg(long, value_name = "SCOPE", value_parser = read_scope)]
     read: Option<ReadScope>,
     /// Run a submitter's jobs only on this worker or group; may be repeated
@@ -94,7 +94,8 @@ struct RestrictionArgs {
     /// Let a worker join no group
     #[arg(long, conflicts_with = "groups")]
     no_groups: bool,
-    /// Restrict a submitter to this tenant; may be repeated, and the first is the default
+    /// Restrict a submitter to this tenant and, without --read all, to its jobs; may be repeated, and the
+    /// first is the default
     #[arg(long = "tenant", value_name = "NAME", value_parser = arguments::key)]
     tenants: Vec<String>,
     /// Let a submitter name no tenant

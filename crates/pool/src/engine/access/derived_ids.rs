@@ -3,6 +3,8 @@
 //! A key yields the same id for everybody, `key-HASH`. If another owner has that job, the request
 //! uses the *owner's form* of the id, `key-HASH-OWNER`. A retry looks for both, so it also finds a
 //! job that was submitted on an older format or without an API key.
+//!
+//! Keys that are kept to their tenants may share an owner, so their form also depends on their first tenant (S230).
 
 use super::Authorizer;
 use crate::collections::digest::hash_of;
@@ -32,10 +34,11 @@ impl Authorizer<'_> {
         };
         let owner = key.map_or(BOOTSTRAP, |key| &key.owner);
         let is_own = |job: JobNumber| match self.gates.jobs.job_owner(job) {
-            Some(other) => other == owner,
+            Some(other) => other == owner && key.is_none_or(|key| self.covers_tenant_of(key, job)),
             None => key.is_none_or(|key| self.owns_job(key, job)),
         };
-        let own_form = format!("{shared}-{:016x}", hash_of(owner));
+        let suffix = key.map_or_else(|| hash_of(owner), |key| self.suffix_of(key));
+        let own_form = format!("{shared}-{suffix:016x}");
         let chosen = match self.gates.jobs.holder_of_id(&own_form, self.gates.header) {
             Some(_) => own_form.as_str(),
             None if is_own(self.gates.jobs.holder_of_id(shared, self.gates.header)?) => shared,
@@ -44,11 +47,19 @@ impl Authorizer<'_> {
         (chosen != id).then(|| chosen.into())
     }
 
+    fn suffix_of(self, key: &ApiKey) -> u64 {
+        let restrictions = self.access.restrictions(key);
+        match restrictions.filter(|_| self.access.reads_tenants(key)) {
+            Some(restrictions) => hash_of(&(&*key.owner, restrictions.default_tenant())),
+            None => hash_of(&*key.owner),
+        }
+    }
+
     /// Rejects the form of an id that is reserved for another owner.
     pub(super) fn authorize_id(self, key: &ApiKey, id: &str) -> Result<(), InvalidField> {
         match split(id) {
             Some((_, Some(owner)))
-                if owner != hash_of(&*key.owner)
+                if owner != self.suffix_of(key)
                     && self.gates.features().scopes_idempotency_keys() =>
             {
                 let allowed = "an id that is not reserved for another owner's idempotency keys";

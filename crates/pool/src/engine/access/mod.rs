@@ -4,6 +4,7 @@ mod authorization;
 pub(super) mod derived_ids;
 mod inherited_limits;
 mod ownership;
+mod parent_keys;
 mod restrictions;
 mod steps;
 mod workers;

@@ -17,6 +17,9 @@ impl Authorizer<'_> {
         if key.role != Role::Submitter {
             return key.role == Role::Admin;
         }
+        if !self.covers_tenant_of(key, job) {
+            return false;
+        }
         if let Some(owner) = self.gates.jobs.owner(job) {
             return *owner == key.owner;
         }
@@ -33,6 +36,18 @@ impl Authorizer<'_> {
             Some(event) => key.events.contains(event) || key.has_pool_of(&spec.limits),
             None => spec.limits.iter().any(|it| key.has_key_of(&it.limit)),
         })
+    }
+
+    /// False if the key is kept to its tenants, and the job is of none of them (S230).
+    pub(super) fn covers_tenant_of(self, key: &ApiKey, row: JobNumber) -> bool {
+        if !self.access.reads_tenants(key) {
+            return true;
+        }
+        // The row that a duplicate leaves has no tenant of its own.
+        let job = self.gates.jobs.job_behind(row).unwrap_or(row);
+        let tenant = self.gates.jobs.job_options(job).tenant.as_deref();
+        let restrictions = self.access.restrictions(key);
+        restrictions.is_none_or(|it| it.covers_jobs_of(tenant))
     }
 
     /// Checks the key that promotes a job, if any. Returns the highest priority that it may give (S187).
@@ -68,7 +83,12 @@ impl Authorizer<'_> {
     ) -> Result<bool, InvalidField> {
         match self.gates.jobs.holder_of_id(job, self.gates.header) {
             Some(number) if !self.owns_job(key, number) => {
-                let given = format!("job \"{job}\" of another owner");
+                let whose = if self.access.reads_tenants(key) {
+                    "owner or tenant"
+                } else {
+                    "owner"
+                };
+                let given = format!("job \"{job}\" of another {whose}");
                 Err(InvalidField::new(field, given, "a job of the key's owner"))
             }
             known => Ok(known.is_some()),

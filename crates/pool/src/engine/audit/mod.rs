@@ -286,13 +286,10 @@ impl<'a> Auditor<'a> {
             Command::PutWorker { .. }
             | Command::DeleteWorker { .. }
             | Command::DrainWorker { .. } => self.audit_worker(command, attributes)?,
-            Command::PutOverride {
-                scope,
-                sizes: r#override,
-            } => {
+            Command::PutOverride { scope, sizes } => {
                 let count = find_attribute!(attributes, Count).copied();
-                let count = count.or(r#override.count.map(u64::from));
-                self.audit_override(scope, Some((r#override, count)))
+                let count = count.or(sizes.count.map(u64::from));
+                self.audit_override(scope, Some((sizes, count)))
             }
             Command::DeleteOverride { scope } => self.audit_override(scope, None),
             Command::ClearBackoff { scope } => self.audit_cleared_backoff(scope),
@@ -340,6 +337,7 @@ impl<'a> Auditor<'a> {
             | Command::AttemptUnreceived { .. }
             | Command::Spawn(_)
             | Command::SubmitChildren { .. }
+            | Command::CancelChild(_)
             | Command::WorkerTold { .. }
             | Command::StartActionFailed { .. }
             | Command::RaiseFormat { .. }

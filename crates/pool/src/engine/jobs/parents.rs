@@ -2,20 +2,20 @@
 
 use alloc::boxed::Box;
 use alloc::format;
-use alloc::string::{String, ToString};
 
 use crate::collections::violations::Required;
 use crate::engine::ClusterState;
-use crate::engine::context::ApplyContext;
+use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::children::{
-    CHILD_DEPTH_MAX, CHILDREN_MAX, CHILDREN_PER_COMMAND_MAX, FanOutId, Spawn,
+    CHILD_DEPTH_MAX, CHILDREN_MAX, CHILDREN_PER_COMMAND_MAX, ChildId, ChildState, FanOutId, Spawn,
 };
 use crate::model::command::DESCRIPTION_BYTES_MAX;
+use crate::model::failure_summary::Summary;
 use crate::model::job::{End, JobNumber, State};
 use crate::model::limits::InvalidField;
 use crate::model::memory::child_bytes;
-use crate::model::outcome::{Outcome, Refusal};
+use crate::model::outcome::{JobOutcome, JobStatus, Outcome, Reason, Refusal};
 use crate::model::refund::RefundCause;
 use crate::model::validation::tail;
 use crate::parts::jobs::{FanOutWork, Jobs};
@@ -92,6 +92,30 @@ impl ClusterState {
         self.notify_with_worker(number, attempt.and_then(|it| it.worker), context);
     }
 
+    /// Cancels a child of a waiting parent, or its job if it was submitted after the leader had selected it.
+    pub(in crate::engine) fn cancel_child(
+        &mut self,
+        id: ChildId,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let fan_out = self.jobs.fan_out(id.fan_out).filter(|it| it.is_awaited());
+        let (fan_out, child) = fan_out.zip(self.jobs.child(id)).ok_or(Refusal::Final)?;
+        if let (ChildState::Submitted, Some(job)) = (&child.state, child.job) {
+            return self.cancel_job(job, false, context);
+        }
+        if !child.awaits_submission(fan_out.round) {
+            return Err(Refusal::Final);
+        }
+        let job = fan_out.job_id(fan_out.round, id.position).into();
+        self.jobs.cancel_unsubmitted_child(id, self.now());
+        let reason = Reason::Cancelled;
+        Ok(PendingOutcome::Plain(Outcome::Job(JobOutcome {
+            job,
+            status: JobStatus::Aborted { reason },
+            repeated: false,
+        })))
+    }
+
     /// Applies the fan-outs' phases to their children, and finishes the parents that have none left.
     pub(super) fn advance_fan_outs(&mut self, context: &mut ApplyContext) {
         while context.child_budget > 0
@@ -123,8 +147,7 @@ impl ClusterState {
         let commonest = self.jobs.child_failures(number).first().copied();
         let error = commonest.and_then(|(_, child)| self.jobs.child(child)?.end()?.error.as_ref());
         if let Some(error) = error.filter(|_| end.result.is_ok()) {
-            let [failed, total] = [fan_out.counts.failed, fan_out.counts.total].map(with_comma);
-            let line = format!("{failed} of {total} children failed: {error}");
+            let line = Summary::Children(fan_out.counts).line(error, self.features());
             end.result = Ok(CODE_CHILD_FAILED);
             end.description = with_last_line(&end.description, &line);
         }
@@ -161,14 +184,6 @@ fn check_room(
         format!("{total} children"),
         allowed,
     ))
-}
-
-/// Formats a count of children, which is below a million.
-fn with_comma(count: u32) -> String {
-    match count / 1_000 {
-        0 => count.to_string(),
-        thousands => format!("{thousands},{:03}", count % 1_000),
-    }
 }
 
 /// The last line of a description is its job's error (S127).

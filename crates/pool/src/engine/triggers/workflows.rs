@@ -156,17 +156,17 @@ impl ClusterState {
             }
             let has_finished = self.features().credits_finished_runs()
                 && run.steps.iter().all(Step::has_succeeded);
-            let (result, description) =
-                match (stop, run.failure(&self.jobs.interned(job).spec.nodes)) {
-                    (Some(_), _) if has_finished => {
-                        self.jobs.finish_despite_stop(number, self.now());
-                        self.end(number, Ok(0), "".into(), context);
-                        continue;
-                    }
-                    (Some(reason), _) => (Err(reason), "".into()),
-                    (None, Some(failure)) => (Ok(CODE_STEP_FAILED), failure.into()),
-                    (None, None) => (Ok(0), "".into()),
-                };
+            let failure = run.failure(&self.jobs.interned(job).spec.nodes, self.features());
+            let (result, description) = match (stop, failure) {
+                (Some(_), _) if has_finished => {
+                    self.jobs.finish_despite_stop(number, self.now());
+                    self.end(number, Ok(0), "".into(), context);
+                    continue;
+                }
+                (Some(reason), _) => (Err(reason), "".into()),
+                (None, Some(failure)) => (Ok(CODE_STEP_FAILED), failure.into()),
+                (None, None) => (Ok(0), "".into()),
+            };
             // Whoever cancels a step does not want a retry of the workflow to start it again.
             if stop.is_none() && run.has_cancelled_step() {
                 self.jobs.add_attribute(number, Attribute::NoRetry);

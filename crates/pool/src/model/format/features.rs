@@ -11,11 +11,12 @@ use super::{
     USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
 };
 use crate::model::format::{
-    CLEAN_UPS, CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DAILY_RETENTION, DECLARED_LIMITS,
-    DEDICATED_EVENTS, EVENT_CONTROLS, FINISHED_WORK, INHERITED_PLACES, ISOLATED_WORKERS,
-    KEPT_RESULTS, KILLED_DRAINS, LEDGER_ISOLATION, LOST_JOBS, NESTED_WORK, ORDERED_HOLDS,
-    PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, SEPARATE_TENANTS, STEPS_IN_EVENT_POOLS, SUSPECTS,
-    TENANT_MONTHS, TRIGGER_SAFEGUARDS, WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
+    CHILD_SAFEGUARDS, CLEAN_UPS, CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DAILY_RETENTION,
+    DECLARED_LIMITS, DEDICATED_EVENTS, EVENT_CONTROLS, FINISHED_WORK, INHERITED_PLACES,
+    ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS, LEDGER_ISOLATION, LOST_JOBS, NESTED_WORK,
+    ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, SEPARATE_TENANTS,
+    STEPS_IN_EVENT_POOLS, SUSPECTS, TENANT_MONTHS, TRIGGER_SAFEGUARDS, WAITING_BY_DEFAULT,
+    WORKER_SAFEGUARDS,
 };
 
 /// The rules of one format.
@@ -505,6 +506,16 @@ impl Features {
     /// A job records the limited key that submitted it, and a run the ID that outlasts its reruns (S245, S246).
     pub(crate) fn has_fan_outs(self) -> bool {
         self.format >= FAN_OUTS
+    }
+
+    /// The owner's other keys stand in for a revoked one when a child that is a run is submitted (S246).
+    pub(crate) fn has_successor_keys(self) -> bool {
+        self.format >= CHILD_SAFEGUARDS
+    }
+
+    /// The error of a nested failure begins with its innermost cause (S208, S242).
+    pub(crate) fn names_innermost_cause(self) -> bool {
+        self.format >= CHILD_SAFEGUARDS
     }
 
     /// A completion whose code is not 0 may have a longer description (S11).

@@ -260,6 +260,13 @@ const CLEAN_UPS: u32 = 9;
 /// From this format on, a worker's job stays for a day, and whoever uses the memory loses finished jobs first (S47, S122).
 pub(crate) const DAILY_RETENTION: u32 = 9;
 
+/// From this format on, a child without a job can be cancelled, a revoked key has successors, and a nested failure
+/// names its cause first (S208, S241, S242, S246).
+pub const CHILD_SAFEGUARDS: u32 = 9;
+
+/// From this format on, a key can be kept to the jobs of its tenants (S230).
+pub const TENANT_READS: u32 = 9;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -342,6 +349,7 @@ impl Command {
             Command::AttemptUnreceived { .. } => NEXT_JOBS,
             Command::Spawn(_) | Command::SubmitChildren { .. } => FAN_OUTS,
             Command::RequeueIfLost(_) => LOST_JOBS,
+            Command::CancelChild(_) => CHILD_SAFEGUARDS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

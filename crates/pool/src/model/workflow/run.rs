@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::{Graph, GraphNode};
 use crate::model::definitions::{NODES_MAX, Node};
 use crate::model::failure::error_line;
+use crate::model::failure_summary::Summary;
+use crate::model::format::Features;
 use crate::model::job::{End, JobNumber};
 use crate::model::outcome::{Reason, Refusal};
 use crate::model::rerun::JobLink;
@@ -245,7 +247,7 @@ impl Run {
     }
 
     /// Names the step that failed first, and its error. `None` if none has. Part of the format.
-    pub(crate) fn failure(&self, nodes: &[Node]) -> Option<String> {
+    pub(crate) fn failure(&self, nodes: &[Node], features: Features) -> Option<String> {
         let ends = self.steps.iter().zip(nodes);
         let ends = ends.filter_map(|(step, node)| Some((step.end()?, node)));
         let failed = ends.filter_map(|(end, node)| Some((end, end.error.as_ref()?, &node.id)));
@@ -253,7 +255,7 @@ impl Run {
         Some(if end.is_cancelled {
             format!("step {id} was cancelled")
         } else {
-            format!("step {id} failed: {error}")
+            Summary::Step(id).line(error, features)
         })
     }
 

@@ -62,6 +62,11 @@ impl Access {
         self.tables.bound_readers.get(&key.id).is_some()
     }
 
+    /// Whether a key sees and owns only the jobs of its tenants (S230).
+    pub(crate) fn reads_tenants(&self, key: &ApiKey) -> bool {
+        self.tables.tenant_readers.get(&key.id).is_some()
+    }
+
     /// Whether a key is a worker's and has `read: "own"` (S229).
     pub(crate) fn is_isolated_worker(&self, key: &ApiKey) -> bool {
         key.role == Role::Worker && self.restrictions(key).is_some_and(|it| it.reads_own)
@@ -174,6 +179,7 @@ impl Access {
         key.check(restrictions.map_or(&Restrictions::NONE, |it| it))
             .map_err(Refusal::Invalid)?;
         let reads_bound = attributes.contains(&Attribute::ReadsBound);
+        // The sender does not choose `ReadsTenants`, so the repeat of a request from before format 9 may differ in it.
         let has_same_rights =
             self.restrictions(key) == restrictions && self.reads_bound(key) == reads_bound;
         match self.key(&key.id) {
@@ -215,6 +221,9 @@ impl Access {
         }
         if reads_bound {
             self.tables.bound_readers.insert(Arc::clone(&key.id), ());
+        }
+        if attributes.contains(&Attribute::ReadsTenants) {
+            self.tables.tenant_readers.insert(Arc::clone(&key.id), ());
         }
         Ok(true)
     }
@@ -272,6 +281,7 @@ impl Access {
                 self.index_isolated_worker(&stored.key);
             }
             self.tables.bound_readers.remove(&stored.key.id);
+            self.tables.tenant_readers.remove(&stored.key.id);
             let number = self.revocations() + 1;
             self.tables.revoked_keys.insert(number, stored.key.hash);
             self.tables

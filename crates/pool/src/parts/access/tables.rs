@@ -48,4 +48,8 @@ tables! {
     bound_readers: Table<Arc<str>, ()> as BoundReader(key),
         write |key, ()| (Arc::clone(key)),
         read (key, ());
+
+    tenant_readers: Table<Arc<str>, ()> as TenantReader(key),
+        write |key, ()| (Arc::clone(key)),
+        read (key, ());
 }

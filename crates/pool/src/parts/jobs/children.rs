@@ -9,7 +9,6 @@ use crate::model::attribute::Attribute;
 use crate::model::children::{Child, ChildEnd, ChildId, ChildState, FanOutId, Phase};
 use crate::model::failure::error_line;
 use crate::model::job::{JobNumber, State};
-use crate::model::limits::DURATION_S_MAX;
 use crate::model::memory::child_value_bytes;
 use crate::model::outcome::Reason;
 use crate::model::time::Instant;
@@ -41,6 +40,10 @@ impl Jobs {
     /// The events that have a child which waits to be submitted.
     pub(crate) fn events_with_pending_children(&self) -> impl Iterator<Item = &Arc<str>> {
         self.children.events()
+    }
+
+    pub(crate) fn has_pending_child(&self, event: &Arc<str>, tenant: &str) -> bool {
+        self.children.has_pending(event, tenant)
     }
 
     /// The first child of an event after a cursor that has none of its tenant and priority before it.
@@ -95,13 +98,23 @@ impl Jobs {
                 return job.map(|job| FanOutWork::CancelJob { job, is_forced });
             }
             (Phase::Cancelled { .. }, ChildState::Pending { .. }) => {
-                let reason = Reason::Cancelled;
-                self.end_child(id, ChildEnd::failure(now, Err(reason), reason.code()));
+                self.cancel_unsubmitted_child(id, now);
             }
             (Phase::Discarded, _) => self.remove_child(id, next.is_none()),
             _ => {}
         }
         None
+    }
+
+    /// Ends a child that awaits its submission, even if the opening of its fan-out has not reached it.
+    pub(crate) fn cancel_unsubmitted_child(&mut self, id: ChildId, now: Instant) {
+        if let Some((fan_out, child)) = self.fan_out(id.fan_out).zip(self.child(id))
+            && child.awaits_round(fan_out.round)
+        {
+            self.make_pending(id, fan_out.parent, fan_out.round, fan_out.opened_at);
+        }
+        let reason = Reason::Cancelled;
+        self.end_child(id, ChildEnd::failure(now, Err(reason), reason.code()));
     }
 
     fn make_pending(&mut self, id: ChildId, parent: JobNumber, round: u32, opened_at: Instant) {
@@ -115,9 +128,7 @@ impl Jobs {
             self.add_attribute(earlier, Attribute::RetriedAs(rerun));
         }
         self.change_child(id, |child| {
-            // A child that has had a job has waited out its delay.
-            let delay_s = Some(child.request.delay_s).filter(|it| *it > 0 && child.job.is_none());
-            let due = delay_s.map(|delay_s| opened_at.plus_s(delay_s.min(DURATION_S_MAX)));
+            let due = child.due(opened_at);
             (child.state, child.round) = (ChildState::Pending { due }, round);
         });
     }

@@ -66,6 +66,17 @@ impl Jobs {
         core::iter::successors(above(&job), above)
     }
 
+    /// The fan-outs whose children run, from that of the parent `newest` back to the oldest.
+    pub(crate) fn open_fan_outs(
+        &self,
+        newest: JobNumber,
+    ) -> impl Iterator<Item = (FanOutId, &FanOut)> {
+        let (job, attempt) = (JobNumber(u64::MAX), u32::MAX);
+        let open = (self.children.open).range(..=(newest, FanOutId { job, attempt }));
+        open.rev()
+            .filter_map(|(_, id)| Some((*id, self.fan_out(*id)?)))
+    }
+
     pub(crate) fn first_unsettled_fan_out(&self) -> Option<FanOutId> {
         self.children.unsettled.first().copied()
     }
@@ -73,7 +84,12 @@ impl Jobs {
     /// Use [`Self::resize`] around a change of its size, its parent or whether that is held.
     pub(super) fn change_fan_out(&mut self, id: FanOutId, change: impl FnOnce(&mut FanOut)) {
         let is_unsettled = self.tables.fan_outs.change(&id, |fan_out| {
+            let before = (fan_out.parent, fan_out.is_open());
             change(fan_out);
+            if before != (fan_out.parent, fan_out.is_open()) {
+                self.children.open.remove(&(before.0, id));
+                (self.children.open).toggle((fan_out.parent, id), fan_out.is_open());
+            }
             fan_out.is_unsettled()
         });
         (self.children.unsettled).toggle(id, is_unsettled == Some(true));
@@ -211,6 +227,7 @@ impl Jobs {
         }
         for (id, fan_out) in self.tables.fan_outs.iter() {
             index.unsettled.toggle(*id, fan_out.is_unsettled());
+            index.open.toggle((fan_out.parent, *id), fan_out.is_open());
         }
         index
     }

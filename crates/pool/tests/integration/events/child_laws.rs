@@ -184,8 +184,22 @@ impl World {
             (24, _) => drop(self.cluster.apply(Command::Takeover)),
             (25, _) => self.cluster.restart(),
             (26, _) => self.cluster.wait(self.random.below(4)),
+            (27, _) => self.cancel_child(),
             _ => self.lead(),
         }
+    }
+
+    /// The leader may submit the child between its selection and its cancellation.
+    fn cancel_child(&mut self) {
+        let children = self.cluster.unsubmitted(&JobSelector::default());
+        if children.is_empty() {
+            return;
+        }
+        let child = children[self.random.below(children.len() as u64) as usize];
+        if self.random.below(2) == 0 {
+            self.lead();
+        }
+        self.cluster.apply(Command::CancelChild(child));
     }
 
     fn rerun(&mut self) {

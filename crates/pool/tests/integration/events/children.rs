@@ -56,7 +56,7 @@ impl Cluster {
     }
 
     /// Lets a job's attempt succeed with these children, and submits those that have room.
-    fn fan_out(&mut self, id: &str, children: &[ChildRequest]) {
+    pub(super) fn fan_out(&mut self, id: &str, children: &[ChildRequest]) {
         assert_eq!(self.spawn_at(id, 0, children), Outcome::Done);
         self.exit_with(
             id,
@@ -93,12 +93,12 @@ impl Cluster {
     }
 
     /// The total, and the children that succeeded and failed.
-    fn child_counts(&self, parent: &str) -> Option<[u32; 3]> {
+    pub(super) fn child_counts(&self, parent: &str) -> Option<[u32; 3]> {
         let counts = self.state.child_counts(self.state.job(parent)?.number)?;
         Some([counts.total, counts.succeeded, counts.failed])
     }
 
-    fn fail_with(&mut self, id: &str, error: &str) {
+    pub(super) fn fail_with(&mut self, id: &str, error: &str) {
         let (attempt, from) = (self.state.job(id).expect("a job").job.attempt, None);
         let completed = Command::Completed {
             job: id.into(),
@@ -112,7 +112,7 @@ impl Cluster {
         self.starts.retain(|it| it != id);
     }
 
-    fn error_of(&self, id: &str) -> String {
+    pub(super) fn error_of(&self, id: &str) -> String {
         JobError::of(self.state.job(id).expect("a job").job)
             .expect("a failure")
             .line
@@ -391,7 +391,7 @@ fn always_step_runs_after_a_failure_and_again_in_the_rerun() {
     assert_eq!(cluster.run_steps(), ["w1.1", "w1.2"]);
     assert_eq!(
         cluster.error_of("w1"),
-        "step 0 failed: 1 of 2 children failed: down"
+        "down (in 1 of 2 children of step 0)"
     );
     cluster.rerun_as("w1", "w2");
     cluster.submit_steps();

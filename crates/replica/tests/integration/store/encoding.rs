@@ -210,6 +210,7 @@ fn ordinal(command: &Command) -> usize {
         Command::Spawn(_) => 73,
         Command::SubmitChildren { .. } => 74,
         Command::RequeueIfLost(_) => 75,
+        Command::CancelChild(_) => 76,
     }
 }
 

@@ -159,7 +159,7 @@ function restrictionSpecs(role: string, restrictions: Restrictions): Specs {
     read: {
       label: "Reads",
       options: [
-        [undefined, "Its quotas and events, if it lists any"],
+        [undefined, "Its quotas, events and tenants, if it lists any"],
         ["all", "Everything"],
         ["own", "Only its own work"],
       ],

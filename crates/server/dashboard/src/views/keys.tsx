@@ -12,7 +12,7 @@ function describeRestrictions(key: ApiKey) {
   const names = (label: string, values: string[] | null | undefined, none: string) =>
     values && (values.length ? `${label} ${values.join(", ")}` : none);
   return [
-    key.read === "bound" && "Reads only its quotas and events",
+    key.read === "bound" && "Reads only its quotas, events and tenants",
     key.read === "own" && "Reads only its own work",
     names("Targets", key.targets, "Only permits"),
     names("Groups", key.groups, "No groups"),

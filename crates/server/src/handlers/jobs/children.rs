@@ -36,14 +36,18 @@ pub(crate) async fn list(
     let mut page = app.replica.read(|state| {
         let view = visibility.find_job(state, &id)?;
         let parent = match &query.step {
-            Some(node) => parent_of_step(state, &view, node)?,
+            Some(node) => parent_of_step(state, &visibility, &view, node)?,
             None => Some(view),
         };
         let Some(parent) = parent else {
             return Ok(page(std::iter::empty(), query.limit));
         };
         let all = children_after(state, &parent, query.after.as_deref())?;
-        let all = all.map(|it| (it.position, Some(children::whole(state, &parent, &it))));
+        let all = all.map(|it| {
+            let is_visible = children::is_visible(&it, &visibility);
+            let shown = is_visible.then(|| children::whole(state, &parent, &it));
+            (it.position, shown)
+        });
         Ok::<_, ProblemDetails>(page(all, query.limit))
     })?;
     app.progress.show(&mut page.items);
@@ -57,7 +61,7 @@ pub(crate) async fn steps(
     Query(CallQuery { .. }): Query<CallQuery>,
 ) -> Result<Response, ApiError> {
     let results = app.replica.read(|state| {
-        let found = steps::readable_steps(state, &visibility.find_job(state, &id)?);
+        let found = readable_steps(state, &visibility, &visibility.find_job(state, &id)?);
         let results =
             found.map_or_default(|(run, positions)| steps::results(state, &run, &positions));
         Ok::<_, ProblemDetails>(results)
@@ -73,7 +77,10 @@ pub(super) fn search(
     query: &JobSearch,
 ) -> Result<Page<Job>, ProblemDetails> {
     let parent = visibility.find_job(state, parent)?;
-    let matching = |job: Job| Some(job).filter(|job| matches(job, query));
+    let matching = |job: Job| {
+        Some(job)
+            .filter(|job| visibility.sees_jobs_of(job.tenant.as_deref()) && matches(job, query))
+    };
     let Some((_, run)) = state.workflow_run(parent.number) else {
         let all = children_after(state, &parent, query.after.as_deref())?;
         let all = all.map(|it| (it.position, matching(children::brief(state, &parent, &it))));
@@ -96,6 +103,17 @@ pub(super) fn search(
     Ok(page(jobs, query.limit))
 }
 
+/// The steps of a run without a tenant have their events', and one tenant's key must not read another's.
+fn readable_steps<'a>(
+    state: &'a ClusterState,
+    visibility: &Visibility,
+    reader: &JobView<'a>,
+) -> Option<(JobView<'a>, Vec<usize>)> {
+    let found = steps::readable_steps(state, reader);
+    found
+        .filter(|(run, _)| visibility.sees_jobs_of(state.job_options(run.number).tenant.as_deref()))
+}
+
 fn evicted(whose: &str) -> ProblemDetails {
     let detail = format!("the children of {whose} are no longer retained");
     ProblemDetails::new(ErrorCode::UnknownJob, detail)
@@ -104,10 +122,11 @@ fn evicted(whose: &str) -> ProblemDetails {
 /// The job that has the children of an earlier step. `None` if that step has none.
 fn parent_of_step<'a>(
     state: &'a ClusterState,
+    visibility: &Visibility,
     reader: &JobView<'a>,
     node: &str,
 ) -> Result<Option<JobView<'a>>, ProblemDetails> {
-    let step = steps::readable_steps(state, reader).and_then(|(run, positions)| {
+    let step = readable_steps(state, visibility, reader).and_then(|(run, positions)| {
         let position = positions
             .into_iter()
             .find(|at| *run.spec.nodes[*at].id == *node)?;

@@ -36,13 +36,10 @@ const GROUPS_MAX: usize = 100;
 /// Each page is a read of its own, so that entries are applied in between.
 const PAGES_MAX: usize = 100;
 
-fn open_failures(
-    mut search: JobSearch,
-    owner: Option<&str>,
-) -> Result<JobSelector, ProblemDetails> {
+fn open_failures(mut search: JobSearch) -> Result<JobSelector, ProblemDetails> {
     (search.result, search.retried) = (Some(JobResult::Failed), Some(false));
     let mut filter = bulk::filter(&search)?;
-    (filter.is_open_failure, filter.owner) = (true, owner.map(Box::from));
+    filter.is_open_failure = true;
     Ok(filter)
 }
 
@@ -83,7 +80,8 @@ pub(crate) async fn list(
     let mut search = JobSearch::default();
     (search.pool, search.event, search.tenant) = (query.pool, query.event, query.tenant);
     (search.since, search.until) = (query.since, query.until);
-    let filter = open_failures(search, visibility.owner().map(|owner| &**owner))?;
+    let mut filter = open_failures(search)?;
+    visibility.select_visible(&mut filter);
     let (mut groups, mut before) = (BTreeMap::new(), None);
     for _ in 0..PAGES_MAX {
         before = app.replica.read(|state| {
@@ -142,10 +140,11 @@ pub(crate) async fn dismiss(
     let mut search = JobSearch::default();
     (search.pool, search.event, search.tenant) = (body.pool, body.event, body.tenant);
     (search.since, search.until, search.error_group) = (body.since, body.until, body.error_group);
-    let filter = open_failures(search, principal.restricted_key().map(|key| &*key.owner))?;
+    let mut filter = open_failures(search)?;
+    principal.select_own(&mut filter);
     // A step that finds nothing commits nothing, so a deposed leader would not notice.
     app.confirm(deadline).await?;
-    let mut progress = DismissProgress::default();
+    let (mut progress, visibility) = (DismissProgress::default(), principal.visibility());
     let (selected, others) = app.replica.read(|state| {
         let page = state.select_jobs_before(&filter, before, JOBS_MAX, ROWS_MAX);
         progress.before = page.next.map(|number| number.0);
@@ -154,7 +153,8 @@ pub(crate) async fn dismiss(
             .iter()
             .filter(|view| is_counted(state, view, &filter));
         let selected = BTreeSet::from_iter(counted.map(|view| view.number));
-        let others = same_failures(state, &selected);
+        let mut others = same_failures(state, &selected);
+        others.retain(|job| visibility.sees_jobs_of(state.job_options(*job).tenant.as_deref()));
         (selected, others)
     });
     progress.dismissed = if body.dry_run {

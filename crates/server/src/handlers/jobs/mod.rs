@@ -7,6 +7,7 @@
 pub(crate) mod attempts;
 pub(super) mod bulk;
 pub(crate) mod bulk_cancel;
+mod cancel_search;
 pub(crate) mod children;
 pub(crate) mod failures;
 pub(crate) mod output;

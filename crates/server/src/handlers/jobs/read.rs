@@ -70,16 +70,16 @@ pub(crate) async fn list(
         app.progress.show(&mut page.items);
         return Ok(json(StatusCode::OK, &page));
     }
-    if let Some(own) = visibility.owner() {
-        if filter.owner.as_deref().is_some_and(|owner| *owner != **own) {
-            let nothing: Page<Job> = Page {
-                items: Vec::new(),
-                after: None,
-            };
-            return Ok(json(StatusCode::OK, &nothing));
-        }
-        filter.owner = Some(Box::from(&**own));
+    if let Some(own) = visibility.owner()
+        && filter.owner.as_deref().is_some_and(|owner| *owner != **own)
+    {
+        let nothing: Page<Job> = Page {
+            items: Vec::new(),
+            after: None,
+        };
+        return Ok(json(StatusCode::OK, &nothing));
     }
+    visibility.select_visible(&mut filter);
     let mut page = app.replica.read(|state| {
         let page = state.select_jobs(&filter, after, items_max, ROWS_MAX);
         Page {

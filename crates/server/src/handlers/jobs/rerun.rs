@@ -50,6 +50,21 @@ fn rerun(state: &ClusterState, view: &JobView<'_>) -> Result<NewJob, Refusal> {
     NewJob::rerun(state, view.number, &job_id::choose(None, None, 0))
 }
 
+/// A step or child is rerun with the job above it, which may be another tenant's.
+fn job_to_rerun<'a>(
+    state: &'a ClusterState,
+    view: &JobView<'a>,
+    visibility: &Visibility,
+) -> Result<JobView<'a>, Refusal> {
+    let outermost = steps::job_to_rerun(state, view);
+    if visibility.sees_job(state, &outermost) {
+        return Ok(outermost);
+    }
+    let given = "a step or child of a job that this key does not see";
+    let fault = InvalidField::new("retry_of", given, "a job of the key's tenants");
+    Err(Refusal::Invalid(fault))
+}
+
 fn rerun_is_gone(id: &str) -> ProblemDetails {
     let detail = format!("job \"{id}\" was already rerun, and its rerun is no longer retained");
     ProblemDetails::new(ErrorCode::Final, detail)
@@ -79,12 +94,13 @@ impl Runner<'_> {
             .await?;
         let (earlier, job, warning) = app.replica.read(|state| {
             let view = self.visibility.find_job(state, &id)?;
-            let view = steps::job_to_rerun(state, &view);
+            let view = job_to_rerun(state, &view, &self.visibility).map_err(rejections::refusal)?;
             self.body_bytes += view.params.map_or(0, <[u8]>::len);
             let earlier = find_attribute!(state.job_attributes(view.number), RetriedAs);
             let retained = |link| {
                 let id = state.linked_id(link);
-                let is_retained = state.job(id).is_some_and(|it| it.number == link.number);
+                let rerun = self.visibility.find_job(state, id);
+                let is_retained = rerun.is_ok_and(|it| it.number == link.number);
                 is_retained.then(|| Box::from(id))
             };
             let warning = of_rerun(state, view.number);
@@ -151,7 +167,7 @@ pub(crate) async fn step(
     }
     let mut filter = filter(&body)?;
     filter.dismissed = Some(false);
-    filter.owner = principal.restricted_key().map(|key| Box::from(&*key.owner));
+    principal.select_own(&mut filter);
     // A step that finds nothing commits nothing, so a deposed leader would not notice.
     app.confirm(deadline).await?;
     let (mut progress, reruns) = app
@@ -225,12 +241,20 @@ fn plan(
     progress.through = through;
     progress.after = page.next.map(|it| it.0).filter(|next| *next < through);
     let (mut reruns, mut params_bytes, mut planned) = (Vec::new(), 0, HashSet::new());
+    let visibility = principal.visibility();
     for view in page.jobs.iter().take_while(|it| it.number.0 <= through) {
         if params_bytes >= PARAMS_BYTES_MAX {
             progress.after = Some(view.number.0 - 1);
             break;
         }
-        let view = &steps::job_to_rerun(state, view);
+        let view = &match job_to_rerun(state, view, &visibility) {
+            Ok(outermost) => outermost,
+            Err(refusal) => {
+                let original = String::from(&*view.job.id);
+                count_refusal(&mut progress, original, refusal, rejections::refusal);
+                continue;
+            }
+        };
         // A run and its failed steps count as one job, as do a parent and its children.
         if !planned.insert(view.number) {
             continue;

@@ -14,7 +14,7 @@ use fermata_api::problem::ProblemDetails;
 use fermata_api::query::CallQuery;
 use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Role};
-use fermata_pool::attribute::{Attribute, find_attribute};
+use fermata_pool::attribute::find_attribute;
 use fermata_pool::children::{ChildRequest, Spawn};
 use fermata_pool::command::{Command, EventKind, Submission};
 use fermata_pool::limits::InvalidField;
@@ -115,8 +115,8 @@ fn commands(job: &str, body: &SpawnRequest, children: Vec<Arc<ChildRequest>>) ->
 struct Spawner<'a> {
     state: &'a ClusterState,
     parent: JobView<'a>,
-    /// The key that submitted it, if that is bound or restricted.
-    submitter: Option<&'a Arc<ApiKey>>,
+    /// The keys of which one must allow each child. It is empty if the parent's submitter was not limited.
+    submitters: Vec<Principal>,
     /// The key of its worker, if that is isolated.
     isolated_worker: Option<&'a ApiKey>,
 }
@@ -127,99 +127,76 @@ impl<'a> Spawner<'a> {
         parent: JobView<'a>,
         sender: &'a Principal,
     ) -> Result<Self, ProblemDetails> {
-        let attributes = state.job_attributes(parent.number);
-        let owner = state.job_owner(parent.number);
-        let keys_of_owner = || {
-            state
-                .keys("")
-                .map(|it| &it.key)
-                .filter(|key| Some(&*key.owner) == owner)
-        };
-        let (submitter, is_known) = match find_attribute!(attributes, SubmittedBy) {
-            Some(id) => {
-                let key = keys_of_owner().find(|key| key.id == *id);
-                (key, key.is_some())
-            }
-            // An older format did not record the key, which may have been limited if all of its owner's are.
-            None => {
-                let is_triggered = |it: &Attribute| {
-                    matches!(it, Attribute::ScheduledAt(_) | Attribute::Notification)
-                };
-                let submits =
-                    |key: &&Arc<ApiKey>| matches!(key.role, Role::Admin | Role::Submitter);
-                let are_limited = keys_of_owner()
-                    .filter(submits)
-                    .map(|key| state.is_limited(key));
-                (
-                    None,
-                    attributes.iter().any(is_triggered) || are_limited.min() != Some(true),
-                )
-            }
-        };
-        if !is_known {
-            let given = "a job whose submitter's key was revoked or is unknown";
-            let allowed = "a job of a current key; submit or rerun it with one";
+        let keys = state.keys_of_parent(parent.number);
+        if keys.as_ref().is_some_and(Vec::is_empty) {
+            let given = "a job whose submitter's key was revoked";
+            let allowed = "a job whose owner has a key that may submit its children";
             return Err(invalid(InvalidField::new("id", given, allowed)));
         }
+        let keys = keys.into_iter().flatten().cloned();
         let isolated_worker = sender
             .restricted_key()
             .filter(|_| sender.restrictions().reads_own);
         Ok(Self {
             state,
             parent,
-            submitter,
+            submitters: keys.map(|key| Principal::of_stored(state, key)).collect(),
             isolated_worker,
         })
     }
 
-    fn visibility_of(&self, key: &Arc<ApiKey>) -> Visibility {
-        Visibility::of(
-            Some(key),
-            self.state.restrictions(key),
-            self.state.reads_bound(key),
-        )
+    /// Resolves the child for the first key that allows it. If none does, the error is that of the first.
+    fn resolve(&self, child: &Child) -> Result<Arc<ChildRequest>, ApiError> {
+        let Some((first, others)) = self.submitters.split_first() else {
+            return self.resolve_for(child, &Principal::ANONYMOUS);
+        };
+        self.resolve_for(child, first).or_else(|error| {
+            let allowed = others
+                .iter()
+                .find_map(|it| self.resolve_for(child, it).ok());
+            allowed.ok_or(error)
+        })
     }
 
-    /// Applies the defaults, and checks the child as its submission would be checked now.
-    fn resolve(&self, child: &Child) -> Result<Arc<ChildRequest>, ApiError> {
+    /// As for a submission from inside a job, the event's tenant and priority come before the job's (S224).
+    fn with_defaults(&self, child: &Child, submitter: &Principal) -> ChildRequest {
         let state = self.state;
-        let inherited_tenant = || {
-            let of_event = || state.event_triggers(&child.event).tenant.map(Arc::from);
-            let allowed = self
-                .submitter
-                .and_then(|key| state.restrictions(key)?.tenants.as_ref());
-            let may_name =
-                |tenant: &Arc<str>| allowed.is_none_or(|all| all.iter().any(|it| **it == **tenant));
+        // An event cannot tell a priority of 0 from none.
+        let priority = state.event(&child.event).map(|it| it.definition.priority);
+        let priority = (priority.filter(|it| *it != 0)).unwrap_or(self.parent.job.priority);
+        let mut request = children::request(child, submitter.restrictions().cap_priority(priority));
+        request.tenant = request.tenant.or_else(|| {
+            let of_event = state.event_triggers(&child.event).tenant.map(Arc::from);
             let of_parent = state.job_options(self.parent.number).tenant.clone();
-            of_parent.or_else(|| of_event().filter(may_name))
-        };
-        let mut resolved = children::request(child, self.parent.job.priority);
-        resolved.tenant = resolved.tenant.or_else(inherited_tenant);
+            let mut inherited = [of_event, of_parent].into_iter().flatten();
+            inherited.find(|it| submitter.may_name_tenant(it))
+        });
+        request
+    }
+
+    /// Applies the defaults, and checks the child as this sender's submission would be checked now.
+    fn resolve_for(
+        &self,
+        child: &Child,
+        submitter: &Principal,
+    ) -> Result<Arc<ChildRequest>, ApiError> {
+        let (state, key) = (self.state, submitter.restricted_key());
+        let mut resolved = self.with_defaults(child, submitter);
         // No job has this ID, so the checks treat the submission as a new one.
-        let id = self
-            .submitter
-            .map_or_else(|| "child".to_owned(), |_| Uuid::now_v7().into());
+        let id = key.map_or_else(|| "child".to_owned(), |_| Uuid::now_v7().into());
         let (mut request, mut attributes) = resolved.submission(&id);
         if let Some(worker) = self.isolated_worker {
             self.check_own_event(worker, &child.event)?;
         }
-        if let Some(key) = self.submitter {
+        if let Some(key) = key {
             if let Some(refusal) =
-                hidden_refusal(state, &self.visibility_of(key), &request, &HashSet::new())
+                hidden_refusal(state, &submitter.visibility(), &request, &HashSet::new())
             {
                 let mut problem = rejections::refusal(refusal);
                 problem
                     .detail
                     .push_str(", or the key that submitted the parent may not see it");
                 return Err(problem.into());
-            }
-            // An admin may have promoted the parent beyond what its key can ask for.
-            if let Some(restrictions) = state.restrictions(key).filter(|_| child.priority.is_none())
-            {
-                resolved.priority = resolved
-                    .priority
-                    .min(restrictions.priority_max.unwrap_or(i8::MAX));
-                request.priority = Some(resolved.priority);
             }
             state.restrict_requests(key, &mut [(&mut request, &mut attributes)]);
             let checked =
@@ -277,9 +254,11 @@ impl<'a> Spawner<'a> {
     fn check_own_event(&self, worker: &ApiKey, event: &str) -> Result<(), ApiError> {
         let state = self.state;
         let is_bound = |key: &Arc<ApiKey>| {
-            let bindings = Visibility::of(Some(key), state.restrictions(key), true);
+            let bindings = Visibility::of(Some(key), state.restrictions(key), true, false);
+            let has_bindings = !(key.events.is_empty() && key.capacity_keys.is_empty());
             key.owner == worker.owner
                 && key.role == Role::Submitter
+                && has_bindings
                 && bindings.sees_event(state, event)
         };
         if state.event_triggers(event).owner == Some(&*worker.owner)

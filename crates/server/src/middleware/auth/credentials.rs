@@ -155,14 +155,7 @@ async fn find(
     headers: &HeaderMap,
     lookup: impl Fn(&ClusterState) -> Option<Arc<ApiKey>>,
 ) -> Result<Option<Principal>, ApiError> {
-    let lookup = |state: &ClusterState| {
-        let key = lookup(state)?;
-        Some(Principal {
-            restrictions: state.restrictions(&key).cloned(),
-            reads_bound: state.reads_bound(&key),
-            ..Principal::of(key)
-        })
-    };
+    let lookup = |state: &ClusterState| Some(Principal::of_stored(state, lookup(state)?));
     if app.are_keys_fresh()
         && let Some(principal) = app.replica.read(lookup)
     {

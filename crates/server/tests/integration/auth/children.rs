@@ -122,3 +122,97 @@ async fn values_and_children_are_hidden_with_their_job() {
             .await;
     }
 }
+
+/// Creates a key of the owner `sales`, and revokes its earlier one.
+async fn rotate(node: &Node, new: &str, key: Value) {
+    node.create_key(new, key).await;
+    node.expect(204, ROOT, "DELETE /v1/keys/sales-1", json!({}))
+        .await;
+}
+
+/// The ID of the first job under a parent or run, once it has started.
+async fn first_under(node: &Node, parent: &str) -> String {
+    let request = format!("GET /v1/jobs?parent={parent}");
+    let held = async || {
+        let page = node.expect(200, ROOT, &request, json!({})).await;
+        let first = &page["items"][0];
+        let is_held = first["state"] == "starting" || first["state"] == "active";
+        Some(first["id"].as_str().filter(|_| is_held)?.to_owned())
+    };
+    crate::harness::until("a child or step", held).await
+}
+
+async fn spawn_from(node: &Node, status: u16, job: &str, event: &str) {
+    let path = format!("POST /v1/jobs/{job}");
+    node.expect(200, ROOT, &format!("{path}/started"), json!({"attempt": 1}))
+        .await;
+    let body = json!({"attempt": 1, "offset": 0, "children": [{"event": event}]});
+    node.expect(status, ROOT, &format!("{path}/children"), body)
+        .await;
+}
+
+#[tokio::test]
+async fn parent_its_run_and_its_rerun_have_the_rights_of_a_rotated_key() {
+    let node = secured().await;
+    let nodes = json!([{"id": "only", "event": "all"}]);
+    let key = json!({"role": "submitter", "owner": "sales", "events": ["all", "sync", "flow"], "targets": ["w"]});
+    let old = node.create_key("sales-1", key.clone()).await;
+    start(&node, &old, ROOT, json!({"id": "parent", "event": "all"})).await;
+    let flow = json!({"type": "workflow", "run": "cluster", "nodes": nodes});
+    node.expect(200, ROOT, "PUT /v1/events/flow", flow).await;
+    let waiting = json!({"id": "waiting", "event": "all", "delay_s": 3600});
+    node.expect(201, &old, "POST /v1/jobs", waiting).await;
+    rotate(&node, "sales-2", key).await;
+
+    spawn(&node, 404, ROOT, json!({"event": "payroll"})).await;
+    spawn(&node, 204, ROOT, json!({"event": "flow"})).await;
+    let report = json!({"attempt": 1, "code": 0, "children": 1});
+    node.expect(200, ROOT, "POST /v1/jobs/parent/completed", report)
+        .await;
+    let run = first_under(&node, "parent").await;
+    let step = first_under(&node, &run).await;
+    let targets = (node.replica).read(|state| Some(state.job(&step)?.spec.targets.clone()));
+    assert_eq!(targets, Some(vec!["w".into()]));
+
+    node.expect(200, ROOT, "POST /v1/jobs/waiting/cancel", json!({}))
+        .await;
+    let rerun = node
+        .expect(201, ROOT, "POST /v1/jobs/waiting/retry", json!({}))
+        .await;
+    for job in [&step, rerun["id"].as_str().unwrap()] {
+        spawn_from(&node, 404, job, "payroll").await;
+        spawn_from(&node, 204, job, "sync").await;
+    }
+}
+
+#[tokio::test]
+async fn any_submitter_key_of_the_owner_and_the_tenant_stands_in() {
+    let node = secured().await;
+    let key = |owner, tenant, events: &[&str]| json!({"role": "submitter", "owner": owner, "tenants": [tenant], "events": events});
+    let old = node
+        .create_key("sales-1", key("sales", "acme", &["all", "sync"]))
+        .await;
+    start(&node, &old, ROOT, json!({"id": "parent", "event": "all"})).await;
+    node.create_key("rival", key("rival", "acme", &["sync"]))
+        .await;
+    node.create_key("wall", json!({"role": "viewer", "owner": "sales"}))
+        .await;
+    rotate(&node, "beta", key("sales", "beta", &["sync"])).await;
+    spawn(&node, 400, ROOT, json!({"event": "sync"})).await;
+    node.create_key("sales-2", key("sales", "acme", &["sync"]))
+        .await;
+    node.create_key("sales-3", key("sales", "acme", &["all"]))
+        .await;
+    spawn(&node, 404, ROOT, json!({"event": "payroll"})).await;
+    // The key may not name the event's tenant, so the child has its parent's.
+    node.expect(200, ROOT, "PUT /v1/events/sync", json!({"tenant": "beta"}))
+        .await;
+    spawn(&node, 204, ROOT, json!({"event": "sync"})).await;
+    let report = json!({"attempt": 1, "code": 0, "children": 1});
+    node.expect(200, ROOT, "POST /v1/jobs/parent/completed", report)
+        .await;
+    let page = node
+        .expect(200, ROOT, "GET /v1/jobs?parent=parent", json!({}))
+        .await;
+    assert_eq!(page["items"][0]["tenant"], "acme");
+}

@@ -53,6 +53,8 @@ pub(crate) struct ChildIndex {
     /// The children that did not succeed, by fan-out, round, group of the error and position.
     failures: SortedSet<(FanOutId, u32, u32, u32)>,
     pub(crate) unsettled: SortedSet<FanOutId>,
+    /// The fan-outs whose children run, by parent.
+    pub(crate) open: SortedSet<(JobNumber, FanOutId)>,
 }
 
 impl ChildIndex {
@@ -97,6 +99,13 @@ impl ChildIndex {
         let next =
             move |event: &&Arc<str>| Some(&self.heads.range((Arc::clone(event), last)..).next()?.0);
         core::iter::successors(self.heads.first().map(|head| &head.0), next)
+    }
+
+    pub(crate) fn has_pending(&self, event: &Arc<str>, tenant: &str) -> bool {
+        let key = |order| (Arc::clone(event), Some(Arc::from(tenant)), order);
+        let [first, last] = [i8::MAX, i8::MIN].map(|it| ChildOrder::first_of(Reverse(it)));
+        let mut pending = self.pending.range(key(first)..key(last.end_of_priority()));
+        pending.next().is_some()
     }
 
     /// The event's first head after a cursor.

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod teams;
+mod tenants;
 mod views;
 mod walk;
 mod watches;

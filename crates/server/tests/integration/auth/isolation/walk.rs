@@ -267,10 +267,10 @@ impl<'a> Operation<'a> {
 pub(super) async fn check(sender: &Sender, (request, body): &Call) -> u16 {
     let other_body = serde_json::from_str(&body.to_string().replace(B, NOBODY)).expect("JSON");
     let other_request = request.replace(B, NOBODY);
-    // Times and counts differ between two requests.
+    // Times, counts and generated IDs differ between two requests.
     let shape = |text: &str| {
         text.replace(B, NOBODY)
-            .replace(|it: char| it.is_ascii_digit() || it == '.', "")
+            .replace(|it: char| it.is_ascii_hexdigit() || it == '.', "")
     };
     let mut replies = Vec::new();
     // An optional field can appear between two reads, but not every time.
@@ -357,6 +357,22 @@ async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
     assert_eq!(check(worker, &call).await, 200);
 }
 
+/// Sends every operation that needs no admin with A's and B's names, as one sender.
+pub(super) async fn walk_as(sender: &Sender, document: &Value) {
+    let operations = operations(document).into_iter();
+    for operation in operations.filter(|it| it.spec["x-role"] != "admin") {
+        let statuses = operation.send_own(sender).await;
+        let handled = statuses.iter().filter(|(_, status)| is_handled(*status));
+        let ids = handled.map(|(id, _)| id.as_str()).collect();
+        operation.send_others(sender, &ids).await;
+    }
+}
+
+/// Whether a request got past validation and authorization.
+fn is_handled(status: u16) -> bool {
+    matches!(status, 200..300 | 409 | 429)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_route_reveals_or_changes_anything_of_another_team() {
     let mut options = required();
@@ -399,9 +415,7 @@ async fn no_route_reveals_or_changes_anything_of_another_team() {
         let statuses = join_all(senders().map(|sender| operation.send_own(sender)))
             .await
             .concat();
-        let handled = statuses
-            .iter()
-            .filter(|(_, status)| matches!(status, 200..300 | 409 | 429));
+        let handled = statuses.iter().filter(|(_, status)| is_handled(*status));
         let ids: BTreeSet<&str> = handled.map(|(id, _)| id.as_str()).collect();
         if path == "/v1/watches/{id}" {
             // A key has one watch of each name, so concurrent requests would get each other's reports.
