@@ -463,8 +463,7 @@ impl Features {
     }
 
     /// Quotas record what code has declared (S227).
-    #[must_use]
-    pub fn records_declarations(self) -> bool {
+    pub(crate) fn records_declarations(self) -> bool {
         self.format >= DECLARED_LIMITS
     }
 

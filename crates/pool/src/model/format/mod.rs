@@ -175,7 +175,7 @@ pub(crate) const NESTED_WORK: u32 = 7;
 const COUNTS_PER_JOB: u32 = 7;
 
 /// From this format on, events have schedules and notifications (S198–S203).
-pub const TRIGGERS: u32 = 7;
+pub(crate) const TRIGGERS: u32 = 7;
 
 /// From this format on, a last attempt waits for another worker, a worker's own event filter is kept
 /// apart from an admin's, and a registration keeps a drain (S42, S204, S205).
@@ -195,25 +195,25 @@ pub(crate) const TENANT_MONTHS: u32 = 7;
 const WAITING_BY_DEFAULT: u32 = 8;
 
 /// From this format on, the jobs of a worker that is killed during its drain are requeued (S217).
-pub const KILLED_DRAINS: u32 = 8;
+pub(crate) const KILLED_DRAINS: u32 = 8;
 
 /// From this format on, an event that a worker has named is kept from workers without a filter (S218).
-pub const DEDICATED_EVENTS: u32 = 8;
+pub(crate) const DEDICATED_EVENTS: u32 = 8;
 
 /// From this format on, a run's step counts in its event's pool under that event's `job` limit (S219).
-pub const STEPS_IN_EVENT_POOLS: u32 = 8;
+pub(crate) const STEPS_IN_EVENT_POOLS: u32 = 8;
 
 /// From this format on, an ID that its sender chose is held for longer than `retention_s` (S220).
-pub const CHOSEN_IDS: u32 = 8;
+pub(crate) const CHOSEN_IDS: u32 = 8;
 
 /// From this format on, a submission can ask that only an immediate start be confirmed for it (S221).
-pub const IMMEDIATE_CONFIRMATIONS: u32 = 8;
+pub(crate) const IMMEDIATE_CONFIRMATIONS: u32 = 8;
 
 /// From this format on, no dedup key, usage ID, step or reset confuses or misses a tenant (S222–S225).
 const SEPARATE_TENANTS: u32 = 8;
 
 /// From this format on, a quota keeps what its plans follow, and what code has declared (S226, S227).
-pub const DECLARED_LIMITS: u32 = 8;
+pub(crate) const DECLARED_LIMITS: u32 = 8;
 
 /// From this format on, a permit is held to its own count in its pool's sliding window (S228).
 const COUNTS_PER_PERMIT: u32 = 8;
@@ -222,16 +222,16 @@ const COUNTS_PER_PERMIT: u32 = 8;
 pub(crate) const ISOLATED_WORKERS: u32 = 8;
 
 /// From this format on, a key can read only its bindings, with all their tenants (S230).
-pub const BOUND_READS: u32 = 8;
+pub(crate) const BOUND_READS: u32 = 8;
 
 /// From this format on, the retries of jobs that were lost with their worker run apart (S231).
 pub(crate) const SUSPECTS: u32 = 8;
 
 /// From this format on, a worker can say that it cannot begin jobs for now (S232).
-pub const BUSY_WORKERS: u32 = 8;
+pub(crate) const BUSY_WORKERS: u32 = 8;
 
 /// From this format on, a completion can confirm its worker's next job (S238).
-pub const NEXT_JOBS: u32 = 8;
+pub(crate) const NEXT_JOBS: u32 = 8;
 
 /// From this format on, no due time, notification or step is held up or lost at the edges (S233–S236).
 pub(crate) const TRIGGER_SAFEGUARDS: u32 = 8;
@@ -240,13 +240,13 @@ pub(crate) const TRIGGER_SAFEGUARDS: u32 = 8;
 pub(crate) const NODE_TARGETS: u32 = 8;
 
 /// From this format on, jobs have values and children, and a step can run after failures (S239–S246).
-pub const FAN_OUTS: u32 = 8;
+pub(crate) const FAN_OUTS: u32 = 8;
 
 /// From this format on, a failed job keeps more output (S11), and all nodes accept output and progress in polls.
-pub const LIVE_OUTPUT: u32 = 8;
+pub(crate) const LIVE_OUTPUT: u32 = 8;
 
 /// From this format on, code can declare events, a worker can list over 32, and retries are spread (S49, S184, S227).
-pub const TASKS: u32 = 8;
+pub(crate) const TASKS: u32 = 8;
 
 /// From this format on, the jobs of a lost worker are requeued (S248).
 pub const LOST_JOBS: u32 = 9;
