@@ -193,6 +193,9 @@ impl Recorder {
                 at_us: at.unix_us(),
             }));
         }
+        state
+            .records
+            .extend(requeued_attempts(job).map(Record::Lost));
         let is_aborted = job.state == JobState::Aborted;
         state.records.push(Record::Ended(Ended {
             job: job.id.clone(),
@@ -228,6 +231,23 @@ impl Recorder {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no recorder panicked")
     }
+}
+
+/// The active attempts after which the job was requeued. Only its log has them.
+fn requeued_attempts(job: &Job) -> impl Iterator<Item = Lost> {
+    job.meta.iter().filter_map(|line| {
+        let (attempt, cause) = line
+            .text
+            .strip_prefix("attempt ")?
+            .split_once(" requeued: ")?;
+        let was_active = cause.contains("lost") || cause.contains("interrupted");
+        Some(Lost {
+            job: job.id.clone(),
+            attempt: attempt.parse().ok().filter(|_| was_active)?,
+            reason: LostReason::ServerLost,
+            at_us: line.at.unix_us(),
+        })
+    })
 }
 
 /// The job's retry limit.

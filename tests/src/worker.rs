@@ -26,6 +26,8 @@ pub struct WorkerOptions {
     pub host: Option<Host>,
     /// Whether to journal each execution before it starts.
     pub has_journal: bool,
+    /// Whether the jobs that it loses are requeued.
+    pub requeues: bool,
 }
 
 impl WorkerOptions {
@@ -41,6 +43,7 @@ impl WorkerOptions {
             urls,
             host: None,
             has_journal: true,
+            requeues: true,
         }
     }
 }
@@ -118,6 +121,9 @@ fn process(binary: &Path, options: &WorkerOptions, journal: &Path, directory: &P
     command.args(["--max-jobs", &options.max_jobs.to_string()]);
     if options.has_journal {
         command.arg("--journal").arg(journal);
+    }
+    if !options.requeues {
+        command.arg("--requeue-interrupted=false");
     }
     command.args(["--url", &options.urls.join(",")]);
     command.arg("--").args(&options.command);

@@ -168,6 +168,9 @@ pub(crate) fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(mut error) => {
             print_usage(&mut error);
+            if error.use_stderr() {
+                report::on_usage_error(&subcommand_first(std::env::args_os().collect()));
+            }
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };

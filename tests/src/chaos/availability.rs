@@ -128,7 +128,7 @@ impl Run {
         assign_addresses(&mut cluster, &proxies);
         cluster.bootstrap().await;
         let (leader, term) = wait_for_cluster(&cluster, &proxies).await;
-        let testbed = Testbed::start(cluster, TIMEOUT_S, false, seed).await;
+        let testbed = Testbed::start(cluster, TIMEOUT_S, None, seed).await;
         Self {
             scenario,
             testbed,

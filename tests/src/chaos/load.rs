@@ -1,11 +1,11 @@
 //! The load during a scenario: submissions, cancellations and window resets.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use fermata_api::jobs::{JobState, Launch};
+use fermata_api::jobs::{Job, Launch};
 use fermata_audit::Expectation;
 use fermata_client::Client;
 use rand::rngs::StdRng;
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::linearizability::{self, RateClient};
-use crate::wait::{DEADLINE, wait_for};
+use crate::wait::DEADLINE;
 use crate::{Cluster, RatedPool, Recorder, sleep_job};
 
 /// An event whose pool is checked against its concurrency limit and rate.
@@ -41,8 +41,6 @@ const OUTSTANDING_MAX: usize = 4;
 const CANCELLED_ONE_IN: u32 = 12;
 /// Submissions between window resets.
 const RESET_EVERY: u32 = 25;
-/// Longer than any scenario, so the job ends only when it is stopped.
-const ENDLESS_S: &str = "36000";
 /// The time limit for a job to finish under any fault.
 const END_DEADLINE: Duration = Duration::from_secs(120);
 
@@ -123,28 +121,19 @@ impl Load {
         }
     }
 
-    /// Submits an endless job on `server`, waits until it is active, and returns its id.
-    pub(super) async fn submit_endless_job(&self, client: &Client, worker: &str) -> String {
-        let mut request = sleep_job(RATED, ENDLESS_S);
-        request.targets = vec![worker.to_owned()];
-        let held = self.recorder.submit(request).await.expect("a launch").id;
-        wait_for(&format!("{worker} runs {held}"), DEADLINE, async || {
-            let held = client.get_job(&held).await.ok()?;
-            (held.state == JobState::Active).then_some(())
-        })
-        .await;
-        held
-    }
-
-    /// Stops the clients and waits for all jobs. Returns the numbers of cancellations and resets.
-    pub(super) async fn end(&mut self) -> (u64, u64) {
+    /// Stops the clients and waits for all jobs. Returns them, and the numbers of cancellations and resets.
+    pub(super) async fn end(&mut self) -> (BTreeMap<String, Job>, u64, u64) {
         self.counts.is_done.store(true, Ordering::Relaxed);
         while let Some(ended) = self.clients.join_next().await {
             ended.expect("a client panicked");
         }
-        self.recorder.wait_for_jobs(END_DEADLINE).await;
+        let jobs = self.recorder.wait_for_jobs(END_DEADLINE).await;
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        (count(&self.counts.cancels), count(&self.counts.resets))
+        (
+            jobs,
+            count(&self.counts.cancels),
+            count(&self.counts.resets),
+        )
     }
 }
 

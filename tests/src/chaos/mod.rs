@@ -64,9 +64,11 @@ pub enum FaultScenario {
     RollingRestart,
     /// Transfer leadership once a second.
     MoveLeadership,
-    /// Partition the leader together with one worker.
+    /// Kill a host's workers (SIGKILL) and restart them.
+    KillWorker,
+    /// Partition the leader together with its host's workers.
     CutWorker,
-    /// Pause a worker (SIGSTOP) until its lease expires.
+    /// Pause a host's workers (SIGSTOP) until their leases expire.
     PauseWorker,
     /// Drop all connections to the leader, but not its own.
     CutInbound,
@@ -86,7 +88,7 @@ pub enum FaultScenario {
 
 impl FaultScenario {
     /// Every scenario, in run order.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::KillLeader,
         Self::KillFollower,
         Self::KillAll,
@@ -106,6 +108,7 @@ impl FaultScenario {
         Self::ReplaceDisks,
         Self::RollingRestart,
         Self::MoveLeadership,
+        Self::KillWorker,
         Self::CutWorker,
         Self::PauseWorker,
         Self::KillAtDueTime,
@@ -128,6 +131,7 @@ impl FaultScenario {
             Self::ReplaceDisks => "replace-disks",
             Self::RollingRestart => "rolling-restart",
             Self::MoveLeadership => "move-leadership",
+            Self::KillWorker => "kill-worker",
             Self::CutWorker => "cut-worker",
             Self::PauseWorker => "pause-worker",
             Self::CutInbound => "cut-inbound",
@@ -171,6 +175,7 @@ impl FaultScenario {
             | Self::ReplaceDisks
             | Self::RollingRestart
             | Self::MoveLeadership
+            | Self::KillWorker
             | Self::PauseWorker => "",
         }
     }
@@ -190,6 +195,7 @@ impl FaultScenario {
             Self::SlowDisk => disks::slow(testbed).await,
             Self::FullDisk => disks::full(testbed).await,
             Self::ReplaceDisks => disks::replace_all(testbed).await,
+            Self::KillWorker => workers::kill(testbed).await,
             Self::CutWorker => workers::cut(testbed).await,
             Self::PauseWorker => workers::pause(testbed).await,
             Self::CutInbound => network::cut_inbound(testbed).await,

@@ -15,7 +15,7 @@ use rand::seq::IndexedRandom;
 use serde_json::json;
 
 use super::load::{Load, RESET_POOL};
-use super::{ChaosReport, FaultScenario, clocks, resets};
+use super::{ChaosReport, FaultScenario, clocks, resets, workers};
 use crate::clock::WallClock;
 use crate::disk::SmallDisk;
 use crate::fleet::Fleet;
@@ -54,6 +54,7 @@ pub(super) struct Testbed {
     pub(super) random: StdRng,
     /// Distinguishes the testbeds of one process.
     number: u32,
+    loses_workers: bool,
     injected: BTreeMap<String, u64>,
 }
 
@@ -98,13 +99,7 @@ impl Testbed {
             FaultScenario::SlowDisk => SLOW_DISK_TIMEOUT_S,
             _ => TIMEOUT_S,
         };
-        let testbed = Self::start(
-            cluster,
-            timeout_s,
-            scenario == FaultScenario::CutWorker,
-            seed,
-        )
-        .await;
+        let testbed = Self::start(cluster, timeout_s, Some(scenario), seed).await;
         Self {
             clocks,
             disks,
@@ -118,11 +113,22 @@ impl Testbed {
         if scenario == FaultScenario::ReplaceDisks {
             cluster.share_join_list().await;
         }
-        Self::start(cluster, TIMEOUT_S, false, seed).await
+        Self::start(cluster, TIMEOUT_S, Some(scenario), seed).await
     }
 
-    /// Starts workers and load on a running cluster. `colocate` puts a worker in each node's namespace.
-    pub(super) async fn start(cluster: Cluster, timeout_s: u64, colocate: bool, seed: u64) -> Self {
+    /// Starts workers and load on a running cluster.
+    pub(super) async fn start(
+        cluster: Cluster,
+        timeout_s: u64,
+        scenario: Option<FaultScenario>,
+        seed: u64,
+    ) -> Self {
+        let colocate = scenario == Some(FaultScenario::CutWorker);
+        let loses_workers = colocate
+            || matches!(
+                scenario,
+                Some(FaultScenario::KillWorker | FaultScenario::PauseWorker)
+            );
         let mut builder = cluster.client_builder().options(ClientOptions {
             deadline: DEADLINE,
             answer_timeout: Duration::from_secs(timeout_s),
@@ -145,17 +151,23 @@ impl Testbed {
         let number = TESTBEDS.fetch_add(1, Ordering::Relaxed);
         let mut fleet = Fleet::new(cluster.directory());
         for node in 1..=NODES {
-            let worker_id = worker(node.into(), number);
-            let mut host = colocate.then(|| cluster.node(node.into()).host.clone());
-            if cluster.is_secured() {
-                let request = json!({"id": worker_id, "role": "worker", "server": worker_id});
-                host = Some(cluster.client_host(&cluster.create_key(request).await.1));
+            let pair = workers::pair(&worker(node.into(), number));
+            for worker_id in &pair[..if loses_workers { 2 } else { 1 }] {
+                let mut host = colocate.then(|| cluster.node(node.into()).host.clone());
+                if cluster.is_secured() {
+                    let request = json!({"id": worker_id, "role": "worker", "server": worker_id});
+                    host = Some(cluster.client_host(&cluster.create_key(request).await.1));
+                }
+                let mut options = WorkerOptions {
+                    max_jobs: MAX_JOBS,
+                    host,
+                    ..WorkerOptions::sleeping(worker_id, cluster.urls())
+                };
+                if loses_workers {
+                    workers::configure(&mut options, cluster.directory());
+                }
+                fleet.start(options);
             }
-            fleet.start(WorkerOptions {
-                max_jobs: MAX_JOBS,
-                host,
-                ..WorkerOptions::sleeping(&worker_id, cluster.urls())
-            });
         }
         fleet.wait_until_online(&client).await;
         let load = Load::start(&cluster, &client, seed).await;
@@ -169,6 +181,7 @@ impl Testbed {
             network: None,
             random: StdRng::seed_from_u64(seed),
             number,
+            loses_workers,
             injected: BTreeMap::new(),
         }
     }
@@ -215,7 +228,7 @@ impl Testbed {
 
     /// Shuts everything down and runs the checks.
     pub(super) async fn finish<S>(mut self, scenario: S) -> ChaosReport<S> {
-        let (cancels, resets) = self.load.end().await;
+        let (jobs, cancels, resets) = self.load.end().await;
         let reset_indexes = self.reset_indexes().await;
         let nodes = self.node_ids();
         let workers = self.fleet.stop(DEADLINE).await;
@@ -233,6 +246,9 @@ impl Testbed {
         let audit = recorder.audit(workers.journals.iter().map(PathBuf::as_path));
         failures.extend(resets::check(&workers.begins, &reset_indexes));
         failures.extend(clocks::check(&workers.begins));
+        if self.loses_workers {
+            failures.extend(workers::check(&jobs, &workers.begins));
+        }
         let left = workers.leftover_processes.into_iter();
         failures.extend(left.map(|process| format!("leftover process: {process}")));
         let passed = audit.holds() && failures.is_empty();

@@ -72,6 +72,7 @@ scenarios! {
     replace_disks: ReplaceDisks,
     rolling_restart: RollingRestart,
     move_leadership: MoveLeadership,
+    kill_worker: KillWorker,
     #[ignore = "needs root and ip"]
     cut_worker: CutWorker,
     pause_worker: PauseWorker,

@@ -66,10 +66,11 @@ async fn partitioned_worker_stops_before_its_slot_is_reused() {
     let majority = Client::connect(others.iter().map(|node| cluster.node(*node).url()));
     let majority = majority.expect("URLs");
     let recorder = Recorder::new(majority.clone(), expectation());
-    let held = recorder
-        .submit(sleep_job("mutex", ENDLESS_S))
-        .await
-        .expect("a launch");
+    // A requeued job would hold the slot again.
+    let mut endless = sleep_job("mutex", ENDLESS_S);
+    let no_retries = json!([{"type": "retry", "amount": 0, "duration": 0}]);
+    endless.limits = serde_json::from_value(no_retries).expect("limits");
+    let held = recorder.submit(endless).await.expect("a launch");
     for _ in 0..5 {
         recorder
             .submit(sleep_job("mutex", "0.2"))

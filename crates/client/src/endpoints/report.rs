@@ -18,8 +18,6 @@ use tracing::warn;
 
 use crate::transport::request::seconds_rounded_up;
 
-/// The first format that stores values (S239).
-const VALUE_FORMAT: u32 = 8;
 /// The cluster keeps no more.
 const VALUE_ERROR_BYTES_MAX: usize = 256;
 
@@ -119,20 +117,13 @@ impl Report {
     }
 
     /// Removes or clamps what would make the cluster reject the whole request.
-    pub(crate) fn sanitized(mut self, job: &str, code: i32, format: Option<u32>) -> Self {
+    pub(crate) fn sanitized(mut self, job: &str, code: i32) -> Self {
         self.check_value();
         self.value.take_if(|value| value.as_json() == "null");
         let cause = self.value_error.filter(|_| self.value.is_none());
         self.value_error = cause.map(|cause| sanitize(&cause, VALUE_ERROR_BYTES_MAX));
         let is_success = code == 0 && self.throttled.is_none();
-        let stores_values = format >= Some(VALUE_FORMAT);
-        if is_success && !stores_values && self.value.is_some() {
-            warn!(
-                job,
-                "ignoring a value, because the cluster's upgrade is not complete"
-            );
-        }
-        if !is_success || !stores_values {
+        if !is_success {
             (self.value, self.value_error) = (None, None);
         }
         let is_valid = |window: &str| {

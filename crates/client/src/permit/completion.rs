@@ -18,7 +18,6 @@ use crate::transport::Client;
 
 /// Builds the completion of the job's current attempt.
 pub(super) fn completion(
-    client: &Client,
     job: &Job,
     code: i32,
     description: Option<String>,
@@ -26,7 +25,7 @@ pub(super) fn completion(
 ) -> CompletionReport {
     let mut completed = CompletionReport::new(job.attempt, code);
     completed.description = description.map(|text| tail(text, DESCRIPTION_BYTES_MAX));
-    let report = report.sanitized(&job.id, code, client.last_seen_format());
+    let report = report.sanitized(&job.id, code);
     completed.cost = report.cost;
     completed.throttled = report.throttled;
     completed.retry = report.retry;

@@ -147,13 +147,7 @@ impl FinishBuilder {
 
     fn into_parts(self) -> (Permit, CompletionReport) {
         let mut permit = self.permit;
-        let completed = completion(
-            &permit.client,
-            &permit.job,
-            self.code,
-            self.description,
-            self.report,
-        );
+        let completed = completion(&permit.job, self.code, self.description, self.report);
         // If the sending future is dropped, the background task reports the result.
         permit.ending = Some(completed.clone());
         (permit, completed)

@@ -195,7 +195,6 @@ impl Drop for Permit {
                 ),
             };
             completion(
-                &self.client,
                 &self.job,
                 code,
                 Some(description.to_owned()),

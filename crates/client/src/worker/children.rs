@@ -7,9 +7,10 @@ use std::time::Duration;
 use fermata_api::bounds::{BATCH_JOBS_MAX, PAGE_ITEMS_MAX};
 use fermata_api::children::{Child, ChildrenQuery, SpawnRequest, StepResults};
 use fermata_api::jobs::Job;
+use fermata_api::problem::ErrorCode;
 use fermata_api::query::Page;
 use thiserror::Error;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::run::{Ending, Run, Stop};
@@ -17,13 +18,15 @@ use crate::error::ClientError;
 use crate::size::take_batch;
 use crate::transport::Client;
 use crate::transport::backoff::jitter;
+use crate::transport::denial::Denials;
 
 /// Keeps the log entry of one part small, so that it does not delay other writes.
 const PART_BYTES_MAX: usize = 1024 * 1024;
 /// Some failures, such as an untrusted certificate, return without a wait of their own.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(500);
 
-/// Why a request of a [`Run`] failed. An outage is no error: the request is repeated until a stop.
+/// Why a request of a [`Run`] failed. An outage or a proxy's 429 is no error: the request is repeated
+/// while the lease lasts.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RunError {
@@ -152,7 +155,7 @@ impl Run {
         .await
     }
 
-    /// Repeats a request through an outage. The end of the lease is a stop, so this is bounded.
+    /// Repeats a request while the lease lasts. A stop with grace lets it finish, since the work may be done.
     async fn request<'a, T, F: Future<Output = Result<T, ClientError>>>(
         &'a self,
         in_test: T,
@@ -161,20 +164,42 @@ impl Run {
         let Some(client) = &self.client else {
             return Ok(in_test);
         };
-        // A clone leaves the stop for the executor to receive too.
-        let mut stop = self.stop.clone();
+        let (mut denials, mut deadline) = (Denials::default(), None);
         loop {
             let result = tokio::select! {
                 result = Box::pin(send(client)) => result,
-                stop = stop.requested() => return Err(RunError::Stopped(stop)),
+                stop = self.stop.urgent() => return Err(self.stopped(stop)),
             };
-            match result {
-                Err(error) if error.cause().is_some() => {
-                    warn!(job = self.assignment.job, %error, "request failed; retrying");
-                    sleep(jitter(OUTAGE_PAUSE)).await;
-                }
-                result => return result.map_err(RunError::Rejected),
+            let error = match result {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            if denials.record(&error) || !may_pass(&error) {
+                return Err(RunError::Rejected(error));
             }
+            // Polls may renew the lease for ever while this request keeps failing.
+            let stop = self.stop.sent();
+            let is_bounded = stop.is_some() || !is_outage(&error);
+            if is_bounded && Instant::now() >= *deadline.get_or_insert_with(|| self.lease_ends()) {
+                return Err(stop.map_or(RunError::Rejected(error), |stop| self.stopped(stop)));
+            }
+            warn!(job = self.assignment.job, %error, "request failed; retrying");
+            sleep(jitter(OUTAGE_PAUSE)).await;
         }
     }
+}
+
+/// Whether the cluster is unreachable, or a proxy asks to try again later.
+fn is_outage(error: &ClientError) -> bool {
+    error.cause().is_some()
+        || matches!(error, ClientError::Unexpected { status: 408 | 425 | 429, .. })
+        // The fallback for a 429 with a proxy's own code.
+        || error.code() == Some(ErrorCode::RateLimited)
+}
+
+/// Whether a repeat may succeed. A proxy that restarts answers anything, and one node may lack a key.
+fn may_pass(error: &ClientError) -> bool {
+    is_outage(error)
+        || error.is_unauthenticated()
+        || matches!(error, ClientError::Unexpected { status, .. } if *status != 413)
 }

@@ -145,9 +145,9 @@ impl Client {
 }
 
 impl Worker {
-    /// Sets whether the jobs that a shutdown stops are requeued without using their retries (S75), also
-    /// if the process is killed during a drain (S217). Defaults to true. With false they fail, and are
-    /// retried if they have a retry limit.
+    /// Sets whether jobs are requeued without using their retries if a shutdown or the end of the lease
+    /// stops them (S75), or if the process is killed (S248). Defaults to true. With false they fail, and
+    /// are retried if they have a retry limit.
     pub fn requeue_interrupted(mut self, requeues: bool) -> Self {
         self.recovery.requeues_interrupted = requeues;
         self

@@ -15,8 +15,7 @@ use fermata_api::bounds::{BODY_BYTES_MAX, POLL_ENTRIES_MAX};
 use fermata_api::jobs::LogPlace;
 use fermata_api::servers::{AttemptRef, CompletedAttempt, JobOffer};
 
-use super::run::Ending;
-use crate::endpoints::report::{Report, drop_value, reduce};
+use crate::endpoints::report::{drop_value, reduce};
 use crate::size::{json_bytes, take_batch};
 
 /// Maximum jobs whose latest start is remembered.
@@ -99,26 +98,10 @@ impl Ledger {
         }
     }
 
-    /// `report` must be [sanitized](Report::sanitized).
-    pub(super) fn ended(
-        &mut self,
-        attempt: &AttemptRef,
-        ending: Ending,
-        report: Report,
-        children: Option<u32>,
-        requeue: bool,
-    ) {
+    /// Keeps the completion to report it, unless the attempt was discarded.
+    pub(super) fn ended(&mut self, attempt: &AttemptRef, completion: CompletedAttempt) {
         match self.attempts.get_mut(attempt) {
             Some(state @ AttemptState::Running { is_reported: true }) => {
-                let mut completion =
-                    CompletedAttempt::new(&attempt.job, attempt.attempt, ending.code);
-                completion.description = ending.description;
-                completion.cost = report.cost;
-                completion.throttled = report.throttled;
-                completion.requeue = requeue;
-                completion.retry = report.retry;
-                (completion.value, completion.value_error) = (report.value, report.value_error);
-                completion.children = children;
                 *state = AttemptState::Ended(completion);
             }
             Some(AttemptState::Running { .. }) => {
@@ -213,13 +196,6 @@ impl Ledger {
             AttemptState::Offered { .. } | AttemptState::Running { .. } => None,
         });
         take_batch(&mut ends.peekable(), usize::MAX, REPORTS_BYTES_MAX)
-    }
-
-    /// The ended attempts whose completions decline a retry.
-    pub(super) fn without_retry(&self) -> impl Iterator<Item = &AttemptRef> {
-        self.attempts.iter().filter_map(|(attempt, state)| {
-            matches!(state, AttemptState::Ended(it) if it.retry == Some(false)).then_some(attempt)
-        })
     }
 
     pub(super) fn has_reports(&self) -> bool {

@@ -14,13 +14,15 @@
 //!   shutdown or the job's next attempt.
 //! - A [`WorkerHandle`] or the cluster can start a drain. The worker then accepts no new jobs,
 //!   finishes the running ones and leaves, so the cluster need not wait for its lease.
-//! - An executor that receives a stop for a shutdown or an expiring lease never succeeds
-//!   ([`Stop::exit_code`]). A shutdown [requeues](Worker::requeue_interrupted) its job, even if the
-//!   process is killed during the drain.
+//! - A job runs at least once. If the worker is killed, loses its lease or stops the job to shut down,
+//!   the job is [requeued](Worker::requeue_interrupted). A job that must not run twice
+//!   [declines](Run::decline_retry) that.
+//! - An executor that returns 0 without having received a stop has succeeded, even after a time limit
+//!   or a cancellation. One that has received a stop never succeeds ([`Stop::exit_code`]).
 //! - A response whose lease has already expired, for example after a pause, is ignored.
 //!
 //! Up to two polls are in flight. A long poll waits for updates, and a second poll sends
-//! confirmations and completions immediately. Reports therefore never wait for the long poll or
+//! confirmations, declines and completions immediately. Reports therefore never wait for the long poll or
 //! interrupt it.
 //!
 //! ```no_run
@@ -58,6 +60,7 @@
 //!   that blocks its thread cannot be dropped.
 
 mod children;
+mod decline;
 mod event_loop;
 mod followed;
 mod handle;

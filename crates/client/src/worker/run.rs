@@ -11,7 +11,8 @@ use fermata_api::servers::{CODE_INTERRUPTED, JobOffer};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::children::Spawned;
+use super::children::{RunError, Spawned};
+use super::decline::Decline;
 use super::lease::LeaseEnd;
 use super::log::JobLog;
 use crate::endpoints::report::Report;
@@ -41,6 +42,7 @@ pub struct Run {
     /// Absent in a run for a test.
     pub(super) client: Option<Client>,
     pub(super) report: SharedReport,
+    pub(super) decline: Decline,
     pub(super) log: JobLog,
     /// The worker's lease, which is set before any attempt is confirmed.
     pub(super) lease: watch::Receiver<Option<LeaseEnd>>,
@@ -54,7 +56,6 @@ pub(super) struct SharedReport(Arc<ReportState>);
 struct ReportState {
     report: Mutex<Report>,
     spawned: Mutex<Spawned>,
-    retry_probe: Mutex<Option<Box<dyn Fn() -> bool + Send>>>,
     progress: Mutex<Option<Progress>>,
     progress_probe: Mutex<Option<ProgressProbe>>,
 }
@@ -75,14 +76,6 @@ impl SharedReport {
             .as_ref()
             .and_then(|probe| probe());
         probed.or(*lock(&self.0.progress))
-    }
-
-    pub(super) fn declines_retry(&self) -> bool {
-        let is_reported = self.lock().retry == Some(false);
-        is_reported
-            || lock(&self.0.retry_probe)
-                .as_ref()
-                .is_some_and(|probe| probe())
     }
 }
 
@@ -120,6 +113,7 @@ impl Run {
             traceparent: None,
             client: None,
             report: SharedReport::default(),
+            decline: Decline::default(),
             log,
             lease,
         }
@@ -171,7 +165,8 @@ impl Run {
     }
 
     /// Records the attempt's value, actual cost or throttle, to be sent with its completion. Several
-    /// reports are [merged](Report::merge).
+    /// reports are [merged](Report::merge). A report [without a retry](Report::without_retry) is sent
+    /// at once, but only [`Run::decline_retry`] waits until the cluster has it.
     ///
     /// ```
     /// use fermata_client::Report;
@@ -183,6 +178,9 @@ impl Run {
     /// }
     /// ```
     pub fn report(&self, report: Report) {
+        if report.retry == Some(false) {
+            self.decline.request();
+        }
         self.report.lock().merge(report);
     }
 
@@ -210,18 +208,17 @@ impl Run {
         *lock(&self.report.0.progress_probe) = Some(Box::new(probe));
     }
 
-    /// Lets a draining worker ask whether work that reports elsewhere has declined a retry. The probe
-    /// runs on the worker's task, so it must be quick.
+    /// Counts a stop as received: one from [`StopSignal::detached`], or one that reached the work in
+    /// another way.
     #[doc(hidden)]
-    pub fn decline_retry_if(&self, probe: impl Fn() -> bool + Send + 'static) {
-        *lock(&self.report.0.retry_probe) = Some(Box::new(probe));
+    pub fn mark_stopped(&self, stop: Stop) {
+        *lock(&self.stop.received) = Some(stop);
     }
 
-    /// Says that the system, and not this worker, told the work to stop. The attempt then ends like one
-    /// that a drain's timeout has stopped.
-    #[doc(hidden)]
-    pub fn mark_interrupted(&self) {
-        lock(&self.stop.received).get_or_insert(Stop::DrainEnded);
+    /// The error through which the executor receives a stop.
+    pub(super) fn stopped(&self, stop: Stop) -> RunError {
+        self.mark_stopped(stop);
+        RunError::Stopped(stop)
     }
 
     /// Returns the W3C `traceparent` of the job's submission, if it had one (S61).
@@ -254,9 +251,10 @@ impl Run {
     pub(super) fn skip_reason(&self) -> Option<&'static str> {
         // The process may have been paused since the confirmation, and the slot reassigned.
         if Instant::now() >= self.lease_ends() {
+            self.mark_stopped(Stop::LeaseExpired);
             return Some("the worker's lease expired before the job began");
         }
-        let told = self.stop.signal.borrow().is_some();
+        let told = self.stop.sent().is_some();
         told.then_some("a stop was requested before the job began")
     }
 }
@@ -373,10 +371,29 @@ impl StopSignal {
         *lock(&self.received)
     }
 
+    /// The stop that the worker has sent, received or not.
+    pub(super) fn sent(&self) -> Option<Stop> {
+        *self.signal.borrow()
+    }
+
+    /// Resolves on a stop without grace, which does not count as received. An attempt that has ended is stale.
+    pub(super) async fn urgent(&self) -> Stop {
+        let mut signal = self.signal.clone();
+        let stop = signal.wait_for(|stop| stop.is_some_and(|stop| !stop.has_grace()));
+        stop.await.ok().and_then(|it| *it).unwrap_or(Stop::Stale)
+    }
+
+    /// Returns a signal whose stops do not count as received, for work that may have ended already.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn detached(&self) -> Self {
+        Self::new(self.signal.clone())
+    }
+
     /// Resolves when the work must stop. Later calls resolve if a more urgent reason arises. Cancel
     /// safe.
     ///
-    /// Once this has resolved, the attempt counts as interrupted; see [`Stop::exit_code`].
+    /// Once this has resolved, the attempt cannot succeed; see [`Stop::exit_code`].
     pub async fn requested(&mut self) -> Stop {
         // If the worker is gone, this executor is about to be dropped.
         let stop = notify::next(&mut self.signal).await;
@@ -397,11 +414,7 @@ pub(super) fn request_stop(signal: &watch::Sender<Option<Stop>>, stop: Stop) -> 
 }
 
 /// Resolves [`STOP_TIME_MAX`] after an urgent stop.
-pub(super) async fn overdue(mut signal: watch::Receiver<Option<Stop>>) {
-    let is_urgent = |stop: &Option<Stop>| stop.is_some_and(|stop| !stop.has_grace());
-    if signal.wait_for(is_urgent).await.is_err() {
-        // If the worker is gone, this executor is about to be dropped.
-        std::future::pending::<()>().await;
-    }
+pub(super) async fn overdue(signal: StopSignal) {
+    signal.urgent().await;
     sleep(STOP_TIME_MAX).await;
 }

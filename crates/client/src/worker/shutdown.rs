@@ -8,7 +8,7 @@
 //! A drain that times out becomes a stop, and a stop that times out becomes a kill. Once the
 //! stopped jobs have ended, the worker has a limited time to report them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fermata_api::servers::{AttemptRef, WorkerPoll};
@@ -19,9 +19,6 @@ use super::Stop;
 
 /// How long a worker tries to report results after a stop or kill.
 pub const REPORT_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// How often a draining worker looks for attempts that have declined a retry.
-const RETRY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The shutdown phase, which only advances.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,10 +35,6 @@ pub(super) struct Shutdown {
     phase: Phase,
     /// Whether the cluster has acknowledged the drain.
     is_drain_reported: bool,
-    /// The attempts that have declined a retry, and whether the cluster has acknowledged that.
-    no_retry: BTreeMap<AttemptRef, bool>,
-    /// When to look for more of them.
-    pub(super) retry_check_at: Option<Instant>,
     /// The number of jobs that the shutdown stopped and that are not known to be requeued.
     pub(super) stopped: usize,
     /// Those of their attempts whose completion asks for a requeue and has no result yet.
@@ -80,35 +73,14 @@ impl Shutdown {
         true
     }
 
-    /// Replaces the attempts that have declined a retry, and schedules the next check.
-    pub(super) fn set_no_retry(&mut self, attempts: impl Iterator<Item = AttemptRef>) {
-        let known = std::mem::take(&mut self.no_retry);
-        self.no_retry.extend(attempts.map(|attempt| {
-            let is_acknowledged = known.get(&attempt) == Some(&true);
-            (attempt, is_acknowledged)
-        }));
-        self.retry_check_at = Some(Instant::now() + RETRY_CHECK_INTERVAL);
-    }
-
-    pub(super) fn no_retry(&self) -> Vec<AttemptRef> {
-        self.no_retry.keys().cloned().collect()
-    }
-
-    /// Whether the cluster has yet to acknowledge something about the drain.
+    /// Whether the cluster has yet to acknowledge the drain.
     pub(super) fn has_news(&self) -> bool {
-        let is_known = self.is_drain_reported && self.no_retry.values().all(|known| *known);
-        self.is_draining() && !is_known
+        self.is_draining() && !self.is_drain_reported
     }
 
-    /// Records a poll that succeeded. Returns whether it told the cluster anything new about the drain.
+    /// Records a poll that succeeded. Returns whether it was the first to report the drain.
     pub(super) fn acknowledged(&mut self, poll: &WorkerPoll) -> bool {
-        let mut is_new = poll.draining && !std::mem::replace(&mut self.is_drain_reported, true);
-        for attempt in &poll.no_retry {
-            if let Some(is_acknowledged) = self.no_retry.get_mut(attempt) {
-                is_new |= !std::mem::replace(is_acknowledged, true);
-            }
-        }
-        is_new
+        poll.draining && !std::mem::replace(&mut self.is_drain_reported, true)
     }
 
     /// Starts the report timeout once nothing runs. Clears it if a confirmation that was in flight

@@ -70,15 +70,6 @@ impl Request {
         self.send(status, vec![members], body.to_string().into_bytes());
     }
 
-    /// Responds as the leader at `url` of a cluster with this format.
-    pub(crate) fn respond_with_format(self, url: &str, format: u32, body: &Value) {
-        let headers = vec![
-            ("fermata-members", url.to_owned()),
-            ("fermata-format", format.to_string()),
-        ];
-        self.send(200, headers, body.to_string().into_bytes());
-    }
-
     pub(crate) fn respond_text(self, status: u16, body: &str) {
         self.send(status, Vec::new(), body.as_bytes().to_vec());
     }

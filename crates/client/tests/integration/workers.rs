@@ -9,8 +9,8 @@ use fermata_api::children::Child;
 use fermata_api::jobs::Wait;
 use fermata_api::servers::ServerDefinition;
 use fermata_client::worker::{
-    CODE_KILLED, Departure, Ending, LeaseEnd, Run, STOP_TIME_MAX, Stop, Worker, WorkerError,
-    WorkerHandle, WorkerOptions,
+    CODE_KILLED, Departure, Ending, LeaseEnd, Run, RunError, STOP_TIME_MAX, Stop, Worker,
+    WorkerError, WorkerHandle, WorkerOptions,
 };
 use fermata_client::{Client, ClientOptions, Report};
 use serde_json::{Value, json};
@@ -105,7 +105,7 @@ impl Harness {
         poll.respond(200, &response(&json!({})));
     }
 
-    /// Returns the next poll with confirmations or completions.
+    /// Returns the next poll with confirmations, declines or completions.
     async fn report(&mut self) -> Request {
         self.node.next_matching("a report", is_report).await
     }
@@ -158,18 +158,6 @@ impl Harness {
         self.running().await
     }
 
-    /// Tells the worker the cluster's format, and waits until it has seen that.
-    async fn set_format(&mut self, format: u32) -> Request {
-        let poll = self.long_poll().await;
-        poll.respond_with_format(&self.node.url, format, &response(&json!({})));
-        self.long_poll().await
-    }
-
-    async fn draining_poll(&mut self) -> Request {
-        let is_draining = |it: &Request| it.body["draining"] == true && it.body["wait_ms"] == 0;
-        self.node.next_matching("a drain report", is_draining).await
-    }
-
     async fn finished(self) -> Result<Departure, WorkerError> {
         within_deadline("the worker ends", self.worker)
             .await
@@ -196,7 +184,7 @@ fn is_report(request: &Request) -> bool {
             .as_array()
             .is_some_and(|list| !list.is_empty())
     };
-    request.target == POLL && (has("started") || has("completed"))
+    request.target == POLL && (has("started") || has("completed") || has("no_retry"))
 }
 
 fn attempt(job: &str, attempt: u32) -> Value {
@@ -584,7 +572,7 @@ async fn oversized_poll_does_not_stop_jobs() {
         .send(exit(0))
         .expect("the executor is running");
     let report = harness.report().await;
-    let end = json!([{"job": "j", "attempt": 1, "code": 0}]);
+    let end = json!([{"job": "j", "attempt": 1, "code": 0, "finished": true}]);
     assert_eq!(report.body["completed"], end);
 }
 
@@ -694,10 +682,10 @@ async fn lease_counts_from_poll_send_time_and_expiry_kills_jobs() {
 
     // The completions go to the next node that responds.
     let ends = json!([
-        {"job": "ends", "attempt": 1, "code": 0},
-        {"job": "hangs", "attempt": 1, "code": CODE_KILLED,
+        {"job": "ends", "attempt": 1, "code": 0, "finished": true},
+        {"job": "hangs", "attempt": 1, "code": CODE_KILLED, "requeue": true,
             "description": "the executor was dropped at the end of the lease"},
-        {"job": "obeys", "attempt": 1, "code": 137},
+        {"job": "obeys", "attempt": 1, "code": 137, "requeue": true},
     ]);
     let received = async {
         loop {
@@ -906,10 +894,15 @@ async fn stop_with_code_0(harness: &mut Harness, receives_stop: bool) -> Request
 
 #[tokio::test]
 async fn executor_that_received_a_stop_does_not_succeed() {
-    for (receives_stop, code) in [(true, 75), (false, 0)] {
+    for (receives_stop, end) in [
+        (true, json!([{"job": "j", "attempt": 1, "code": 75}])),
+        (
+            false,
+            json!([{"job": "j", "attempt": 1, "code": 0, "finished": true}]),
+        ),
+    ] {
         let mut harness = Harness::configured(None, |it| it.requeue_interrupted(false)).await;
         let report = stop_with_code_0(&mut harness, receives_stop).await;
-        let end = json!([{"job": "j", "attempt": 1, "code": code}]);
         assert_eq!(report.body["completed"], end);
     }
 }
@@ -942,45 +935,114 @@ async fn requeued_job_does_not_count_as_stopped() {
 }
 
 #[tokio::test]
-async fn draining_polls_list_the_attempts_that_declined_a_retry() {
-    for is_requested_by_cluster in [false, true] {
+async fn only_an_executor_that_noticed_no_stop_has_finished() {
+    for (reason, notices) in [
+        ("time_limit", false),
+        ("cancelled", false),
+        ("time_limit", true),
+    ] {
         let mut harness = Harness::start().await;
-        let (early, late) = (harness.run_one("a").await, harness.run_one("b").await);
-        early.run.report(Report::default().without_retry());
-        let long_poll = harness.set_format(8).await;
-        assert_eq!(long_poll.body.get("no_retry"), None);
-        if is_requested_by_cluster {
-            long_poll.respond(200, &response(&json!({"drain": true})));
-        } else {
-            harness.handle.drain();
+        let mut execution = harness.run_one("j").await;
+        let stop = json!({"stop": [{"job": "j", "attempt": 1, "reason": reason}]});
+        harness.long_poll().await.respond(200, &response(&stop));
+        let _next = harness.long_poll().await;
+        if notices {
+            within_deadline("a stop", execution.run.stop.requested()).await;
         }
-        let first = harness.draining_poll().await;
-        assert_eq!(first.body["requeue"], true);
-        assert_eq!(first.body["no_retry"], json!([attempt("a", 1)]));
-        first.respond(200, &response(&json!({})));
-
-        late.run.decline_retry_if(|| true);
-        let second = harness.draining_poll().await;
-        assert_eq!(
-            second.body["no_retry"],
-            json!([attempt("a", 1), attempt("b", 1)])
-        );
+        execution.end.send(exit(0)).expect("it runs");
+        let report = harness.report().await;
+        assert_eq!(report.body["completed"][0]["finished"] == true, !notices);
     }
 }
 
 #[tokio::test]
-async fn drain_asks_for_no_requeue_on_an_old_format_or_after_an_opt_out() {
+async fn every_poll_asks_for_a_requeue_unless_the_worker_opted_out() {
     let opt_out: fn(Worker) -> Worker = |worker| worker.requeue_interrupted(false);
-    for (format, configure) in [(8, opt_out), (7, |worker| worker)] {
+    for (configure, requeues) in [(opt_out, false), (|worker| worker, true)] {
         let mut harness = Harness::configured(None, configure).await;
-        let execution = harness.run_one("j").await;
-        execution.run.report(Report::default().without_retry());
-        let _long_poll = harness.set_format(format).await;
-        harness.handle.drain();
-        let poll = harness.draining_poll().await;
-        assert_eq!(poll.body.get("requeue"), None);
-        assert_eq!(poll.body.get("no_retry").is_some(), format == 8);
+        assert_eq!(harness.long_poll().await.body["requeue"] == true, requeues);
     }
+}
+
+#[tokio::test]
+async fn decline_returns_only_once_the_cluster_has_stored_it() {
+    let mut harness = Harness::start().await;
+    let execution = harness.run_one("j").await;
+    let mut declining = Box::pin(execution.run.decline_retry());
+    for result in [
+        None,
+        Some(refused("j", 1, "no_leader")),
+        Some(accepted("j", 1, "active")),
+    ] {
+        let poll = tokio::select! {
+            biased;
+            declined = &mut declining => panic!("returned too early: {declined:?}"),
+            poll = harness.report() => poll,
+        };
+        let own = json!([attempt("j", 1)]);
+        assert_eq!([&poll.body["no_retry"], &poll.body["holds"]], [&own; 2]);
+        assert_eq!(poll.body["wait_ms"], 0);
+        poll.respond(200, &response(&json!({"no_retry": Vec::from_iter(result)})));
+    }
+    within_deadline("the decline", declining)
+        .await
+        .expect("it is stored");
+    execution.end.send(exit(1)).expect("it runs");
+    let poll = harness.report().await;
+    assert_eq!(poll.body.get("no_retry"), None);
+    assert_eq!(poll.body["completed"][0]["retry"], false);
+}
+
+#[tokio::test]
+async fn decline_fails_for_a_stale_attempt_and_at_the_end_of_the_lease() {
+    for expected in [Stop::Stale, Stop::LeaseExpired] {
+        let mut harness = Harness::start().await;
+        let execution = harness.run_one("j").await;
+        // A report alone is sent at once too.
+        execution.run.report(Report::default().without_retry());
+        let poll = harness.report().await;
+        if expected == Stop::Stale {
+            let result = json!({"no_retry": [refused("j", 1, "stale_attempt")]});
+            poll.respond(200, &response(&result));
+        } else {
+            advance_clock(Duration::from_millis(LONG_MS) - KILL_MARGIN).await;
+        }
+        let declined = within_deadline("an error", execution.run.decline_retry()).await;
+        assert!(matches!(declined, Err(RunError::Stopped(stop)) if stop == expected));
+    }
+}
+
+#[tokio::test]
+async fn requests_of_an_attempt_outlast_a_proxy_and_a_time_limit() {
+    let mut harness = Harness::start().await;
+    let mut execution = harness.run_one("j").await;
+    execution.run.assignment.has_earlier_steps = true;
+    let stop = json!({"stop": [{"job": "j", "attempt": 1, "reason": "time_limit"}]});
+    harness.long_poll().await.respond(200, &response(&stop));
+    let calls = async {
+        execution.run.steps().await?;
+        execution.run.spawn(vec![Child::new("e")]).await
+    };
+    let node = async {
+        for (status, body) in [
+            (429, "slow down"),
+            (200, r#"{"steps": {}}"#),
+            (
+                429,
+                r#"{"code": "slow_down", "title": "", "detail": "", "type": ""}"#,
+            ),
+            (404, "no backend"),
+            (204, ""),
+        ] {
+            let call = harness.node.next_matching("a call", |it| it.target != POLL);
+            call.await.respond_text(status, body);
+        }
+    };
+    let (called, ()) = tokio::join!(Box::pin(calls), node);
+    called.expect("both calls succeed");
+    execution.end.send(exit(0)).expect("it runs");
+    let completion = json!({"job": "j", "attempt": 1, "code": 0, "finished": true, "children": 1});
+    assert_eq!(harness.report().await.body["completed"][0], completion);
 }
 
 #[tokio::test]
@@ -1131,22 +1193,11 @@ async fn assert_panic_is_reported(before_future: bool) {
     );
 }
 
-/// Starts job `j` in a cluster with this format.
-async fn run_in_format(format: u32) -> (Harness, Execution) {
-    let mut harness = Harness::start().await;
-    let offers = response(&json!({"launches": [offer("j", 1)]}));
-    let poll = harness.long_poll().await;
-    poll.respond_with_format(&harness.node.url, format, &offers);
-    let confirmed = response(&json!({"started": [accepted("j", 1, "active")]}));
-    harness.report().await.respond(200, &confirmed);
-    let execution = harness.running().await;
-    (harness, execution)
-}
-
 #[tokio::test]
-async fn value_is_sent_only_for_a_success_from_format_8() {
-    for (format, code, expected) in [(8, 0, json!([1])), (8, 1, Value::Null), (7, 0, Value::Null)] {
-        let (mut harness, execution) = run_in_format(format).await;
+async fn value_is_sent_only_for_a_success() {
+    for (code, expected) in [(0, json!([1])), (1, Value::Null)] {
+        let mut harness = Harness::start().await;
+        let execution = harness.run_one("j").await;
         execution.run.report(Report::default().with_value(&[1]));
         execution.end.send(exit(code)).expect("it runs");
         assert_eq!(
@@ -1158,7 +1209,8 @@ async fn value_is_sent_only_for_a_success_from_format_8() {
 
 #[tokio::test]
 async fn rejected_completion_keeps_its_children_and_explains_its_lost_value() {
-    let (mut harness, mut execution) = run_in_format(8).await;
+    let mut harness = Harness::start().await;
+    let mut execution = harness.run_one("j").await;
     let node = async {
         for (offset, count) in [(0, 1_000), (1_000, 1)] {
             let is_part = |it: &Request| it.target == "/v1/jobs/j/children";
@@ -1190,7 +1242,8 @@ async fn rejected_completion_keeps_its_children_and_explains_its_lost_value() {
 
 #[tokio::test]
 async fn dropped_spawn_fails_the_attempt() {
-    let (mut harness, mut execution) = run_in_format(8).await;
+    let mut harness = Harness::start().await;
+    let mut execution = harness.run_one("j").await;
     tokio::select! {
         _ = execution.run.spawn(vec![Child::new("e")]) => panic!("the node has not responded"),
         _ = harness.node.next_matching("children", |it| it.target != POLL) => {}

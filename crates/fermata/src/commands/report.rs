@@ -2,13 +2,14 @@
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use clap::ArgGroup;
 use fermata_api::live::Progress;
 use fermata_api::params::ReportedValue;
 use fermata_api::quotas::Throttled;
 use fermata_client::Report;
+use rustix::process::{Signal, kill_current_process_group};
 
 use crate::config::arguments::as_pool_id;
 use crate::config::cost::actual_cost;
@@ -17,6 +18,7 @@ use crate::config::duration::milliseconds;
 use crate::error::CommandError;
 use crate::output::logging::warn;
 use crate::output::printer::Format;
+use crate::process::channel::{Connection, Message};
 use crate::process::progress_file::{self, PROGRESS_VARIABLE};
 use crate::process::report_file::{self, REPORT_VARIABLE};
 use crate::process::spawn_file::{self, SPAWN_VARIABLE};
@@ -24,6 +26,8 @@ use crate::text::error_chain;
 
 /// Far more than a value may have, so that the writer of a pipe does not fail on a large one.
 const VALUE_FILE_BYTES_MAX: usize = 64 * MIB;
+/// Time for the supervisor of a dead worker to kill the job's processes.
+const KILL_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -38,20 +42,24 @@ Unlike the rest, --progress shows while a worker's command runs, from the worker
 on.
 
 A value is stored if the attempt succeeds. One that is no JSON or exceeds 64 KiB gets a warning and
-is not stored, but the exit code is 0 and the rest of the report counts.
+is not stored, but the exit code is 0 and the rest of the report counts. The job then has a
+`value_error`, as it has if this command fails or is killed.
 
 Each --spawn adds children, up to 100,000 in all. They start if the attempt succeeds, and the job
 ends when they have all ended. A child has `event`, and optionally `params`, `tenant`, `cost`,
-`priority` and `delay_s`. If a line is invalid, the attempt fails even if the command exits with 0.
-A command of `fermata exec` cannot spawn.
+`priority` and `delay_s`. If a line is invalid, or this command fails or is killed, the attempt
+fails even if the script exits with 0. A command of `fermata exec` cannot spawn.
 
 After a throttle, the job's quota or windows back off and the job is requeued without using a retry,
 whatever its exit code. This happens at most 10 times per job.
 
-After --no-retry, the command's exit code is the job's result. A throttle still starts its backoff,
-but the job ends with code 75 instead of being requeued.
+Run --no-retry before work that must not run twice. It returns once the cluster has stored it, and
+the job is then neither retried nor requeued, even if its worker is killed. If the cluster cannot
+store it, the script is killed. Under `fermata exec` it returns at once. A later throttle still
+starts its backoff, but the job ends with code 75.
 
-A command can also write the file itself:
+A command can also write the file itself, with up to 1 MiB. The worker then looks for `retry` five
+times a second, so the cluster has it a moment later:
   {\"value\": {\"rows\": 12}}
   {\"cost\": {\"tokens\": 900}, \"throttled\": {\"retry_after_s\": 0.35}}
   {\"throttled\": {\"retry_after_s\": 600, \"tenant\": true}, \"retry\": false}
@@ -63,6 +71,7 @@ Examples:
   fermata report --cost tokens=900
   fermata report --throttled 30
   fermata report --throttled 600 --tenant-only
+  fermata report --no-retry && ./charge-the-card
   fermata report --no-retry; exit 1"
 )]
 pub(crate) struct ReportArgs {
@@ -89,7 +98,7 @@ pub(crate) struct ReportArgs {
     /// Back off only the job's tenant in its quota. Without both, all of the job's windows back off
     #[arg(long, requires = "throttled", conflicts_with = "window")]
     tenant_only: bool,
-    /// End the job with this attempt, even if it has retries left
+    /// End the job with this attempt, even if it has retries left or its worker is lost
     #[arg(long)]
     no_retry: bool,
 }
@@ -123,8 +132,25 @@ pub(crate) fn run(args: ReportArgs, format: Format) -> Result<(), CommandError> 
     {
         warn(format, &format!("the progress is not shown: {error}"));
     }
+    let call = Call::new(&path);
+    // The worker must expect these before anything can fail.
+    if args.spawn.is_some() {
+        call.tell(&Message::Spawning);
+    }
+    let has_value = args.value.is_some();
+    if has_value {
+        let cause = "a call of `fermata report --value` did not finish".to_owned();
+        call.tell(&Message::ValueError(Some(cause)));
+    }
     // The cost or throttle counts even if the children are invalid.
     let spawned = args.spawn.map_or(Ok(()), |input| spawn(&input, &path));
+    if let Err(error) = &spawned {
+        let cause = error_chain(error);
+        let is_told = call.tell(&Message::SpawnFailed(cause.clone()));
+        if !is_told && matches!(error, CommandError::Unwritable { .. }) {
+            call.stop_script(&cause, format);
+        }
+    }
     let mut report = Report::default();
     match args.value.as_deref().map(read_value) {
         Some(Ok(value)) => report.value = Some(value),
@@ -142,11 +168,112 @@ pub(crate) fn run(args: ReportArgs, format: Format) -> Result<(), CommandError> 
         throttled
     });
     report.retry = args.no_retry.then_some(false);
-    if report != Report::default() {
-        report_file::add(&path, report)
-            .map_err(|source| CommandError::Unwritable { path, source })?;
+    let written = call.write(report, has_value, format);
+    if args.no_retry {
+        call.decline(format)?;
     }
-    spawned
+    written.and(spawned)
+}
+
+/// Keeps a script that ignores a usage error from succeeding without its children or value, or running twice.
+pub(crate) fn on_usage_error(argv: &[OsString]) {
+    let is_report = argv.get(1).is_some_and(|name| name == "report");
+    let Some(path) = path_in(REPORT_VARIABLE).filter(|_| is_report) else {
+        return;
+    };
+    let has = |option: &str| {
+        let is_option = |word: &str| word.split('=').next() == Some(option);
+        argv.iter().any(|word| is_option(&word.to_string_lossy()))
+    };
+    let call = Call::new(&path);
+    let cause = "`fermata report` was called with invalid arguments";
+    if has("--spawn") {
+        call.tell(&Message::SpawnFailed(cause.to_owned()));
+    }
+    if has("--value") {
+        call.tell(&Message::ValueError(Some(cause.to_owned())));
+    }
+    if has("--no-retry") {
+        // The exit code already says that the call failed.
+        let _ = call.decline(Format::Text);
+    }
+}
+
+/// One run of this command.
+struct Call<'a> {
+    path: &'a Path,
+    /// Absent if neither a worker nor `exec` has chosen the path, as in a test of a script.
+    connection: Option<Connection>,
+}
+
+impl<'a> Call<'a> {
+    fn new(path: &'a Path) -> Self {
+        let connection = Connection::of_report(path);
+        Self { path, connection }
+    }
+
+    /// Returns whether the worker has the message. A sandbox may allow only the files, which then suffice.
+    fn tell(&self, message: &Message) -> bool {
+        let connection = self.connection.as_ref();
+        connection.is_some_and(|it| it.send(message).is_ok())
+    }
+
+    /// The connection to a worker, as opposed to `exec`.
+    fn worker(&self) -> Option<&Connection> {
+        let is_of_job = !report_file::is_of_permit(self.path);
+        self.connection.as_ref().filter(|_| is_of_job)
+    }
+
+    /// Adds to the file. If that fails, the worker gets all but the value through the channel.
+    fn write(
+        &self,
+        mut report: Report,
+        has_value: bool,
+        format: Format,
+    ) -> Result<(), CommandError> {
+        if report == Report::default() {
+            return Ok(());
+        }
+        let Err(source) = report_file::add(self.path, report.clone()) else {
+            if has_value {
+                self.tell(&Message::ValueError(None));
+            }
+            return Ok(());
+        };
+        let path = self.path.to_owned();
+        let error = CommandError::Unwritable { path, source };
+        let cause = error_chain(&error);
+        (report.value, report.value_error) = (None, has_value.then(|| cause.clone()));
+        if !self.tell(&Message::Unwritten(report)) {
+            self.stop_script(&cause, format);
+        } else if !has_value {
+            return Ok(());
+        }
+        Err(error)
+    }
+
+    /// Waits until the cluster has stored the decline. A permit is never requeued, so it needs no wait.
+    fn decline(&self, format: Format) -> Result<(), CommandError> {
+        let declined = self.worker().map_or(Ok(()), Connection::decline);
+        let error = CommandError::cannot("reach the worker to store --no-retry");
+        let declined = declined.map_err(error);
+        declined.inspect_err(|error| self.stop_script(&error_chain(error), format))
+    }
+
+    /// Kills a worker's command, and this process, after a failure of which the worker knows nothing.
+    /// Without `set -e` the script would go on. It has a session of its own, so nothing else is hit.
+    fn stop_script(&self, cause: &str, format: Format) {
+        if self.worker().is_none() {
+            return;
+        }
+        warn(format, &format!("killing the job: {cause}"));
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the supervisor also finds other process groups, and its kill ends the wait"
+        )]
+        std::thread::sleep(KILL_WAIT);
+        let _ = kill_current_process_group(Signal::KILL);
+    }
 }
 
 fn path_in(variable: &str) -> Option<PathBuf> {

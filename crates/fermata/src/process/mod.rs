@@ -1,5 +1,6 @@
 //! The process's runtimes and resource limits, and the lifecycle of a node.
 
+pub(crate) mod channel;
 pub(crate) mod enclosing;
 pub(crate) mod node;
 pub(crate) mod notify;
@@ -8,5 +9,6 @@ pub(crate) mod panics;
 pub(crate) mod private_file;
 pub(crate) mod progress_file;
 pub(crate) mod report_file;
+mod report_recovery;
 pub(crate) mod runtime;
 pub(crate) mod spawn_file;

@@ -4,7 +4,7 @@
 //! theirs accepted.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -34,6 +34,12 @@ impl Drop for PrivatePath {
         // Usually there is no file.
         let _ = std::fs::remove_file(&self.0);
     }
+}
+
+/// Fails if the temporary directory is missing, read-only or full.
+pub(crate) fn check_writable() -> io::Result<()> {
+    let path = PrivatePath::new("fermata-probe-");
+    open(path.as_str(), true)?.write_all(b"\n")
 }
 
 /// Opens a file of this user. For writing, it is created if necessary.

@@ -2,25 +2,28 @@
 //!
 //! Each call appends [`BEGIN`] before it reads its input, and afterwards either its children and
 //! [`END`], or [`FAILED`] and the cause. The worker therefore also notices a call that was killed or
-//! ran out of disk space, even if the script ignores that.
+//! ran out of disk space, even if the script ignores that. A call that cannot write at all is known
+//! from the [channel](super::channel).
 
 use std::fs::File;
-use std::io::{self, Seek, SeekFrom, Write};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
-use fermata_api::bounds::{CHILDREN_MAX, PARAMS_BYTES_MAX};
+use fermata_api::bounds::{BATCH_JOBS_MAX, CHILDREN_MAX, PARAMS_BYTES_MAX};
 use fermata_api::children::Child;
 use fermata_api::decode;
 
-use super::private_file::{PrivatePath, open, read_all};
+use super::private_file::{PrivatePath, open};
 use crate::config::arguments::{id, key};
 use crate::config::definitions::{MIB, read_text};
 use crate::text::{error_chain, printable};
 
 /// Holds the path of the file. Only a worker that reads the file sets it.
 pub(crate) const SPAWN_VARIABLE: &str = "FERMATA_SPAWN";
-/// For all children of an attempt, which the worker holds in memory.
+/// For all children of an attempt.
 const CHILDREN_BYTES_MAX: usize = 256 * MIB;
+/// Far more than any valid child. The worker holds about twice this much of the file in memory.
+const LINE_BYTES_MAX: usize = MIB;
 const BEGIN: &str = "begin";
 const END: &str = "end";
 const FAILED: &str = "failed: ";
@@ -76,6 +79,9 @@ fn parse(line: &str, count: usize) -> Result<Child, String> {
     if count >= CHILDREN_MAX {
         return Err(format!("a job can have at most {CHILDREN_MAX} children"));
     }
+    if line.len() > LINE_BYTES_MAX {
+        return Err(format!("a child can have at most {LINE_BYTES_MAX} bytes"));
+    }
     let child: Child = decode::parse(line.as_bytes()).map_err(|problem| match problem.field {
         Some(field) if field == "dedup_key" => "a child cannot have a dedup key".to_owned(),
         Some(field) if !problem.detail.contains(&field) => format!("{field}: {}", problem.detail),
@@ -93,31 +99,70 @@ fn parse(line: &str, count: usize) -> Result<Child, String> {
     }
 }
 
-/// Returns the children of all calls, or why some are missing.
-pub(crate) async fn children(path: &PrivatePath) -> Result<Vec<Child>, String> {
-    let file = match open(path.as_str(), false) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        opened => opened.map_err(|error| format!("{SPAWN_VARIABLE}: {error}"))?,
-    };
-    // A large file must not delay polling.
-    let read = tokio::task::spawn_blocking(move || read(&file));
-    read.await.map_err(|error| error.to_string())?
+/// Reads the children of all calls in parts, because they may not fit into memory together.
+pub(crate) struct Reader {
+    /// Absent if no call has created the file.
+    file: Option<BufReader<File>>,
+    /// The number of calls that the worker has heard of.
+    calls: u64,
+    begun: u64,
+    ended: u64,
+    children: usize,
 }
 
-fn read(file: &File) -> Result<Vec<Child>, String> {
-    let bytes = read_all(file, CHILDREN_BYTES_MAX).map_err(|error| error.to_string())?;
-    let (mut children, mut begun, mut ended) = (Vec::new(), 0, 0);
-    for line in String::from_utf8_lossy(&bytes).lines() {
-        match (line, line.strip_prefix(FAILED)) {
-            (_, Some(cause)) => return Err(cause.to_owned()),
-            (BEGIN, _) => begun += 1,
-            (END, _) => ended += 1,
-            _ => children.push(parse(line, children.len())?),
+impl Reader {
+    pub(crate) fn open(path: &PrivatePath, calls: u64) -> Result<Self, String> {
+        let file = match open(path.as_str(), false) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            opened => Some(opened.map_err(|error| format!("{SPAWN_VARIABLE}: {error}"))?),
+        };
+        let metadata = file.as_ref().and_then(|file| file.metadata().ok());
+        if metadata.is_some_and(|it| it.len() > CHILDREN_BYTES_MAX as u64) {
+            return Err(format!("they have more than {CHILDREN_BYTES_MAX} bytes"));
         }
+        Ok(Self {
+            // On a full disk, a call can create the file and write nothing.
+            calls: calls.max(file.is_some().into()),
+            file: file.map(BufReader::new),
+            begun: 0,
+            ended: 0,
+            children: 0,
+        })
     }
-    // On a full disk, a call can create the file and write nothing.
-    if begun == 0 || begun != ended {
-        return Err("a call of `fermata report --spawn` did not finish".to_owned());
+
+    /// Returns the next children, none at the end, or why some are missing.
+    pub(crate) fn next_part(&mut self) -> Result<Vec<Child>, String> {
+        let (mut part, mut bytes) = (Vec::new(), 0);
+        while part.len() < BATCH_JOBS_MAX && bytes < LINE_BYTES_MAX {
+            let Some(line) = self.next_line().map_err(|error| error.to_string())? else {
+                if self.begun != self.ended || self.ended < self.calls {
+                    return Err("a call of `fermata report --spawn` did not finish".to_owned());
+                }
+                break;
+            };
+            match (&*line, line.strip_prefix(FAILED)) {
+                (_, Some(cause)) => return Err(cause.to_owned()),
+                (BEGIN, _) => self.begun += 1,
+                (END, _) => self.ended += 1,
+                _ => {
+                    part.push(parse(&line, self.children)?);
+                    self.children += 1;
+                    bytes += line.len();
+                }
+            }
+        }
+        Ok(part)
     }
-    Ok(children)
+
+    /// A line that is too long is cut, but stays too long.
+    fn next_line(&mut self) -> io::Result<Option<String>> {
+        let Some(file) = &mut self.file else {
+            return Ok(None);
+        };
+        let mut line = Vec::new();
+        let mut limited = file.by_ref().take(LINE_BYTES_MAX as u64 + 1);
+        let length = limited.read_until(b'\n', &mut line)?;
+        let line = line.strip_suffix(b"\n").unwrap_or(&line);
+        Ok((length > 0).then(|| String::from_utf8_lossy(line).into_owned()))
+    }
 }

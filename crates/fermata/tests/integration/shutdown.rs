@@ -276,16 +276,10 @@ fn shorten_leases(cluster: &Cluster) {
     cluster.put_settings(&settings);
 }
 
-/// Asserts the job's result and that its worker still runs.
+/// Asserts that the job runs again, and that its worker takes others.
 fn assert_job_lost_and_worker_recovers(cluster: &Cluster) {
-    wait_for("the job to finish", || {
-        let shown = cluster.json(&["job", "show", "j"]);
-        if shown["code"] == 137 {
-            let description = shown["description"].as_str().expect("a description");
-            assert!(description.contains("its lease expired"), "{description}");
-        }
-        (shown["reason"] == "server_lost" || shown["code"] == 137).then_some(())
-    });
+    let shown = cluster.wait_for_state("j", "complete");
+    assert!(shown["code"] == 0 && shown["attempt"] != 1, "{shown}");
     assert_worker_recovers(cluster);
 }
 
@@ -428,8 +422,9 @@ fn resumed_worker_does_not_start_an_expired_job() {
         });
         kill("-STOP", &fork_server);
         kill("-KILL", &worker.newest_child("in-copies"));
+        let no_retries = r#"[{"type": "retry", "amount": 0, "duration": 0}]"#;
         cluster
-            .run(&["job", "submit", "--id", &id])
+            .run(&["job", "submit", "--id", &id, "--limits", no_retries])
             .assert_exit(0, &id);
         cluster.wait_for_state(&id, "active");
         worker.signal(Signal::STOP);

@@ -146,11 +146,12 @@ pub(crate) fn exit_codes_follow_shell_conventions() {
         }
         // A command that does not read its stdin must not block the worker.
         let params = format!("\"{}\"", "x".repeat(16_000));
-        let shown = job(
-            &cluster,
-            worker_id,
-            &["--target", worker_id, "--params", &params],
-        );
+        // Otherwise a job that cannot start is requeued.
+        let limits = r#"[{"type": "retry", "amount": 0, "duration": 0}]"#;
+        let options = [
+            "--target", worker_id, "--params", &params, "--limits", limits,
+        ];
+        let shown = job(&cluster, worker_id, &options);
         assert_eq!(shown["code"], code, "{shown}");
     }
     let shown = cluster.json(&["job", "show", "missing"]);
@@ -378,8 +379,8 @@ fn newer_worker_supersedes_the_old_one() {
     worker.assert_exit(4);
     assert!(worker.log().contains("superseded"), "{}", worker.log());
     assert!(!is_alive(&command));
-    let shown = cluster.wait_for_state("j", "aborted");
-    assert_eq!(shown["reason"], "server_lost");
+    let shown = cluster.wait_for_state("j", "complete");
+    assert_eq!(json!([shown["code"], shown["attempt"]]), json!([0, 2]));
 }
 
 /// While the executable is open for writing, every queued job would fail.
@@ -399,7 +400,7 @@ fn worker_exits_if_its_command_cannot_start() {
     }
     worker.assert_exit(1);
     assert!(worker.log().contains("Text file busy"), "{}", worker.log());
-    assert_eq!(cluster.wait_for_state("a", "complete")["code"], 125);
+    assert_eq!(cluster.wait_for_state("a", "queued")["attempt"], 1);
     assert_eq!(cluster.json(&["job", "show", "b"])["state"], "queued");
     drop(writes);
 }
@@ -472,7 +473,7 @@ fn worker_exits_if_its_command_is_deleted() {
     cluster.run(&submit).assert_exit(0, "");
     worker.assert_exit(127);
     let ended = cluster.json(&["job", "list", "--state", "complete"]);
-    assert_eq!(ended["items"].as_array().expect("jobs").len(), 3, "{ended}");
+    assert_eq!(ended["items"].as_array().expect("jobs").len(), 2, "{ended}");
 }
 
 #[test]
@@ -481,10 +482,10 @@ fn unwritable_journal_prevents_execution() {
     let ran = cluster.path("ran");
     let script = format!("touch {}", ran.display());
     let mut worker = cluster.worker("w1", &["--journal", "/dev/full"], &script);
-    let shown = job(&cluster, "j", &[]);
-    assert_eq!(shown["code"], 125, "{shown}");
-    assert!(!ran.exists());
+    cluster.run_line("job submit --id j").assert_exit(0, "j");
     worker.assert_exit(1);
+    assert_eq!(cluster.wait_for_state("j", "queued")["attempt"], 1);
+    assert!(!ran.exists());
     assert!(worker.log().contains("error: cannot write /dev/full"));
     cluster
         .run(&[

@@ -46,6 +46,7 @@ pub struct Reaper(Origin);
 enum Origin {
     Forked(Forked),
     Spawned(Child),
+    Reaped(ExitStatus),
 }
 
 impl Reaper {
@@ -54,14 +55,20 @@ impl Reaper {
         match &mut self.0 {
             Origin::Forked(fork) => fork.wait().await,
             Origin::Spawned(child) => child.wait().await,
+            Origin::Reaped(status) => Ok(*status),
         }
     }
 
-    fn has_ended(&mut self) -> bool {
+    /// Whether it has exited. [`Self::wait`] still returns its status.
+    pub fn has_ended(&mut self) -> bool {
         let ended = match &mut self.0 {
             Origin::Forked(fork) => fork.try_wait(),
             Origin::Spawned(child) => child.try_wait(),
+            Origin::Reaped(_) => return true,
         };
+        if let Ok(Some(status)) = ended {
+            self.0 = Origin::Reaped(status);
+        }
         !matches!(ended, Ok(None))
     }
 }

@@ -110,8 +110,13 @@ pub(super) fn report(
 
 fn report_signal(status: WaitStatus, termination: Termination, code: u8) -> u8 {
     if termination.must_kill {
-        // The worker says why it killed the command.
-        return code;
+        // The worker says why it killed the command. If its watchdog did, the worker knows only this
+        // code, and the command may have left background work.
+        return if code == 0 && !termination.is_terminating {
+            shell_code(None, Some(Signal::KILL.as_raw()))
+        } else {
+            code
+        };
     }
     if termination.is_terminating {
         let is_reported = try_report(&format!("\n{TERMINATED_NOTICE}"));

@@ -13,8 +13,6 @@ use crate::size::take_batch;
 use crate::worker::log::JobLog;
 use crate::worker::run::Ending;
 
-/// The first format whose nodes accept progress, and a longer description of a failure.
-const LIVE_OUTPUT_FORMAT: u32 = 8;
 /// A busy worker polls thousands of times a second.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Enough for several thousand attempts. The others show no progress.
@@ -42,7 +40,7 @@ impl<F> EventLoop<F> {
         let is_recent = self
             .progress_sent
             .is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
-        if !self.has_live_format() || (is_recent && poll.output.is_empty()) {
+        if is_recent && poll.output.is_empty() {
             return;
         }
         self.progress_sent = Some(Instant::now());
@@ -68,15 +66,11 @@ impl<F> EventLoop<F> {
             Some(own) => Some(format!("{output}\n{own}")),
             None => Some(output),
         };
-        let bytes_max = if ending.code != 0 && self.has_live_format() {
+        let bytes_max = if ending.code != 0 {
             FAILED_DESCRIPTION_BYTES_MAX
         } else {
             DESCRIPTION_BYTES_MAX
         };
         ending.description = description.map(|text| tail(text, bytes_max));
-    }
-
-    fn has_live_format(&self) -> bool {
-        self.client.last_seen_format() >= Some(LIVE_OUTPUT_FORMAT)
     }
 }

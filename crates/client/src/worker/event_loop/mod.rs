@@ -1,16 +1,17 @@
 //! The worker's event loop: runs executors, enforces the lease and shuts down.
 
+mod declines;
 mod live;
 mod polling;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fermata_api::servers::{AttemptRef, PollResponse, StopReason, WorkerPoll};
+use fermata_api::servers::{AttemptRef, CompletedAttempt, PollResponse, StopReason, WorkerPoll};
 use fermata_api::trace::PollTraces;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{error, info, warn};
@@ -18,6 +19,7 @@ use tracing::{error, info, warn};
 use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::denial::Denials;
+use crate::worker::decline::Decline;
 use crate::worker::followed::Followed;
 use crate::worker::handle::{Departure, Recovery, WorkerError, WorkerOptions};
 use crate::worker::lease::{Lease, LeaseEnd, Stage};
@@ -25,9 +27,6 @@ use crate::worker::ledger::Ledger;
 use crate::worker::log::{JobLog, LoggedBytes};
 use crate::worker::run::{self, CODE_KILLED, Ending, Run, SharedReport, Stop, StopSignal};
 use crate::worker::shutdown::{self, Phase, Shutdown};
-
-/// The first format that requeues the jobs of a worker that is killed while it drains (S217).
-const REQUEUE_FORMAT: u32 = 8;
 
 /// The timeout of the leave request.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -45,6 +44,10 @@ pub(super) struct EventLoop<F> {
     /// Maps tasks to attempts, because a panic reports only the task id.
     attempts: HashMap<Id, AttemptRef>,
     executors: HashMap<AttemptRef, Executor>,
+    /// The running attempts whose decline of a retry has no result yet.
+    declines: BTreeSet<AttemptRef>,
+    /// Notified when an executor declines.
+    declined: Arc<Notify>,
     followed: Followed,
     logged: LoggedBytes,
     /// When a poll last had the attempts' progress.
@@ -104,6 +107,7 @@ struct Executor {
     signal: StopSignal,
     task: AbortHandle,
     report: SharedReport,
+    decline: Decline,
     log: JobLog,
 }
 
@@ -131,6 +135,8 @@ where
             tasks: JoinSet::new(),
             attempts: HashMap::new(),
             executors: HashMap::new(),
+            declines: BTreeSet::new(),
+            declined: Arc::default(),
             followed: Followed::default(),
             logged: LoggedBytes::default(),
             progress_sent: None,
@@ -165,7 +171,6 @@ where
             self.send_polls();
             let lapse = self.lease.as_ref().and_then(Lease::next);
             let next = self.shutdown.next();
-            let check = self.shutdown.retry_check_at;
             tokio::select! {
                 // Handle shutdown and lease expiry before new work.
                 biased;
@@ -180,9 +185,7 @@ where
                     }
                 }
                 Some(joined) = self.tasks.join_next_with_id() => self.joined(joined)?,
-                () = sleep_until(check.unwrap_or_else(Instant::now)), if check.is_some() => {
-                    self.find_declined_retries();
-                }
+                () = self.declined.notified() => self.find_declines(),
             }
         }
     }
@@ -211,22 +214,6 @@ where
         self.shutdown.ends_after(self.executors.is_empty());
         // Report the drain without backoff.
         self.report.pause = Duration::ZERO;
-        self.find_declined_retries();
-    }
-
-    /// Whether the cluster acts on `requeue` and `no_retry` in a poll.
-    fn describes_drain(&self) -> bool {
-        self.shutdown.is_draining() && self.client.last_seen_format() >= Some(REQUEUE_FORMAT)
-    }
-
-    /// A draining worker may be killed at any time, and the cluster must not requeue these attempts then.
-    fn find_declined_retries(&mut self) {
-        let is_needed = self.describes_drain();
-        let running = self.executors.iter().filter_map(|(attempt, executor)| {
-            (is_needed && executor.report.declines_retry()).then_some(attempt)
-        });
-        let ended = self.ledger.without_retry().filter(|_| is_needed);
-        self.shutdown.set_no_retry(running.chain(ended).cloned());
     }
 
     /// Sends the leave request with a timeout, so that an unreachable cluster cannot block the
@@ -280,30 +267,37 @@ where
     }
 
     fn ended(&mut self, attempt: &AttemptRef, mut ending: Ending) {
-        let executor = self.executors.remove(attempt);
-        let stop = executor.as_ref().and_then(|it| it.stopped_by(&ending));
-        ending.code = stop.map_or(ending.code, |stop| stop.exit_code(ending.code));
-        let is_draining = self.shutdown.is_draining();
-        let is_interrupted = match stop {
-            Some(Stop::DrainEnded | Stop::Shutdown) => true,
-            // The cluster would do the same a moment later, when the lease ends.
-            Some(Stop::LeaseExpired) => is_draining,
-            _ => false,
+        let Some(executor) = self.executors.remove(attempt) else {
+            return;
         };
+        self.declines.remove(attempt);
+        let stop = executor.stopped_by(&ending);
+        ending.code = stop.map_or(ending.code, |stop| stop.exit_code(ending.code));
+        // At the end of the lease, the cluster would requeue the job a moment later.
+        let is_interrupted = matches!(
+            stop,
+            Some(Stop::DrainEnded | Stop::Shutdown | Stop::LeaseExpired)
+        );
         let requeue = is_interrupted && self.recovery.requeues_interrupted;
-        if is_interrupted && is_draining {
+        if is_interrupted && self.shutdown.is_draining() {
             self.shutdown.stopped += 1;
             self.shutdown
                 .requeueing
                 .extend(requeue.then(|| attempt.clone()));
         }
-        let (shared, log) = executor.map_or_default(|it| (it.report, it.log));
-        let children = shared.spawned().close(&mut ending);
-        self.describe(attempt, &log, &mut ending);
-        let report = std::mem::take(&mut *shared.lock());
-        let report = report.sanitized(&attempt.job, ending.code, self.client.last_seen_format());
-        self.ledger
-            .ended(attempt, ending, report, children, requeue);
+        let children = executor.report.spawned().close(&mut ending);
+        self.describe(attempt, &executor.log, &mut ending);
+        let report = std::mem::take(&mut *executor.report.lock());
+        let report = report.sanitized(&attempt.job, ending.code);
+        let mut completion = CompletedAttempt::new(&attempt.job, attempt.attempt, ending.code);
+        // A throttled attempt has not done its work, whatever its code.
+        completion.finished = ending.code == 0 && stop.is_none() && report.throttled.is_none();
+        completion.description = ending.description;
+        (completion.cost, completion.throttled) = (report.cost, report.throttled);
+        (completion.value, completion.value_error) = (report.value, report.value_error);
+        completion.retry = executor.decline.exists().then_some(false);
+        (completion.requeue, completion.children) = (requeue, children);
+        self.ledger.ended(attempt, completion);
         self.shutdown.ends_after(self.executors.is_empty());
         if self.executors.is_empty() && self.shutdown.is_draining() && self.failing_since.is_some()
         {
@@ -320,8 +314,8 @@ where
         // completion.
         let told = self.shutdown.stop();
         let (stop, signal) = watch::channel(told);
-        let overdue = run::overdue(signal.clone());
         let signal = StopSignal::new(signal);
+        let overdue = run::overdue(signal.clone());
         let log = JobLog::new(self.logged.clone());
         let mut run = Run::new(
             offer,
@@ -332,7 +326,8 @@ where
         );
         run.traceparent = traces.traceparents.get(&attempt.job).cloned();
         run.client = Some(self.client.clone());
-        let report = run.report.clone();
+        run.decline = Decline::new(Arc::clone(&self.declined));
+        let (report, decline) = (run.report.clone(), run.decline.clone());
         let execute = Arc::clone(&self.execute);
         let key = attempt.clone();
         let task = self.tasks.spawn(async move {
@@ -357,6 +352,7 @@ where
             signal,
             task,
             report,
+            decline,
             log,
         };
         self.executors.insert(attempt.clone(), executor);
@@ -441,7 +437,7 @@ impl Executor {
     /// The stop that ended it. An executor that finished without receiving one has done its work.
     fn stopped_by(&self, ending: &Ending) -> Option<Stop> {
         match ending.code {
-            CODE_KILLED => *self.stop.borrow(),
+            CODE_KILLED => self.signal.sent().or_else(|| self.signal.received()),
             _ => self.signal.received(),
         }
     }

@@ -53,12 +53,13 @@ where
             poll.lease_ms = lease.map(|lease| millis(lease.ends - lease.sent));
             self.send_poll(PollKind::LongPoll, poll, self.long_poll.pause);
         }
-        if !self.report.is_taken && (self.ledger.has_reports() || self.shutdown.has_news()) {
+        if !self.report.is_taken && self.has_news() {
             self.report.is_taken = true;
             let mut poll = self.poll();
             poll.wait_ms = Some(0);
             poll.started = self.ledger.confirm();
             poll.completed = self.ledger.completions();
+            poll.no_retry = self.declines_to_send();
             let reports = poll.completed.iter().filter(|it| has_report(it));
             self.sent_reports = reports
                 .map(|it| AttemptRef {
@@ -70,6 +71,10 @@ where
         }
     }
 
+    fn has_news(&self) -> bool {
+        self.ledger.has_reports() || !self.declines.is_empty() || self.shutdown.has_news()
+    }
+
     /// Builds the next poll with the attempts currently held.
     fn poll(&mut self) -> WorkerPoll {
         self.polls += 1;
@@ -77,10 +82,7 @@ where
         poll.number = Some(self.polls);
         poll.holds = self.ledger.holds();
         poll.draining = self.shutdown.is_draining();
-        if self.describes_drain() {
-            poll.requeue = self.recovery.requeues_interrupted;
-            poll.no_retry = self.shutdown.no_retry();
-        }
+        poll.requeue = self.recovery.requeues_interrupted;
         poll
     }
 
@@ -239,7 +241,7 @@ where
     fn is_recoverable(&self, code: ErrorCode) -> bool {
         match code {
             // Only this poll is affected, so running jobs continue.
-            ErrorCode::BodyTooLarge => true,
+            ErrorCode::BodyTooLarge | ErrorCode::RateLimited => true,
             // Running jobs may finish while the lease lasts.
             ErrorCode::WrongCluster => self.lease.is_some_and(|it| it.stage != Stage::Dropped),
             _ => false,
@@ -290,6 +292,9 @@ where
         self.answer_timeout = answer_timeout.min(self.wait.max(RESPONSE_TIMEOUT_MIN));
         for result in answer.completed {
             made_progress |= self.on_completion_result(&result);
+        }
+        for result in answer.no_retry {
+            made_progress |= self.on_decline_result(&result);
         }
         for result in answer.started {
             made_progress |= self.on_confirmation_result(&result, traces);
@@ -398,7 +403,7 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn attempt_of(result: &AttemptResult) -> AttemptRef {
+pub(super) fn attempt_of(result: &AttemptResult) -> AttemptRef {
     AttemptRef {
         job: result.job.clone(),
         attempt: result.attempt,

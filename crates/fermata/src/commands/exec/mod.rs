@@ -35,6 +35,7 @@ use crate::config::submit::{JobArgs, WORKFLOW_VARIABLE};
 use crate::config::trace::with_inherited_trace;
 use crate::error::CommandError;
 use crate::output::logging::LogArgs;
+use crate::process::channel::Channel;
 use crate::process::enclosing::{ENCLOSING_VARIABLE, Enclosing, rejects_lender};
 use crate::process::open_files::check_available;
 use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
@@ -336,16 +337,17 @@ impl ExecArgs {
         variables: &[(&str, Option<&str>)],
         signals: &mut ForwardedSignals,
     ) -> Result<Next, CommandError> {
-        let report_file = ReportFile::of_permit();
+        let channel = Channel::open();
+        let report_file = ReportFile::of_permit(&channel);
         let ended = self
             .run_command(permit.as_mut(), variables, &report_file, signals)
             .await;
         let Some(permit) = permit else {
             let code = ended?.code;
-            let is_throttled = report_file.into_report("-").throttled.is_some();
+            let is_throttled = report_file.report("-").await.throttled.is_some();
             return Ok(Next::Exit(exit_code(code, is_throttled)));
         };
-        let report = report_file.into_report(&permit.started_job().id);
+        let report = report_file.report(&permit.started_job().id).await;
         match ended {
             Ok(exit) if !exit.was_lost => Ok(complete(permit, exit, report, signals).await),
             Ok(exit) => {

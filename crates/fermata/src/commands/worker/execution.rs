@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use fermata_api::servers::JobOffer;
-use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, StopSignal, WorkerHandle};
+use fermata_client::worker::{Ending, LeaseEnd, Run, Stop, WorkerHandle};
 use fermata_supervisor::{
     CODE_NOT_RUN, ExecRequest, Process, ProcessTree, SPAWN_FAILED, Spawner, exit_code,
     is_resource_exhaustion,
@@ -18,13 +18,14 @@ use tracing::{error, info, warn};
 
 use super::echo::Echo;
 use super::journal::Journal;
-use super::steps_file;
+use super::steps_file::{self, StepsError};
 use super::stopping::Stopping;
 use super::tail::Tail;
 use crate::config::trace::TRACEPARENT;
 use crate::error::CommandError;
+use crate::process::channel::Channel;
 use crate::process::enclosing::{ENCLOSING_VARIABLE, Enclosing};
-use crate::process::private_file::PrivatePath;
+use crate::process::private_file::{PrivatePath, check_writable};
 use crate::process::progress_file::{self, PROGRESS_VARIABLE};
 use crate::process::report_file::{REPORT_VARIABLE, ReportFile};
 use crate::process::spawn_file::{self, SPAWN_VARIABLE};
@@ -47,6 +48,33 @@ pub(crate) struct Execution {
     pub(crate) fatal_error: watch::Sender<Option<CommandError>>,
 }
 
+/// What the attempts of a running worker share.
+#[derive(Debug)]
+pub(super) struct Context {
+    worker: WorkerHandle,
+    channel: Channel,
+    /// Whether the temporary directory was writable when the worker started.
+    has_files: bool,
+}
+
+impl Context {
+    pub(super) fn new(worker: WorkerHandle) -> Self {
+        let writable = check_writable().inspect_err(|error| {
+            warn!(
+                %error,
+                directory = %std::env::temp_dir().display(),
+                "cannot write reports, so jobs can neither report values or children nor read \
+                 FERMATA_STEPS; set TMPDIR to a writable directory"
+            );
+        });
+        Self {
+            worker,
+            channel: Channel::open(),
+            has_files: writable.is_ok(),
+        }
+    }
+}
+
 impl Execution {
     /// Extends the watchdog's deadline to match a lease.
     pub(crate) fn set_deadline(&self, LeaseEnd { kills, ends }: LeaseEnd) {
@@ -56,7 +84,7 @@ impl Execution {
     }
 
     /// Executes a confirmed attempt.
-    pub(crate) async fn execute(&self, mut run: Run, worker: &WorkerHandle) -> Ending {
+    pub(super) async fn execute(&self, mut run: Run, context: &Context) -> Ending {
         // The confirmation itself may have renewed an expired lease.
         self.set_deadline(run.lease());
         if let Some(journal) = &self.journal
@@ -69,13 +97,14 @@ impl Execution {
             attempt = run.assignment.attempt,
             "job started"
         );
-        let ending = match steps_file::write(&run).await {
-            Ok(steps) => self.run_command(&mut run, worker, steps).await,
-            Err(error) => not_started(&run, &format!("cannot read its earlier steps: {error}")),
+        let ending = match steps(&run, context).await {
+            Ok(steps) => self.run_command(&mut run, context, steps).await,
+            Err(why) => not_started(&run, &why),
         };
         if CODES_NOT_EXECUTED.contains(&ending.code)
             && let Err(error) = self.spawner.check_executable()
         {
+            run.mark_stopped(Stop::Shutdown);
             self.fatal_error.send_replace(Some(error.into()));
         }
         if let Some(journal) = &self.journal
@@ -97,13 +126,14 @@ impl Execution {
     async fn run_command(
         &self,
         run: &mut Run,
-        worker: &WorkerHandle,
+        context: &Context,
         steps: Option<PrivatePath>,
     ) -> Ending {
         let process = match self.process().await {
             // This process may have been suspended since the confirmation, so check the lease
             // immediately before starting.
             Ok(_) if self.spawner.watchdog().is_expired() => {
+                run.mark_stopped(Stop::LeaseExpired);
                 return not_started(run, "the worker's lease expired before the job started");
             }
             Ok(process) => process,
@@ -112,8 +142,8 @@ impl Execution {
                 return self.give_up(run, error);
             }
         };
-        let (report_file, children) = (ReportFile::of_job(), spawn_file::new_path());
-        run.decline_retry_if(report_file.retry_probe());
+        let report_file = ReportFile::of_job(&context.channel);
+        let children = spawn_file::new_path();
         let progress = PrivatePath::new("fermata-progress-");
         run.read_progress_with(progress_file::probe(&progress));
         let mut request = request(&self.worker, run, &report_file);
@@ -121,11 +151,11 @@ impl Execution {
         request.variable(SPAWN_VARIABLE, Some(children.as_str()));
         request.variable("FERMATA_STEPS", steps.as_ref().map(PrivatePath::as_str));
         let (mut ending, is_throttled) = self
-            .supervise(process, &request, report_file, run, worker)
+            .supervise(process, &request, &report_file, run, &context.worker)
             .await;
         if ending.code == 0
             && !is_throttled
-            && let Err(cause) = upload(run, &children).await
+            && let Err(cause) = upload(run, &children, &report_file).await
         {
             // The journal must have the code that the cluster gets.
             ending.fail_to_spawn(&cause);
@@ -147,8 +177,9 @@ impl Execution {
         }
     }
 
-    /// Fails the attempt and drains the worker, since later attempts would fail too.
+    /// Leaves the job to another worker and drains this one, since later attempts would fail too.
     fn give_up(&self, run: &Run, error: CommandError) -> Ending {
+        run.mark_stopped(Stop::Shutdown);
         let ending = not_started(run, &error_chain(&error));
         self.fatal_error.send_replace(Some(error));
         ending
@@ -159,8 +190,8 @@ impl Execution {
         &self,
         process: Process,
         request: &ExecRequest,
-        report_file: ReportFile,
-        run: &mut Run,
+        report_file: &ReportFile,
+        run: &Run,
         worker: &WorkerHandle,
     ) -> (Ending, bool) {
         let Process {
@@ -176,22 +207,38 @@ impl Execution {
         let mut stopping = Stopping::default();
         let waited = {
             let mut input = std::pin::pin!(input);
-            let mut is_fed = false;
+            let mut declining = std::pin::pin!(decline(run, report_file));
+            let (mut is_fed, mut has_declined) = (false, false);
+            let mut stop = run.stop.detached();
             loop {
+                let kill_at = stopping.kill_at;
                 tokio::select! {
+                    // Output comes last, because a flood of it would starve the rest.
+                    biased;
                     status = reaper.wait() => break status,
-                    () = tail.read(), if !tail.is_eof => {}
+                    request = stop.requested() => {
+                        // A command that has ended before our first signal has done its work.
+                        if stopping.requested.is_some() || !reaper.has_ended() {
+                            self.stop(request, &tree, &mut stopping);
+                        }
+                    }
+                    () = sleep_until(kill_at.unwrap_or_else(Instant::now)), if kill_at.is_some() => {
+                        tree.kill();
+                        stopping.kill_at = None;
+                        stopping.killed = stopping.requested;
+                    }
+                    () = &mut declining, if !has_declined => has_declined = true,
                     () = &mut input, if !is_fed => {
                         is_fed = true;
                         // This job is under way, so prepare a process for the next.
                         self.spawner.prepare();
                     }
-                    () = self.stopped(&mut run.stop, &tree, &mut stopping) => {}
+                    () = tail.read(), if !tail.is_eof => {}
                 }
             }
         };
         tree.finish(&waited).await;
-        let report = report_file.into_report(&run.assignment.job);
+        let report = report_file.report(&run.assignment.job).await;
         let is_throttled = report.throttled.is_some();
         run.report(report);
         let has_notice = tail.finish().await;
@@ -213,32 +260,59 @@ impl Execution {
         (ending, is_throttled)
     }
 
-    /// Handles a stop request or the end of the grace period. Cancel safe.
-    async fn stopped(&self, stop: &mut StopSignal, tree: &ProcessTree, stopping: &mut Stopping) {
-        let kill_at = stopping.kill_at;
-        tokio::select! {
-            request = stop.requested() => {
-                stopping.requested = Some(request);
-                if request.has_grace() && kill_at.is_none() {
-                    tree.terminate();
-                    stopping.kill_at = Some(Instant::now() + self.spawner.grace());
-                } else if !request.has_grace() {
-                    tree.kill();
-                    stopping.killed = Some(request);
-                }
-            }
-            () = sleep_until(kill_at.unwrap_or_else(Instant::now)), if kill_at.is_some() => {
-                tree.kill();
-                stopping.kill_at = None;
-                stopping.killed = stopping.requested;
-            }
+    fn stop(&self, request: Stop, tree: &ProcessTree, stopping: &mut Stopping) {
+        stopping.requested = Some(request);
+        if !request.has_grace() {
+            tree.kill();
+            stopping.killed = Some(request);
+        } else if stopping.kill_at.is_none() {
+            tree.terminate();
+            stopping.kill_at = Some(Instant::now() + self.spawner.grace());
         }
     }
 }
 
-async fn upload(run: &mut Run, children: &PrivatePath) -> Result<(), String> {
-    let children = spawn_file::children(children).await?;
-    run.spawn(children).await.map_err(|error| error.to_string())
+/// Writes the file of earlier steps, unless the job is no step. The error says why the command must not start.
+async fn steps(run: &Run, context: &Context) -> Result<Option<PrivatePath>, String> {
+    if run.assignment.first_run.is_none() {
+        return Ok(None);
+    }
+    let (path, mut stop) = (PrivatePath::new("fermata-steps-"), run.stop.clone());
+    let written = tokio::select! {
+        written = steps_file::write(run, &path) => written,
+        _ = stop.requested() => return Err("it was stopped while its earlier steps were read".to_owned()),
+    };
+    // A worker that never had files has said so, and its commands may need none.
+    let is_needed = run.assignment.has_earlier_steps && context.has_files;
+    match written {
+        Ok(()) => {}
+        Err(StepsError::Write(_)) if !is_needed => {
+            // A command that does read it must fail, and not see half of the steps.
+            let _ = std::fs::remove_file(path.as_str());
+        }
+        Err(error) => return Err(error.to_string()),
+    }
+    Ok(Some(path))
+}
+
+/// Has the cluster store the command's decline of a retry. If it cannot, the worker kills the command,
+/// whose `fermata report` is still waiting.
+async fn decline(run: &Run, report_file: &ReportFile) {
+    report_file.declined().await;
+    if run.decline_retry().await.is_ok() {
+        report_file.inbox.confirm_decline();
+    }
+}
+
+async fn upload(run: &mut Run, path: &PrivatePath, report_file: &ReportFile) -> Result<(), String> {
+    let mut reader = spawn_file::Reader::open(path, report_file.inbox.spawn_calls()?)?;
+    loop {
+        let children = reader.next_part()?;
+        if children.is_empty() {
+            return Ok(());
+        }
+        run.spawn(children).await.map_err(|it| it.to_string())?;
+    }
 }
 
 /// Builds the job's environment variables.

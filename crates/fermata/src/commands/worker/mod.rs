@@ -41,7 +41,7 @@ use crate::output::logging::LogArgs;
 use crate::process::runtime::block_on;
 use crate::process::{notify, open_files};
 use echo::Echo;
-use execution::Execution;
+use execution::{Context, Execution};
 use journal::Journal;
 use worker_id::default_id;
 
@@ -69,7 +69,8 @@ Result:
   it is not executable, or 125 if the worker failed. `fermata job logs -f` follows its stdout and
   stderr, and its description keeps their last 4 KiB, or 16 KiB after a failure. To report a value,
   an actual cost, a throttle or a final failure, the command runs `fermata report` or writes the
-  file named by FERMATA_REPORT. `fermata report` also shows progress and adds children.
+  file named by FERMATA_REPORT. `fermata report` also shows progress and adds children. These files
+  are in TMPDIR, and the worker warns at its start if it cannot write there.
 
   --echo prints all of the output. If nothing reads the worker's stdout, commands block when they
   write, but the worker keeps its lease and reports the jobs that finish.
@@ -84,9 +85,18 @@ Result:
 
 Stopping jobs:
   If a job is cancelled or exceeds its time limit, all its processes get SIGTERM, then SIGKILL after
-  --grace-s. If the worker cannot reach a quorum or is suspended (SIGSTOP), all jobs are killed just
-  before its lease expires, because their slots can then be reassigned. The reason is appended to
-  the job's description, unless the cluster has already aborted the job as server_lost.
+  --grace-s. A command that has exited with 0 before the signal has succeeded. If the worker cannot
+  reach a quorum or is suspended (SIGSTOP), all jobs are killed just before its lease expires,
+  because their slots can then be reassigned.
+
+Jobs that did not finish:
+  A job runs at least once. If its worker shuts down, loses its lease or is killed, the job is
+  requeued without using a retry: up to 10 times if the worker reports that, and twice if the worker
+  is lost. A kill of only the job's own process is a failure.
+
+  A job that must not run twice is never requeued. It says so with a retry limit of 0, by running
+  `fermata report --no-retry`, or through --requeue-interrupted=false. It then fails as server_lost,
+  or with its command's code, which is 75 in place of 0.
 
 Shutdown:
   SIGTERM, SIGINT and `fermata workers drain` drain the worker: it accepts no new jobs, finishes the
@@ -95,18 +105,15 @@ Shutdown:
   reports until the drain timeout. A second signal kills and reports running jobs, then exits. A
   third exits immediately.
 
-  A job that is stopped this way is requeued without using a retry, up to 10 times. So is a job
-  whose processes get the signal too, as on Heroku and with systemd's default KillMode. A job with a
-  retry limit of 0, or that ran `fermata report --no-retry`, fails instead, with code 75 if its
-  command exits with 0.
+  Jobs that are stopped this way are requeued. So is a job whose processes get the signal too, as on
+  Heroku and with systemd's default KillMode.
 
   The worker also drains if it cannot write its journal, spawn processes or find its command, since
-  every job would fail. It then exits with 1, 126 or 127.
+  every job would fail. It requeues the job that it could not start, and exits with 1, 126 or 127.
 
-  SIGKILL also kills the commands. When the lease expires or the worker restarts, their jobs are
-  requeued as above if it was draining, and otherwise aborted as server_lost. If the helper
-  processes are signalled too (`pkill -KILL -f fermata`, or -STOP), nothing is left to stop the
-  jobs' processes.
+  SIGKILL also kills the commands. Their jobs are requeued when the lease expires or the worker
+  restarts. If the helper processes are signalled too (`pkill -KILL -f fermata`, or -STOP), nothing
+  is left to stop the jobs' processes.
 
 Exit codes:
   0         drained: all jobs finished or were requeued
@@ -174,8 +181,8 @@ pub(crate) struct WorkerArgs {
         value_parser = seconds(0..=DURATION_S_MAX)
     )]
     drain_timeout_s: u64,
-    /// Requeue the jobs that a shutdown interrupts, without using their retries. With `false` they fail,
-    /// and are retried if they have a retry limit
+    /// Requeue the jobs that this worker's shutdown or loss interrupts, without using their retries. With
+    /// `false` they fail, and are retried if they have a retry limit
     #[arg(
         long,
         env = "FERMATA_REQUEUE_INTERRUPTED",
@@ -291,6 +298,7 @@ pub(crate) async fn work(
     execution: Execution,
 ) -> Result<(), CommandError> {
     let mut handle = worker.handle();
+    let context = Arc::new(Context::new(handle.clone()));
     let body = tokio::select! {
         registered = register(client, &execution.worker, body) => registered?,
         () = handle.told_to_end() => return Ok(()),
@@ -299,10 +307,10 @@ pub(crate) async fn work(
     notify::ready(&format!("registered as {}", execution.worker));
     let execution = Arc::new(execution);
     let (mut fatal_error, mut has_failed) = (execution.fatal_error.subscribe(), false);
-    let executing = (Arc::clone(&execution), handle.clone());
+    let executing = (Arc::clone(&execution), context);
     let execute = move |run| {
-        let (execution, handle) = executing.clone();
-        async move { execution.execute(run, &handle).await }
+        let (execution, context) = executing.clone();
+        async move { execution.execute(run, &context).await }
     };
     let mut working = std::pin::pin!(worker.reregister_as(body).run(execute));
     let departure = loop {

@@ -2,17 +2,24 @@
 //!
 //! Every field is present, if only as null, so that scripts need no checks for missing keys.
 
-use std::error::Error;
 use std::io::{self, BufWriter, Write};
 
 use fermata_api::children::ChildCounts;
 use fermata_api::jobs::{Job, JobResult};
 use fermata_api::params::Params;
 use fermata_api::workflows::StepState;
-use fermata_client::worker::Run;
+use fermata_client::worker::{Run, RunError};
 use serde::Serialize;
 
 use crate::process::private_file::{PrivatePath, open};
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StepsError {
+    #[error("cannot read its earlier steps: {0}")]
+    Read(#[from] RunError),
+    #[error("cannot write the file of its earlier steps: {0}")]
+    Write(#[from] io::Error),
+}
 
 /// A step without its children.
 #[derive(Serialize)]
@@ -38,13 +45,8 @@ struct Child {
     value_error: Option<String>,
 }
 
-/// Returns the file, unless the job is no step. It is written page by page, because the values of
-/// all children may not fit into memory.
-pub(super) async fn write(run: &Run) -> Result<Option<PrivatePath>, Box<dyn Error + Send + Sync>> {
-    if run.assignment.first_run.is_none() {
-        return Ok(None);
-    }
-    let path = PrivatePath::new("fermata-steps-");
+/// Writes page by page, because the values of all children may not fit into memory.
+pub(super) async fn write(run: &Run, path: &PrivatePath) -> Result<(), StepsError> {
     let mut file = BufWriter::new(open(path.as_str(), true)?);
     write!(file, "{{")?;
     for (index, (node, step)) in run.steps().await?.steps.into_iter().enumerate() {
@@ -56,8 +58,10 @@ pub(super) async fn write(run: &Run) -> Result<Option<PrivatePath>, Box<dyn Erro
             value: step.value,
             value_error: step.value_error,
             child_counts: step.child_counts,
-        })?;
-        let (name, unclosed) = (serde_json::to_string(&node)?, &fields[..fields.len() - 1]);
+        })
+        .map_err(io::Error::from)?;
+        let name = serde_json::to_string(&node).map_err(io::Error::from)?;
+        let unclosed = &fields[..fields.len() - 1];
         write!(file, "{}{name}:{unclosed},\"children\":[", comma(index))?;
         let (mut after, mut written) = (None, 0);
         while has_more {
@@ -73,8 +77,7 @@ pub(super) async fn write(run: &Run) -> Result<Option<PrivatePath>, Box<dyn Erro
         write!(file, "]}}")?;
     }
     writeln!(file, "}}")?;
-    file.flush()?;
-    Ok(Some(path))
+    Ok(file.flush()?)
 }
 
 fn comma(index: usize) -> &'static str {

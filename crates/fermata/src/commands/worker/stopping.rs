@@ -22,7 +22,7 @@ const OWN_SIGNAL_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Stopping {
-    /// The latest stop request.
+    /// The latest stop request that came before the command had ended.
     pub(super) requested: Option<Stop>,
     /// The end of the grace period.
     pub(super) kill_at: Option<Instant>,
@@ -78,12 +78,12 @@ impl Stopping {
             }
             _ => own_signal.map(killed_notice),
         };
-        if is_interrupted {
-            run.mark_interrupted();
+        // The watchdog kills without a request.
+        let stop = self.requested.or(self.killed);
+        let stop = stop.or(is_interrupted.then_some(Stop::DrainEnded));
+        if let Some(stop) = stop {
+            run.mark_stopped(stop);
         }
-        let stop = self
-            .requested
-            .or(is_interrupted.then_some(Stop::DrainEnded));
         Ending {
             // The journal must have the code that the cluster gets.
             code: stop.map_or(code.into(), |stop| stop.exit_code(code.into())),
