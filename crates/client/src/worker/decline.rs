@@ -8,6 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use super::children::RunError;
 use super::run::Run;
+use crate::endpoints::report::Report;
 use crate::notify;
 
 /// An attempt's decline, which cannot be taken back. Clones share it.
@@ -80,7 +81,7 @@ impl Run {
     /// [`RunError::Stopped`] if the attempt must stop at once, as when it is no longer current or the
     /// lease is ending. The job may then run again, so do not begin the work.
     pub async fn decline_retry(&self) -> Result<(), RunError> {
-        self.report(crate::Report::default().without_retry());
+        self.report(Report::default().without_retry());
         if self.client.is_none() {
             return Ok(());
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use fermata_pool::access::{ApiKey, Restrictions, Role};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::{Command, Settings};
+use fermata_pool::format::TENANT_READS;
 use fermata_pool::named_quota::{Quota, QuotaUse};
 use fermata_pool::time::Instant;
 use sha2::{Digest, Sha256};
@@ -96,10 +97,15 @@ async fn lend_quota(client: &Client) {
     let mut take = Box::new(QuotaUse::new(&name));
     take.tenant = Some("guest".into());
     let now = Instant::EPOCH.plus_us(client.user.observer.committed_us());
-    let attributes = vec![
+    let mut attributes = vec![
         Attribute::Restrictions(Arc::new(restrictions)),
         Attribute::ReadsBound,
     ];
+    attributes.extend(
+        client
+            .has_format(TENANT_READS)
+            .then_some(Attribute::ReadsTenants),
+    );
     for command in [
         create_key.with(attributes),
         Command::put_quota(Quota::new(&name), None, Vec::new(), Vec::new()),

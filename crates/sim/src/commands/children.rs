@@ -32,6 +32,7 @@ const CHILDREN: u32 = 4;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Plan {
     Succeed,
+    /// It fails, and the last child is cancelled.
     Fail,
     Cancel,
 }
@@ -154,15 +155,17 @@ async fn execute_next(client: &Client, root: &str, plan: Plan) -> Option<()> {
 
     let value = JobValue::Json(number.0.to_string().into());
     let (mut code, mut attributes) = (0, vec![Attribute::Value(value)]);
-    let is_second_child = child.is_some_and(|child| child.position == 1);
+    let second_child = child.filter(|child| child.position == 1);
     if *event == *PARENT {
         spawn(client, (number, id), attempt).await?;
         // The first attempt fails after it has spawned.
         code = i32::from(job.retries == 0);
         attributes.push(Attribute::Children(CHILDREN));
-    } else if is_second_child && plan == Plan::Fail {
+    } else if let (Some(mut child), Plan::Fail) = (second_child, plan) {
+        child.position = CHILDREN - 1;
+        client.commit(Command::CancelChild(child)).await;
         (code, attributes) = (1, vec![Attribute::NoRetry]);
-    } else if is_second_child && plan == Plan::Cancel {
+    } else if second_child.is_some() && plan == Plan::Cancel {
         client.commit(Command::Cancel { job: root.into() }).await;
     }
     let completion = completed(id, attempt, code, from).with(attributes);

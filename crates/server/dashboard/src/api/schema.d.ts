@@ -1890,7 +1890,7 @@ export interface components {
             /** @description The job. */
             job: string;
         };
-        /** @description The result of one confirmation or completion. */
+        /** @description The result of one confirmation, completion or declined retry. */
         AttemptResult: {
             /**
              * Format: int32
@@ -2042,13 +2042,13 @@ export interface components {
             before?: number | null;
             /**
              * Format: int64
-             * @description The jobs that this step aborted or asked to stop.
+             * @description The jobs that this step aborted or asked to stop, including children that had not been submitted.
              */
             cancelled: number;
             /**
              * Format: int64
-             * @description The `launch_number` of the newest job that this step selected, or 0. After a dry run, begin with the
-             *     highest of these plus 1 as `before`, to leave later jobs alone.
+             * @description The `launch_number` of the newest job that this step selected, or 0. A child without a job has its parent's.
+             *     After a dry run, begin with the highest of these plus 1 as `before`, to leave later jobs alone.
              */
             newest?: number;
         };
@@ -2141,7 +2141,7 @@ export interface components {
             event: string;
             params?: components["schemas"]["Params"] | null;
             priority?: components["schemas"]["Priority"] | null;
-            /** @description The tenant. Defaults to the parent's, or else the event's. */
+            /** @description The tenant. Defaults to the event's, or else the parent's. */
             tenant?: string | null;
         };
         /** @description How many children a job has, and how many of them have ended. */
@@ -2313,6 +2313,11 @@ export interface components {
             };
             /** @description A description of the result, at most 4096 bytes, or 16 KiB if `code` is not 0. */
             description?: string | null;
+            /**
+             * @description The handler returned normally without having noticed a stop. With code 0, the job then succeeds even if it
+             *     was told to stop (S249). Ignored until the cluster's upgrade is complete.
+             */
+            finished?: boolean;
             /** @description The job. */
             job: string;
             /**
@@ -2325,7 +2330,7 @@ export interface components {
             retry?: boolean | null;
             /**
              * @description The worker can begin another job at once. If this completion lets one start there, it is confirmed in the
-             *     same commit and offered with `confirmed` (S238). Ignored until the cluster's upgrade is complete, in a poll
+             *     same commit and offered with `confirmed` (S238). Ignored in a poll
              *     without `number`, and with `draining` or `busy`.
              */
             take_next?: boolean;
@@ -2450,7 +2455,7 @@ export interface components {
             /**
              * @description `below_usage`, `tiny_amount`, `similar_unit`, `not_applied`, `unprotected_budget`, `overridden`,
              *     `override_ends`, `leaves_parent`, `parent_queue`, `oversized_job`, `calendar`, `still_held`, `targets`,
-             *     `unknown_name`, `replaces_override`, `too_many_units` or `misses_steps`. More may follow.
+             *     `unknown_name`, `replaces_override`, `too_many_units`, `misses_steps` or `other_tenants`. More may follow.
              */
             code: string;
             /** @description For humans. The wording may change. */
@@ -3113,6 +3118,8 @@ export interface components {
             /** @description The job that spawned it (S240). */
             parent?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
+            /** @description Whether the submission's id or idempotency key was already known, so that it created nothing; absent if not (S40). */
+            repeated?: boolean;
             /** @description The job that replaced it (S186). */
             replaced_by?: string | null;
             result?: components["schemas"]["JobResult"] | null;
@@ -3232,6 +3239,8 @@ export interface components {
             /** @description The quota that it names, or that governs its pool (S79, S80). */
             quota?: string | null;
             reason?: components["schemas"]["AbortReason"] | null;
+            /** @description Whether the submission's id or idempotency key was already known, so that it created nothing; absent if not (S40). */
+            repeated?: boolean;
             /** @description The job whose submission replaced it (S186). */
             replaced_by?: string | null;
             /** @description Why a workflow's job or step that did not succeed cannot be rerun, if so. */
@@ -3301,7 +3310,10 @@ export interface components {
             server?: string | null;
             /** @description The workers and groups on which a submitter's jobs may run. Empty allows only permits. */
             targets?: string[] | null;
-            /** @description The tenants that a submitter may use. The first is its default. */
+            /**
+             * @description The tenants that a submitter may use. The first is its default. Unless `read` is `all`, the key sees no job
+             *     of another tenant.
+             */
             tenants?: string[] | null;
             /**
              * Format: int64
@@ -3526,7 +3538,7 @@ export interface components {
         };
         /**
          * @description The body of `POST /v1/servers/{id}/leave`. The worker goes offline immediately. Its `starting`
-         *     attempts are requeued, and its `active` ones end as `server_lost`.
+         *     attempts are requeued, and its `active` ones count as lost (S248).
          */
         LeaveRequest: {
             /**
@@ -3702,6 +3714,8 @@ export interface components {
             deduplicated?: boolean;
             /** @description The id. */
             id: string;
+            /** @description Whether the submission's id or idempotency key was already known, so that it created nothing; absent if not (S40). */
+            repeated?: boolean;
             /** @description The state when the request was applied. */
             state: components["schemas"]["JobState"];
             /** @description In the response to a submission: what had no effect, such as the params of one that joined this job. */
@@ -4063,6 +4077,8 @@ export interface components {
              *     must have stopped all jobs by then (S42).
              */
             lease_ms: number;
+            /** @description A result for each entry of `no_retry`, in the order of the request. Without an error, the cluster has stored it. */
+            no_retry?: components["schemas"]["AttemptResult"][];
             /**
              * Format: int64
              * @description Milliseconds without a poll after which the worker is offline.
@@ -4079,8 +4095,8 @@ export interface components {
         PollRequest: {
             /**
              * @description Whether the worker cannot begin jobs for now, as while its event loop is blocked. Its unconfirmed
-             *     attempts are requeued, and it counts as full until a poll omits this (S232). Ignored until the
-             *     cluster's upgrade is complete, and in a poll without `number`.
+             *     attempts are requeued, and it counts as full until a poll omits this (S232). Ignored in a poll
+             *     without `number`.
              */
             busy?: boolean;
             /** @description Attempts that have ended. */
@@ -4105,8 +4121,8 @@ export interface components {
              */
             lease_ms?: number | null;
             /**
-             * @description Running attempts that have declined a retry. A draining worker lists them, since it may be killed
-             *     before it can report them (S217). Ignored until the cluster's upgrade is complete.
+             * @description Running attempts that decline a retry, so that they do not run again if the worker is lost. Each gets a
+             *     result in the response's `no_retry` (S188).
              */
             no_retry?: components["schemas"]["AttemptRef"][];
             /**
@@ -4120,11 +4136,12 @@ export interface components {
             number?: number | null;
             /** @description The answers to `follow`, and the last output of each completed attempt that was ever followed. */
             output?: components["schemas"]["OutputChunk"][];
-            /** @description The progress of running attempts. Send it at most once a second, and only once the cluster's upgrade is complete. */
+            /** @description The progress of running attempts. Send it at most once a second. */
             progress?: components["schemas"]["ProgressReport"][];
             /**
-             * @description With `draining`: if the worker is lost or restarts before it has reported its attempts, they are
-             *     requeued as interrupted (S217). Ignored until the cluster's upgrade is complete.
+             * @description If the worker is lost or restarts before it has reported its attempts, they are requeued without using a
+             *     retry (S248). Send it in every poll, and only if the worker reports each declined retry in `no_retry` at once.
+             *     Until the cluster's upgrade is complete, it needs `draining`.
              */
             requeue?: boolean;
             /** @description Attempts that it confirms. */
@@ -4809,6 +4826,7 @@ export interface components {
             /**
              * Format: int64
              * @description How long failed jobs, and the jobs among each event's last results, are kept, in seconds, if that exceeds `retention_s`.
+             *     Less than a day also shortens the stay of the newest successes (S47).
              */
             failed_retention_s: number;
         };
@@ -5187,6 +5205,7 @@ export interface components {
             /**
              * Format: int64
              * @description Seconds for which finished jobs and receipts are kept and their IDs stay reserved (S47). A chosen ID holds for at least 20 hours (S220).
+             *     At 3600 or more, the newest jobs of workers stay for at least a day.
              * @default 3600
              */
             retention_s?: number;

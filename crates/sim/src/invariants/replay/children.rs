@@ -32,6 +32,8 @@ struct Tally {
     has_attempt_succeeded: bool,
     /// The jobs of the current round, by position.
     jobs: BTreeMap<u32, JobNumber>,
+    /// The positions that were cancelled singly in the current round.
+    cancelled: BTreeSet<u32>,
     /// The positions that have succeeded in any round.
     succeeded: BTreeSet<u32>,
 }
@@ -72,6 +74,10 @@ impl Children {
                     .get_mut(&id(job, *attempt)?)?
                     .has_attempt_succeeded |= *code == 0;
             }
+            Command::CancelChild(child) => {
+                let tally = self.tallies.get_mut(&child.fan_out)?;
+                tally.cancelled.insert(child.position);
+            }
             _ => {}
         }
         Some(())
@@ -94,6 +100,9 @@ impl Children {
                 return Err("repeats a child that has a job or has succeeded");
             }
             if moved.status == SUCCESS {
+                if tally.cancelled.contains(&child.position) {
+                    return Err("runs after it was cancelled");
+                }
                 tally.succeeded.insert(child.position);
             }
             self.ended.extend(moved.status.is_final().then_some(job));
@@ -129,6 +138,7 @@ impl Children {
         // A cancellation reports the same status again.
         if self.waiting.insert(job, id).is_none() {
             tally.jobs.clear();
+            tally.cancelled.clear();
         }
         Ok(())
     }
@@ -150,7 +160,11 @@ impl Children {
         let is_cancelled = matches!(status, JobStatus::Aborted { .. });
         let has_ended = |position| match tally.jobs.get(&position) {
             Some(child) => self.ended.contains(child),
-            None => is_cancelled || tally.succeeded.contains(&position),
+            None => {
+                is_cancelled
+                    || tally.cancelled.contains(&position)
+                    || tally.succeeded.contains(&position)
+            }
         };
         if !(0..tally.total).all(has_ended) {
             return Err("ends before its children");
