@@ -55,10 +55,10 @@ class App:
         self.cleanup, self.prefix = cleanup, secrets.token_hex(4)
         self.event = f"{self.prefix}.query"
 
-    def start(self, *arguments, role="admin", **options):
+    def start(self, *arguments, role="admin", program="deployed.py", **options):
         variables = {"PREFIX": self.prefix, "OPTIONS": json.dumps(options)}
         process = subprocess.Popen(
-            [self.installed.python, self.installed.directory / "tasks/deployed.py", *arguments],
+            [self.installed.python, self.installed.directory / "tasks" / program, *arguments],
             cwd=self.directory,
             env=client_environment(self.cluster.env(role) | variables),
             stdout=subprocess.PIPE,
@@ -102,6 +102,15 @@ def app(installed, cluster, tmp_path):
 @pytest.mark.parametrize("kind", [[], ["asyncio"], ["processes"]], ids=str)
 def test_django_connections_end_with_each_job(app, kind):
     app.work(*kind)
+
+
+@pytest.mark.parametrize("kind", ["threads", "asyncio", "processes"])
+def test_with_sentry_threads_run_and_jobs_keep_their_users_apart(app, kind):
+    app.cluster.api("PUT", f"/v1/events/{app.event}", {})
+    worker = app.start(kind, program="with_sentry.py")
+    assert app.run("submit", program="with_sentry.py") == "[true, true]"
+    worker.terminate()
+    assert worker.wait(TIMEOUT_S) == 0
 
 
 def test_worker_only_lowers_and_a_definition_also_loosens(app):

@@ -472,6 +472,8 @@ pub enum Note {
     },
     /// The job was told to stop, but its work has finished (S249). Since format 9.
     FinishedDespiteStop,
+    /// A retry of the run would repeat a job that must not run twice (S248). Since format 9.
+    StepRunsOnce,
 }
 
 impl Note {

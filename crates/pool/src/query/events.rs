@@ -3,7 +3,6 @@
 use alloc::boxed::Box;
 
 use crate::engine::ClusterState;
-use crate::model::attribute::Attribute;
 use crate::model::definitions::Event;
 use crate::model::event_results::{EventResults, ResultJobs};
 use crate::model::job::{JobNumber, State};
@@ -101,8 +100,7 @@ impl ClusterState {
             matches!(view.job.state, State::Active(_))
                 && (view.worker, view.job.attempt) == (Some(worker), attempt)
         })?;
-        let attributes = self.jobs.attributes(view.number);
-        Some(attributes.contains(&Attribute::NoRetry))
+        Some(self.jobs.has_declined_retry(view.number))
     }
 
     /// An enabled worker without an event filter that could get the event's jobs.

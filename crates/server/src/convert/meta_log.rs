@@ -114,6 +114,10 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
         Note::AwaitsChildren { children: 1 } => "waits for 1 child".to_owned(),
         Note::AwaitsChildren { children } => format!("waits for {children} children"),
         Note::FinishedDespiteStop => "finished its work before it could be stopped".to_owned(),
+        Note::StepRunsOnce => {
+            "a retry would repeat a job that must not run twice, so this attempt is the last"
+                .to_owned()
+        }
         Note::AvoidsSuspects => AVOIDS_SUSPECTS.to_owned(),
         Note::AwaitsOtherWorker => AWAITS_OTHER_WORKER.to_owned(),
         Note::WorkflowPaused => "waits until its workflow is resumed".to_owned(),

@@ -13,7 +13,7 @@ from .. import _origin
 from .._attempt import SHUTDOWN, Attempt
 from .._running_job import RunningJob
 from .._runtime import log
-from . import descendants, django
+from . import descendants, django, sentry
 from .handlers import Execution, Executor, Handlers, Threads, exit_child, is_awaitable
 
 
@@ -52,7 +52,7 @@ class AsyncioTasks(Executor):
 
     async def _call(self, execution: Execution) -> None:
         attempt = execution.attempt
-        with execution:
+        with sentry.isolation(), execution:
             try:
                 execution.note_return(await _run(self._handlers[execution.job.event], execution.job))
             finally:

@@ -24,7 +24,7 @@ from .._lending import JobLender, Lender
 from .._running_job import RunningJob
 from .._runtime import log
 from .._steps import Steps
-from . import django
+from . import django, sentry
 from .children import is_child_error
 from .errors import describe, or_empty
 from .values import value_fields
@@ -234,6 +234,7 @@ class Threads(Executor):
             self._context.copy().run(self._call, execution)
 
     def _call(self, execution: Execution) -> None:
-        with execution, django.connections(db) if (db := django.database()) else contextlib.nullcontext():
+        db = django.database()
+        with sentry.isolation(), execution, django.connections(db) if db else contextlib.nullcontext():
             execution.job.check()
             execution.note_return(self._handlers[execution.job.event](execution.job))

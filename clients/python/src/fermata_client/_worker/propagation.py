@@ -7,6 +7,7 @@ more. Only fermata's own state is passed on, so the application's context variab
 import contextvars
 import functools
 import threading
+import types
 from collections.abc import Callable
 from typing import Any
 
@@ -77,12 +78,13 @@ class _Task:
 def _start(start: Method, thread: threading.Thread, /) -> Any:
     task = _Task(_thread_origin(), thread.run)
 
-    def run() -> None:
+    def run(self: threading.Thread) -> None:
         # The attribute is a reference cycle.
-        vars(thread).pop("run", None)
+        vars(self).pop("run", None)
         task()
 
-    vars(thread)["run"] = run
+    # Another wrapper of `start`, such as Sentry's, may call the method's function with the thread.
+    vars(thread)["run"] = types.MethodType(run, thread)
     return start(thread)
 
 

@@ -123,7 +123,8 @@ impl Converter {
             event.extend(self.workflow(&id, graph, &params.unwrap_or_default(), input)?);
             if event.contains_key("run") && levels.has_retries() {
                 let warning = "a retry now repeats only the steps that did not succeed, whereas xyOps \
-                               repeats them all";
+                               repeats them all. It is skipped if such a step ran with a retry limit \
+                               of 0, which the import gives to the steps that have none";
                 self.warnings.push(warning.to_owned());
             }
         }

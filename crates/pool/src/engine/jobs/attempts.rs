@@ -207,7 +207,8 @@ impl ClusterState {
         from: &Holder,
     ) -> Result<PendingOutcome, Refusal> {
         let number = self.attempt_of(job, attempt, Some(from))?;
-        self.jobs.decline_retry(number, self.now());
+        self.jobs
+            .forbid_retry(number, Note::RetryDeclined, self.now());
         Ok(PendingOutcome::first(number))
     }
 
@@ -266,12 +267,14 @@ impl ClusterState {
             report.check().map_err(Refusal::Invalid)?;
             let number = self.attempt_of(job, attempt, from)?;
             if declines_retry {
-                self.jobs.decline_retry(number, self.now());
+                self.jobs
+                    .forbid_retry(number, Note::RetryDeclined, self.now());
             }
             if self.apply_report(number, &report, attributes, &mut code, context) {
                 return Ok(PendingOutcome::first(number));
             }
-            if is_interrupted && self.jobs.count_interruption(number, self.features()) {
+            if is_interrupted && self.may_run_again(number) && self.jobs.count_interruption(number)
+            {
                 self.requeue(number, RequeueCause::Interrupted, context);
                 return Ok(PendingOutcome::first(number));
             }

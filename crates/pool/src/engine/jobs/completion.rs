@@ -64,6 +64,9 @@ impl ClusterState {
             self.jobs.delay_retry(number, retry, failure, &self.header);
             self.notify_with_worker(number, worker, context);
         } else {
+            if (attempt.as_ref()).is_some_and(|it| it.worker.is_some() && it.is_confirmed()) {
+                self.forbid_retries_above(number, result == Ok(0));
+            }
             self.finish(number, &interned, result, description, attempt, context);
         }
     }

@@ -39,15 +39,16 @@ impl ClusterState {
             // A lease can outlast a time limit, which then passes for a job that no longer runs.
             self.jobs.forget_time_limit(number);
         }
-        let requeues = self.fleet.requeues_if_lost(worker);
+        let requeues = self.fleet.requeues_if_lost(worker) && self.may_run_again(number);
         // A kill during a drain is the deploy's doing, so it makes no job a suspect. Before format 9,
         // only a draining worker could ask.
         let is_deploy =
             !features.requeues_lost_jobs() || self.fleet.get(worker).is_some_and(|it| it.draining);
-        if requeues && is_deploy && self.jobs.count_interruption(number, features) {
+        if requeues && is_deploy && self.jobs.count_interruption(number) {
             self.settle_unreported(number);
             self.requeue(number, RequeueCause::Interrupted, context);
-        } else if requeues && self.jobs.count_requeued_loss(number, features) {
+        } else if requeues && features.requeues_lost_jobs() && self.jobs.count_requeued_loss(number)
+        {
             self.settle_unreported(number);
             self.requeue(number, RequeueCause::WorkerLost, context);
             self.jobs.count_loss(number);

@@ -1,6 +1,7 @@
 //! The commands of a job's life, from its submission to its end.
 
 mod admission;
+mod at_most_once;
 mod attempts;
 mod completion;
 mod creation;

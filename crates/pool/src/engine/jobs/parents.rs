@@ -82,6 +82,7 @@ impl ClusterState {
         let Some((id, _)) = fan_out else {
             return self.end(number, Ok(0), description, context);
         };
+        self.forbid_retries_above(number, true);
         self.jobs.open_fan_out(id, self.now());
         let attempt = self
             .release(number, RefundCause::Ended)

@@ -417,7 +417,7 @@ impl Features {
         self.format >= KILLED_DRAINS
     }
 
-    /// Any lost attempt can be requeued, and counts as lost even if its time limit has passed (S248).
+    /// Any lost attempt can be requeued, and a job that must not run twice is also safe from its run's retry (S248).
     pub(crate) fn requeues_lost_jobs(self) -> bool {
         self.format >= LOST_JOBS
     }

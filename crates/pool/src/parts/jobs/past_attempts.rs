@@ -4,7 +4,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::format::Features;
 use crate::model::job::{
     FAILED_WORKERS_MAX, INTERRUPTIONS_MAX, JobNumber, LOSSES_MAX, Note, PastAttempts, State,
 };
@@ -18,19 +17,22 @@ impl Jobs {
         self.tables.throttles.get(&job).copied().unwrap_or(0)
     }
 
-    /// Makes the attempt of an active job its last.
-    pub(crate) fn decline_retry(&mut self, number: JobNumber, now: Instant) {
+    /// Makes the attempt of an active job its last, and logs why.
+    pub(crate) fn forbid_retry(&mut self, number: JobNumber, note: Note, now: Instant) {
         let state = self.get(number).map(|job| &job.state);
-        let has_declined = self.attributes(number).contains(&Attribute::NoRetry);
-        if matches!(state, Some(State::Active(_))) && !has_declined {
+        if matches!(state, Some(State::Active(_))) && !self.has_declined_retry(number) {
             self.add_attribute(number, Attribute::NoRetry);
-            self.log(number, Note::RetryDeclined, now);
+            self.log(number, note, now);
         }
+    }
+
+    pub(crate) fn has_declined_retry(&self, number: JobNumber) -> bool {
+        self.attributes(number).contains(&Attribute::NoRetry)
     }
 
     /// Whether the job was replaced, or its executor has declined a retry (S186, S188).
     pub(crate) fn is_last_attempt(&self, number: JobNumber) -> bool {
-        self.is_replaced(number) || self.attributes(number).contains(&Attribute::NoRetry)
+        self.is_replaced(number) || self.has_declined_retry(number)
     }
 
     pub(crate) fn has_retries_left(&self, number: JobNumber) -> bool {
@@ -49,24 +51,10 @@ impl Jobs {
         throttles < THROTTLES_MAX
     }
 
-    /// Whether an active job may run again without a retry. One that was told to stop must not, nor one
-    /// that has said so (S248).
-    fn may_run_again(&self, number: JobNumber, features: Features) -> bool {
-        self.get(number).is_some_and(|job| {
-            let retry = self.interned(job).rules.retry;
-            let runs_once =
-                features.requeues_after_killed_drain() && retry.is_some_and(|it| it.amount == 0);
-            matches!(&job.state, State::Active(it) if it.stop.is_none())
-                && !runs_once
-                && !self.is_last_attempt(number)
-        })
-    }
-
-    /// Counts an interruption of an active job. Returns whether it may be requeued.
-    pub(crate) fn count_interruption(&mut self, number: JobNumber, features: Features) -> bool {
+    /// Counts a requeue after an interruption. Returns false if the job has had its last.
+    pub(crate) fn count_interruption(&mut self, number: JobNumber) -> bool {
         let mut past = self.past_attempts_of(number).cloned().unwrap_or_default();
-        let may_requeue =
-            self.may_run_again(number, features) && past.interruptions < INTERRUPTIONS_MAX;
+        let may_requeue = past.interruptions < INTERRUPTIONS_MAX;
         if may_requeue {
             past.interruptions += 1;
             self.tables.past_attempts.insert(number, past);
@@ -74,13 +62,9 @@ impl Jobs {
         may_requeue
     }
 
-    /// Counts the loss of an active job's worker, if the job may be requeued for it. Returns whether it may.
-    pub(crate) fn count_requeued_loss(&mut self, number: JobNumber, features: Features) -> bool {
-        let losses = find_attribute!(self.attributes(number), Losses).copied();
-        if !features.requeues_lost_jobs() || !self.may_run_again(number, features) {
-            return false;
-        }
-        match losses {
+    /// Counts a requeue after the loss of a worker. Returns false if the job has had its last.
+    pub(crate) fn count_requeued_loss(&mut self, number: JobNumber) -> bool {
+        match find_attribute!(self.attributes(number), Losses).copied() {
             None => self.add_attribute(number, Attribute::Losses(1)),
             Some(LOSSES_MAX..) => return false,
             Some(losses) => self.replace_attribute(number, &Attribute::Losses(losses + 1)),

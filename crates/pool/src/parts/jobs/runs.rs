@@ -275,14 +275,22 @@ impl Jobs {
         self.reset_outdated_steps(number);
     }
 
-    /// Lets a run repeat the steps that ran after a failure, and those after them, from their beginning (S244).
-    fn reset_outdated_steps(&mut self, number: JobNumber) {
+    /// The steps that ran after a failure, and those after them (S244).
+    fn outdated_steps(&self, number: JobNumber) -> Vec<usize> {
         let always = self.always_steps(number);
-        let found = self
-            .run(number)
-            .zip(self.graph(number))
-            .filter(|_| !always.nodes.is_empty());
-        for node in found.map_or_default(|(run, graph)| run.outdated_steps(graph, always)) {
+        let found = self.run(number).zip(self.graph(number));
+        let found = found.filter(|_| !always.nodes.is_empty());
+        found.map_or_default(|(run, graph)| run.outdated_steps(graph, always))
+    }
+
+    /// Whether a repeat of its run would run this step again even after its success.
+    pub(crate) fn is_outdated_step(&self, id: StepId) -> bool {
+        self.outdated_steps(id.run).contains(&id.position())
+    }
+
+    /// Lets a run repeat its outdated steps from their beginning.
+    fn reset_outdated_steps(&mut self, number: JobNumber) {
+        for node in self.outdated_steps(number) {
             let id = StepId::new(number, node);
             if let Some(job) = self
                 .step(id)

@@ -2,8 +2,9 @@
 
 use fermata_pool::limits::TimeLimit;
 
+use super::children::child;
 use super::killed_drains::{LOST, confirm, drain, holder};
-use super::workflows::{cancel, limit};
+use super::workflows::{cancel, limit, put_workflow};
 use super::*;
 
 fn retries(amount: u64) -> Limit {
@@ -146,5 +147,61 @@ fn only_the_job_that_kills_its_worker_fails() {
             assert_eq!(cluster.status(job), expected, "{job} beside {culprit}");
         }
         assert_eq!(cluster.state.check_invariants(), Ok(()));
+    }
+}
+
+#[test]
+fn retry_limit_of_zero_also_protects_the_jobs_that_were_submitted_before_it() {
+    for request in [Command::RequeueIfLost(holder(1)), drain(1)] {
+        let mut cluster = running(Vec::new(), &["a1"]);
+        cluster.apply(put_event("a", vec![retries(0)], None));
+        cluster.apply_all(vec![request, Command::WorkerLost(holder(1))]);
+        assert_eq!(cluster.status("a1"), LOST);
+    }
+}
+
+/// The run `w1` has a retry, and has submitted its step `a`. The step `b` follows, and runs `always`.
+fn run_with_retry(once: &str) -> Cluster {
+    let mut cluster = cluster(10);
+    cluster.apply(put_event(once, vec![retries(0)], None));
+    let (nodes, always) = ([("a", &[][..]), ("b", &[0])], Attribute::Always([1].into()));
+    cluster.apply(put_workflow("w", &nodes, vec![retries(1)], vec![always]));
+    cluster.apply(submit("w1"));
+    cluster.submit_steps();
+    cluster
+}
+
+const FAILED: JobStatus = JobStatus::Complete { code: 1 };
+
+#[test]
+fn run_is_not_retried_if_that_would_repeat_a_step_that_must_not_run_twice() {
+    for (once, attributes, expected) in [
+        ("c", vec![], JobStatus::Delayed),
+        ("c", vec![Attribute::NoRetry], FAILED),
+        ("a", vec![], FAILED),
+        ("b", vec![], FAILED),
+    ] {
+        let mut cluster = run_with_retry(once);
+        cluster.exit_with("w1.0", 1, attributes);
+        cluster.submit_steps();
+        cluster.finish_ok("w1.1");
+        assert_eq!(cluster.status("w1"), expected, "{once}");
+    }
+}
+
+#[test]
+fn run_is_retried_unless_the_job_that_must_not_run_twice_is_the_child_that_failed() {
+    for (once, expected) in [("a", JobStatus::Delayed), ("c", FAILED)] {
+        let mut cluster = run_with_retry(once);
+        if once != "c" {
+            cluster.apply(put_event("c", Vec::new(), None));
+        }
+        cluster.spawn_at("w1.0", 0, &[child("c")]);
+        cluster.exit_with("w1.0", 0, vec![Attribute::Children(1)]);
+        cluster.submit_children();
+        cluster.exit_with(&cluster.child_ids("w1.0")[0], 1, Vec::new());
+        cluster.submit_steps();
+        cluster.finish_ok("w1.1");
+        assert_eq!(cluster.status("w1"), expected, "{once}");
     }
 }

@@ -29,10 +29,19 @@ impl Model {
 
     fn may_run_again(&self, number: Number) -> bool {
         let job = self.job(number);
-        let retry = job.limits.and_then(job_spec::retry);
+        let of_event = || {
+            let (event, _) = self.event(job.plan.event.as_ref()?)?;
+            let enabled = event.limits.iter().filter(|it| it.enabled);
+            let mut retries = enabled.filter_map(|it| match &it.kind {
+                LimitKind::Retry(retry) => Some(retry.amount),
+                _ => None,
+            });
+            retries.next().filter(|_| self.has_format(9))
+        };
+        let retry = job.limits.and_then(job_spec::retry).map(|it| it.amount);
         job.stop.is_none()
             && !job.is_last_attempt
-            && !(self.has_format(8) && retry.is_some_and(|it| it.amount == 0))
+            && !(self.has_format(8) && retry.or_else(of_event) == Some(0))
     }
 
     /// Requeues an active job if it may run again (S75, S217).

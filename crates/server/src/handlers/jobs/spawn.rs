@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::response::Response;
 use fermata_api::children::{Child, SpawnRequest};
 use fermata_api::excerpt::excerpt;
-use fermata_api::problem::ProblemDetails;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::ClusterState;
 use fermata_pool::access::{ApiKey, Role};
@@ -129,9 +129,8 @@ impl<'a> Spawner<'a> {
     ) -> Result<Self, ProblemDetails> {
         let keys = state.keys_of_parent(parent.number);
         if keys.as_ref().is_some_and(Vec::is_empty) {
-            let given = "a job whose submitter's key was revoked";
-            let allowed = "a job whose owner has a key that may submit its children";
-            return Err(invalid(InvalidField::new("id", given, allowed)));
+            let detail = "the key that submitted this job was revoked, and its owner has no other key that may submit its children";
+            return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail));
         }
         let keys = keys.into_iter().flatten().cloned();
         let isolated_worker = sender
