@@ -10,13 +10,14 @@ import sys
 import threading
 
 import sentry_sdk
-
 from fermata_client import AsyncFermata, Fermata
 
 EVENT = f"{os.environ['PREFIX']}.query"
 users = []
 # Returning None drops the event, so nothing is sent.
-sentry_sdk.init("http://key@127.0.0.1:1/1", before_send=lambda event, _: users.append(event.get("user")))
+sentry_sdk.init(
+    "http://key@127.0.0.1:1/1", before_send=lambda event, _: users.append(event.get("user"))
+)
 
 
 def handle(job):
