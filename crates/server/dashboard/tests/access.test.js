@@ -270,6 +270,9 @@ pageTest("actions that a key lacks are hidden", {}, async (page, open) => {
   await card(page, "Submission").waitFor();
   await hasTexts(page.locator("main button"), []);
 
+  // The job's page polls for its output, and that request could outlast the session.
+  await visit(page, "events");
+  await see(page, "unlisted");
   await button(page, "Log out").click();
   await button(page, "Log in").waitFor();
   const fields = { limits: true, targets: [], backoff_max_s: 0 };
