@@ -18,7 +18,8 @@ use super::readings::{self, Step};
 pub(super) struct Losses {
     /// The incarnation of each worker that has asked for requeues since it was last lost.
     requeuing: BTreeMap<Box<str>, Box<str>>,
-    declined: BTreeSet<Box<str>>,
+    /// The jobs that have declined a retry, and whether they were active before. A starting one declines in vain.
+    declined: BTreeMap<Box<str>, bool>,
     /// The worker of each active job.
     active: BTreeMap<Arc<str>, Arc<str>>,
     losses: BTreeMap<Arc<str>, u32>,
@@ -63,7 +64,8 @@ impl Losses {
             };
             let retries = Rules::of(&view.spec.limits).retry.map(|it| it.amount);
             let requeues = requeuing_before.contains_key(&*worker);
-            let forbids = retries == Some(0) || self.declined.contains(&*moved.job);
+            let declined = self.declined.get(&*moved.job).copied();
+            let forbids = retries == Some(0) || declined == Some(true);
             let runs_once =
                 forbids || (retries.is_none() && !requeues && !asking.contains(&*worker));
             let losses = self.losses.entry(Arc::clone(&moved.job)).or_default();
@@ -76,7 +78,8 @@ impl Losses {
                     moved.job
                 ));
             }
-            if has_failed && !forbids && requeues && *losses <= 2 && state.format() >= LOST_JOBS {
+            let may_fail = forbids || declined.is_some() || !requeues || *losses > 2;
+            if has_failed && !may_fail && state.format() >= LOST_JOBS {
                 return Err(format!("{} was failed by a lost worker", moved.job));
             }
             self.requeued += u64::from(!moved.status.is_final());
@@ -101,7 +104,7 @@ impl Losses {
                 _ => return None,
             },
             Command::DeclineRetry { job, .. } => {
-                self.declined.insert(job.clone());
+                *self.declined.entry(job.clone()).or_default() |= self.active.contains_key(&**job);
                 return None;
             }
             Command::WorkerSeen(holder)
