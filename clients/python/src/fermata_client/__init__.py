@@ -3,7 +3,16 @@
 from . import presets
 from ._bulk import JobRequest
 from ._client import AsyncFermata, Fermata
-from ._errors import ApiError, FermataError, JobStopped, LeaseLost, QueueFull, QuotaTimeout, Unavailable
+from ._errors import (
+    ApiError,
+    FermataError,
+    JobStopped,
+    LeaseLost,
+    QueueFull,
+    QuotaTimeout,
+    SubmitManyError,
+    Unavailable,
+)
 from ._fencing import FencingToken
 from ._inline_limits import InlineLimit, JobLimit, QueueLimit, RateLimit, RetryLimit, TimeLimit
 from ._job import AsyncJob, Job
@@ -61,6 +70,7 @@ __all__ = [
     "RunningJob",
     "Spending",
     "Step",
+    "SubmitManyError",
     "TakeResult",
     "Task",
     "TenantStatus",

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 from . import _declared
 from ._call import GENERATED_IDS, Call, Json, encode, error_of, is_transient, parts
 from ._cluster import Cluster
-from ._errors import ApiError, FermataError, Unavailable
+from ._errors import ApiError, FermataError, SubmitManyError, Unavailable
 from ._job import AsyncJob, Job, read_job
 from ._strict import check_names
 from ._submission import SubmitOptions, note_submitted, submission_body
@@ -70,7 +70,7 @@ class BulkSubmission:
             except (TypeError, ValueError) as error:
                 raise TypeError(f"item {index} is not JSON: {error}") from None
 
-    async def send(self, kind: type[J]) -> list[J | FermataError]:
+    async def send(self, kind: type[J]) -> list[J]:
         outcomes: list[_Outcome] = []
         for start, part in parts([item.encoded for item in self._items]):
             items = self._items[start : start + len(part)]
@@ -84,9 +84,15 @@ class BulkSubmission:
                 break
             except FermataError as error:
                 outcomes += [_failure(item, error) for item in items]
-        return [
+        results = [
             it if isinstance(it, FermataError) else kind(self._cluster, it, self._task) for it in outcomes
         ]
+        if failed := [(index, it) for index, it in enumerate(outcomes) if isinstance(it, FermataError)]:
+            index, cause = failed[0]
+            summary = f"{len(failed)} of {len(results)} submissions failed"
+            first = f"the first is item {index}: {type(cause).__name__}: {cause}"
+            raise SubmitManyError(f"{summary}; {first}", results) from cause
+        return cast(list[J], results)
 
     async def _send_declared(self, items: list[_Item]) -> list[_Outcome]:
         cluster = self._cluster

@@ -14,7 +14,6 @@ from ._bulk import BulkSubmission, JobRequest, bodies_of
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
 from ._config import Config, FilePath
-from ._errors import FermataError
 from ._job import AsyncJob, Job
 from ._limiter import Limiter, QuotaChoice
 from ._options import HttpOptions, Tenant, boolean, integer
@@ -23,7 +22,7 @@ from ._rates import Rates, lifted_rate, listed, parse_rates
 from ._running_job import RunningJob, current_job
 from ._strict import check_names, strict
 from ._submission import Submission, SubmitOptions
-from ._tasks import events
+from ._tasks import events, main_module
 from ._tasks.declaration import Declaration
 from ._tasks.events import DefinedTasks
 from ._tasks.options import TaskOptions
@@ -153,6 +152,7 @@ class _Client:
                 environment = {"FERMATA_URL": _testing.NO_NODE_URL}
         config = Config(url, api_key, api_key_file, ca_cert, fail_open, unavailable_timeout, environment)
         self._cluster = Cluster(config, is_routable=url is None)
+        main_module.join_twin(self._cluster)
 
     def context(self, *, tenant: Tenant = None, priority: int | None = None) -> AbstractContextManager[None]:
         """Sets the defaults of every call in a `with` block, including those of wrapped HTTP clients."""
@@ -219,10 +219,10 @@ class Fermata(_Client):
         """Submits a job for a worker."""
         return Job(self._cluster, Submission(self._cluster, event, options).run())
 
-    def submit_many(self, jobs: Iterable[JobRequest]) -> list[Job | FermataError]:
+    def submit_many(self, jobs: Iterable[JobRequest]) -> list[Job]:
         """Submits jobs in batches, each with `event` and the options of `submit`.
 
-        Returns the job or the error of each, in order.
+        Returns the jobs in order. If any item fails, it raises `SubmitManyError` with the outcome of each.
         """
         return self._cluster.run(BulkSubmission(self._cluster, bodies_of(self._cluster, jobs)).send(Job))
 
@@ -306,7 +306,7 @@ class AsyncFermata(_Client):
         """Submits a job for a worker."""
         return AsyncJob(self._cluster, await Submission(self._cluster, event, options).arun())
 
-    async def submit_many(self, jobs: Iterable[JobRequest]) -> list[AsyncJob | FermataError]:
+    async def submit_many(self, jobs: Iterable[JobRequest]) -> list[AsyncJob]:
         """Like `Fermata.submit_many`."""
         bulk = BulkSubmission(self._cluster, bodies_of(self._cluster, jobs))
         return await self._cluster.arun(bulk.send(AsyncJob))

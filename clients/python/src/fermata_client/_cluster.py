@@ -5,7 +5,7 @@ import atexit
 import os
 import weakref
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Hashable
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, MutableMapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _green, _origin, _testing
@@ -43,7 +43,7 @@ class Cluster:
         self.is_fixture_client = False
         self.is_closed = False
         self.declared = Declarations()
-        self.tasks: dict[str, Declaration] = {}
+        self.tasks: MutableMapping[str, Declaration] = {}
         self.tasks_on_test_node: set[Declaration] = set()
         self.reset()
         _clusters.add(self)

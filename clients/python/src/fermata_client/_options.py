@@ -50,11 +50,18 @@ def seconds(field: str, value: float) -> float:
 
 def whole_seconds(field: str, value: Duration) -> int:
     """Rounds up, so that nothing happens early."""
-    length = value.total_seconds() if isinstance(value, timedelta) else seconds(field, value)
-    # A delay until a time that has only just passed rounds up to 0.
-    if not -1 < length < math.inf:
+    if not -1 < (length := _length(field, value)) < math.inf:
         raise ValueError(f"{field}: expected at least 0 seconds, got {value!r}")
     return math.ceil(length)
+
+
+def delay_seconds(value: Duration) -> int:
+    """A delay until a time that has passed is negative, and means at once."""
+    return 0 if _length("delay", value) < 0 else whole_seconds("delay", value)
+
+
+def _length(field: str, value: Duration) -> float:
+    return value.total_seconds() if isinstance(value, timedelta) else seconds(field, value)
 
 
 class TryTakeOptions(TypedDict, total=False):

@@ -6,7 +6,8 @@ import os
 from collections.abc import Iterator, Mapping
 
 from ._call import encode, present
-from ._options import DURATION_MAX_S, NO_TENANT, Duration, Options, whole_seconds
+from ._options import DURATION_MAX_S, NO_TENANT, Duration, Options, delay_seconds
+from ._params import check_params
 
 CHILDREN_MAX = 100_000
 PARAMS_BYTES_MAX = 64 * 1024
@@ -65,9 +66,10 @@ def encode_child(
         raise ValueError(
             "tenant: a child cannot have NO_TENANT; without a tenant, it has its event's or its parent's"
         )
-    delay_s = 0 if delay is None else whole_seconds("delay", delay)
+    delay_s = 0 if delay is None else delay_seconds(delay)
     if delay_s > DURATION_MAX_S:
-        raise ValueError(f"delay: expected 0 seconds to 366 days, got {delay!r}")
+        raise ValueError(f"delay: expected at most 366 days, got {delay!r}")
+    check_params(params)
     fields = present(event=event, params=params, tenant=options.tenant, priority=options.priority)
     child = encode(fields | present(cost=options.cost or None, delay_s=delay_s or None))
     if len(child) > PARAMS_BYTES_MAX and (size := len(encode(params))) > PARAMS_BYTES_MAX:

@@ -10,7 +10,8 @@ from ._direct import CAN_AWAIT, Exchange, Result
 from ._errors import ApiError, Unavailable
 from ._inherited_tenant import resolved
 from ._inline_limits import InlineLimit, encode_limits
-from ._options import Duration, Options, Tenant, boolean, whole_seconds
+from ._options import Duration, Options, Tenant, boolean, delay_seconds, whole_seconds
+from ._params import check_params
 from ._runtime import log, loop
 from ._tasks import events
 
@@ -44,7 +45,7 @@ class JobOptions(TypedDict, total=False):
     priority: int
     targets: Sequence[str]
     delay: Duration
-    """Seconds before the job becomes due."""
+    """Seconds before the job becomes due. A negative delay means at once."""
     delay_max: Duration
     """Shortens `delay`, so that the job is due at most this many seconds after the first submission that
     `replace` has kept from running."""
@@ -73,7 +74,11 @@ def submission_body(cluster: Cluster, event: str | None, options: SubmitOptions)
         body["limits"] = encode_limits(body["limits"])
     if "workflow" in body:
         body["workflow"] = _encode_step(body["workflow"])
-    for name in ("delay", "delay_max", "queue_timeout"):
+    if "params" in body:
+        check_params(body["params"])
+    if "delay" in body:
+        body["delay_s"] = delay_seconds(body.pop("delay"))
+    for name in ("delay_max", "queue_timeout"):
         if name in body:
             body[f"{name}_s"] = whole_seconds(name, body.pop(name))
     return body

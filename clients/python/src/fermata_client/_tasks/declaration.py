@@ -1,47 +1,20 @@
 """What `@fermata.task` records about a function."""
 
-import inspect
 import itertools
-import os
 import pkgutil
 import re
-from collections.abc import Callable
-from typing import Any, NamedTuple
+from collections.abc import Callable, MutableMapping
+from typing import Any
 
 from .._call import Json
 from .._cluster import Cluster
 from .._quota import AsyncQuota, Quota
 from .options import event_fields, retry_classes
 from .signature import Signature
+from .sources import Source
 
 _NAME = re.compile(r"[A-Za-z0-9._:-]{1,64}")
 _serials = itertools.count()
-
-
-class _Source(NamedTuple):
-    module: str
-    qualname: str
-    file: str
-    line: int
-    load: object
-    """Differs for each import or reload of the module."""
-
-    @classmethod
-    def of(cls, function: Any) -> "_Source":
-        function = inspect.unwrap(function)
-        if not (code := getattr(function, "__code__", None)):
-            return cls("", repr(function), "", 0, None)
-        load = function.__globals__.get("__spec__")
-        file = os.path.abspath(code.co_filename)
-        return cls(function.__module__, function.__qualname__, file, code.co_firstlineno, load)
-
-    def repeats(self, earlier: "_Source") -> bool:
-        """A reload may move the function, a notebook gives it another file, and a script is `__main__`."""
-        if self.qualname != earlier.qualname:
-            return False
-        if self.file != earlier.file:
-            return self.module == earlier.module
-        return self.line == earlier.line or self.load is not earlier.load
 
 
 class Declaration:
@@ -69,14 +42,26 @@ class Declaration:
             raise TypeError(
                 f"task {name!r}: a schedule passes no arguments, so {required[0]} needs a default"
             )
-        self._source = _Source.of(function)
+        self._source = Source(function)
+        self.module = self._source.importable_module() if options.get("name") is None else None
+        """What tells it from another application's function of this name. An explicit name needs none."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         # For a pickled job. The function's name now refers to its task.
-        return pkgutil.resolve_name, (f"{self._source.module}:{self._source.qualname}._declaration",)
+        return _unpickle, (f"{self._source.module}:{self._source.qualname}._declaration",)
 
-    def add_to(self, tasks: dict[str, "Declaration"]) -> None:
+    def add_to(self, tasks: MutableMapping[str, "Declaration"]) -> None:
         if (earlier := tasks.get(self.name)) and not self._source.repeats(earlier._source):
-            where = f"{earlier._source.file}:{earlier._source.line}"
-            raise ValueError(f"task {self.name!r} is already declared at {where}; give one another name=")
+            raise ValueError(
+                f"task {self.name!r} is already declared at {earlier._source}, with another function; "
+                "give each its own name=, as those of a factory or of a decorator without wraps need"
+            )
         tasks[self.name] = self
+
+
+def _unpickle(name: str) -> object:
+    try:
+        return pkgutil.resolve_name(name)
+    except (AttributeError, ImportError, ValueError):
+        # The task is local or has another name, so the job's value is plain JSON, as after `job(id)`.
+        return None

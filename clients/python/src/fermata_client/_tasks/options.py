@@ -27,7 +27,7 @@ class TaskOptions(TypedDict, total=False):
     """Tasks with the same key share their `rate`."""
     quota: str | Quota | AsyncQuota | None
     limits: Sequence[InlineLimit] | None
-    retries: int | None
+    retries: int
     retry_delay: Duration | None
     """The default is 10 seconds."""
     retry_backoff: int | None
@@ -52,6 +52,11 @@ class TaskSubmitOptions(JobOptions, total=False):
 
 def event_fields(options: Json) -> Json:
     """Omits what the code omits, so that an admin's value for it stays. The cluster checks the ranges."""
+    if options.get("retries", 0) is None:
+        raise TypeError(
+            "retries: expected an integer, got None, which is for ever in Celery; "
+            "fermata has no unlimited retries, so give a number or omit it"
+        )
     fields = present(**options)
     if "key" in fields and "rate" not in fields:
         raise ValueError("key: it names a shared rate, so it needs rate")

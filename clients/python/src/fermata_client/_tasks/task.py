@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, ca
 from .._bulk import BulkSubmission, numbered
 from .._call import Json
 from .._cluster import Cluster
-from .._errors import FermataError
 from .._job import AsyncJob, Job
 from .._running_job import current_job
 from .._strict import strict
@@ -103,8 +102,8 @@ class Task(_Task[P, R], Generic[P, R, V]):
         """Submits a job that calls the function with these arguments."""
         return Job(self._cluster, self._submission(args, kwargs).run(), self._declaration)
 
-    def submit_many(self, arguments: Iterable[Mapping[str, Any]]) -> list[Job[V] | FermataError]:
-        """Submits a job for each mapping of keyword arguments. Returns its job or error, in order."""
+    def submit_many(self, arguments: Iterable[Mapping[str, Any]]) -> list[Job[V]]:
+        """Submits a job for each mapping of keyword arguments. Raises `SubmitManyError` if any fails."""
         return self._cluster.run(self._bulk(arguments).send(Job))
 
 
@@ -116,8 +115,8 @@ class AsyncTask(_Task[P, R], Generic[P, R, V]):
         """Submits a job that calls the function with these arguments."""
         return AsyncJob(self._cluster, await self._submission(args, kwargs).arun(), self._declaration)
 
-    async def submit_many(self, arguments: Iterable[Mapping[str, Any]]) -> list[AsyncJob[V] | FermataError]:
-        """Submits a job for each mapping of keyword arguments. Returns its job or error, in order."""
+    async def submit_many(self, arguments: Iterable[Mapping[str, Any]]) -> list[AsyncJob[V]]:
+        """Submits a job for each mapping of keyword arguments. Raises `SubmitManyError` if any fails."""
         return await self._cluster.arun(self._bulk(arguments).send(AsyncJob))
 
 

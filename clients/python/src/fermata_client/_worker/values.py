@@ -4,6 +4,7 @@ import json
 from typing import TYPE_CHECKING
 
 from .._call import Json, encode_with
+from .._params import check_json
 from .errors import one_line
 
 if TYPE_CHECKING:
@@ -29,6 +30,8 @@ def _encode(value: object) -> bytes:
         encoded += piece.encode()
         if len(encoded) > VALUE_BYTES_MAX:
             raise ValueError(f"it has more than {VALUE_BYTES_MAX} bytes of JSON, which is the limit")
+    # Checked last, when its size is known to be small.
+    check_json(value, (list, tuple))
     return bytes(encoded)
 
 
