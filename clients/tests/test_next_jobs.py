@@ -35,7 +35,7 @@ def test_backlog_needs_no_confirmations(each: Each, cluster: Cluster) -> None:
     def _(case: Case) -> None:
         event, relay = Event(case), case.relay()
         worker = event.worker({"FERMATA_URL": relay.url}, max_jobs=1)
-        first = event.running(worker)
+        first = event.running(worker, settle=True)
         waiting = event.submit()
         event.release()
         assert was_taken_next(event.wait_for(waiting))
@@ -46,7 +46,7 @@ def test_backlog_needs_no_confirmations(each: Each, cluster: Cluster) -> None:
 def test_lost_responses_run_each_job_of_a_backlog_once(each: Each, cluster: Cluster) -> None:
     @each
     def _(case: Case) -> None:
-        quota, count = case.quota(), 30
+        quota, per_backlog, lost_min = case.quota(), 30, 3
         event, relay, deliveries = Event(case, quota=quota), case.relay(), Counter[str]()
 
         def is_first_delivery(request: Request) -> bool:
@@ -55,14 +55,22 @@ def test_lost_responses_run_each_job_of_a_backlog_once(each: Each, cluster: Clus
             return any(deliveries[job] == 1 for job in offers)
 
         relay.lose_responses(is_first_delivery)
-        jobs = [event.submit() for _ in range(count)]
-        worker = event.worker({"FERMATA_URL": relay.url})
-        ended = [event.wait_for(job) for job in jobs]
+        worker, jobs = event.worker({"FERMATA_URL": relay.url}), list[str]()
+        # A worker asks for no next job while it probes its event loop or has offers to confirm.
+        while len(deliveries) < lost_min:
+            assert len(jobs) < 10 * per_backlog, "too few offers came confirmed"
+            gate = event.gate.with_name(f"backlog-{len(jobs)}")
+            jobs += [event.submit({"until": str(gate), "settle": True}) for _ in range(per_backlog)]
+            wait_for(
+                lambda: len(worker.find("begin")) == len(jobs) - per_backlog + 4, "a full worker"
+            )
+            gate.touch()
+            ended = [event.wait_for(job) for job in jobs]
         assert {(job["result"], job["attempt"]) for job in ended} == {("succeeded", 1)}
         worker.process.terminate()
         assert worker.exit_code() == 0
         assert sorted(note["begin"] for note in worker.find("begin")) == sorted(jobs)
-        assert cluster.used(quota) == {"requests": count} and min(deliveries.values()) > 1
+        assert cluster.used(quota) == {"requests": len(jobs)} and min(deliveries.values()) > 1
 
 
 @pytest.mark.parametrize("has_other_job", [False, True], ids=["leaving", "draining"])
@@ -74,9 +82,9 @@ def test_drain_after_a_lost_response_refunds_the_attempt(
         quota, begun = case.quota(), 1 + has_other_job
         event, other, relay = Event(case, retries=0, quota=quota), Event(case), case.relay()
         worker = event.worker({"FERMATA_URL": relay.url}, max_jobs=begun)
-        event.running(worker)
+        event.running(worker, settle=True)
         if has_other_job:
-            event.running(worker, until=str(other.gate))
+            event.running(worker, until=str(other.gate), settle=True)
         job = event.submit()
         relay.lose_responses(lambda request: job in confirmed_offers(request))
         event.release()

@@ -191,6 +191,10 @@ background = []
 
 
 async def ahandle(job):
+    if job.params.get("settle"):
+        # A round trip through the client's thread, which sends no request. The worker's probe of
+        # this event loop is answered before it ends.
+        await AsyncFermata().close()
     with handling(job) as params:
         time.sleep(params.get("block_s", 0))
         if "permit" in params:
