@@ -85,7 +85,7 @@ def test_spawn_records_a_copy_of_each_child():
         (["b"], {"quota": "q"}, "'quota'; expected event, params"),
         (["b", {}], {}, "positional arguments"),
         ([None], {}, "event: expected"),
-        (["b"], {"params": {"a": {1}}}, "not JSON serializable"),
+        (["b"], {"params": {"a": {1}}}, "params.a: set is not JSON"),
         (["b"], {"params": {"a": "a" * 65_536}}, "params: expected up to 65536 bytes"),
         (["b"], {"tenant": 7}, "tenant: expected a string"),
         (["b"], {"tenant": NO_TENANT}, "cannot have NO_TENANT"),

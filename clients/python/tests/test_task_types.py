@@ -5,11 +5,11 @@ from __future__ import annotations
 import enum
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, timezone
 from decimal import Decimal
-from typing import Annotated, Any, Literal, NewType
+from typing import Annotated, Any, Literal, NewType, NoReturn
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -190,6 +190,34 @@ def test_params_that_do_not_fit_name_their_field(annotation, params, message):
 def test_value_of_another_type_raises():
     with pytest.raises(FermataError, match="invalid value: expected int, got None"):
         signature_of(int).load_value(None)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "received"),
+    [
+        (Any, [3, "rows"]),
+        (list, [3, "rows"]),
+        (tuple, (3, "rows")),
+        (tuple[int, str], (3, "rows")),
+        (Awaitable[tuple[int | str, ...]], (3, "rows")),
+    ],
+)
+def test_returned_tuple_is_stored_as_json_would(without_pydantic, annotation, received):
+    signature = signature_of(annotation)
+    assert json.dumps(signature.dump_value((3, "rows"))) == '[3, "rows"]'
+    assert signature.load_value([3, "rows"]) == received
+
+
+def test_unusable_return_annotation_fails_at_the_start():
+    def hidden() -> Hidden: ...  # noqa: F821
+    def unconvertible() -> Fermata: ...
+    def endless() -> NoReturn: ...
+
+    client = Fermata()
+    for function in (hidden, unconvertible):
+        with pytest.raises(TypeError, match=f"task '{function.__name__}': its value: "):
+            client.worker([client.task(function)])
+    client.worker([client.task(endless)])
 
 
 def test_every_kind_of_argument_travels_by_name():

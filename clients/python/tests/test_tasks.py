@@ -15,7 +15,7 @@ import httpx2
 import pytest
 
 from fermata_client import ApiError, AsyncFermata, Fermata, FermataError, RunningJob
-from fermata_client._worker import propagation
+from fermata_client._propagation import install
 
 SOURCE = str(Path(__file__).parent.parent / "src")
 shared = Fermata()
@@ -154,7 +154,7 @@ def test_define_sends_only_what_is_declared_after_its_quota(fermata, node):
         (send, {"notify": alert}, "notify: expected a string"),
         (send, {"notify": double}, "needs the argument `notification"),
         (send, {"schedule": "0 2 * * *"}, "to needs a default"),
-        (lambda *items: None, {"name": "a"}, r"\*items cannot work"),
+        (send, {"retries": None}, "retries: .* for ever in Celery"),
         (generate, {}, "does not yield"),
     ],
 )
@@ -234,6 +234,17 @@ def test_options_apply_only_to_their_copy(fermata, node, declared, given, key):
     assert submitted(node) == [plain | {"limits": [queue, rate], "delay_s": 60}, plain]
 
 
+@pytest.mark.parametrize("delay", [-1, -(10**9), timedelta(hours=-1)])
+def test_negative_delay_means_at_once(fermata, node, delay):
+    fermata.submit("double", delay=delay)
+    fermata.task(send).options(delay=delay).submit("a")
+    assert [body["delay_s"] for body in submitted(node)] == [0, 0]
+    with RunningJob() as job:
+        job.spawn("double", delay=delay)
+        double.options(delay=delay).spawn(1)
+    assert not any("delay_s" in child for child in job.spawned)
+
+
 def test_refused_declaration_is_the_error_of_a_submission(fermata, node):
     def intercept(request, body):
         if request.url.path == "/v1/jobs":
@@ -247,7 +258,7 @@ def test_refused_declaration_is_the_error_of_a_submission(fermata, node):
 
 
 def test_current_job_exists_only_in_a_job_and_its_pools(fermata):
-    propagation.install()
+    install()
     with RunningJob() as job, ThreadPoolExecutor() as pool:
         assert fermata.current_job() is pool.submit(fermata.current_job).result() is job
     with pytest.raises(RuntimeError, match=r"current_job\(\) works only in a running job"):

@@ -1,34 +1,44 @@
-"""Converts between a function's arguments and value, and their JSON."""
+"""Converts between a function's arguments and value, and their JSON.
 
+A param has its parameter's name, and that of `*ids` is the list `ids`. Two params cover the calls that names
+cannot express: see `UNNAMED` and `SHADOWED`.
+"""
+
+import contextlib
 import functools
 import inspect
 import sys
 import typing
-from collections.abc import Callable, Mapping
+from collections import abc
+from collections.abc import Callable, Iterator, Mapping
 from inspect import Parameter
-from types import FrameType, SimpleNamespace
-from typing import Any, NamedTuple
+from types import FrameType
+from typing import Any, NamedTuple, NoReturn
 
 from .._call import Json
 from .._errors import FermataError
-from .json_types import EXTRA, Check, Mismatch, NotJson, check_fields, check_for
+from .._params import Mismatch, check_json
+from . import typed_dicts
+from .codecs import Codec, Unusable, codec_of, evaluated
+from .json_types import Check, check_fields
+from .sources import innermost
+from .wrappers import POSITIONAL, SUPPLIED, parameters_of, signature_of
 
-if sys.version_info >= (3, 14):
-    from annotationlib import Format
-
-    # An annotation may name a class that is defined further down.
-    _signature = functools.partial(inspect.signature, annotation_format=Format.FORWARDREF)
-else:
-    _signature = inspect.signature
+UNNAMED = "*"
+"""The positional arguments of a decorator whose parameters are unknown."""
+SHADOWED = "**"
+"""The keywords for `**kwargs` that have the name of `*args` or of a positional-only parameter."""
 
 
-class _Codec(NamedTuple):
-    dump: Check
-    load: Check
+class UnknownArgument(TypeError):
+    """The params have a name that this code does not know, so newer code may have submitted them."""
 
 
 class _Fields(NamedTuple):
+    """The arguments of `check_fields`."""
+
     named: dict[str, Check]
+    required: list[str]
     other: Check | None
 
 
@@ -37,51 +47,72 @@ class Signature:
 
     def __init__(self, task: str, function: Callable[..., Any]) -> None:
         self._task = task
-        inner = inspect.unwrap(function)
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"task {task!r}: expected a function that does not yield")
-        signature = _signature(function)
-        self._returns = signature.return_annotation
-        self._named: list[Parameter] = []
-        self._other: Parameter | None = None
-        for parameter in signature.parameters.values():
-            if parameter.kind is Parameter.VAR_POSITIONAL:
-                raise TypeError(f"task {task!r}: *{parameter.name} cannot work, because params have names")
-            if parameter.kind is Parameter.VAR_KEYWORD:
-                self._other = parameter
-            else:
-                self._named.append(parameter)
-        self.required = [it.name for it in self._named if it.default is Parameter.empty]
-        self._positional = [it.name for it in self._named if it.kind is not Parameter.KEYWORD_ONLY]
+        self._returns = signature_of(function).return_annotation
+        parameters, self._is_certain = parameters_of(function)
+        self._rest = next((it for it in parameters if it.kind is Parameter.VAR_POSITIONAL), None)
+        self._other = next((it for it in parameters if it.kind is Parameter.VAR_KEYWORD), None)
+        self._named = [it for it in parameters if it is not self._rest and it is not self._other]
+        self._without_default = [it.name for it in self._named if it.default is Parameter.empty]
+        self.required = self._without_default if self._is_certain else []
+        self._positional = [it for it in self._named if it.kind in POSITIONAL]
+        self._positional_names = [it.name for it in self._positional]
         self._positional_only = [it for it in self._named if it.kind is Parameter.POSITIONAL_ONLY]
-        self._globals: dict[str, Any] = getattr(getattr(inner, "func", inner), "__globals__", {})
+        inner = innermost(function)
+        self._globals: dict[str, Any] = getattr(inner, "__globals__", {})
         self._locals = _enclosing_locals(inner)
 
+    @property
+    def names(self) -> list[str]:
+        """The sorted names of the params that this code knows, with `**` if it takes any."""
+        fields = self._fields[1]
+        return sorted({*fields.named, *(["**"] if fields.other else [])})
+
     def accepts(self, name: str) -> bool:
-        return self._other is not None or any(it.name == name for it in self._named)
+        return self._other is not None or not self._is_certain or any(it.name == name for it in self._named)
 
     def resolve(self) -> None:
-        """Raises if the annotation of an argument cannot be used."""
-        self._fields  # noqa: B018
+        """Raises if an annotation cannot be used."""
+        self._fields, self._value  # noqa: B018
 
     def params_of(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Json:
-        dumpers = self._fields[0]
+        """Takes the arguments of a call."""
         try:
-            if args:
+            if args and not self._is_certain:
+                return self._guess_params(args, kwargs)
+            if args or self._other:
                 kwargs = self._by_name(args, kwargs)
-            return check_fields(kwargs, dumpers.named, self.required, dumpers.other)
+            return _converted(kwargs, self._fields[0])
         except Mismatch as mismatch:
-            raise TypeError(f"task {self._task!r}: invalid arguments: {mismatch}") from None
+            raise self._invalid_arguments(mismatch) from None
+
+    def params_by_name(self, arguments: Mapping[str, Any]) -> Json:
+        """Takes every argument under the name of its parameter."""
+        try:
+            params = _converted(arguments, self._fields[0])
+            check_json(params, list)
+        except Mismatch as mismatch:
+            raise self._invalid_arguments(mismatch) from None
+        return params
 
     def arguments_of(self, params: object) -> tuple[list[Any], dict[str, Any]]:
-        loaders = self._fields[1]
         try:
             if not isinstance(params, dict):
                 raise Mismatch(f"expected an object, got {type(params).__name__}")
-            kwargs = check_fields(params, loaders.named, self.required, loaders.other)
+            kwargs = _converted(params, self._fields[1])
         except Mismatch as mismatch:
-            raise TypeError(f"task {self._task!r}: invalid params: {mismatch}") from None
-        return [kwargs.pop(it.name, it.default) for it in self._positional_only], kwargs
+            kind = UnknownArgument if mismatch.is_unknown else TypeError
+            raise kind(f"task {self._task!r}: invalid params: {mismatch}") from None
+        if not self._is_certain and UNNAMED in kwargs:
+            return kwargs.pop(UNNAMED), kwargs
+        rest = kwargs.pop(self._rest.name, []) if self._rest else []
+        by_position = self._positional if rest else self._positional_only
+        args = [kwargs.pop(it.name, it.default) for it in by_position]
+        if self._other:
+            kwargs |= kwargs.pop(SHADOWED, {})
+        # A decorator fills these.
+        return [it for it in args if it is not Parameter.empty and it is not SUPPLIED] + rest, kwargs
 
     def dump_value(self, value: object) -> Any:
         return self._value.dump(value)
@@ -92,50 +123,119 @@ class Signature:
         except Mismatch as mismatch:
             raise FermataError(f"task {self._task!r}: invalid value: {mismatch}") from None
 
+    def _invalid_arguments(self, mismatch: Mismatch) -> TypeError:
+        return TypeError(f"task {self._task!r}: invalid arguments: {mismatch}")
+
     def _by_name(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
-        if len(args) > len(self._positional):
-            raise Mismatch(f"expected at most {len(self._positional)} by position, got {len(args)}")
-        named = dict(zip(self._positional, args, strict=False))
+        named = dict(zip(self._positional_names, args, strict=False))
+        if len(args) > len(named):
+            if not self._rest:
+                raise Mismatch(f"expected at most {len(named)} by position, got {len(args)}")
+            named[self._rest.name] = list(args[len(named) :])
+        if self._other:
+            taken = {
+                it.name for it in self._positional_only if it.name in named or it.name not in self.required
+            }
+            taken |= {SHADOWED, self._rest.name} if self._rest else {SHADOWED}
+            if shadowed := {name: value for name, value in kwargs.items() if name in taken}:
+                named[SHADOWED] = shadowed
+                kwargs = {name: value for name, value in kwargs.items() if name not in taken}
         for name in named.keys() & kwargs.keys():
             raise Mismatch("given twice", name)
         return {**named, **kwargs}
 
+    def _guess_params(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Json:
+        """Most decorators pass a call on as it is, so one that fits the inner function gets its names."""
+        fields = self._fields[0]
+        try:
+            return _converted(self._by_name(args, kwargs), fields._replace(required=self._without_default))
+        except Mismatch as mismatch:
+            with contextlib.suppress(Mismatch):
+                return _converted({UNNAMED: list(args), **kwargs}, fields)
+            raise mismatch
+
     @functools.cached_property
     def _fields(self) -> tuple[_Fields, _Fields]:
         """Those that dump, and those that load."""
-        codecs = {it.name: self._codec(it.name, it.annotation, it.default is None) for it in self._named}
-        other = self._codec(self._other.name, self._other.annotation) if self._other else None
+        codecs = {it.name: self._argument_codec(it) for it in self._named}
+        required, other = list(self.required), None
+        if not self._is_certain:
+            codecs[UNNAMED], other = self._codec(list), self._codec(Any)
+        if self._rest:
+            with self._describing(f"*{self._rest.name}"):
+                item = self._hint(self._rest.annotation)
+                # The items of `*args: *Ts` have no type in common.
+                is_unpacked = typed_dicts.form_of(item) == "Unpack" or getattr(item, "__unpacked__", False)
+                codecs[self._rest.name] = self._codec(list if is_unpacked else list[item])  # type: ignore[valid-type]
+        if self._other:
+            with self._describing(f"**{self._other.name}"):
+                item = self._hint(self._other.annotation)
+                if typed_dicts.form_of(item) == "Unpack":
+                    keys = typed_dicts.keys_of(typing.get_args(item)[0], self._namespace())
+                    codecs |= {name: self._codec(hint) for name, hint in keys.hints.items()}
+                    required += keys.required if self._is_certain else []
+                    item = keys.other
+                if item is not None:
+                    other = self._codec(item)
+                    codecs[SHADOWED] = self._codec(dict[str, item])  # type: ignore[valid-type]
         return (
-            _Fields({name: codec.dump for name, codec in codecs.items()}, other.dump if other else None),
-            _Fields({name: codec.load for name, codec in codecs.items()}, other.load if other else None),
+            _Fields({name: codec.dump for name, codec in codecs.items()}, required, other and other.dump),
+            _Fields({name: codec.load for name, codec in codecs.items()}, required, other and other.load),
         )
 
-    @functools.cached_property
-    def _value(self) -> _Codec:
-        return self._codec("its value", self._returns)
+    def _argument_codec(self, parameter: Parameter) -> Codec:
+        with self._describing(parameter.name):
+            try:
+                hint = self._hint(parameter.annotation)
+                return self._codec(typing.Optional[hint] if parameter.default is None else hint)  # noqa: UP045
+            except (Unusable, NameError) as error:
+                if self._is_certain and parameter.default is not SUPPLIED:
+                    raise
+                # A session that a decorator supplies needs no conversion, unless a caller passes one.
+                refuse = functools.partial(_refuse, _why(error))
+                return Codec(refuse, refuse)
 
-    def _codec(self, name: str, annotation: Any, is_optional: bool = False) -> _Codec:
-        where = f"task {self._task!r}: {name}"
-        holder = SimpleNamespace(__annotations__={name: Any if annotation is Parameter.empty else annotation})
+    @functools.cached_property
+    def _value(self) -> Codec:
+        with self._describing("its value"):
+            hint = self._hint(self._returns)
+            # The worker awaits what a plain function returns.
+            if typing.get_origin(hint) in (abc.Awaitable, abc.Coroutine):
+                hint = (Any, *typing.get_args(hint))[-1]
+            never_returns = getattr(hint, "_name", None) in ("NoReturn", "Never")
+            return codec_of(Any if never_returns else hint, self._namespace(), is_value=True)
+
+    def _namespace(self) -> dict[str, Any]:
+        return self._globals | self._locals
+
+    def _hint(self, annotation: Any) -> Any:
+        return Any if annotation is Parameter.empty else evaluated(annotation, self._namespace())
+
+    def _codec(self, hint: Any) -> Codec:
+        return codec_of(hint, self._namespace(), is_value=False)
+
+    @contextlib.contextmanager
+    def _describing(self, name: str) -> Iterator[None]:
         try:
-            hint = typing.get_type_hints(holder, self._globals, self._locals, include_extras=True)[name]
-        except NameError as error:
-            raise TypeError(f"{where}: its annotation must be available at run time: {error}") from None
-        nullable = typing.Optional[hint] if is_optional else hint  # noqa: UP045
-        try:
-            check = check_for(nullable)
-            return _Codec(check, check)
-        except NotJson:
-            kind = inspect.formatannotation(hint)
-        try:
-            from .pydantic_types import Adapter
-        except ImportError as error:
-            raise TypeError(f"{where}: {kind} is not a JSON type, so it needs {EXTRA}") from error
-        try:
-            adapter = Adapter(nullable, self._globals | self._locals)
-        except Exception as error:
-            raise TypeError(f"{where}: pydantic cannot convert {kind} to JSON and back") from error
-        return _Codec(adapter.dump, adapter.load)
+            yield
+        except (Unusable, NameError) as error:
+            raise TypeError(f"task {self._task!r}: {name}: {_why(error)}") from error.__cause__
+
+
+def _converted(given: Mapping[str, Any], fields: _Fields) -> dict[str, Any]:
+    try:
+        return check_fields(given, *fields)
+    except RecursionError:
+        raise Mismatch("nested too deeply, or circular") from None
+
+
+def _why(error: Exception) -> str:
+    prefix = "its annotation must be available at run time: " if isinstance(error, NameError) else ""
+    return f"{prefix}{error}"
+
+
+def _refuse(why: str, _value: object) -> NoReturn:
+    raise Mismatch(why)
 
 
 def _enclosing_locals(function: object) -> dict[str, Any]:

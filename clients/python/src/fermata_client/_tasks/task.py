@@ -85,8 +85,8 @@ class _Task(Generic[P, R]):
         for name in self._options.keys() & {"id", "dedup_key"}:
             raise TypeError(f"{name}: each job needs its own; use submit, or the client's submit_many")
         shared = submission_body(self._cluster, self.name, cast(SubmitOptions, self._options))
-        params_of = self._declaration.signature.params_of
-        bodies = numbered("arguments", arguments, lambda item: shared | {"params": params_of((), item)})
+        params_of = self._declaration.signature.params_by_name
+        bodies = numbered("arguments", arguments, lambda item: shared | {"params": params_of(item)})
         return BulkSubmission(self._cluster, bodies, self._declaration)
 
 

@@ -121,7 +121,7 @@ def _tasks(work: object, declared: list[Declaration]) -> list[Declaration]:
     if len({task.name for task in tasks}) < len(tasks):
         raise ValueError(f"handlers: expected tasks with different names, got {work!r}")
     for task in tasks:
-        # Otherwise a missing import would fail every job of the task, without a retry.
+        # Otherwise a missing import would fail every job of the task without a retry, or lose its value.
         task.signature.resolve()
     return tasks
 
