@@ -6,7 +6,7 @@ from typing import Annotated, Generic, Literal, TypeVar
 
 import pytest
 import typing_extensions
-from pydantic import Field
+from pydantic import AfterValidator, Field
 from test_task_types import signature_of, through_json, without_pydantic  # noqa: F401
 from typing_extensions import NotRequired, ReadOnly, Required
 
@@ -74,11 +74,12 @@ def test_generic_and_extra_items(leaf):
     assert through_json(signature_of(Page[type(leaf)]), value) == value
 
 
-def test_constraint_of_a_key_applies(base):
+def test_constraints_and_validators_of_keys_apply(base):
     class Order(base):
         count: Annotated[NotRequired[int], Field(gt=0)]
+        code: Annotated[str, AfterValidator(lambda text: text.upper())]
 
-    assert through_json(signature_of(Order), {}) == {}
+    assert through_json(signature_of(Order), {"code": "a"}) == {"code": "A"}
     with pytest.raises(TypeError, match=r"x\.count: Input should be greater than 0"):
         through_json(signature_of(Order), {"count": 0})
 

@@ -1,8 +1,6 @@
 """Turns an annotation into the conversions of its values to JSON and back."""
 
 import inspect
-import typing
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .json_types import EXTRA, Check, Checks, NotJson
@@ -20,11 +18,6 @@ class Unusable(Exception):
     """No value of the annotation can be converted."""
 
 
-def evaluated(annotation: Any, namespace: dict[str, Any]) -> Any:
-    holder = SimpleNamespace(__annotations__={"": annotation})
-    return typing.get_type_hints(holder, {}, namespace, include_extras=True)[""]
-
-
 def codec_of(hint: Any, namespace: dict[str, Any], is_value: bool) -> Codec:
     """Raises `Unusable`, or `NameError` if the annotation of a field cannot be evaluated."""
     adapters: dict[int, tuple[Any, Adapter]] = {}
@@ -39,9 +32,10 @@ def codec_of(hint: Any, namespace: dict[str, Any], is_value: bool) -> Codec:
         check = Checks(namespace, is_value).of(hint)
         return Codec(check, check)
     except NotJson:
-        dump = Checks(namespace, is_value, lambda part: adapter(part).dump).of(hint)
+        dumpers = Checks(namespace, is_value, lambda part: adapter(part).dump)
+        dump = dumpers.of(hint)
         load = Checks(namespace, is_value, lambda part: adapter(part).load).of(hint)
-    if id(hint) in adapters:
+    if not dumpers.has_choice:
         return Codec(dump, load)
     from .pydantic_types import check_same
 

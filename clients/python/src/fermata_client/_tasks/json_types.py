@@ -33,6 +33,8 @@ class Checks:
         self._namespace, self._is_value, self._convert = namespace, is_value, convert
         self._enclosing: list[tuple[Any, Check]] = []
         """The named types around the current one, to which it may refer."""
+        self.has_choice = False
+        """Whether it has taken apart a union of several types other than None."""
 
     def of(self, annotation: Any) -> Check:
         for named, check in self._enclosing:
@@ -65,6 +67,7 @@ class Checks:
         if origin in (dict, abc.Mapping, abc.MutableMapping) and arguments[:1] in ((), (str,), (Any,)):
             return _object(self.of(arguments[1] if arguments else Any))
         if origin in (typing.Union, types.UnionType):
+            self.has_choice |= len([it for it in arguments if it is not types.NoneType]) > 1
             # An integer stays one if the union allows that.
             return _union([self.of(it) for it in sorted(arguments, key=lambda member: member is float)])
         if origin is typing.Literal and all(type(it) in (types.NoneType, bool, int, str) for it in arguments):

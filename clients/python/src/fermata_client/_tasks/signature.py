@@ -12,14 +12,14 @@ import typing
 from collections import abc
 from collections.abc import Callable, Iterator, Mapping
 from inspect import Parameter
-from types import FrameType
+from types import FrameType, SimpleNamespace
 from typing import Any, NamedTuple, NoReturn
 
 from .._call import Json
 from .._errors import FermataError
 from .._params import Mismatch, check_json
 from . import typed_dicts
-from .codecs import Codec, Unusable, codec_of, evaluated
+from .codecs import Codec, Unusable, codec_of
 from .json_types import Check, check_fields
 from .sources import innermost
 from .wrappers import POSITIONAL, SUPPLIED, parameters_of, signature_of
@@ -209,7 +209,8 @@ class Signature:
         return self._globals | self._locals
 
     def _hint(self, annotation: Any) -> Any:
-        return Any if annotation is Parameter.empty else evaluated(annotation, self._namespace())
+        holder = SimpleNamespace(__annotations__={"": Any if annotation is Parameter.empty else annotation})
+        return typing.get_type_hints(holder, self._globals, self._locals, include_extras=True)[""]
 
     def _codec(self, hint: Any) -> Codec:
         return codec_of(hint, self._namespace(), is_value=False)
