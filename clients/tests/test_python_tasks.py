@@ -126,8 +126,8 @@ def test_worker_only_lowers_and_a_definition_also_loosens(app):
 def test_key_that_may_not_create_the_event_gets_the_cause(app):
     for command in ("work", "command"):
         assert "run define_tasks" in app.run(command, role="submitter", status=1)
-    (error,) = json.loads(app.run("submit_many", "1", role="submitter"))
-    assert "run define_tasks" in error
+    error = app.run("submit_many", "1", role="submitter", status=1).splitlines()[-1]
+    assert "SubmitManyError: 1 of 1" in error and "run define_tasks" in error
 
 
 def test_deploy_requeues_a_job_whose_error_retry_on_lacks(app):

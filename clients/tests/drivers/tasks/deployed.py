@@ -9,7 +9,7 @@ import sys
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.db import connection, connections
-from fermata_client import AsyncFermata, Fermata, FermataError
+from fermata_client import AsyncFermata, Fermata
 
 settings.configure(
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
@@ -55,4 +55,4 @@ match sys.argv[1:]:
         print(command.submit().id)
     case ["submit_many", count]:
         jobs = query.submit_many({"number": number} for number in range(int(count)))
-        print(json.dumps([str(it) if isinstance(it, FermataError) else it.id for it in jobs]))
+        print(json.dumps([job.id for job in jobs]))

@@ -6,11 +6,13 @@ import subprocess
 import threading
 from datetime import date
 from decimal import Decimal
+from uuid import UUID, uuid4
 
 import httpx2
 import pytest
 import shop
-from fermata_client import AsyncFermata, Fermata, FermataError
+from fermata_client import AsyncFermata, Fermata, FermataError, Job, QueueFull, SubmitManyError
+from pydantic import BaseModel, Field
 
 DAY = date(2027, 1, 8)
 
@@ -168,3 +170,36 @@ def test_worker_runs_1024_tasks(fermata):
     with Fermata() as client:
         tasks = [client.task(lambda: 1, name=f"t{index}") for index in range(1024)]
         assert client.worker().run_until(tasks[-1].submit).value == 1
+
+
+def test_arguments_and_values_arrive_equal(fermata):
+    class Patch(BaseModel):
+        id: UUID = Field(default_factory=uuid4)
+        name: str | None = None
+        email: str | None = None
+
+    @fermata.task
+    def update(patch: Patch) -> Patch:
+        assert patch.model_dump(exclude_unset=True) == {"name": "Anna"}
+        return patch
+
+    @fermata.task
+    def echo(*items):
+        return items
+
+    patch, items = Patch(name="Anna"), [10**400, 1.5e18, -0.0, "é\0\n😀", {"b": {}, "a": [None]}]
+    updated, echoed = update.submit(patch), echo.options(delay=-60).submit(*items)
+    fermata.worker([update, echo]).run_until_idle()
+    assert (updated.wait().value, updated.value.model_fields_set) == (patch, {"name"})
+    assert repr(echoed.wait().value) == repr(items)
+
+
+def test_submit_many_raises_if_the_queue_is_full(fermata):
+    @fermata.task(max=1, limits=[{"type": "queue", "amount": 2}])
+    def narrow(): ...
+
+    with pytest.raises(SubmitManyError, match="2 of 4") as caught:
+        narrow.submit_many([{}] * 4)
+    assert list(map(type, caught.value.outcomes)) == [Job, Job, QueueFull, QueueFull]
+    with pytest.raises(QueueFull):
+        narrow.submit()

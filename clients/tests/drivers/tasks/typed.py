@@ -3,7 +3,7 @@
 from datetime import date, timedelta
 from typing import Any
 
-from fermata_client import AsyncFermata, AsyncJob, Fermata, FermataError, Job
+from fermata_client import AsyncFermata, AsyncJob, Fermata, Job
 from typing_extensions import assert_type
 
 fermata, aio = Fermata(), AsyncFermata()
@@ -34,7 +34,7 @@ async def accepted() -> None:
     assert_type(send.__name__, str)
     assert_type(send.submit("a", day=date.today()).wait().value, int)
     assert_type(send.options(tenant="acme", rate="1/1s").submit(to="a").retry(), Job[int])
-    assert_type(send.submit_many([{"to": "a"}]), list[Job[int] | FermataError])
+    assert_type(send.submit_many([{"to": "a"}]), list[Job[int]])
     assert_type(await fetch("a"), list[str])
     assert_type(fetch.submit("a").value, list[str])
     assert_type((await (await ping.submit("a")).wait()).value, bool)
