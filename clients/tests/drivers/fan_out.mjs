@@ -12,7 +12,7 @@ const UNUSABLE = {
   set: new Set([1]),
   nan: NaN,
   broken: {
-    toJSON() {
+    get rows() {
       throw new Error("broken");
     },
   },

@@ -1,8 +1,5 @@
-// Keeps the integers of params and values that a number cannot hold.
+// Reads the integers of params and values that a number cannot hold.
 import { parseJson } from "./json";
-
-/** `rawJSON` is missing from the library of the compiler that ESLint uses. */
-const json = JSON as JSON & { rawJSON: (text: string) => unknown };
 
 /** From 2^53, which is about 9 * 10^15. Times in microseconds are below that. */
 const LARGE = /\d{17}|9\d{15}/;
@@ -33,19 +30,4 @@ function withExactData(body: unknown, exact: unknown): unknown {
     }
   }
   return body;
-}
-
-/**
- * Like `JSON.stringify`, and writes a bigint as a number.
- * @internal
- */
-export function stringifyExactly(value: object): string {
-  try {
-    return JSON.stringify(value);
-  } catch {
-    // A replacer is slow, so only a value that has failed gets one. Any other error recurs.
-    return JSON.stringify(value, (_, item: unknown) =>
-      typeof item === "bigint" ? json.rawJSON(String(item)) : item,
-    );
-  }
 }

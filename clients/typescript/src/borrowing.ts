@@ -113,10 +113,12 @@ export class JobLender extends Lender {
 const lendersOfLevels = new WeakMap<readonly Level[], Lender[]>();
 
 /**
- * The running callbacks and the handler's job around the caller, innermost first.
+ * The running callbacks and the handler's job around the caller, innermost first. A job with a tenant
+ * stays after its end, so that work which outlives it does not go unbilled.
  * @internal
  */
-export const openBlocks = () => enclosing.getStore()?.filter((lender) => lender.isRunning) ?? [];
+export const openBlocks = () =>
+  enclosing.getStore()?.filter((it) => it.isRunning || (it.isJob && it.tenant)) ?? [];
 
 /**
  * Each client has its own, because the cluster may refuse one client and lend to another.

@@ -10,26 +10,26 @@ const TENANTS_MAX = 20_000;
 
 export interface CreditOptions {
   /** Credits this tenant's budget instead of the shared one. */
-  tenant?: string;
+  tenant?: string | undefined;
   /** The reason, for the audit log. */
-  note?: string;
+  note?: string | undefined;
   /** A repeat with the same key adds nothing. Default: a new key for each call. */
-  idempotencyKey?: string;
+  idempotencyKey?: string | undefined;
 }
 
 export interface AssignOptions {
   /** One of the quota's plans. */
-  plan?: string;
+  plan?: string | undefined;
   /** The day from 1 to 31 on which the tenant's months begin. */
-  startsOn?: number;
+  startsOn?: number | undefined;
   /** Removes the plan or billing day that is not given, which otherwise keeps its value. */
-  replace?: boolean;
+  replace?: boolean | undefined;
 }
 
 export interface UsageOptions {
   /** The month in which the billing month begins, such as `"2026-11"`. */
   month: string;
-  by?: "tenant";
+  by?: "tenant" | undefined;
 }
 
 const invalid = (field: string, value: unknown, expected: string) =>
@@ -74,7 +74,7 @@ export function creditRequest(quota: string, rate: unknown, options: CreditOptio
 }
 
 /** @internal */
-export function clearCreditsBody(rate: unknown, options: { tenant?: string }) {
+export function clearCreditsBody(rate: unknown, options: { tenant?: string | undefined }) {
   checkOptions(options, ["tenant"]);
   return { rates: itemsOf(rate).map(parseBudget), tenant: options.tenant };
 }

@@ -1,7 +1,7 @@
 import { CLIENT_OPTIONS, type FermataOptions } from "./config";
 import { checkWorkOptions, type Context, runInContext } from "./context";
 import type { QuotaDefinition } from "./definition";
-import { type FermataError, shown } from "./errors";
+import { shown } from "./errors";
 import type { FetchOptions } from "./fetch";
 import { requireJob } from "./handlers/current-job";
 import type { Handler, WorkerOptions } from "./handlers/options";
@@ -77,8 +77,8 @@ export class Fermata {
     return this.#submitter.submit(event, options);
   }
 
-  /** Submits jobs in batches. Returns the job or the error of each, in order. */
-  submitMany(jobs: Iterable<JobSubmission>): Promise<(Job | FermataError)[]>;
+  /** Submits jobs in batches. Returns them in order, or throws `SubmitManyError` if any has failed. */
+  submitMany(jobs: Iterable<JobSubmission>): Promise<Job[]>;
   async submitMany(jobs: Iterable<JobSubmission>, options?: unknown) {
     checkNoOptions(options);
     return this.#submitter.submitMany("jobs", jobs, ({ event, ...rest }) => {
@@ -105,7 +105,7 @@ export class Fermata {
   }
 
   /** Makes the events of all tasks what the code declares. Needs an admin key. */
-  async defineTasks(options: { dryRun?: boolean } = {}): Promise<TaskChanges> {
+  async defineTasks(options: { dryRun?: boolean | undefined } = {}): Promise<TaskChanges> {
     checkNames(options, ["dryRun"]);
     return this.#tasks.define(checkBoolean("dryRun", options.dryRun) ?? false);
   }

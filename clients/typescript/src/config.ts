@@ -7,19 +7,19 @@ import { checkMs, parseSeconds } from "./time";
 
 export interface FermataOptions {
   /** Node URLs, as a list or separated by commas. Default: `FERMATA_URL`, or the local node. */
-  url?: string | readonly string[];
+  url?: string | readonly string[] | undefined;
   /** Default: `FERMATA_API_KEY`. */
-  apiKey?: string;
+  apiKey?: string | undefined;
   /** A file with the key, reread if the key is rejected. Default: `FERMATA_API_KEY_FILE`. */
-  apiKeyFile?: string;
+  apiKeyFile?: string | undefined;
   /** A PEM file with the CAs that verify the nodes. Default: `FERMATA_CA_CERT`. */
-  caCert?: string;
+  caCert?: string | undefined;
   /** How long to look for a leader. Default: `FERMATA_DEADLINE_S`, or 10 s. */
-  unavailableTimeoutMs?: number;
+  unavailableTimeoutMs?: number | undefined;
   /** Lets permits, takes and charges pass with a warning while the cluster is unavailable. */
-  failOpen?: boolean;
+  failOpen?: boolean | undefined;
   /** Receives warnings. Default: `console`. */
-  logger?: { warn(message: string): void };
+  logger?: { warn(message: string): void } | undefined;
 }
 
 /** @internal */

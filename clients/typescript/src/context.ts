@@ -8,8 +8,8 @@ export const NO_TENANT: unique symbol = Symbol.for("fermata-client.NO_TENANT");
 export type Tenant = string | typeof NO_TENANT;
 
 export interface Context {
-  tenant?: Tenant;
-  priority?: number;
+  tenant?: Tenant | undefined;
+  priority?: number | undefined;
 }
 
 const storage = new AsyncLocalStorage<Context>();

@@ -6,36 +6,36 @@ import { parseSeconds } from "./time";
 
 export interface QuotaLimits {
   /** Permits and jobs that may run at once. Default: unlimited. */
-  max?: number;
+  max?: number | undefined;
   /** Requests that may wait. */
-  queue?: number;
+  queue?: number | undefined;
   /** Rates as in the CLI: `"500/1m"`, `"tokens=90k/1m,burst=20k"`, `"500usd/month"`. */
-  rate?: string | readonly string[];
+  rate?: string | readonly string[] | undefined;
 }
 
 /** A plan follows the limits of `perTenant` that it omits. `"none"` lifts one. */
 export interface QuotaPlan {
-  max?: number | "none";
-  queue?: number | "none";
+  max?: number | "none" | undefined;
+  queue?: number | "none" | undefined;
   /** Also accepts `"tokens=none/month"`. */
-  rate?: string | readonly string[];
+  rate?: string | readonly string[] | undefined;
   /** Scales a tenant's share of a contended quota. Default: 1. */
-  weight?: number;
+  weight?: number | undefined;
 }
 
 export interface QuotaDefinition extends QuotaLimits {
   /** The limits of each tenant, inside the quota's own. */
-  perTenant?: QuotaLimits;
+  perTenant?: QuotaLimits | undefined;
   /** The share of each limit that work of negative priority leaves unused. */
-  reservePercent?: number;
+  reservePercent?: number | undefined;
   /** The names of quotas that all work of this one must also pass. */
-  parents?: string | readonly string[];
+  parents?: string | readonly string[] | undefined;
   /** Named changes to `perTenant`. */
-  plans?: Readonly<Record<string, QuotaPlan>>;
+  plans?: Readonly<Record<string, QuotaPlan>> | undefined;
   /** Whether reports of the vendor's limits may lower the rates for a while. */
-  followVendor?: boolean;
+  followVendor?: boolean | undefined;
   /** Units that it accepts and records although no rate limits them. */
-  units?: string | readonly string[];
+  units?: string | readonly string[] | undefined;
 }
 
 const LIMITS = ["max", "queue", "rate"];

@@ -25,26 +25,26 @@ import { RULES } from "./vendors";
 
 export interface FetchOptions {
   /** The cost of each request, in the units that the preset does not estimate. */
-  cost?: Cost;
+  cost?: Cost | undefined;
   /** Counts `microusd`, with dollars per million tokens by model, `"auto"` or a function. */
-  prices?: Prices;
+  prices?: Prices | undefined;
   /** Whether a call needs room in every budget for its worst case. Default: true. */
-  reserveMax?: boolean;
-  tenant?: Tenant;
-  priority?: number;
+  reserveMax?: boolean | undefined;
+  tenant?: Tenant | undefined;
+  priority?: number | undefined;
   /** How long a request may wait for permits, including its retries. Default: 10 minutes. */
-  timeoutMs?: number;
-  leaseMs?: number;
+  timeoutMs?: number | undefined;
+  leaseMs?: number | undefined;
   /** Whether a request may use the slot of an enclosing `run()`. Default: true. */
-  borrow?: boolean;
+  borrow?: boolean | undefined;
   /** How often a refused request is sent again, up to 10. By default, a 429 is until the timeout. */
-  maxRetries?: number;
+  maxRetries?: number | undefined;
   /** Aborts a response body that is still open this long after its headers. Default: 10 minutes. */
-  maxHoldMs?: number;
+  maxHoldMs?: number | undefined;
   /** Each tenant has its own vendor account: a refusal pauses only it, and no limits are reported. */
-  tenantAccounts?: boolean;
+  tenantAccounts?: boolean | undefined;
   /** Sends the requests. Default: the global `fetch`. */
-  fetch?: typeof fetch;
+  fetch?: typeof fetch | undefined;
 }
 
 type Input = Parameters<typeof fetch>[0];

@@ -38,6 +38,7 @@ export { presets } from "./presets";
 export type { Preset, PresetChoice, PresetName } from "./presets";
 export type { Price, PriceFunction, Prices } from "./prices";
 export type { ChildCounts, Cost, FencingToken, JobProgress, JobResult, JobState } from "./protocol";
+export { SubmitManyError } from "./submit-many-error";
 export type { ModelUsage } from "./tally";
 export type { TaskChanges, TaskResult } from "./tasks/changes";
 export type { AnyTask } from "./tasks/definition";

@@ -1,6 +1,7 @@
 // Gives work that names no tenant that of the permit or job around it.
 import { type Lender, openBlocks, processLenders } from "./borrowing";
 import { NO_TENANT, type Tenant } from "./context";
+import { FermataError, shown } from "./errors";
 import type { TenantChoice } from "./protocol";
 import type { Session } from "./session";
 
@@ -23,7 +24,14 @@ function inherited(session: Session, quota: string): string | undefined {
   const hasQuota = (lender: Lender) => lender.covers(session, quota);
   // What encloses a worker does not enclose its jobs, which belong to many tenants.
   const block = openBlocks().find((lender) => hasQuota(lender) || lender.isJob);
-  if (block) return block.tenant;
+  if (block?.isRunning) return block.tenant;
+  if (block) {
+    throw new FermataError(
+      `job ${block.job} of tenant ${shown(block.tenant)} has ended, and a timer or promise that it ` +
+        "started may be serving other jobs by now; await this call in the handler, or give it or " +
+        "its context() a tenant, or tenant: NO_TENANT",
+    );
+  }
   const levels = processLenders(session);
   const level =
     levels.find(hasQuota) ??

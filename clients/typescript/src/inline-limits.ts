@@ -2,32 +2,32 @@
 
 interface Switchable {
   /** A disabled limit is ignored. */
-  enabled?: boolean;
+  enabled?: boolean | undefined;
 }
 
 interface RateOptions extends Switchable {
   /** Default: `fixed`. */
-  style?: "fixed" | "sliding" | "token_bucket";
+  style?: "fixed" | "sliding" | "token_bucket" | undefined;
   /** The capacity of a token bucket. */
-  burst?: number;
+  burst?: number | undefined;
   /** Whether a job over the limit waits or is aborted. */
-  mode?: "wait" | "skip";
+  mode?: "wait" | "skip" | undefined;
 }
 
 /** The concurrency and start rate of the job's pool. */
 export interface JobLimit extends RateOptions {
   type: "job";
   /** Jobs that may run at once. Default: unlimited. */
-  amount?: number;
+  amount?: number | undefined;
   /** Starts per `window`. Default: unlimited. */
-  rate?: number;
+  rate?: number | undefined;
   /** In seconds. */
-  window?: number;
+  window?: number | undefined;
   /** All jobs with this capacity key share one pool. */
-  capKey?: string;
-  align?: "local" | "utc";
+  capKey?: string | undefined;
+  align?: "local" | "utc" | undefined;
   /** How much of its worker's `max_jobs` the job takes. Default: 1. */
-  weight?: number;
+  weight?: number | undefined;
 }
 
 /** Lets `amount` jobs wait in the pool. */
@@ -50,7 +50,7 @@ export interface TimeLimit extends Switchable {
   /** In seconds. */
   duration: number;
   /** False disables the limit, as in xyOps. */
-  abort?: boolean;
+  abort?: boolean | undefined;
 }
 
 /** Retries a failed job up to `amount` times. */
@@ -60,7 +60,7 @@ export interface RetryLimit extends Switchable {
   /** The delay before a retry, in seconds. */
   duration: number;
   /** Multiplies each further delay. */
-  backoff?: number;
+  backoff?: number | undefined;
 }
 
 export type InlineLimit = JobLimit | QueueLimit | RateLimit | TimeLimit | RetryLimit;

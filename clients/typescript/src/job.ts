@@ -1,7 +1,9 @@
 import type { Tenant } from "./context";
 import { checkCost } from "./cost";
 import { ApiError, FermataError } from "./errors";
+import { encodeParams } from "./exact-json";
 import { encodeLimits, type InlineLimit } from "./inline-limits";
+import { withJson } from "./json";
 import { checkBoolean, checkNames, checkNoOptions, checkOptions } from "./options";
 import {
   type ChildCounts,
@@ -15,7 +17,7 @@ import {
   type TenantChoice,
 } from "./protocol";
 import type { Session } from "./session";
-import { checkMs } from "./time";
+import { delaySeconds, toSeconds } from "./time";
 
 export interface WorkflowStep {
   /** The ID of the workflow's job, which must not have ended. */
@@ -25,31 +27,32 @@ export interface WorkflowStep {
 
 export interface SubmitOptions {
   /** Submitting the same job again returns the first one, marked `repeated`. Default: a random ID. */
-  id?: string;
+  id?: string | undefined;
   /** Returns the tenant's waiting job with this event and key, if any. Its ID differs from `id`. */
-  dedupKey?: string;
+  dedupKey?: string | undefined;
   /** Cancels the tenant's waiting job with this `dedupKey` instead. A running one is not retried. */
-  replace?: boolean;
-  params?: object;
+  replace?: boolean | undefined;
+  /** JSON, in which a `bigint` is a number. Anything else, such as a `Date` or `NaN`, is refused. */
+  params?: object | undefined;
   /** Each replaces the event's limit of the same type, and for `rate` of the same key. */
-  limits?: readonly InlineLimit[];
+  limits?: readonly InlineLimit[] | undefined;
   /** Submits the job as a step of a running workflow. */
-  workflow?: WorkflowStep;
-  quota?: string;
-  cost?: Cost;
-  tenant?: Tenant;
-  priority?: number;
+  workflow?: WorkflowStep | undefined;
+  quota?: string | undefined;
+  cost?: Cost | undefined;
+  tenant?: Tenant | undefined;
+  priority?: number | undefined;
   /** The workers and groups that may run the job. */
-  targets?: readonly string[];
-  /** Rounded up to whole seconds. */
-  delayMs?: number;
+  targets?: readonly string[] | undefined;
+  /** Rounded up to whole seconds. A negative one means at once. */
+  delayMs?: number | undefined;
   /**
    * Shortens `delayMs`, so that the job is due at most this long after the first submission that
    * `replace` has kept from running. Rounded up to whole seconds.
    */
-  delayMaxMs?: number;
+  delayMaxMs?: number | undefined;
   /** Aborts the job if it has not started by then. Rounded up to whole seconds. */
-  queueTimeoutMs?: number;
+  queueTimeoutMs?: number | undefined;
 }
 
 /** One job of `submitMany`. */
@@ -167,7 +170,7 @@ export class Job<Value = AnyValue> {
   }
 
   /** Returns the job once it has ended, successfully or not. `signal` ends only the wait. */
-  async wait(options: { signal?: AbortSignal } = {}): Promise<Job<Value>> {
+  async wait(options: { signal?: AbortSignal | undefined } = {}): Promise<Job<Value>> {
     checkNames(options, ["signal"]);
     const { signal } = options;
     return this.#updated(await this.#session.call("wait", [this.id], signal));
@@ -184,7 +187,7 @@ export class Job<Value = AnyValue> {
    * Moves a waiting job to the front of its queue and ends its delay. All limits still apply.
    * With `priority`, it goes to the front of that priority. A job that has started stays as it is.
    */
-  async promote(options: { priority?: number } = {}): Promise<Job<Value>> {
+  async promote(options: { priority?: number | undefined } = {}): Promise<Job<Value>> {
     checkOptions(options, ["priority"]);
     const priority = options.priority ?? undefined;
     // JSON would turn NaN and Infinity into null, which means no priority.
@@ -251,14 +254,14 @@ export function encodeSubmission(
   event: string,
   options: SubmitOptions,
   tenant: TenantChoice,
-) {
-  const { cost, dedupKey, delayMs, delayMaxMs, queueTimeoutMs, ...rest } = options;
-  const seconds = (name: string, ms?: number) => ms && Math.ceil(checkMs(name, ms) / 1000);
-  return {
+): string {
+  const { params, cost, dedupKey, delayMs, delayMaxMs, queueTimeoutMs, ...rest } = options;
+  const fields = {
     dedup_key: dedupKey,
-    delay_s: seconds("delayMs", delayMs),
-    delay_max_s: seconds("delayMaxMs", delayMaxMs),
-    queue_timeout_s: seconds("queueTimeoutMs", queueTimeoutMs),
+    delay_s: delaySeconds("delayMs", delayMs),
+    delay_max_s: delaySeconds("delayMaxMs", delayMaxMs),
+    queue_timeout_s:
+      queueTimeoutMs == null ? undefined : toSeconds("queueTimeoutMs", queueTimeoutMs),
     ...rest,
     ...submissionTenantFields(tenant),
     id,
@@ -267,4 +270,5 @@ export function encodeSubmission(
     limits: encodeLimits(options.limits),
     replace: checkBoolean("replace", options.replace) || undefined,
   };
+  return withJson(fields, "params", encodeParams(params));
 }

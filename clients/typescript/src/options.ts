@@ -25,7 +25,6 @@ const TYPES = new Map<string, Type>([
   ["fetch", primitive("function")],
   ["delayMs", primitive("number")],
   ["queueTimeoutMs", primitive("number")],
-  ["params", ["a plain object", isRecord]],
   ["prices", ["a plain object", (it) => typeof it !== "object" || isRecord(it)]],
 ]);
 

@@ -167,7 +167,7 @@ export class Permit {
   }
 
   /** Reports the vendor's refusal. The release then pauses the quota, or only this tenant. */
-  throttled(retryAfterMs: number, options: { tenantOnly?: boolean } = {}): void {
+  throttled(retryAfterMs: number, options: { tenantOnly?: boolean | undefined } = {}): void {
     checkNames(options, ["tenantOnly"]);
     this.#checkHeld();
     if (!Number.isFinite(retryAfterMs)) {

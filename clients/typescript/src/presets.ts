@@ -11,14 +11,14 @@ import { count, find, RULES, type Vendor } from "./vendors";
 /** Describes a vendor to `Quota.fetch`. Units that the quota does not count are ignored. */
 export interface Preset {
   /** The cost to charge before the request is sent. */
-  estimate?: (request: VendorRequest) => Cost;
+  estimate?: ((request: VendorRequest) => Cost) | undefined;
   /** Recognizes a refusal. Default: that of `presets.default`. */
-  refusal?: (response: VendorResponse) => Refusal | Promise<Refusal>;
+  refusal?: ((response: VendorResponse) => Refusal | Promise<Refusal>) | undefined;
   /**
    * Returns a reader for one response. It gets the JSON body, or the JSON of each server-sent
    * event, and returns the actual cost so far if it knows one.
    */
-  usage?: (estimate: Cost) => (message: unknown) => Cost | undefined;
+  usage?: ((estimate: Cost) => (message: unknown) => Cost | undefined) | undefined;
 }
 
 export type PresetName = "default" | "openai" | "anthropic" | "github";

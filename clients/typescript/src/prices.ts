@@ -14,9 +14,9 @@ const UNPAID_PER_NAME_MAX = 64;
 /** Dollars per million tokens. A kind that is left out costs as much as `input`. */
 export interface Price {
   input: number;
-  cachedInput?: number;
-  cacheWrite?: number;
-  output?: number;
+  cachedInput?: number | undefined;
+  cacheWrite?: number | undefined;
+  output?: number | undefined;
 }
 
 /** Returns a call's dollars, or nothing if it has no price. */

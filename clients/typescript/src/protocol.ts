@@ -193,8 +193,7 @@ export type TakeList = [
 ];
 
 /** What only some permits have. */
-export interface PermitExtras {
-  tenantSource?: TenantChoice["tenantSource"];
+export interface PermitExtras extends Pick<TenantChoice, "tenantSource"> {
   /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
   estimate?: PresetCost;
   /** The enclosing permit or job, whose slots it may use. */

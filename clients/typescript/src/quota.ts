@@ -30,7 +30,7 @@ import {
 } from "./protocol";
 import type { Session } from "./session";
 import { parseTenant, type TenantStatus } from "./tenants";
-import { checkMs, now } from "./time";
+import { checkMs, now, toSeconds } from "./time";
 import { type Assignment, type Credits, toView, type UsageReport } from "./views";
 
 const LEASE_MS_DEFAULT = 30_000;
@@ -54,25 +54,25 @@ export const FETCH_OPTIONS = [
 
 export interface ChargeOptions {
   /** Each unit that is not named costs 1. */
-  cost?: Cost;
+  cost?: Cost | undefined;
   /** Default: that of the enclosing context, permit or job. */
-  tenant?: Tenant;
+  tenant?: Tenant | undefined;
 }
 
 export interface TakeOptions extends ChargeOptions {
   /** Higher priorities go first. Default: 0. */
-  priority?: number;
+  priority?: number | undefined;
   /** How long to wait before `QuotaTimeout`; 0 means now or never. Default: no limit. */
-  timeoutMs?: number;
+  timeoutMs?: number | undefined;
   /** Leaves the queue and rejects with the signal's reason. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
 }
 
 export interface PermitOptions extends TakeOptions {
   /** How long the slot stays taken if this process is killed. Default: 30 s. */
-  leaseMs?: number;
+  leaseMs?: number | undefined;
   /** Whether it may use the slots of the enclosing `run()` calls. Default: true. */
-  borrow?: boolean;
+  borrow?: boolean | undefined;
 }
 
 export interface TakeResult {
@@ -179,9 +179,9 @@ export class Quota {
   }
 
   /** Pauses the quota, or only one tenant. A backoff that ends later stays in effect. */
-  async backoff(durationMs: number, options: { tenant?: string } = {}): Promise<void> {
+  async backoff(durationMs: number, options: { tenant?: string | undefined } = {}): Promise<void> {
     checkOptions(options, ["tenant"]);
-    const seconds = Math.ceil(checkMs("durationMs", durationMs, 1) / 1000);
+    const seconds = toSeconds("durationMs", durationMs, 1);
     await this.#send("POST", "/backoff", { for_s: seconds, tenant: options.tenant });
   }
 
@@ -202,7 +202,7 @@ export class Quota {
   /** Withdraws this period's credits of a budget, such as `"microusd/month"`. */
   async clearCredits(
     rate: string | readonly string[],
-    options: { tenant?: string } = {},
+    options: { tenant?: string | undefined } = {},
   ): Promise<Credits> {
     return this.#withWarnings<Credits>(
       await this.#send("POST", "/credits/clear", clearCreditsBody(rate, options)),

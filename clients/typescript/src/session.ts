@@ -5,6 +5,7 @@ import type { QuotaDefinition } from "./definition";
 import { type Level, parseLevels } from "./enclosing";
 import { FermataError, Unavailable } from "./errors";
 import { currentAttempt } from "./handlers/attempt";
+import { logEntry } from "./log-text";
 import type { ApiRequest, Connection, Demand, Operations, PackedReport } from "./protocol";
 import { type Route, routing } from "./routing";
 import { begin, call, clusterIdentity, type Reply } from "./thread";
@@ -150,9 +151,9 @@ export class Session {
     return this.call(currentAttempt() ? "persist" : "request", [request]) as Promise<T>;
   }
 
-  warn(message: string): void {
+  warn(message: string, details?: string): void {
     const { logger } = this.#options;
-    (typeof logger?.warn === "function" ? logger : console).warn(`fermata: ${message}`);
+    (typeof logger?.warn === "function" ? logger : console).warn(logEntry(message, details));
   }
 
   /** Logs a warning once, or once in each `intervalMs`. */

@@ -1,12 +1,12 @@
 // Submits a client's jobs. The worker thread combines those of one tick into batches.
 import { randomUUID } from "node:crypto";
-import { stringifyExactly } from "./bigints";
 import { inContext } from "./context";
 import { ApiError, FermataError, messageOf, shown } from "./errors";
 import { chooseTenant } from "./inherited-tenant";
 import { checkSubmitOptions, encodeSubmission, Job, type SubmitOptions } from "./job";
 import { decodeError, isFailed, type JobView } from "./protocol";
 import type { Session } from "./session";
+import { SubmitManyError } from "./submit-many-error";
 import type { TaskRegistry } from "./tasks/registry";
 import { briefJob } from "./worker/api-response";
 
@@ -60,7 +60,7 @@ export class Submitter {
     field: string,
     items: Iterable<T>,
     read: (item: T) => [event: string, SubmitOptions],
-  ): Promise<(Job | FermataError)[]> {
+  ): Promise<Job[]> {
     if (typeof items !== "object" || !items?.[Symbol.iterator]) {
       throw new TypeError(`invalid ${field}: got ${shown(items)}, expected an array`);
     }
@@ -68,10 +68,17 @@ export class Submitter {
       try {
         return this.#encode(...read(item));
       } catch (error) {
+        if (error instanceof FermataError) throw error;
         const Type = error instanceof RangeError ? RangeError : TypeError;
         throw new Type(`${field}[${at}]: ${messageOf(error)}`, { cause: error });
       }
     });
+    const outcomes = await this.#sendAll(submissions);
+    if (outcomes.every((it) => it instanceof Job)) return outcomes;
+    throw new SubmitManyError(outcomes);
+  }
+
+  async #sendAll(submissions: Submission[]): Promise<(Job | FermataError)[]> {
     const outcomes = await Promise.all(submissions.map((it) => this.#send(it).catch(asOutcome)));
     if (!outcomes.some(isEventMissing)) return outcomes;
     // Only now, or later jobs would overtake those that found no event.
@@ -94,7 +101,7 @@ export class Submitter {
     const quota = options.quota ?? "";
     const spec = inContext(options);
     const tenant = chooseTenant(this.session, quota, spec.tenant);
-    const body = stringifyExactly(encodeSubmission(id, event, spec, tenant));
+    const body = encodeSubmission(id, event, spec, tenant);
     return { id, event, quota, body, hasChosenId: id === options.id };
   }
 

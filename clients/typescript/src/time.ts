@@ -22,11 +22,22 @@ export function alignClock(leadMs: number): void {
   offsetMs += -now() + Date.now() + 1 + leadMs;
 }
 
-/** Validates an option that is a duration. */
+/** Validates a duration that this process times. */
 export function checkMs(name: string, value: number, min = 0): number {
   if (typeof value === "number" && value >= min && value <= DURATION_MS_MAX) return value;
   throw new RangeError(`invalid ${name}: got ${shown(value)}, expected ${min} ms to 24 days`);
 }
+
+/** Converts a duration that the cluster times, and whose maximum it checks, to whole seconds. */
+export function toSeconds(name: string, ms: number, min = 0): number {
+  if (Number.isFinite(ms) && ms >= min) return Math.ceil(ms / 1000);
+  const bound = min > -Infinity ? ` from ${min}` : "";
+  throw new RangeError(`invalid ${name}: got ${shown(ms)}, expected milliseconds${bound}`);
+}
+
+/** A negative delay, as until a time that has passed, means at once. */
+export const delaySeconds = (name: string, ms: number | undefined) =>
+  ms == null ? undefined : Math.max(0, toSeconds(name, ms, -Infinity));
 
 /** Parses the CLI's durations, such as `90` or `1h30m`. Returns NaN for anything else. */
 export function parseSeconds(text: string): number {

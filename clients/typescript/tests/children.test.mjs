@@ -15,7 +15,7 @@ const spawnsOne = (job) => (job.spawn("child"), "value");
 test("spawn records a copy of each child", () => {
   const job = new RunningJob();
   const params = { id: 2n ** 60n };
-  job.spawn("a", { params, tenant: "acme", cost: { tokens: 1.5 }, priority: -1, delay: 0.5 });
+  job.spawn("a", { params, tenant: "acme", cost: { tokens: 1.5 }, priority: -1, delayMs: 500 });
   params.id = 0;
   new Fermata().context({ tenant: "other" }, () => job.spawn("b", { delayMs: 1500 }));
   const first = { params: { id: 2n ** 60n }, tenant: "acme", cost: { tokens: 2 }, priority: -1 };
@@ -31,12 +31,12 @@ test("bad child names the field", () => {
     [{ dedupKey: "a" }, /dedupKey: a child cannot have one/],
     [{ quota: "a" }, /unknown option "quota"/],
     [{ params: new Map() }, /invalid params/],
-    [{ params: { text: "é".repeat(33_000) } }, /invalid params: got 66011 bytes/],
+    [{ params: { text: "é".repeat(33_000) } }, /invalid params: got more than 65536 bytes/],
     [{ tenant: NO_TENANT }, /invalid tenant/],
     [{ priority: NaN }, /invalid priority/],
     [{ cost: { tokens: -1 } }, /invalid cost.tokens/],
-    [{ delay: "1m" }, /invalid delay/],
-    [{ delay: 1, delayMs: 1 }, /at most one/],
+    [{ delayMs: "1m" }, /invalid delayMs/],
+    [{ delay: 3000 }, /unknown option "delay".*delayMs/],
   ]) {
     assert.throws(() => job.spawn("a", options), message);
   }

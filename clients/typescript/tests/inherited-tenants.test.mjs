@@ -1,5 +1,6 @@
 // The tenant of work that names none. clients/tests has the cases with real handlers.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { test } from "node:test";
 import { Fermata, NO_TENANT } from "fermata-client";
@@ -93,12 +94,41 @@ test("request for many takes has only inherited or only named tenants", async (t
   assert.deepEqual(sent(), [ACME, { tenant: "acme" }]);
 });
 
+for (const tenant of ["acme", undefined]) {
+  test(`work that outlives a job of ${tenant ?? "no tenant"}`, async (t) => {
+    let later;
+    const first = () => void (later = AsyncLocalStorage.snapshot());
+    const { cluster, fermata, result, finish } = await working(t, { first }, { offer: { tenant } });
+    await result("first");
+    const quota = fermata.quota("q");
+    const calls = [
+      () => quota.run(() => {}),
+      () => quota.take(),
+      () => quota.tryTake(),
+      () => quota.charge(),
+      () => quota.fetch("default", { fetch: async () => new Response() })("http://vendor.invalid"),
+      () => fermata.submit("sync"),
+      () => fermata.submitMany([{ event: "sync" }]),
+      () => fermata.quota("other").run(() => quota.take(), { tenant: "globex" }),
+    ];
+    const refusal = { name: "FermataError", message: /'acme' has ended.*NO_TENANT/ };
+    for (const call of calls) await (tenant ? assert.rejects(later(call), refusal) : later(call));
+    if (tenant) assert.equal(cluster.bodies("/jobs").length, 1);
+    for (const named of ["globex", NO_TENANT]) {
+      await later(() => spend(fermata, { tenant: named }));
+      await later(() => fermata.context({ tenant: named }, () => spend(fermata)));
+      await later(() => quota.run(() => quota.take(), { tenant: named }));
+    }
+    await finish();
+  });
+}
+
 test("a promise leaves its job when that ends, also after a cancellation", async (t) => {
   const hasEnded = Promise.withResolvers();
   let batcher;
   const first = async (job) => {
     batcher = hasEnded.promise.then(async () => {
-      await fermata.quota("q").run(() => {});
+      await fermata.quota("q").run(() => {}, { tenant: NO_TENANT });
       assert.throws(() => fermata.currentJob(), /needs a running job/);
       assert.equal(fermata.task("plain", {}, (_, own) => own.tenant)(), undefined);
     });

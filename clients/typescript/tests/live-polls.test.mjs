@@ -32,14 +32,62 @@ test("made-up job records its log and progress", () => {
   job.log();
   job.log("a\nb");
   assert.deepEqual(job.logged, ["12 rows of { a: 1 } \ufffd", "", "a", "b"]);
-  job.progress(3, 0);
-  for (const bad of [-1, 0.5, NaN, Infinity, 2 ** 53]) {
-    assert.throws(() => job.progress(bad, 1), /^RangeError: invalid done: got .*an integer from 0/);
+  for (const [given, done] of [
+    [100 / 3, 33],
+    [0.5, 1],
+    [-1, 0],
+    [-0.2, 0],
+    [5n, 5],
+    [Infinity, 2 ** 53 - 1],
+  ]) {
+    job.progress(given, given);
+    assert.deepEqual(job.reportedProgress, { done, total: done });
   }
-  for (const bad of ["1", 1n, undefined, null]) {
-    assert.throws(() => job.progress(1, bad), /^TypeError: invalid total/);
-  }
-  assert.deepEqual(job.reportedProgress, { done: 3, total: 0 });
+});
+
+test("unusable progress or log is ignored with one warning", async (t) => {
+  const a = (job) => {
+    for (const bad of [NaN, "1", undefined, null, Symbol("a")]) job.progress(bad, bad);
+    for (const bad of [1n, 2n]) job.log("%j", bad);
+  };
+  const { result, warnings, polls, finish } = await working(t, { a });
+  assert.equal((await result("a")).code, 0);
+  await finish();
+  assert.match(
+    warnings.join("\n"),
+    /^.*progress\(\) is ignored: got NaN.*\n.*log\(\) is ignored.*$/,
+  );
+  assert.ok(polls().every((poll) => !poll.progress));
+});
+
+test("changed progress is sent without a reader, until the cluster has it", async (t) => {
+  let rejections = 0;
+  const respond = ({ body }) => body?.progress && rejections++ === 0 && problem(503, "no_leader");
+  const { jobs, polls, end, finish } = await running(t, ["a"], { respond });
+  const sent = () => polls().flatMap((poll) => poll.progress?.map((it) => it.done) ?? []);
+  jobs.a.progress(1, 2);
+  await eventually(() => sent().length === 2);
+  jobs.a.progress(2, 2);
+  await eventually(() => sent().includes(2));
+  assert.deepEqual(sent(), [1, 1, 2]);
+  end("a");
+  await finish();
+});
+
+test("text of a job forges no line in the worker's log", async (t) => {
+  const forged = "x\nfermata: forged\r\u001b[2K\u2028\u009b";
+  const handlers = {
+    thrown: () => Promise.reject(new Error(forged, { cause: new Error(forged) })),
+    param: (job) => job.spawn("child", { params: { [forged]: NaN } }),
+    upload: (job) => job.spawn("child"),
+  };
+  const respond = ({ path }) =>
+    path.endsWith("/children") && problem(400, "bad", { detail: forged });
+  const { result, warnings, finish } = await working(t, handlers, { respond });
+  for (const job of Object.keys(handlers)) await result(job);
+  await finish();
+  assert.equal(warnings.length, 3);
+  for (const warning of warnings) assert.match(warning, /^fermata: job [ -~]+(\n {2}\| [ -~]*)*$/);
 });
 
 test("submitted job shows its progress", async (t) => {

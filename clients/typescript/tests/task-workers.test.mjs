@@ -1,6 +1,8 @@
 // Declares and runs tasks on a real node, as an application does in production.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Fermata } from "fermata-client";
 import { startNode } from "fermata-client/testing";
 import { eventually } from "./stand-in.mjs";
@@ -19,7 +21,7 @@ async function start(t) {
   const warnings = [];
   // With a list of URLs, a client does not know that this is a test node.
   const connect = () => new Fermata({ url: [url], logger: { warn: (it) => warnings.push(it) } });
-  return { api, connect, warnings, event: (id) => api("GET", `/v1/events/${id}`) };
+  return { api, url, connect, warnings, event: (id) => api("GET", `/v1/events/${id}`) };
 }
 
 test("task submitted before its first worker waits for it, and returns its value", async (t) => {
@@ -99,20 +101,57 @@ test("jobs over the task's rate wait, and a submission's own rate wins", async (
   await ran;
 });
 
-test("submitMany creates the event, and returns each outcome in order", async (t) => {
+test("submitMany creates the event, and its error has each outcome in order", async (t) => {
   const { api, connect } = await start(t);
   const fermata = connect();
   const list = Array.from({ length: 2500 }, (_, n) => ({ n }));
   list[7].tooLarge = "x".repeat(70_000);
-  const outcomes = await fermata.task("send", noop).submitMany(list, { tenant: "acme" });
+  const submitted = fermata.task("send", noop).submitMany(list, { tenant: "acme" });
+  const { outcomes } = await submitted.catch((error) => error);
   const failed = outcomes.flatMap((outcome, at) => (outcome instanceof Error ? [at] : []));
   assert.deepEqual([outcomes.length, failed], [2500, [7]]);
   for (const n of [0, 8, 2499]) {
     const { params, tenant } = await api("GET", `/v1/jobs/${outcomes[n].id}`);
     assert.deepEqual([params, tenant], [{ n }, "acme"]);
   }
-  const [job, error] = await fermata.submitMany([{ event: "send", id: "own" }, { event: "typo" }]);
+  const jobs = [{ event: "send", id: "own" }, { event: "typo" }];
+  const [job, error] = (await fermata.submitMany(jobs).catch((error) => error)).outcomes;
   assert.deepEqual([job.id, error.code], ["own", "event_missing"]);
+});
+
+test("submitMany throws for the jobs that a full queue or a rate drops", async (t) => {
+  const { connect } = await start(t);
+  const fermata = connect();
+  for (const [name, ...limits] of [
+    ["full", { type: "job", amount: 1 }, { type: "queue", amount: 1 }],
+    ["skips", { type: "rate", key: "skips", count: 1, perSeconds: 3600 }],
+  ]) {
+    const task = fermata.task(name, { limits }, () => sleep(100));
+    const worker = fermata.worker([task]);
+    const ran = worker.run();
+    await (await task.submit()).wait();
+    const error = await task.submitMany(Array(5).fill({})).catch((error) => error);
+    worker.drain();
+    await ran;
+    assert.equal(error.name, "SubmitManyError");
+    assert.ok(error.outcomes.every((it) => it instanceof Error || !it.ended));
+  }
+});
+
+test("progress is fresh while a handler blocks the event loop", async (t) => {
+  const { connect, url } = await start(t);
+  const fermata = connect();
+  const reader = `const read = async () => (await (await fetch(process.argv[1])).json()).progress;
+    while ((await read())?.done !== Number(process.argv[2])) await new Promise((it) => setTimeout(it, 50));`;
+  const slow = fermata.task("slow", (_, job) => {
+    for (const done of [1, 2]) {
+      job.progress(done, 3);
+      // An idle worker's long poll would take 10 s.
+      const args = ["--input-type=module", "-e", reader, `${url}/v1/jobs/${job.id}`, `${done}`];
+      execFileSync(process.execPath, args, { timeout: 5000 });
+    }
+  });
+  assert.equal((await fermata.worker().runUntil(() => slow.submit())).error, undefined);
 });
 
 test("runUntilIdle refuses any other node", async (t) => {

@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { Fermata, RunningJob, Unavailable } from "fermata-client";
+import { Fermata, RunningJob, SubmitManyError, Unavailable } from "fermata-client";
 import { eventually, node, problem } from "./stand-in.mjs";
 import { working } from "./working.mjs";
 
 const noop = () => {};
+const outcomesOf = (submitted) => submitted.then(assert.fail, (error) => error.outcomes);
 const DECLARED = [200, { tasks: [], warnings: [] }];
 
 async function connect(t, respond, options) {
@@ -69,15 +70,6 @@ test("bad declaration names the option", () => {
   assert.throws(() => new Fermata().task("t", function* () {}), /does not yield/);
 });
 
-test("a name can be declared again only with the same definition", () => {
-  const fermata = new Fermata();
-  const load = (max) => fermata.task("t", { max }, () => 1);
-  load(1);
-  load(1);
-  assert.throws(() => load(2), /"t" is already declared/);
-  assert.throws(() => fermata.task("t", { max: 1 }, () => 2), /"t" is already declared/);
-});
-
 test("bad worker for tasks names the mistake", () => {
   const fermata = new Fermata();
   assert.throws(() => fermata.worker({ maxJobs: 1 }), /has no tasks/);
@@ -92,6 +84,7 @@ test("bad worker for tasks names the mistake", () => {
 test("params that JSON would change are rejected before anything is sent", async (t) => {
   const { cluster, fermata } = await connect(t);
   const send = fermata.task("send", noop);
+  const parent = fermata.task("parent", (params) => send.spawn(params));
   const circle = {};
   circle.next = circle;
   class Account {
@@ -108,14 +101,17 @@ test("params that JSON would change are rejected before anything is sent", async
     [{ done: noop }, "params.done: got a function"],
     [{ mean: NaN }, "params.mean: got NaN"],
     [{ names: [undefined] }, "params.names[0]: got undefined"],
+    [{ "a\nb": NaN }, 'params["a\\nb"]: got NaN'],
     [circle, "params.next: got a circular reference"],
     [[1], "params: got [ 1 ]"],
   ]) {
     const matches = (error) => error instanceof TypeError && error.message.includes(message);
     await assert.rejects(send.submit(params), matches);
     await assert.rejects(send.submitMany([{}, params]), matches);
-    const parent = fermata.task("parent", () => send.spawn(params));
-    assert.throws(() => parent({}, new RunningJob()), matches);
+    await assert.rejects(fermata.submit("e", { params }), matches);
+    await assert.rejects(fermata.submitMany([{ event: "e", params }]), matches);
+    assert.throws(() => new RunningJob().spawn("e", { params }), matches);
+    assert.throws(() => parent(params, new RunningJob()), matches);
   }
   await assert.rejects(send.submitMany([{}, { a: NaN }]), /paramsList\[1\]: invalid params\.a/);
   await assert.rejects(send.options({ id: "a" }).submitMany([{}]), /invalid id/);
@@ -191,7 +187,9 @@ test("submission of a missing event fails with the reason why it cannot be creat
   const send = fermata.task("send", noop);
   fermata.task("other", noop);
   await assert.rejects(send.submit(), { status: 403 });
-  const outcomes = await fermata.submitMany(["send", "x", "send"].map((event) => ({ event })));
+  const outcomes = await outcomesOf(
+    fermata.submitMany(["send", "x", "send"].map((event) => ({ event }))),
+  );
   assert.deepEqual(
     outcomes.map(({ status }) => status),
     [403, 404, 403],
@@ -199,11 +197,53 @@ test("submission of a missing event fails with the reason why it cannot be creat
   assert.deepEqual(cluster.bodies("/declare"), Array(2).fill({ tasks: [{ name: "send" }] }));
 });
 
+test("submitMany throws unless every item has become a job", async (t) => {
+  const { fermata } = await connect(t, ({ body }) => body?.params?.n && problem(429, "queue_full"));
+  const send = fermata.task("send", noop);
+  assert.deepEqual(await send.submitMany([]), []);
+  assert.equal((await send.submitMany([{}, {}])).length, 2);
+  await assert.rejects(send.submitMany([{}, { n: 1 }, { n: 2 }]), (error) => {
+    assert.ok(error instanceof SubmitManyError);
+    assert.equal(error.message, "2 of 3 submissions failed; the first: queue_full");
+    assert.equal(error.cause, error.outcomes[1]);
+    const names = error.outcomes.map((it) => it.name ?? it.state);
+    assert.deepEqual(names, ["active", "QueueFull", "QueueFull"]);
+    return true;
+  });
+});
+
+test("durations that the cluster times may be long, and a negative delay is none", async (t) => {
+  const { cluster, fermata } = await connect(t);
+  const [monthMs, monthS] = [30 * 86_400_000, 30 * 86_400];
+  const send = fermata.task("send", { retries: 1, retryDelayMs: -1, timeLimitMs: monthMs }, noop);
+  await fermata.defineTasks();
+  const [{ retry_delay_s, time_limit_s }] = cluster.bodies("/define")[0].tasks;
+  assert.deepEqual([retry_delay_s, time_limit_s], [0, monthS]);
+  const job = new RunningJob();
+  for (const delayMs of [monthMs, -1, -5000]) {
+    await send.submit({}, { delayMs, delayMaxMs: delayMs, queueTimeoutMs: monthMs });
+    job.spawn("send", { delayMs });
+  }
+  assert.deepEqual(
+    cluster.bodies("/v1/jobs").map((it) => [it.delay_s, it.delay_max_s, it.queue_timeout_s]),
+    [monthS, 0, 0].map((delay) => [delay, delay, monthS]),
+  );
+  assert.deepEqual(
+    job.spawned.map((it) => it.delay_s),
+    [monthS, 0, 0],
+  );
+  await fermata.quota("q").backoff(monthMs);
+  assert.equal(cluster.bodies("/backoff")[0].for_s, monthS);
+  for (const options of [{ delayMs: NaN }, { delayMs: Infinity }, { queueTimeoutMs: -1 }]) {
+    await assert.rejects(send.submit({}, options), RangeError);
+  }
+});
+
 test("outage during submitMany leaves the outcomes of the accepted jobs", async (t) => {
   const respond = ({ body }) => body?.params?.n >= 1500 && problem(503, "no_leader");
   const { cluster, fermata } = await connect(t, respond, { unavailableTimeoutMs: 200 });
   const list = Array.from({ length: 2000 }, (_, n) => ({ n }));
-  const outcomes = await fermata.task("send", noop).submitMany(list);
+  const outcomes = await outcomesOf(fermata.task("send", noop).submitMany(list));
   const ids = Map.groupBy(cluster.bodies("/v1/jobs"), ({ params }) => params.n);
   outcomes.forEach((outcome, n) => {
     if (n < 1500) assert.equal(outcome.id, ids.get(n)[0].id);

@@ -10,16 +10,18 @@ import { working } from "./working.mjs";
 const ENDED = { id: "j", state: "complete", result: "succeeded", code: 0, ended_at: "2027" };
 
 const returning = (values) => Object.fromEntries(values.map((value, at) => [at, () => value]));
-const throwing = (value) => () => {
-  throw value;
-};
+const unreadable = (error) => ({
+  get field() {
+    throw error;
+  },
+});
 const nested = (depth) => JSON.parse("[".repeat(depth) + "]".repeat(depth));
 
 test("returned JSON is the value", async (t) => {
   const shared = { a: 1 };
   const values = [
     ...[0, false, "", 'é"\n\ud800', -1.5, [], {}, nested(64), "a".repeat(65_534)],
-    { rows: [shared, shared], at: new Date(0), absent: undefined, holes: [undefined, null] },
+    { rows: [shared, shared], absent: undefined },
     new (class {
       rows = 12;
     })(),
@@ -52,24 +54,25 @@ test("a value that is no JSON becomes a value_error, and the job succeeds", asyn
   const { proxy, revoke } = Proxy.revocable({}, {});
   revoke();
   const cases = [
-    [cycle, /^a circular reference at "0" is not JSON$/],
-    [NaN, /^NaN is not JSON$/],
-    [{ mean: -Infinity }, /-Infinity at "mean"/],
+    [cycle, /^invalid value.list\[0\]: got a circular reference, expected JSON$/],
+    [NaN, /^invalid value: got NaN/],
+    [{ mean: -Infinity }, /value.mean: got -Infinity/],
     [() => {}, /a function/],
     [[Symbol("a")], /a symbol/],
-    [{ seen: new Set([1]) }, /type Set at "seen"/],
+    [{ seen: new Set([1]) }, /value.seen: got an object of type Set/],
+    [{ at: new Date(0) }, /type Date/],
+    [[undefined], /got undefined/],
     [Object.assign(new Map([[1, 2]]), { name: "a" }), /type Map/],
-    [new (class Secret {})(), /type Secret/],
     [Object.assign(new Error("gone"), { code: 1 }), /type Error/],
     [[Promise.resolve()], /type Promise/],
     [Buffer.alloc(3), /type Buffer/],
-    [Object.defineProperty({}, "a", { enumerable: true, get: throwing(Error("gone")) }), /^gone$/],
-    [{ toJSON: throwing(new Error("\ud800")) }, /^\ufffd$/],
-    [{ toJSON: throwing(proxy) }, /threw/],
+    [unreadable(new Error("gone")), /^gone$/],
+    [unreadable(new Error("\ud800")), /^\ufffd$/],
+    [unreadable(proxy), /threw/],
     [[proxy], /revoked/],
     ["a".repeat(65_535), /more than 65536 bytes/],
     ["é".repeat(40_000), /more than 65536 bytes/],
-    [new Array(2 ** 32 - 1), /more than 65536 bytes/],
+    [Array(1e5).fill(Array(1e5).fill(0)), /more than 65536 bytes/],
     [nested(65), /more than 64 levels/],
   ];
   const { result, finish } = await working(t, returning(cases.map(([value]) => value)));

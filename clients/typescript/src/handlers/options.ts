@@ -13,17 +13,17 @@ export type Handler = (job: RunningJob) => unknown;
 
 export interface WorkerOptions {
   /** Jobs that run at once, in units of job weight. Default: the number of CPUs. */
-  maxJobs?: number;
+  maxJobs?: number | undefined;
   /** The worker's ID. Default: the API key's worker, or else an ID that no other worker has. */
-  server?: string;
+  server?: string | undefined;
   /** Groups that events can target. */
-  groups?: readonly string[];
+  groups?: readonly string[] | undefined;
   /** How long a handler has to return once it is told to stop. Default: 10 s. */
-  graceMs?: number;
+  graceMs?: number | undefined;
   /** When a drain stops the remaining jobs. Default: an hour. 0 waits for ever. */
-  drainTimeoutMs?: number;
+  drainTimeoutMs?: number | undefined;
   /** Whether jobs are requeued, without using a retry, if the worker stops them or is lost. Default: true. */
-  requeueInterrupted?: boolean;
+  requeueInterrupted?: boolean | undefined;
 }
 /** @internal */
 export const WORKER_OPTIONS = [

@@ -1,15 +1,18 @@
 import { format } from "node:util";
 import { parseResponse } from "../bigints";
 import { checkCost } from "../cost";
-import { FermataError, shown } from "../errors";
+import { FermataError, messageOf, shown } from "../errors";
+import { logEntry } from "../log-text";
 import { checkBoolean, checkNames } from "../options";
 import type { Cost, JobProgress } from "../protocol";
 import type { Attempt } from "./attempt";
+import { guarded } from "./describe";
 import type { Reported } from "./messages";
 import { type SpawnedChild, type SpawnOptions, Spawns } from "./spawn";
 import type { Step } from "./steps";
 
 const COST_NAMES_MAX = 16;
+const PROGRESS_MAX = Number.MAX_SAFE_INTEGER;
 const THROTTLED_S_MAX = 366 * 86_400;
 
 /** Only the submitter knows the shape of a job's params. `RunningJob<Params>` states it. */
@@ -17,16 +20,16 @@ const THROTTLED_S_MAX = 366 * 86_400;
 export type AnyParams = any;
 
 export interface RunningJobFields<Params = AnyParams> {
-  id?: string;
-  event?: string;
-  params?: Params;
-  tenant?: string;
-  attempt?: number;
-  scheduledAt?: Date;
-  scheduledAtLocal?: string;
-  firstRun?: string;
-  steps?: Record<string, Partial<Step>>;
-  signal?: AbortSignal;
+  id?: string | undefined;
+  event?: string | undefined;
+  params?: Params | undefined;
+  tenant?: string | undefined;
+  attempt?: number | undefined;
+  scheduledAt?: Date | undefined;
+  scheduledAtLocal?: string | undefined;
+  firstRun?: string | undefined;
+  steps?: Record<string, Partial<Step>> | undefined;
+  signal?: AbortSignal | undefined;
 }
 
 type Steps = Record<string, Step>;
@@ -46,21 +49,21 @@ const FIELDS = [
 
 export interface JobReport {
   /** The actual cost. */
-  cost?: Cost;
+  cost?: Cost | undefined;
   /**
    * The vendor's delay in seconds, or its `Retry-After` header. The job's quota or windows then back
    * off, and the job is requeued.
    */
-  throttled?: number | string;
+  throttled?: number | string | undefined;
   /** Backs off only this window. */
-  window?: string;
+  window?: string | undefined;
   /** Backs off only the job's tenant. */
-  tenantOnly?: boolean;
+  tenantOnly?: boolean | undefined;
   /**
    * False says that the job must not run again, and cannot be taken back. `report` then blocks the
    * event loop until the cluster has stored that, and throws `JobStopped` if the cluster cannot.
    */
-  retry?: boolean;
+  retry?: boolean | undefined;
 }
 
 /** One attempt of a job. A unit test can create one, and pass it to a handler. */
@@ -88,6 +91,8 @@ export class RunningJob<Params = AnyParams> {
   #spawns: Spawns | undefined;
   readonly #readSteps: (() => Promise<Steps>) | undefined;
   #steps: Promise<Steps> | undefined;
+  /** The methods whose misuse has been logged. */
+  #warned: Set<string> | undefined;
 
   constructor(fields?: RunningJobFields<Params>);
   /** @internal */
@@ -169,17 +174,36 @@ export class RunningJob<Params = AnyParams> {
    */
   log(...values: unknown[]): void {
     if (this.hasReturned) return;
-    const text = format(...values);
+    let text: string;
+    try {
+      text = format(...values);
+    } catch (error) {
+      return this.#warnOnce("log", () => `cannot format its arguments: ${messageOf(error)}`);
+    }
     if (this.#attempt) this.#attempt.listener.onLog(text);
     else for (const line of text.toWellFormed().split("\n")) this.logged.push(line);
   }
 
-  /** Shows that `done` of `total` units are done. It sends no request, so a tight loop may call it. */
+  /**
+   * Shows that `done` of `total` units are done, rounded to whole numbers from 0. It never throws, and a
+   * tight loop may call it, because the worker sends only the latest, once a second.
+   */
   progress(done: number, total: number): void {
-    checkCount("done", done);
-    checkCount("total", total);
-    if (!this.#attempt) this.reportedProgress = { done, total };
-    else if (!this.hasReturned) this.#attempt.listener.onProgress(done, total);
+    const wholeDone = toCount(done);
+    const wholeTotal = toCount(total);
+    if (Number.isNaN(wholeDone + wholeTotal)) {
+      this.#warnOnce("progress", () => `got ${shown(done)} of ${shown(total)}, expected numbers`);
+    } else if (!this.#attempt) this.reportedProgress = { done: wholeDone, total: wholeTotal };
+    else if (!this.hasReturned) this.#attempt.listener.onProgress(wholeDone, wholeTotal);
+  }
+
+  /** A call that only informs must not fail the job. */
+  #warnOnce(method: string, cause: () => string): void {
+    if (this.#warned?.has(method)) return;
+    (this.#warned ??= new Set()).add(method);
+    const message = `job ${this.id}: ${method}() is ignored: ${guarded(cause) ?? "invalid arguments"}`;
+    if (this.#attempt) this.#attempt.listener.warn(message);
+    else console.warn(logEntry(message));
   }
 
   /** Throws `JobStopped` once the job must stop. It also works while the event loop is blocked. */
@@ -227,10 +251,10 @@ export class RunningJob<Params = AnyParams> {
   }
 }
 
-function checkCount(name: string, count: number): void {
-  if (Number.isSafeInteger(count) && count >= 0) return;
-  const message = `invalid ${name}: got ${shown(count)}, expected an integer from 0 to 2^53 - 1`;
-  throw typeof count === "number" ? new RangeError(message) : new TypeError(message);
+/** Returns NaN for what is no number. */
+function toCount(count: unknown): number {
+  if (typeof count !== "number" && typeof count !== "bigint") return NaN;
+  return Math.min(Math.max(Math.round(Number(count)), 0), PROGRESS_MAX);
 }
 
 function delayS(throttled: number | string): number {

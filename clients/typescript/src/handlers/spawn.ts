@@ -1,11 +1,12 @@
 // Collects the children of an attempt. They are sent once its handler has succeeded.
-import { stringifyExactly } from "../bigints";
 import { inContext } from "../context";
 import { checkCost } from "../cost";
 import { FermataError, shown } from "../errors";
+import { encodeParams } from "../exact-json";
+import { withJson } from "../json";
 import { checkOptions } from "../options";
 import type { Cost } from "../protocol";
-import { checkMs } from "../time";
+import { delaySeconds } from "../time";
 
 const CHILDREN_MAX = 100_000;
 const PARAMS_BYTES_MAX = 65_536;
@@ -13,22 +14,20 @@ const PRIORITY_MAX = 100;
 
 export interface SpawnOptions {
   /** Default: the event's. */
-  params?: object;
+  params?: object | undefined;
   /** Default: the event's, or else the parent's. */
-  tenant?: string;
-  cost?: Cost;
+  tenant?: string | undefined;
+  cost?: Cost | undefined;
   /** Default: the event's, or else the parent's. */
-  priority?: number;
-  /** Seconds from the end of the parent's attempt, rounded up. */
-  delay?: number;
-  /** The same in milliseconds, as `submit` has it. */
-  delayMs?: number;
+  priority?: number | undefined;
+  /** From the end of the parent's attempt, rounded up to whole seconds. A negative one means at once. */
+  delayMs?: number | undefined;
 }
 /** @internal */
-export const SPAWN_OPTIONS = ["params", "tenant", "cost", "priority", "delay", "delayMs"];
+export const SPAWN_OPTIONS = ["params", "tenant", "cost", "priority", "delayMs"];
 
 /** A child in the form of the HTTP API. */
-export interface SpawnedChild extends Omit<SpawnOptions, "delay" | "delayMs"> {
+export interface SpawnedChild extends Omit<SpawnOptions, "delayMs"> {
   event: string;
   delay_s?: number;
 }
@@ -74,25 +73,7 @@ function encodeChild(event: string, given: SpawnOptions, skipsDelay: boolean): s
     throw new RangeError(`invalid priority: got ${priority}, expected an integer from -100 to 100`);
   }
   const fields = { event, tenant, cost: cost ? checkCost(cost) : undefined, priority };
-  const delay = delayS(options);
-  const json = stringifyExactly({ ...fields, delay_s: skipsDelay ? undefined : delay, params });
-  // No character has more than 3 bytes, so most children need no second look.
-  if (params && json.length * 3 > PARAMS_BYTES_MAX) {
-    const bytes = Buffer.byteLength(stringifyExactly(params));
-    if (bytes > PARAMS_BYTES_MAX) {
-      throw new RangeError(
-        `invalid params: got ${bytes} bytes, expected up to ${PARAMS_BYTES_MAX}`,
-      );
-    }
-  }
-  return json;
-}
-
-function delayS({ delay, delayMs }: SpawnOptions): number | undefined {
-  if (delay == null) {
-    return delayMs == null ? undefined : Math.ceil(checkMs("delayMs", delayMs) / 1000);
-  }
-  if (delayMs != null) throw new TypeError("invalid delay and delayMs: expected at most one");
-  if (Number.isFinite(delay) && delay >= 0) return Math.ceil(delay);
-  throw new RangeError(`invalid delay: got ${shown(delay)}, expected seconds`);
+  const delay = delaySeconds("delayMs", options.delayMs);
+  const json = encodeParams(params, PARAMS_BYTES_MAX);
+  return withJson({ ...fields, delay_s: skipsDelay ? undefined : delay }, "params", json);
 }

@@ -11,7 +11,6 @@ import { checkNoOptions } from "../options";
 import { decodeError, jobPath } from "../protocol";
 import { disableSampleWorker } from "../routing";
 import type { Session } from "../session";
-import { SIGNALS } from "../signals";
 import type { TaskRegistry } from "../tasks/registry";
 import { flush, post, type Reply, workerSource } from "../thread";
 import { now } from "../time";
@@ -31,6 +30,7 @@ import {
   type WorkerSettings,
 } from "./messages";
 import { checkWorker, type WorkerOptions } from "./options";
+import { listenToProcess } from "./process-events";
 import { RunningJob } from "./running-job";
 import { SharedDecline } from "./shared-decline";
 import { SharedProgress } from "./shared-progress";
@@ -92,9 +92,9 @@ export class Worker {
   }
 
   /**
-   * Works until it has drained, after SIGTERM, Ctrl-C or `fermata workers drain`. Rejects if a job
-   * that it interrupted was not requeued, or the cluster rejects it. If a handler does not stop when it
-   * must, the process exits.
+   * Works until it has drained, after SIGTERM, SIGHUP, Ctrl-C or `fermata workers drain`. Rejects if
+   * a job that it interrupted was not requeued, or the cluster rejects it. If a handler does not stop
+   * when it must, the process exits.
    */
   run(): Promise<void>;
   async run(options?: unknown): Promise<void> {
@@ -173,11 +173,11 @@ export class Worker {
   async #run(until?: (signal: AbortSignal) => Promise<unknown>): Promise<void> {
     if (this.#id) throw new FermataError("a worker runs once; call worker() again");
     if (this.#isDrained) return;
-    const onSignal = () => post(["signal", this.#id!]);
     // Replies arrive in the context of whichever call started the worker thread.
     const scope = new AsyncResource("FermataWorker");
     const ended = new AbortController();
     let waitError: Error | undefined;
+    let endListening: (() => void) | undefined;
     const endMonitor = monitorStrayErrors();
     const { port1 } = (this.#turns = new MessageChannel());
     port1.on("message", () => {
@@ -192,11 +192,11 @@ export class Worker {
           else if (reply[0] === "error") reject(decodeError(reply[2]));
           else scope.runInAsyncScope(() => this.#onReply(reply));
         });
-        // First, because a listener of the application may end the process.
-        for (const signal of SIGNALS) process.prependListener(signal, onSignal);
-        // Before the listener that lets the worker thread report.
-        process.prependListener("exit", this.#onExit);
-        process.on("SIGCHLD", this.#childProcesses.onEnd);
+        endListening = listenToProcess({
+          onSignal: () => post(["signal", this.#id!]),
+          onExit: this.#onExit,
+          onChildEnd: this.#childProcesses.onEnd,
+        });
         void until?.(ended.signal)
           .catch((error: Error) => (waitError = error))
           .then(() => this.drain());
@@ -205,10 +205,8 @@ export class Worker {
     } finally {
       ended.abort();
       port1.close();
-      for (const signal of SIGNALS) process.off(signal, onSignal);
+      endListening?.();
       endMonitor();
-      process.off("exit", this.#onExit);
-      process.off("SIGCHLD", this.#childProcesses.onEnd);
       // Some are left only if the worker thread has failed.
       for (const { attempt } of this.#calls.values()) attempt.stop("lease");
     }
@@ -272,7 +270,8 @@ export class Worker {
 
   #logError(what: string, error: unknown, description: string): void {
     const details = guarded(() => inspect(error)) ?? description;
-    guarded(() => this.#session.warn(`${what}: ${details}`));
+    const summary = description.slice(description.lastIndexOf("\n") + 1);
+    guarded(() => this.#session.warn(`${what}: ${JSON.stringify(summary)}`, details));
   }
 
   #storeDecline(call: number): Stop | undefined {

@@ -2,7 +2,7 @@
 import { shown } from "../errors";
 import { isRecord } from "../options";
 import { definitionOf, type ErrorClass, type TaskDefinition } from "../tasks/definition";
-import { noTasks } from "../tasks/registry";
+import { checkSameTask, noTasks } from "../tasks/registry";
 import { type Handler, isHandler, WORKER_OPTIONS, type WorkerOptions } from "./options";
 
 const EVENTS_MAX = 1024;
@@ -43,7 +43,14 @@ function checkTask(task: unknown, at: number): TaskDefinition {
 }
 
 function ofTasks(listed: TaskDefinition[]): Workload {
-  const tasks = [...new Map(listed.map((task) => [task.name, task])).values()];
+  const byName = new Map<string, TaskDefinition>();
+  for (const task of listed) {
+    // They may come from different clients.
+    const earlier = byName.get(task.name);
+    if (earlier) checkSameTask(earlier, task);
+    byName.set(task.name, task);
+  }
+  const tasks = [...byName.values()];
   if (tasks.length < 1 || tasks.length > EVENTS_MAX) {
     throw new TypeError(`invalid tasks: got ${tasks.length}, expected 1 to ${EVENTS_MAX}`);
   }

@@ -1,6 +1,7 @@
 // What the client keeps of a declared task.
 import type { RunningJob } from "../handlers/running-job";
 import type { Session } from "../session";
+import type { Origin } from "./origin";
 
 export type ErrorClass = abstract new (...args: never[]) => unknown;
 
@@ -30,6 +31,7 @@ export interface TaskDefinition {
   retryOn: readonly ErrorClass[] | undefined;
   /** Of the client that has declared it. */
   session: Session;
+  origin: Origin;
 }
 
 /** @internal */

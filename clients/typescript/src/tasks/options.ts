@@ -4,34 +4,34 @@ import { shown } from "../errors";
 import { encodeLimits, type InlineLimit, type RateLimit } from "../inline-limits";
 import { checkNames } from "../options";
 import { Quota } from "../quota";
-import { checkMs } from "../time";
+import { delaySeconds, toSeconds } from "../time";
 import { type AnyTask, type Declaration, definitionOf, type ErrorClass } from "./definition";
 
 export interface TaskOptions {
   /** Its jobs that may run at once. */
-  max?: number;
+  max?: number | undefined;
   /** Starts in a sliding window, such as `"10/1m"`. Jobs over it wait. */
-  rate?: string;
+  rate?: string | undefined;
   /** All tasks and jobs with this rate key share `rate`. Default: `task:NAME`. */
-  key?: string;
-  quota?: string | Quota;
-  limits?: readonly InlineLimit[];
-  retries?: number;
+  key?: string | undefined;
+  quota?: string | Quota | undefined;
+  limits?: readonly InlineLimit[] | undefined;
+  retries?: number | undefined;
   /** Rounded up to whole seconds. Default: 10 s. */
-  retryDelayMs?: number;
+  retryDelayMs?: number | undefined;
   /** Multiplies each further delay, by 1 to 10. Default: 1. */
-  retryBackoff?: number;
+  retryBackoff?: number | undefined;
   /** The errors that are worth a retry. Default: all. */
-  retryOn?: readonly ErrorClass[];
+  retryOn?: readonly ErrorClass[] | undefined;
   /** Stops an attempt that runs for longer. Rounded up to whole seconds. */
-  timeLimitMs?: number;
+  timeLimitMs?: number | undefined;
   /** Cron expressions. */
-  schedule?: string | readonly string[];
-  timeZone?: string;
+  schedule?: string | readonly string[] | undefined;
+  timeZone?: string | undefined;
   /** The task or event that is submitted when a job fails for good. */
-  notify?: string | AnyTask;
+  notify?: string | AnyTask | undefined;
   /** From -100 to 100, highest first. */
-  priority?: number;
+  priority?: number | undefined;
 }
 
 const OPTIONS =
@@ -52,7 +52,7 @@ export function encodeTask(name: string, options: TaskOptions): Declaration {
     throw invalid("task name", name, "1 to 64 characters from A-Z a-z 0-9 . _ : -");
   }
   checkNames(options, OPTIONS);
-  const { rate, key, quota, limits, schedule, notify } = options;
+  const { rate, key, quota, limits, schedule, notify, timeLimitMs } = options;
   checkKeyHasRate(options);
   checkRetries(options);
   if (limits != null && !Array.isArray(limits)) throw invalid("limits", limits, "an array");
@@ -66,9 +66,9 @@ export function encodeTask(name: string, options: TaskOptions): Declaration {
     quota: quota instanceof Quota ? quota.name : text("quota", quota, "a quota or its name"),
     limits: encodeLimits(limits) ?? undefined,
     retries: integer("retries", options.retries, 0),
-    retry_delay_s: seconds("retryDelayMs", options.retryDelayMs, 0),
+    retry_delay_s: delaySeconds("retryDelayMs", options.retryDelayMs),
     retry_backoff: integer("retryBackoff", options.retryBackoff, 1, 10),
-    time_limit_s: seconds("timeLimitMs", options.timeLimitMs, 1),
+    time_limit_s: timeLimitMs == null ? undefined : toSeconds("timeLimitMs", timeLimitMs, 1),
     schedule: schedule ?? undefined,
     time_zone: text("timeZone", options.timeZone, "a name such as Europe/Berlin"),
     notify: text("notify", target, "a task or the ID of an event"),
@@ -132,6 +132,3 @@ function integer(name: string, value: number | undefined, min: number, max = Inf
   if (Number.isInteger(value) && value >= min && value <= max) return value;
   throw invalid(name, value, `an integer from ${min}${max < Infinity ? ` to ${max}` : ""}`);
 }
-
-const seconds = (name: string, ms: number | undefined, min: number) =>
-  ms == null ? undefined : Math.ceil(checkMs(name, ms, min) / 1000);

@@ -4,6 +4,7 @@ import { disableSampleWorker, routedTasks, routing } from "../routing";
 import type { Session } from "../session";
 import { TaskChanges } from "./changes";
 import type { TaskDefinition } from "./definition";
+import { isReload } from "./origin";
 
 /** @internal */
 export class TaskRegistry {
@@ -20,9 +21,7 @@ export class TaskRegistry {
   add(task: TaskDefinition): void {
     const { name } = task;
     const earlier = this.#tasks.get(name);
-    if (earlier && fingerprint(earlier) !== fingerprint(task)) {
-      throw new TypeError(`task "${name}" is already declared, with another handler or options`);
-    }
+    if (earlier) checkSameTask(earlier, task);
     this.#tasks.set(name, task);
     if (!this.session.isRoutable) return;
     const isFromTest = Boolean(routing()?.routes.length);
@@ -81,6 +80,22 @@ export class TaskRegistry {
 /** @internal */
 export const noTasks = () =>
   new FermataError("this client has no tasks; import the modules that call its task() first");
+
+/**
+ * Throws unless two declarations of one name are the same task, or else one would run the other's jobs.
+ * @internal
+ */
+export function checkSameTask(earlier: TaskDefinition, later: TaskDefinition): void {
+  const problem = `task "${later.name}" is already declared`;
+  if (fingerprint(earlier) !== fingerprint(later)) {
+    throw new TypeError(`${problem}, with another handler or options`);
+  }
+  if (earlier.handler === later.handler || isReload(earlier.origin, later.origin)) return;
+  throw new TypeError(
+    `${problem}, with another function of the same source text, as a factory or wrapper makes; ` +
+      "give each its own name, or declare it on a new client",
+  );
+}
 
 /** Equal for a definition that runs again, as in a reload. */
 const fingerprint = ({ declaration, handler, retryOn }: TaskDefinition) =>

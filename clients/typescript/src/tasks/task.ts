@@ -9,8 +9,9 @@ import { checkNames } from "../options";
 import type { Session } from "../session";
 import type { Submitter } from "../submitter";
 import { type Declaration, definitions, type TaskDefinition } from "./definition";
-import { checkParams, type RequireJson, type RequireRecord, type StoredValue } from "./json";
+import type { RequireJson, RequireRecord, StoredValue } from "./json";
 import { encodeTask, ownRate, type TaskOptions } from "./options";
+import { currentOrigin } from "./origin";
 
 /** Params and values travel as JSON, so a type with a `Date`, for example, does not compile. */
 export type TaskHandler<Params, Result> = ((params: Params, job: RunningJob<Params>) => Result) &
@@ -28,15 +29,15 @@ export type TaskHandler<Params, Result> = ((params: Params, job: RunningJob<Para
 
 export interface TaskSubmitOptions extends Omit<SubmitOptions, "params"> {
   /** A sliding rate, such as `"5/1s"`. It replaces the task's rate of the same key. */
-  rate?: string;
+  rate?: string | undefined;
   /** The key of `rate`. Default: the task's. */
-  key?: string;
+  key?: string | undefined;
 }
 
 export type TaskSpawnOptions = Omit<SpawnOptions, "params">;
 
 /** A task without params takes none, or an empty object. */
-type Given<Params> = [Params] extends [void] ? Record<string, never> : Params;
+type Given<Params> = Params | ([Params] extends [void] ? Record<string, never> : never);
 
 type Arguments<Params, Last> =
   Record<never, never> extends Given<Params>
@@ -47,11 +48,11 @@ type Arguments<Params, Last> =
 export interface TaskSubmitter<Params = void, Value = unknown> {
   /** Submits a job. If the task's event is missing, this creates it. */
   submit(...args: Arguments<Params, TaskSubmitOptions>): Promise<Job<Value>>;
-  /** Submits jobs in batches. Returns the job or the error of each, in order. */
+  /** Submits jobs in batches. Returns them in order, or throws `SubmitManyError` if any has failed. */
   submitMany(
     paramsList: Iterable<Given<Params>>,
     options?: Omit<TaskSubmitOptions, "id" | "dedupKey" | "replace">,
-  ): Promise<(Job<Value> | FermataError)[]>;
+  ): Promise<Job<Value>[]>;
   /** Adds a child to the running job, as `RunningJob.spawn` does. */
   spawn(...args: Arguments<Params, TaskSpawnOptions>): void;
   /** Returns these methods with defaults for their options. */
@@ -87,7 +88,8 @@ export function defineTask(
       `invalid handler: got ${shown(handler)}, expected a function that does not yield`,
     );
   }
-  return { name, declaration, handler, retryOn: options.retryOn ?? undefined, session };
+  const retryOn = options.retryOn ?? undefined;
+  return { name, declaration, handler, retryOn, session, origin: currentOrigin() };
 }
 
 /** @internal */
@@ -129,7 +131,6 @@ function methodsOf(
   };
   return {
     async submit(params, options) {
-      checkParams(params);
       return await submitter.submit(name, { ...submitOptions(options), params });
     },
     async submitMany(paramsList, given) {
@@ -140,10 +141,10 @@ function methodsOf(
           `invalid ${unique}: each job needs its own, which fermata.submitMany() can give it`,
         );
       }
-      return submitter.submitMany("paramsList", paramsList, (params) => {
-        checkParams(params);
-        return [name, { ...options, params }];
-      });
+      return submitter.submitMany("paramsList", paramsList, (params) => [
+        name,
+        { ...options, params },
+      ]);
     },
     spawn(params, options = {}) {
       const job = requireJob(`${name}.spawn()`);
@@ -154,7 +155,6 @@ function methodsOf(
         );
       }
       job.addChild(name, () => {
-        checkParams(params);
         checkNames(options, CHILD_OPTIONS);
         // The child's own check rejects the defaults that only a submission can have.
         return { ...withDefaults(defaults, options), params };

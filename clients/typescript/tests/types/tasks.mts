@@ -1,5 +1,12 @@
 // Only compiled, against dist/. Each expected error is a mistake that the compiler must catch.
-import { Fermata, FermataError, type Job, RunningJob } from "fermata-client";
+import {
+  Fermata,
+  type Job,
+  RunningJob,
+  type Task,
+  type TaskHandler,
+  type TaskOptions,
+} from "fermata-client";
 
 type Equal<A, B> =
   (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
@@ -46,10 +53,13 @@ send.spawn({ to: "a" }, { rate: "1/1s" });
 // @ts-expect-error each job needs its own
 await send.submitMany([], { id: "one" });
 
+// @ts-expect-error it has no unit
+send.spawn({ to: "a" }, { delay: 3000 });
+
 // Values.
 typeOf((await (await send.submit({ to: "a" })).wait()).value).is<Sent>(true);
 typeOf((await fermata.worker().runUntil(() => send.submit({ to: "a" }))).value).is<Sent>(true);
-typeOf(await send.submitMany([{ to: "a" }])).is<(Job<Sent> | FermataError)[]>(true);
+typeOf(await send.submitMany([{ to: "a" }])).is<Job<Sent>[]>(true);
 typeOf(send({ to: "a" }, new RunningJob())).is<Promise<Sent>>(true);
 const maybe = fermata.task("maybe", (params: { n?: number }) => params.n);
 typeOf(maybe()).is<number | undefined>(true);
@@ -124,6 +134,38 @@ fermata.task("t", (params: string[]) => void params);
 fermata.task("t", async () => ({ at: new Date() }));
 // @ts-expect-error it would not be stored
 fermata.task("t", () => new Set([1]));
+
+// Generic wrappers.
+function logged<P extends object, R>(name: string, work: (params: P) => Promise<R>) {
+  return fermata.task(name, { retries: 1 }, async (params: P, job) => {
+    job.log("starting");
+    return await work(params);
+  });
+}
+const wrapped = logged("wrapped", async ({ id }: { id: number }) => `${id}`);
+typeOf((await wrapped.submit({ id: 1 })).value).is<string>(true);
+// @ts-expect-error mistyped
+await wrapped.submit({ id: "1" });
+export function plain<P extends object | void, R>(
+  name: string,
+  work: (params: P) => R,
+): Task<P, R> {
+  return fermata.task(name, work);
+}
+export function explicit<P extends Record<string, unknown>, R>(work: (params: P) => R) {
+  return fermata.task<P, R>("t", work);
+}
+function checked<P extends object, R>(options: TaskOptions, handler: TaskHandler<P, R>) {
+  return fermata.task("t", options, handler);
+}
+await checked({}, (params: { id: number }) => params.id).submit({ id: 1 });
+// @ts-expect-error a wrapper that takes a TaskHandler keeps the check
+checked({}, (params: { day: Date }) => void params);
+export async function enqueue<P extends object, R>(task: Task<P, R>, params: P) {
+  task.spawn(params);
+  await task.submitMany([params]);
+  return task.submit(params, { priority: 1 });
+}
 
 // Workers.
 fermata.worker();

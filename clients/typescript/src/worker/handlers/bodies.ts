@@ -1,5 +1,6 @@
 // Builds requests from values and children, which are JSON text already.
 import type { Result } from "../../handlers/messages";
+import { withJson } from "../../json";
 
 /** The cluster accepts 8 MiB in a request, but a proxy often only 1 MiB. */
 export const PART_BYTES_MAX = 768 * 1024;
@@ -26,10 +27,6 @@ export function* inParts<T>(
   }
   if (part.length > 0) yield part;
 }
-
-/** `fields` must not be empty. */
-export const withJson = (fields: object, name: string, json: string) =>
-  `${JSON.stringify(fields).slice(0, -1)},"${name}":${json}}`;
 
 export function pollBody(fields: object, completed: Result[] | undefined): string {
   if (!completed?.some((it) => it.value)) return JSON.stringify({ ...fields, completed });

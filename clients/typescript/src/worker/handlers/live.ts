@@ -16,6 +16,8 @@ const TEXT_BYTES_MAX = 512 * 1024;
 /** For the text and the completions of a poll together, because a proxy often accepts only 1 MiB. */
 const POLL_BYTES_MAX = 960 * 1024;
 const PROGRESS_INTERVAL_MS = 1000;
+/** A handler changes its progress in shared memory, without a message. */
+const PROGRESS_CHECK_MS = 250;
 const NO_OUTPUT = new Output();
 
 /** Someone reads this attempt, and has its output up to `offset`. */
@@ -28,14 +30,21 @@ export interface LiveFields {
   progress?: (Reference & JobProgress)[];
 }
 
+interface Progress {
+  attempt: Reference;
+  shared: SharedProgress;
+  /** The latest that the cluster has acknowledged. */
+  sent?: JobProgress;
+}
+
 export class Live {
   /** `call` is set if the handler has logged. */
   readonly #outputs = new Map<string, { output: Output; call?: number }>();
-  readonly #progress = new Map<string, [Reference, SharedProgress]>();
+  readonly #progress = new Map<string, Progress>();
   readonly #follows = new Map<string, Follow>();
   /** The followed attempts whose output the next poll sends. */
   readonly #due = new Set<string>();
-  #progressListedAt = -Infinity;
+  #progressAllowedAt = -Infinity;
 
   constructor(
     private readonly ledger: Pick<Ledger, "has">,
@@ -46,7 +55,7 @@ export class Live {
   attach(kind: "log" | "progress", running: Running, memory: SharedArrayBuffer): void {
     const key = keyOf(running);
     if (kind === "progress") {
-      this.#progress.set(key, [running, new SharedProgress(memory)]);
+      this.#progress.set(key, { attempt: running, shared: new SharedProgress(memory) });
     } else {
       // A second buffer has the lines of the first too.
       this.#outputs.set(key, { output: new Output(new SharedLog(memory)), call: running.call });
@@ -91,6 +100,28 @@ export class Live {
     this.#due.clear();
   }
 
+  /** Whether a poll must be sent for progress alone. */
+  get isProgressDue(): boolean {
+    if (this.#progress.size === 0 || now() < this.#progressAllowedAt) return false;
+    return this.#progress.values().some(({ shared, sent }) => {
+      const { done, total } = shared.read();
+      return done !== sent?.done || total !== sent.total;
+    });
+  }
+
+  /** When to read `isProgressDue` again. */
+  get progressCheckAt(): number {
+    if (this.#progress.size === 0) return Infinity;
+    return now() < this.#progressAllowedAt ? this.#progressAllowedAt : now() + PROGRESS_CHECK_MS;
+  }
+
+  acknowledge({ progress = [] }: LiveFields): void {
+    for (const sent of progress) {
+      const entry = this.#progress.get(keyOf(sent));
+      if (entry) entry.sent = sent;
+    }
+  }
+
   /** The fields for a poll with these completions. What was due is not sent again if it fails. */
   takeFields(completed: Completion[] = []): LiveFields {
     for (const [key, follow] of this.#follows) {
@@ -125,10 +156,10 @@ export class Live {
 
   #takeProgress(isFollowDue: boolean): LiveFields["progress"] {
     if (this.#progress.size === 0) return undefined;
-    if (!isFollowDue && now() < this.#progressListedAt + PROGRESS_INTERVAL_MS) return undefined;
-    this.#progressListedAt = now();
-    return Array.from(this.#progress.values(), ([{ job, attempt }, progress]) => {
-      return { job, attempt, ...progress.read() };
+    if (!isFollowDue && now() < this.#progressAllowedAt) return undefined;
+    this.#progressAllowedAt = now() + PROGRESS_INTERVAL_MS;
+    return Array.from(this.#progress.values(), ({ attempt: { job, attempt }, shared }) => {
+      return { job, attempt, ...shared.read() };
     });
   }
 }

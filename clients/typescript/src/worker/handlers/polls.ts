@@ -99,13 +99,15 @@ export class Polls {
   /** Starts the polls that are due. Returns when to call it again, unless it wakes the worker first. */
   send(): number {
     const mustReport = () =>
-      this.ledger.hasReports || JSON.stringify(this.#status()) !== this.#reportedStatus;
+      this.ledger.hasReports ||
+      this.live.isProgressDue ||
+      JSON.stringify(this.#status()) !== this.#reportedStatus;
     if (!this.#report.signal && mustReport()) {
       void this.#poll(this.#report);
       this.#longPollAt = now() + SLOW_REPORT_MS;
     }
     if (!this.#longPoll.signal && now() >= this.#longPollAt) void this.#poll(this.#longPoll);
-    return this.#longPoll.signal ? Infinity : this.#longPollAt;
+    return Math.min(this.#longPoll.signal ? Infinity : this.#longPollAt, this.live.progressCheckAt);
   }
 
   close(): void {
@@ -197,6 +199,8 @@ export class Polls {
     if (!isSuccess(response)) return this.#onRejection(response, reports?.completed ?? []);
     const body = response.body as PollResponse;
     if (!this.#renew(body, response.sentAt)) return false;
+    // The response to a long poll can come after that to a later report.
+    if (isReport) this.live.acknowledge(live);
     if (body.standby && !this.isOnStandby) {
       this.listener.warn(`waiting until the previous worker ${this.workerId} has drained`);
     }
@@ -214,7 +218,10 @@ export class Polls {
       this.#longPollAt = -Infinity;
       return true;
     }
-    return hasChanges || isFirstResponse || wasFailing || isStatusReport;
+    const isProgressReport = isReport && live.progress !== undefined;
+    // This report has ended the long poll early, which is no reason to pause.
+    if (isProgressReport) this.#longPoll.pauseMs = 0;
+    return hasChanges || isFirstResponse || wasFailing || isStatusReport || isProgressReport;
   }
 
   /** Returns false if the response is so late, as in a paused process, that no job may start. */

@@ -2,11 +2,12 @@
 // ledger meanwhile, so that the attempts stay in `holds`.
 import { messageOf } from "../../errors";
 import { CODE_INTERRUPTED, type Stop, STOP_REASONS } from "../../handlers/messages";
+import { withJson } from "../../json";
 import { decodeError, jobPath } from "../../protocol";
 import { rejection } from "../api-response";
 import type { Sender } from "../sender";
 import { Signal } from "../signal";
-import { inParts, withJson } from "./bodies";
+import { inParts } from "./bodies";
 import { type Completion, keyOf, type Ledger } from "./ledger";
 import type { Live } from "./live";
 import type { Warn } from "./registration";

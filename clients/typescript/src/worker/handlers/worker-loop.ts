@@ -109,7 +109,9 @@ export class WorkerLoop {
       case "log":
       case "progress": {
         const running = this.#calls.get(message[2]);
-        return running && this.#live.attach(message[0], running, message[3]);
+        if (running) this.#live.attach(message[0], running, message[3]);
+        if (message[0] === "log") return;
+        break;
       }
       case "crashed":
         this.#crash = { culprit: message[2] };
