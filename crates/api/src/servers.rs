@@ -73,6 +73,13 @@ pub struct ServerDefinition {
         deserialize_with = "event_filter"
     )]
     pub events: Option<Vec<String>>,
+    /// The field of this name from the worker's declaration of its tasks (S251). A registration without it runs no tasks.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, SERVER_EVENTS_MAX>"
+    )]
+    pub task_versions: Vec<String>,
 }
 
 impl Default for ServerDefinition {
@@ -84,6 +91,7 @@ impl Default for ServerDefinition {
             enabled: enabled(),
             revision: None,
             events: None,
+            task_versions: Vec::new(),
         }
     }
 }
@@ -305,6 +313,10 @@ pub struct CompletedAttempt {
     /// was told to stop (S249). Ignored until the cluster's upgrade is complete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub finished: bool,
+    /// The worker's code cannot run this job, and has not begun it. The start is refunded, and the job waits for a worker with
+    /// other `task_versions`. If none appears, the rest of this completion applies (S252).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unsupported: bool,
     /// The job's value, which is kept if the attempt succeeds. One that is too large becomes a `value_error` (S239).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Params>)]

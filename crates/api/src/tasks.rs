@@ -1,4 +1,4 @@
-//! Tasks: the events that an application's code declares beside their handlers (S227).
+//! Tasks: the events that an application's code declares beside their handlers (S227, S251).
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -19,6 +19,22 @@ pub struct TasksRequest {
     /// Only reports what would change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
+    /// Who declares the tasks. Without it, a declaration creates the missing events and applies only new, lower
+    /// limits. A definition ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sender: Option<TaskSender>,
+}
+
+/// The kind of process that declares tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum TaskSender {
+    /// A starting worker. Its changes apply unless newer code is running. It then registers with the response's
+    /// `task_versions`.
+    Worker,
+    /// A process that only submits. It creates the missing events, without their schedules.
+    Submitter,
 }
 
 /// What code declares of one event. An absent field is not declared, so a value that an admin gave it stays.
@@ -28,6 +44,10 @@ pub struct TasksRequest {
 pub struct Task {
     /// The event's id.
     pub name: String,
+    /// The module of its function, if the task is named after that. A task of this name from another module is refused.
+    pub module: Option<String>,
+    /// Any text that changes with the names of the params that its code accepts (S252).
+    pub signature: Option<String>,
     /// Its jobs that may run at once (S182).
     pub max: Option<u64>,
     /// A sliding rate, for which its jobs wait.
@@ -80,6 +100,9 @@ pub struct TasksResponse {
     pub tasks: Vec<TaskChanges>,
     /// For humans: where an event differs from its task, or has none.
     pub warnings: Vec<String>,
+    /// What a starting worker passes on in its registration.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub task_versions: Vec<String>,
 }
 
 /// What a request did to one event.

@@ -78,8 +78,8 @@ pub use explain::{batch_dry_run, outlook, report as why};
 pub use model::validation::{PRIORITY_MAX, PRIORITY_MIN};
 pub use model::{
     access, attribute, audit, children, declaration, eviction, format, id, job, job_spec, ledger,
-    limits, memory, outcome, queue, quota, refund, rerun, scope, series, session, time, trace,
-    triggers, value, window, worker, workflow,
+    limits, memory, outcome, queue, quota, refund, rerun, scope, series, session, task, time,
+    trace, triggers, value, window, worker, workflow,
 };
 
 /// The replicated state, its header and its stored definitions.

@@ -138,6 +138,7 @@ async fn run(
     let metrics = tokio::spawn(telemetry::metrics::follow(app.clone()));
     let denials = tokio::spawn(state::denials::commit_periodically(app.clone()));
     let triggers = tokio::spawn(submit_triggered_jobs(replica.clone()));
+    let tasks = tokio::spawn(handlers::definitions::tasks::follow_workers(app.clone()));
     let actions = tokio::spawn(start_actions::run(app));
     let forwarded = router.clone();
     // The replica invokes this on its own threads, so move the work to the server's runtime.
@@ -161,6 +162,7 @@ async fn run(
     metrics.abort();
     denials.abort();
     triggers.abort();
+    tasks.abort();
     actions.abort();
     drop(stop_audit);
     let _ = audit.await;

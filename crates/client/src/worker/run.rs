@@ -196,7 +196,7 @@ impl Run {
         self.log.clone()
     }
 
-    /// Sets the progress that the job shows from the next heartbeat on.
+    /// Sets the progress that the job shows within two seconds.
     pub fn progress(&self, done: u64, total: u64) {
         *lock(&self.report.0.progress) = Some(Progress { done, total });
     }

@@ -1256,3 +1256,19 @@ async fn dropped_spawn_fails_the_attempt() {
         json!([{"job": "j", "attempt": 1, "code": 1, "description": description}])
     );
 }
+
+#[tokio::test]
+async fn changed_progress_gets_a_poll_of_its_own() {
+    let mut harness = Harness::start().await;
+    let execution = harness.run_one("j").await;
+    // The long poll stays open, so no heartbeat can bring the progress.
+    let _long_poll = harness.long_poll().await;
+    for done in [1, 2] {
+        execution.run.progress(done, 9);
+        let poll = harness.long_poll().await;
+        let progress = json!([{"job": "j", "attempt": 1, "done": done, "total": 9}]);
+        assert_eq!(poll.body["progress"], progress);
+        assert_eq!(poll.body["wait_ms"], 0);
+        poll.respond(200, &response(&json!({})));
+    }
+}

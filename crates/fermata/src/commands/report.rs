@@ -38,8 +38,7 @@ Run this inside a command of `fermata worker` or `fermata exec`. It writes the f
 FERMATA_REPORT, which is sent with the result when the command exits. It needs no connection or
 API key. A later report replaces only the values that it sets.
 
-Unlike the rest, --progress shows while a worker's command runs, from the worker's next heartbeat
-on.
+Unlike the rest, --progress shows while a worker's command runs, within two seconds.
 
 A value is stored if the attempt succeeds. One that is no JSON or exceeds 64 KiB gets a warning and
 is not stored, but the exit code is 0 and the rest of the report counts. The job then has a

@@ -1,6 +1,6 @@
 //! The file through which a running command reports its progress, such as `3/180`.
 //!
-//! It is apart from the report, which may be large, because the worker reads it for every heartbeat.
+//! It is apart from the report, which may be large, because the worker reads it every second.
 
 use std::io::{self, Write};
 use std::path::Path;

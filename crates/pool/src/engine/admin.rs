@@ -16,12 +16,12 @@ impl ClusterState {
     ) -> Result<Outcome, Refusal> {
         let is_new = self.definitions.event(&event.id).is_none();
         let old_max = self.definitions.event_max(&event.id);
-        let old_rates = self.task_rates(&event.id);
+        let old_limits = self.task_limits(&event.id);
         let outcome = self
             .definitions
             .put_event(event, if_revision, attributes, &self.header)?;
         self.event_max_changed(&event.id, old_max);
-        self.task_rates_changed(&event.id, &old_rates);
+        self.task_limits_changed(&event.id, &old_limits);
         if is_new {
             self.dedicate_if_named(&event.id);
         }

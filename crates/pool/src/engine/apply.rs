@@ -328,6 +328,7 @@ impl ClusterState {
                 self.quota_editor().delete_quota(quota, *if_revision)
             }
             Command::Declare(declaration) => self.declare(declaration),
+            Command::DeclareTask(declaration) => self.declare_task(declaration),
             Command::PrepareEdit { quota } => self.quota_editor().prepare_edit(quota),
             Command::SetCalendar(calendar) => self.quota_editor().set_calendar(calendar),
             Command::SetTime(change) => self.set_time(change, context),

@@ -110,6 +110,7 @@ macro_rules! unshifted_row {
             | Row::Refunds(..)
             | Row::LeaderChange(..)
             | Row::WorkerEvents(..)
+            | Row::WorkerTasks(..)
             | Row::EventFilters(..)
             | Row::Promotion(..)
             | Row::Ticket(..)
@@ -222,6 +223,11 @@ impl ClusterState {
             Row::Schedule(_, state) => state.to_mut().rewind(rewind),
             Row::Notifications(_, state) => rewind.shift([&mut state.to_mut().not_before]),
             Row::ScheduledRuns(totals) => rewind.shift(&mut totals.not_run_at),
+            Row::Task(_, record) => {
+                for it in &mut record.to_mut().versions {
+                    rewind.shift(it.defined_at.iter_mut().chain([&mut it.seen_at]));
+                }
+            }
             Row::WorkerExpiry(_, at) => rewind.shift(at),
             Row::Receipt(_, receipt) | Row::ChosenReceipt(_, receipt) => {
                 rewind.shift([&mut receipt.at]);

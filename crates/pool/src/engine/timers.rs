@@ -5,7 +5,6 @@ use crate::engine::{ClusterState, legacy};
 use crate::model::job::{JobNumber, RequeueCause};
 use crate::model::outcome::Reason;
 use crate::model::time::{Instant, Stamp};
-use crate::parts::fleet::WorkerChange;
 use crate::parts::jobs::Timer;
 use alloc::vec::Vec;
 
@@ -73,8 +72,7 @@ impl ClusterState {
         if self.features().avoids_worker_after_missed_start()
             && let Some(worker) = self.jobs.get(number).and_then(|job| job.current()?.worker)
         {
-            self.fleet
-                .apply(worker, WorkerChange::Offline, &self.header);
+            self.take_offline(worker);
         }
     }
 

@@ -20,8 +20,8 @@ use crate::model::format::{
     DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, FAN_OUTS, FINISHED_WORK, IMMEDIATE_CONFIRMATIONS,
     INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, LOST_JOBS, NAMED_QUOTAS,
     NESTED_WORK, NEXT_JOBS, NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
-    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TASKS, TENANT_READS,
-    TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TASK_VERSIONS, TASKS,
+    TENANT_READS, TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -31,6 +31,7 @@ use crate::model::quota::{Cost, Report, Throttle};
 use crate::model::rerun::JobLink;
 use crate::model::restrictions::Restrictions;
 use crate::model::slowdown::VendorRefusal;
+use crate::model::task::{ProgramId, TaskSettings, WorkerTasks};
 use crate::model::time::Instant;
 use crate::model::trace::TraceContext;
 use crate::model::value::{JobValue, VALUE_BYTES_MAX};
@@ -202,6 +203,14 @@ pub enum Attribute {
     Losses(u32),
     /// Of its owner's jobs, a new key sees and owns only those of its tenants (S230).
     ReadsTenants,
+    /// The version of its task that an event follows. An edit that omits this keeps the stored value (S251).
+    Declared(Box<TaskSettings>),
+    /// The versions of tasks that a registering worker runs (S251).
+    Tasks(WorkerTasks),
+    /// The worker's code cannot run a completed attempt, and has not begun it (S252).
+    Unsupported,
+    /// The program of each worker that has returned a job as unsupported. Only stored jobs have it (S252).
+    UnsupportedBy(Arc<[ProgramId]>),
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -328,6 +337,10 @@ impl Attribute {
             Self::Finished => ("finished", FINISHED_WORK, &[Completion]),
             Self::Losses(_) => ("losses", LOST_JOBS, &[]),
             Self::ReadsTenants => ("read", TENANT_READS, &[NewKey]),
+            Self::Declared(_) => ("declared settings", TASK_VERSIONS, &[Event]),
+            Self::Tasks(_) => ("task_versions", TASK_VERSIONS, &[Worker]),
+            Self::Unsupported => ("unsupported", TASK_VERSIONS, &[Completion]),
+            Self::UnsupportedBy(_) => ("unsupported by", TASK_VERSIONS, &[]),
         }
     }
 
@@ -449,6 +462,8 @@ pub(crate) fn check_attributes(
             Attribute::EventFilters(filters) => filters.check()?,
             Attribute::Value(value) => within(name, value.bytes(), 0, VALUE_BYTES_MAX as u64)?,
             Attribute::Always(nodes) => within(name, nodes.len() as u64, 1, NODES_MAX as u64)?,
+            Attribute::Declared(settings) => settings.check()?,
+            Attribute::Tasks(tasks) => tasks.check()?,
             _ => {}
         }
     }

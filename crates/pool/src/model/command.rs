@@ -26,6 +26,7 @@ use crate::model::named_quota::{Assignment, Quota, QuotaUse};
 use crate::model::quota::{JobOptions, Report, Take};
 use crate::model::quota_controls::{QuotaLimits, QuotaOverride, QuotaReset};
 use crate::model::rerun::BulkStep;
+use crate::model::task::TaskDeclaration;
 use crate::model::time::{Instant, Stamp};
 use crate::model::time_change::TimeChange;
 use crate::model::trace::TraceContext;
@@ -447,6 +448,8 @@ pub enum Command {
     RequeueIfLost(Holder),
     /// Cancels a child, whether or not it has been submitted (S241). Since format 9.
     CancelChild(ChildId),
+    /// Records a version of a task (S251). Since format 9.
+    DeclareTask(Box<TaskDeclaration>),
 }
 
 /// A change of membership or leadership.

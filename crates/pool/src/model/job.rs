@@ -474,6 +474,8 @@ pub enum Note {
     FinishedDespiteStop,
     /// A retry of the run would repeat a job that must not run twice (S248). Since format 9.
     StepRunsOnce,
+    /// Why a worker's code cannot run the job, in at most [`FAILURE_BYTES_MAX`] (S252). Since format 9.
+    Unsupported(Box<str>),
 }
 
 impl Note {
@@ -527,6 +529,9 @@ pub const INTERRUPTIONS_MAX: u32 = 10;
 /// How often a job that was lost with its worker is requeued without using a retry (S248).
 pub const LOSSES_MAX: u32 = 2;
 
+/// How often a job is requeued because its worker's code cannot run it (S252).
+pub const UNSUPPORTED_MAX: usize = 16;
+
 /// The exit code of an interrupted attempt that reported 0 and cannot be requeued: `EX_TEMPFAIL`.
 pub const CODE_INTERRUPTED: i32 = 75;
 
@@ -561,6 +566,8 @@ pub enum RequeueCause {
     WorkerBusy,
     /// The attempt was lost with its worker (S248). Since format 9.
     WorkerLost,
+    /// The worker's code cannot run the job (S252). Since format 9.
+    Unsupported,
 }
 
 /// A limit mismatch between two jobs in a pool (S35).

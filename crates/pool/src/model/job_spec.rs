@@ -1,7 +1,7 @@
 //! Job specs: the resolved definition and effective limits of a job.
 //!
 //! Precedence (S7) is applied once, when the limits are resolved (S8), so editing an event affects
-//! only future jobs, apart from the rates of a task (S247).
+//! only future jobs, apart from the rates and the quota of a task (S247).
 //! Equal specs share one interned [`JobSpec`], and each job stores only its number.
 
 use crate::model::command::Executor;

@@ -51,6 +51,7 @@ pub(crate) mod share;
 pub(crate) mod slowdown;
 pub(crate) mod stats;
 pub(crate) mod submission;
+pub mod task;
 pub(crate) mod tenant;
 pub mod time;
 pub(crate) mod time_change;

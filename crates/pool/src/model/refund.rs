@@ -72,7 +72,7 @@ impl From<RequeueCause> for RefundCause {
             RequeueCause::StartTimeout => Self::StartTimeout,
             RequeueCause::WorkerOffline => Self::WorkerOffline,
             RequeueCause::WorkerDraining => Self::WorkerDraining,
-            RequeueCause::WorkerBusy => Self::WorkerBusy,
+            RequeueCause::WorkerBusy | RequeueCause::Unsupported => Self::WorkerBusy,
             RequeueCause::Throttled | RequeueCause::Interrupted | RequeueCause::WorkerLost => {
                 Self::Ended
             }

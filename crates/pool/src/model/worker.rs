@@ -18,7 +18,7 @@ pub const SUPERSEDED_MAX: usize = 64;
 pub const WORKER_EXPIRY_S: u64 = 86_400;
 
 /// Maximum number of events in a worker's filter (S184).
-const EVENT_FILTER_MAX: usize = 1_024;
+pub(crate) const EVENT_FILTER_MAX: usize = 1_024;
 /// The same before format 8.
 pub(crate) const SHORT_EVENT_FILTER_MAX: usize = 32;
 

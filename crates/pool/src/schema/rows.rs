@@ -19,8 +19,8 @@ use crate::model::format::{
     FAILED_JOBS, FAIR_SCHEDULING, FAN_OUTS, FORMAT_FIRST, INHERITED_PLACES, ISOLATED_WORKERS,
     KEPT_RESULTS, KILLED_DRAINS, LANES, LEDGER, LEDGER_ISOLATION, LIMIT_OVERRIDES, MEMORY_BUDGET,
     NAMED_QUOTAS, PARENT_LIMITS, PAUSES, QUOTA_CONTROLS, QUOTA_OPTIONS, QUOTAS, RECEIPTS,
-    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, SUSPECTS, TENANT_MONTHS,
-    TENANT_READS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
+    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, SHARED_PARAMS, SUSPECTS, TASK_VERSIONS,
+    TENANT_MONTHS, TENANT_READS, TIME_CHANGES, TRIGGERS, USAGE_HISTORY, VENDOR_CALLS, WORKER_CHURN,
     WORKER_SAFEGUARDS,
 };
 use crate::model::job::{
@@ -50,6 +50,7 @@ use crate::model::series::{
 use crate::model::session::EndedSessions;
 use crate::model::share::ShareClock;
 use crate::model::slowdown::Slowdown;
+use crate::model::task::{TaskRecord, WorkerTasks};
 use crate::model::tenant::{TenantRow, TenantSet};
 use crate::model::time::Instant;
 use crate::model::triggers::{NotificationState, RunTotals, ScheduleState};
@@ -332,4 +333,8 @@ rows! {
     EventDeclarations(Box<str>, Declarations) since DECLARED_LIMITS;
     /// A key that sees and owns only the jobs of its tenants (S230).
     TenantReader(Arc<str>) since TENANT_READS;
+    /// The versions of a task (S251).
+    Task(Box<str>, Cow<'a, TaskRecord>) since TASK_VERSIONS;
+    /// The versions of tasks that a worker runs (S251).
+    WorkerTasks(WorkerNumber, WorkerTasks) since TASK_VERSIONS;
 }

@@ -327,7 +327,10 @@ fn limits(given: Vec<api_limits::Limit>) -> Vec<Limit> {
 }
 
 /// The quota is stored as a limit. It comes last, so that errors have the indexes of the request.
-fn limits_with_quota(given: Vec<api_limits::Limit>, quota: Option<String>) -> Vec<Limit> {
+pub(super) fn limits_with_quota(
+    given: Vec<api_limits::Limit>,
+    quota: Option<String>,
+) -> Vec<Limit> {
     let quota = quota.map(|name| Limit::quota(&name));
     given.into_iter().map(limit).chain(quota).collect()
 }

@@ -16,6 +16,7 @@ use super::{event_status, names, pauses};
 
 pub(super) const AWAITS_OTHER_WORKER: &str =
     "its last attempt waits for a worker on which it has not failed";
+pub(super) const AWAITS_OTHER_CODE: &str = "it waits for a worker whose code knows its params";
 pub(super) const AVOIDS_SUSPECTS: &str =
     "it was lost with its worker, and waits for one that runs no other such job";
 
@@ -53,6 +54,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
                 RequeueCause::WorkerDraining => "its worker is draining",
                 RequeueCause::WorkerBusy => "its worker is busy",
                 RequeueCause::WorkerLost => "its worker was lost",
+                RequeueCause::Unsupported => "its worker's code cannot run it",
                 RequeueCause::Throttled => "it was throttled",
                 RequeueCause::Interrupted => "its worker interrupted it",
             };
@@ -118,6 +120,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
             "a retry would repeat a job that must not run twice, so this attempt is the last"
                 .to_owned()
         }
+        Note::Unsupported(why) => format!("{AWAITS_OTHER_CODE}: {why:?}"),
         Note::AvoidsSuspects => AVOIDS_SUSPECTS.to_owned(),
         Note::AwaitsOtherWorker => AWAITS_OTHER_WORKER.to_owned(),
         Note::WorkflowPaused => "waits until its workflow is resumed".to_owned(),

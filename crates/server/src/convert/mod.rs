@@ -34,6 +34,7 @@ pub(crate) mod steps;
 pub(crate) mod submission;
 pub(crate) mod summary;
 pub(crate) mod takes;
+pub(crate) mod task_versions;
 pub(crate) mod tasks;
 pub(crate) mod to_api;
 pub(crate) mod triggers;

@@ -1,4 +1,4 @@
-//! Merges what a task declares into a stored event (S227).
+//! Merges what a task declares into a stored event (S227, S251).
 //!
 //! Like a quota, an event is taken apart into named *settings*, so that a declaration changes only those that it names.
 
@@ -191,7 +191,7 @@ fn task_rate(key: &str, count: u64, per_seconds: u64) -> RateLimit {
 }
 
 /// The settings of an event, by name.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct Settings(BTreeMap<String, Setting>);
 
 impl Settings {
@@ -261,7 +261,7 @@ impl Settings {
         (event.time_zone, event.notify) = (Some(task.time_zone), Some(task.notify));
         event.priority = task.priority.unwrap_or_default();
         let mut settings = Self::of(&normalize::event_definition(event)?);
-        settings.0.retain(|_, setting| match setting {
+        settings.retain(|setting| match setting {
             Setting::Priority(_) => task.priority.is_some(),
             Setting::RetryDelay(_) => task.retries.is_none() || task.retry_delay_s.is_some(),
             _ => true,
@@ -310,10 +310,44 @@ impl Settings {
         self.0.get(&setting.name()) == Some(setting)
     }
 
-    /// Sets what is `declared`, and removes what belongs to code but is no longer declared.
-    pub(crate) fn define(&mut self, declared: &Self, record: &Declarations) {
-        self.0.retain(|name, _| !record.owns(name));
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&Setting) -> bool) {
+        self.0.retain(|_, setting| keeps(setting));
+    }
+
+    pub(crate) fn rates(&self) -> impl Iterator<Item = &RateLimit> {
+        self.iter().filter_map(|setting| match setting {
+            Setting::Rate(rate) => Some(rate),
+            _ => None,
+        })
+    }
+
+    /// Makes the changes that lead from `old` to `new`, and leaves every other setting as it is.
+    pub(crate) fn apply_changes(&mut self, old: &Self, new: &Self) {
+        self.retain(|it| new.0.contains_key(&it.name()) || !old.0.contains_key(&it.name()));
+        let changed = new.iter().filter(|it| !old.has(it));
+        self.0.extend(changed.map(|it| (it.name(), it.clone())));
+    }
+
+    /// Sets what is `declared`, and removes what code has `applied` but no longer declares.
+    pub(crate) fn define(&mut self, applied: &Self, declared: &Self) {
+        self.apply_changes(applied, declared);
         self.0.extend(declared.0.clone());
+    }
+
+    /// Infers what code has applied to an event whose settings were stored before format 9. A value that code never
+    /// declared is an admin's, and stays while the code declares what it did before.
+    pub(crate) fn applied_by_code(&self, declared: &Self, record: &Declarations) -> Self {
+        let was_declared = |it: &Setting| record.has(&it.name(), it.numbers());
+        let owned = self.0.iter().filter(|(name, _)| record.owns(name));
+        Self(
+            owned
+                .map(|(name, stored)| {
+                    let edited = declared.0.get(name);
+                    let edited = edited.filter(|it| was_declared(it) && !was_declared(stored));
+                    (name.clone(), edited.unwrap_or(stored).clone())
+                })
+                .collect(),
+        )
     }
 
     /// Applies the limits that are newly declared and stricter.

@@ -14,7 +14,7 @@ use fermata_pool::scope::Gate;
 use fermata_pool::time::{Calendar, Instant};
 use fermata_pool::why::{self, What, Why};
 
-use super::meta_log::{AVOIDS_SUSPECTS, AWAITS_OTHER_WORKER};
+use super::meta_log::{AVOIDS_SUSPECTS, AWAITS_OTHER_CODE, AWAITS_OTHER_WORKER};
 use super::pools::{nested_window, overridden};
 use super::rejections::reason;
 use super::status::whole_second;
@@ -197,7 +197,9 @@ fn explain(
         shown.cause = Some(cause);
     }
     if let Some(until) = state.awaits_other_worker_until(subject.id) {
-        let message = if state.waits_as_suspect(subject.id) {
+        let message = if state.was_unsupported(subject.id) {
+            AWAITS_OTHER_CODE
+        } else if state.waits_as_suspect(subject.id) {
             AVOIDS_SUSPECTS
         } else {
             AWAITS_OTHER_WORKER

@@ -31,6 +31,11 @@ impl Actor {
         Self(format!("{ANONYMOUS}@node-{node}").into())
     }
 
+    /// A running worker, for which the leader acts.
+    pub(crate) fn worker(id: &str) -> Self {
+        Self(format!("worker {id}").into())
+    }
+
     /// The sender of a request. `known` is the actor in its extensions.
     pub(crate) fn of(known: Option<&Self>, principal: &Principal) -> Self {
         match known {

@@ -27,12 +27,16 @@ pub(crate) struct Deadline {
 }
 
 impl Deadline {
+    pub(crate) fn default_from(now: Instant) -> Self {
+        Self {
+            at: now + Duration::from_millis(DEADLINE_MS_DEFAULT),
+            is_given: false,
+        }
+    }
+
     pub(crate) fn of(headers: &HeaderMap, now: Instant) -> Result<Self, ProblemDetails> {
         let Some(given) = headers.get(header_names::TIMEOUT_MS) else {
-            return Ok(Self {
-                at: now + Duration::from_millis(DEADLINE_MS_DEFAULT),
-                is_given: false,
-            });
+            return Ok(Self::default_from(now));
         };
         let given = header_text(given);
         let given_ms: u64 = given.parse().map_err(|_| {

@@ -103,9 +103,14 @@ impl Principal {
         self.role() == Role::Admin
     }
 
+    /// Whether the sender may edit definitions.
+    pub(crate) fn may_edit(&self) -> bool {
+        self.is_admin() && !self.is_guest
+    }
+
     /// Only a sender that may edit a definition makes what it declares belong to code (S227).
     pub(crate) fn ownership_of_declarations(&self) -> Ownership {
-        if self.is_admin() && !self.is_guest {
+        if self.may_edit() {
             Ownership::Extend
         } else {
             Ownership::Keep

@@ -68,7 +68,7 @@ pub(super) fn task_routes() -> Vec<Route> {
             .filtered()
             .describe(
                 "declare_tasks",
-                "Create the events that code declares, and apply new, lower limits",
+                "Apply what the code of a starting process declares",
                 |it| {
                     it.body(&[of::<TasksRequest>], BODY)
                         .ok(&[of::<TasksResponse>])

@@ -79,6 +79,8 @@ pub(crate) struct Shared {
     pub(crate) outputs: Outputs,
     pub(crate) progress: ProgressTable,
     pub(crate) start_actions: StartActions,
+    /// Held while tasks are checked and stored, so that two programs cannot both pass a check against each other.
+    pub(crate) task_edits: tokio::sync::Mutex<()>,
     /// Becomes true at shutdown, which ends all long polls.
     pub(crate) closing: watch::Receiver<bool>,
 }
@@ -109,6 +111,7 @@ impl AppState {
             outputs: Outputs::new(),
             progress: ProgressTable::default(),
             start_actions: StartActions::default(),
+            task_edits: tokio::sync::Mutex::default(),
             closing,
         }))
     }

@@ -10,11 +10,14 @@ use std::fs::File;
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use fermata_pool::format::FORMAT_SERVED_MIN;
 use fermata_replica::Leadership;
+use fermata_replica::environment::WallClock;
 use fermata_server::Options;
 use fermata_server::member::{self, Environment, NodeId, Replica, Start, Timers, Zone};
 use http::{HeaderMap, Method, Request};
@@ -76,6 +79,7 @@ pub(crate) struct Node {
     client: HttpClient,
     stop: Option<oneshot::Sender<()>>,
     served: JoinHandle<()>,
+    clock: Arc<ShiftedClock>,
     _directory: TempDir,
 }
 
@@ -207,6 +211,18 @@ pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
     }
 }
 
+#[derive(Debug)]
+struct ShiftedClock {
+    machine: Arc<dyn WallClock>,
+    ahead_us: AtomicI64,
+}
+
+impl WallClock for ShiftedClock {
+    fn now_us(&self) -> i64 {
+        self.machine.now_us() + self.ahead_us.load(Ordering::Relaxed)
+    }
+}
+
 fn member_config(node: NodeId, start: Start, directory: &TempDir) -> member::Config {
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     member::Config {
@@ -287,7 +303,13 @@ impl Node {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         member.client_url.clone_from(&url);
-        let opening = Replica::open(member, Environment::machine());
+        let mut environment = Environment::machine();
+        let clock = Arc::new(ShiftedClock {
+            machine: environment.wall,
+            ahead_us: AtomicI64::new(0),
+        });
+        environment.wall = clock.clone();
+        let opening = Replica::open(member, environment);
         let replica = replica_runtime.spawn(opening).await.unwrap().unwrap();
         let (stop, stopped) = oneshot::channel::<()>();
         let shutdown = async move {
@@ -298,10 +320,16 @@ impl Node {
             replica,
             url,
             client: client(),
+            clock,
             stop: Some(stop),
             served: tokio::spawn(async move { serving.await.unwrap() }),
             _directory: directory,
         }
+    }
+
+    /// Moves the wall clock forward. The cluster follows after `POST /v1/cluster/time`.
+    pub(crate) fn advance_clock(&self, seconds: i64) {
+        (self.clock.ahead_us).fetch_add(seconds * 1_000_000, Ordering::Relaxed);
     }
 
     /// Waits until this node knows the leader.

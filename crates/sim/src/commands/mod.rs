@@ -17,6 +17,7 @@ mod operator;
 mod permits;
 pub(crate) mod schedules;
 mod takes;
+mod tasks;
 mod workers;
 pub(crate) mod workflows;
 
@@ -59,6 +60,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(lanes::run(client("lanes")));
     clients.spawn(workers::run(client("workers")));
     clients.spawn(losses::run(client("losses")));
+    clients.spawn(tasks::run(client("tasks")));
     clients.spawn(events::run(client("events")));
     clients.spawn(schedules::run(client("schedules")));
     clients.spawn(workflows::run(client("workflows")));

@@ -81,7 +81,7 @@ const SLOW: &[&str] = &[
     "crates/pool/integration events::dedicated::length_of_",
     "crates/pool/integration events::laws::",
     "crates/pool/integration events::progress::replaced_key_",
-    "crates/pool/integration events::task_rates::random_",
+    "crates/pool/integration events::task_limits::random_",
     "crates/pool/integration events::workflow_laws::",
     "crates/pool/integration fairness::",
     "crates/pool/integration families::laws::",

@@ -37,15 +37,14 @@ impl<F> EventLoop<F> {
     pub(super) fn add_live(&mut self, poll: &mut WorkerPoll) {
         let running = |attempt: &_| Some(self.executors.get(attempt)?.log.clone());
         poll.output = self.followed.take_output(&poll.completed, running);
-        let is_recent = self
-            .progress_sent
-            .is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL);
-        if is_recent && poll.output.is_empty() {
+        let is_recent = Instant::now() < self.progress_due;
+        if is_recent && poll.output.is_empty() && !self.has_new_progress {
             return;
         }
-        self.progress_sent = Some(Instant::now());
-        let reports = self.executors.iter().filter_map(|(attempt, executor)| {
-            let progress = executor.report.progress()?;
+        (self.progress_due, self.has_new_progress) = (Instant::now() + PROGRESS_INTERVAL, false);
+        let reports = self.executors.iter_mut().filter_map(|(attempt, executor)| {
+            executor.sent_progress = executor.report.progress();
+            let progress = executor.sent_progress?;
             Some(ProgressReport {
                 job: attempt.job.clone(),
                 attempt: attempt.attempt,
@@ -53,7 +52,31 @@ impl<F> EventLoop<F> {
                 total: progress.total,
             })
         });
-        poll.progress = take_batch(&mut reports.peekable(), usize::MAX, PROGRESS_BYTES_MAX);
+        // Those that do not fit count as sent too, or they would cause a poll each second.
+        let mut reports = Vec::from_iter(reports).into_iter().peekable();
+        poll.progress = take_batch(&mut reports, usize::MAX, PROGRESS_BYTES_MAX);
+    }
+
+    /// When to look for progress that the leader lacks, unless a poll takes it before.
+    pub(super) fn next_progress_check(&self) -> Option<Instant> {
+        let is_wanted = !self.executors.is_empty() && !self.has_new_progress;
+        is_wanted.then(|| {
+            self.progress_due
+                .max(self.progress_checked + PROGRESS_INTERVAL)
+        })
+    }
+
+    pub(super) fn check_progress(&mut self) {
+        self.progress_checked = Instant::now();
+        let mut executors = self.executors.values();
+        self.has_new_progress = executors.any(|it| it.report.progress() != it.sent_progress);
+    }
+
+    /// Call this when a poll with progress has failed.
+    pub(super) fn forget_sent_progress(&mut self) {
+        for executor in self.executors.values_mut() {
+            executor.sent_progress = None;
+        }
     }
 
     /// Puts the end of an attempt's output before its description, and that after the output for its readers.

@@ -9,6 +9,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fermata_api::live::Progress;
 use fermata_api::servers::{AttemptRef, CompletedAttempt, PollResponse, StopReason, WorkerPoll};
 use fermata_api::trace::PollTraces;
 use tokio::sync::{Notify, watch};
@@ -50,8 +51,11 @@ pub(super) struct EventLoop<F> {
     declined: Arc<Notify>,
     followed: Followed,
     logged: LoggedBytes,
-    /// When a poll last had the attempts' progress.
-    progress_sent: Option<Instant>,
+    /// From when the next poll lists the attempts' progress.
+    progress_due: Instant,
+    progress_checked: Instant,
+    /// Whether some progress has changed since a poll last listed it, which is worth a poll of its own.
+    has_new_progress: bool,
     lease: Option<Lease>,
     lease_sender: watch::Sender<Option<LeaseEnd>>,
     /// The long-poll duration, known after the first response.
@@ -109,6 +113,7 @@ struct Executor {
     report: SharedReport,
     decline: Decline,
     log: JobLog,
+    sent_progress: Option<Progress>,
 }
 
 impl<F, E> EventLoop<F>
@@ -139,7 +144,9 @@ where
             declined: Arc::default(),
             followed: Followed::default(),
             logged: LoggedBytes::default(),
-            progress_sent: None,
+            progress_due: Instant::now(),
+            progress_checked: Instant::now(),
+            has_new_progress: false,
             lease: None,
             lease_sender,
             wait: Duration::ZERO,
@@ -170,7 +177,7 @@ where
             }
             self.send_polls();
             let lapse = self.lease.as_ref().and_then(Lease::next);
-            let next = self.shutdown.next();
+            let (next, check) = (self.shutdown.next(), self.next_progress_check());
             tokio::select! {
                 // Handle shutdown and lease expiry before new work.
                 biased;
@@ -186,6 +193,9 @@ where
                 }
                 Some(joined) = self.tasks.join_next_with_id() => self.joined(joined)?,
                 () = self.declined.notified() => self.find_declines(),
+                () = sleep_until(check.unwrap_or_else(Instant::now)), if check.is_some() => {
+                    self.check_progress();
+                }
             }
         }
     }
@@ -354,6 +364,7 @@ where
             report,
             decline,
             log,
+            sent_progress: None,
         };
         self.executors.insert(attempt.clone(), executor);
         self.shutdown.ends_after(false);

@@ -72,7 +72,10 @@ where
     }
 
     fn has_news(&self) -> bool {
-        self.ledger.has_reports() || !self.declines.is_empty() || self.shutdown.has_news()
+        self.ledger.has_reports()
+            || !self.declines.is_empty()
+            || self.shutdown.has_news()
+            || self.has_new_progress
     }
 
     /// Builds the next poll with the attempts currently held.
@@ -139,6 +142,9 @@ where
         sent: Instant,
         result: Result<(PollResponse, PollTraces), ClientError>,
     ) -> Result<(), WorkerError> {
+        if result.is_err() && !poll.progress.is_empty() {
+            self.forget_sent_progress();
+        }
         let made_progress = match result {
             Ok((answer, traces)) => {
                 self.denials.clear();
@@ -148,7 +154,7 @@ where
                 if std::mem::take(&mut self.has_warned) {
                     info!("polling recovered");
                 }
-                let had_news = self.shutdown.acknowledged(poll);
+                let had_news = self.shutdown.acknowledged(poll) || !poll.progress.is_empty();
                 self.on_response(sent, answer, &traces) || was_failing || had_news
             }
             // Escaping can make output too large for a proxy, which must not hold up the reports.

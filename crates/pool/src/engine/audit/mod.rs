@@ -329,6 +329,7 @@ impl<'a> Auditor<'a> {
             | Command::AttemptMissing { .. }
             | Command::DeclineRetry { .. }
             | Command::Declare(_)
+            | Command::DeclareTask(_)
             | Command::CallerSeen { .. }
             | Command::LeaseExpired { .. }
             | Command::WorkerDraining(_)

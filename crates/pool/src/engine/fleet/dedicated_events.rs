@@ -80,9 +80,9 @@ impl ClusterState {
         {
             self.fleet.set_dedicated(event, true);
         }
-        let old_rates = self.task_rates(event);
+        let old_limits = self.task_limits(event);
         let outcome = self.definitions.declare(declaration)?;
-        self.task_rates_changed(event, &old_rates);
+        self.task_limits_changed(event, &old_limits);
         Ok(outcome)
     }
 

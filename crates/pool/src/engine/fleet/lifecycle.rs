@@ -104,6 +104,12 @@ impl ClusterState {
         self.fleet.set_requeues_if_lost(worker, false);
     }
 
+    pub(in crate::engine) fn take_offline(&mut self, worker: WorkerNumber) {
+        self.record_departure(worker);
+        self.fleet
+            .apply(worker, WorkerChange::Offline, &self.header);
+    }
+
     pub(crate) fn worker_seen(
         &mut self,
         holder: &Holder,
@@ -117,8 +123,7 @@ impl ClusterState {
         let is_new = worker.incarnation.as_ref() != Some(&holder.incarnation);
         if is_new {
             // Go offline first, so that requeued jobs are not assigned to the old incarnation.
-            self.fleet
-                .apply(number, WorkerChange::Offline, &self.header);
+            self.take_offline(number);
             self.requeue_starting(number, RequeueCause::WorkerOffline, context);
             self.end_active(number, context);
             self.fleet.set_busy(number, false, &self.header);
@@ -139,8 +144,7 @@ impl ClusterState {
         context: &mut ApplyContext,
     ) -> Result<Outcome, Refusal> {
         let number = self.fleet.check_incarnation(holder)?;
-        self.fleet
-            .apply(number, WorkerChange::Offline, &self.header);
+        self.take_offline(number);
         self.requeue_starting(number, RequeueCause::WorkerOffline, context);
         Ok(Outcome::Done)
     }
@@ -172,8 +176,7 @@ impl ClusterState {
                 by: job.unwrap_or_default(),
             });
         }
-        self.fleet
-            .apply(number, WorkerChange::Offline, &self.header);
+        self.take_offline(number);
         self.requeue_starting(number, RequeueCause::WorkerOffline, context);
         self.fleet.remove_worker(number, &mut self.header);
         Ok(Outcome::Done)
@@ -199,6 +202,11 @@ impl ClusterState {
             Some(number) => number,
             None => self.fleet.add_worker(may_expire, &mut self.header)?,
         };
+        let tasks = find_attribute!(attributes, Tasks);
+        if (may_expire || tasks.is_some()) && self.fleet.tasks_of(number) != tasks {
+            self.record_departure(number);
+            self.fleet.set_tasks(number, tasks);
+        }
         let filters = find_attribute!(attributes, EventFilters).map(|it| &**it);
         self.fleet
             .set_events(number, &event_filter_of(attributes), filters);

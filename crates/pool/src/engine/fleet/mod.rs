@@ -3,3 +3,4 @@
 mod dedicated_events;
 mod lifecycle;
 mod ownership;
+mod task_versions;

@@ -16,7 +16,7 @@ impl ClusterState {
         self.job_quotas().request_loans(number);
         let mut job = self.gates().applicant(number);
         if let Some(old) = &job
-            && let Some(spec) = self.spec_with_current_rates(old)
+            && let Some(spec) = self.spec_with_current_limits(old)
         {
             self.replace_spec(old, &spec);
             job = self.gates().applicant(number);

@@ -250,6 +250,12 @@ impl ClusterState {
             mut code,
             ..
         } = completion;
+        if attributes.contains(&Attribute::Unsupported) {
+            let number = self.attempt_of(job, attempt, from)?;
+            if self.requeue_unsupported(number, completion.description, context) {
+                return Ok(PendingOutcome::first(number));
+            }
+        }
         let report = Report::from_attributes(attributes);
         let is_interrupted = attributes.contains(&Attribute::Interrupted);
         let is_about_vendor = |it: &Attribute| {

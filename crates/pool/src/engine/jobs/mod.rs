@@ -19,6 +19,7 @@ mod reruns;
 mod scheduling;
 mod start;
 mod submit;
-mod task_rates;
+mod task_limits;
+mod unsupported;
 
 pub(super) use attempts::Completion;

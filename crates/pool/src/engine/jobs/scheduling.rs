@@ -77,11 +77,13 @@ impl ClusterState {
             self.pause_step(number, until, context);
             return Verdict::Removed;
         }
-        if let Some(spec) = self.spec_with_current_rates(job) {
+        if let Some(spec) = self.spec_with_current_limits(job) {
             // It returns to its place, and is then due again.
             self.scopes().dequeue(number, job.pool);
             self.replace_spec(job, &spec);
-            self.scopes().enqueue(number, job.pool);
+            if let Some(pool) = self.jobs.get(number).and_then(|it| it.pool) {
+                self.scopes().enqueue(number, pool);
+            }
             return Verdict::Removed;
         }
         self.scopes().claim_take_windows(job);

@@ -15,8 +15,8 @@ use crate::model::format::{
     DECLARED_LIMITS, DEDICATED_EVENTS, EVENT_CONTROLS, FINISHED_WORK, INHERITED_PLACES,
     ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS, LEDGER_ISOLATION, LOST_JOBS, NESTED_WORK,
     ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, SEPARATE_TENANTS,
-    STEPS_IN_EVENT_POOLS, SUSPECTS, TENANT_MONTHS, TRIGGER_SAFEGUARDS, WAITING_BY_DEFAULT,
-    WORKER_SAFEGUARDS,
+    STEPS_IN_EVENT_POOLS, SUSPECTS, TASK_VERSIONS, TENANT_MONTHS, TRIGGER_SAFEGUARDS,
+    WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
 };
 
 /// The rules of one format.
@@ -525,5 +525,10 @@ impl Features {
     /// Retries that would be due together are spread (S49).
     pub(crate) fn spreads_retries(self) -> bool {
         self.format >= TASKS
+    }
+
+    /// The waiting jobs of a task follow its quota (S247).
+    pub(crate) fn moves_backlog_to_quota(self) -> bool {
+        self.format >= TASK_VERSIONS
     }
 }

@@ -267,6 +267,10 @@ pub const CHILD_SAFEGUARDS: u32 = 9;
 /// From this format on, a key can be kept to the jobs of its tenants (S230).
 pub const TENANT_READS: u32 = 9;
 
+/// From this format on, an event follows the newest version of its task that runs, a task's waiting jobs follow its
+/// quota, and a worker can return a job that its code cannot run (S247, S251, S252).
+pub const TASK_VERSIONS: u32 = 9;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -350,6 +354,7 @@ impl Command {
             Command::Spawn(_) | Command::SubmitChildren { .. } => FAN_OUTS,
             Command::RequeueIfLost(_) => LOST_JOBS,
             Command::CancelChild(_) => CHILD_SAFEGUARDS,
+            Command::DeclareTask(_) => TASK_VERSIONS,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

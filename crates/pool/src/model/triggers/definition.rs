@@ -109,6 +109,7 @@ fn kept_value_is_set(attribute: &Attribute) -> Option<bool> {
         | Attribute::Notify(value)
         | Attribute::Owner(value)
         | Attribute::EventTenant(value) => Some(value.is_some()),
+        Attribute::Declared(_) => Some(true),
         _ => None,
     }
 }

@@ -213,6 +213,7 @@ impl Definitions {
         check_revision(if_revision, revision)?;
         self.tables.events.remove(&key);
         self.tables.event_declarations.remove(&key);
+        self.tables.tasks.remove(&key);
         self.store_event_attributes(event, &[], header.features());
         header.retire_revision(revision);
         self.inherited_specs.clear();

@@ -14,6 +14,7 @@ mod precedence;
 mod quotas;
 mod rates;
 mod tables;
+mod tasks;
 #[cfg(test)]
 mod tests;
 

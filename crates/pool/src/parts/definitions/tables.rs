@@ -11,6 +11,7 @@ use crate::model::calendar::{Period, ZoneCalendar};
 use crate::model::declaration::Declarations;
 use crate::model::job::ScopeNumber;
 use crate::model::named_quota::{PlanInheritance, QuotaOptions};
+use crate::model::task::TaskRecord;
 use crate::parts::definitions::Definitions;
 use crate::schema::header::{StoredCategory, StoredEvent, StoredQuota};
 use crate::schema::tables::tables;
@@ -65,4 +66,7 @@ tables! {
     event_declarations: Table<Box<str>, Declarations> as EventDeclarations(event, record),
         write |event, record| (event.clone(), record.clone()),
         read (event, record);
+    tasks: Table<Box<str>, TaskRecord> as Task(event, record),
+        write |event, record| (event.clone(), Cow::Borrowed(record)),
+        read (event, record.into_owned());
 }

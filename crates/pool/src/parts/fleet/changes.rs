@@ -150,6 +150,9 @@ impl Fleet {
         if restarts_expiry.required() == Some(true) {
             self.reset_worker_expiry(number, header.now());
         }
+        if matches!(change, WorkerChange::Offline | WorkerChange::Seen { .. }) {
+            self.index_program(number);
+        }
     }
 
     /// Sets weight aside on a worker, which may be gone, or with `None` ends that.

@@ -70,6 +70,7 @@ impl Fleet {
         self.tables.busy_workers.remove(&number);
         self.set_requeues_if_lost(number, false);
         self.set_events(number, &[], None);
+        self.set_tasks(number, None);
         if let Some(gone) = self.tables.workers.remove(&number) {
             self.changes.push(Change::WorkerWithdrawn);
             header.retire_revision(gone.revision);

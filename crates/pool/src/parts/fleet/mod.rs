@@ -6,6 +6,7 @@ mod capacity;
 mod changes;
 mod event_filters;
 mod expiry;
+mod programs;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use crate::model::outcome::Refusal;
 use crate::model::time::Instant;
 use crate::model::worker::{Worker, dedicated_targets, event_targets};
 use crate::parts::fleet::capacity::CapacityIndex;
+use crate::parts::fleet::programs::OnlinePrograms;
 use crate::parts::fleet::tables::FleetTables;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -49,6 +51,7 @@ pub(crate) struct Fleet {
     worker_expiries: SortedSet<(Instant, WorkerNumber)>,
     /// The workers whose filters list each event.
     listers: SortedSet<(Arc<str>, WorkerNumber)>,
+    online_programs: OnlinePrograms,
     pub(crate) changes: Vec<Change>,
 }
 
@@ -223,6 +226,7 @@ impl Fleet {
         for (number, at) in self.tables.worker_expiries.iter() {
             self.worker_expiries.reschedule(*number, None, *at);
         }
+        self.online_programs = self.derive_online_programs();
     }
 
     pub(crate) fn check_invariants(&self) -> Result<(), String> {
@@ -235,6 +239,9 @@ impl Fleet {
         }
         if !self.worker_expiries.iter().eq(&expiries) {
             return Err("the server expiries do not match their index".into());
+        }
+        if self.online_programs != self.derive_online_programs() {
+            return Err("the programs of the online workers do not match their index".into());
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use crate::collections::table::Table;
 use crate::model::access::GroupSource;
 use crate::model::job::WorkerNumber;
+use crate::model::task::WorkerTasks;
 use crate::model::time::Instant;
 use crate::model::worker::{EventFilters, Worker};
 use crate::parts::fleet::Fleet;
@@ -53,4 +54,8 @@ tables! {
     busy_workers: Table<WorkerNumber, ()> as BusyWorker(worker),
         write |worker, ()| (*worker),
         read (worker, ());
+
+    worker_tasks: Table<WorkerNumber, WorkerTasks> as WorkerTasks(worker, tasks),
+        write |worker, tasks| (*worker, tasks.clone()),
+        read (worker, tasks);
 }

@@ -2,7 +2,7 @@
 //!
 //! A retry prefers a worker on which its job has not failed, and only the last attempt waits for one. A broken
 //! worker fails its jobs at once, so it is often the only one with room. A job that was lost with its worker
-//! also waits for one that runs no other such *suspect*.
+//! also waits for one that runs no other such *suspect*, and one that a worker's code cannot run for another program.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,21 +25,21 @@ impl<'a> Gates<'a> {
             .pick(&self.worker_request(interned, seed))
     }
 
-    /// Prefers a worker without a suspect (S231), and then one on which the job has not failed (S76).
+    /// Prefers a worker that the job does not avoid (S231, S252), and then one on which the job has not failed (S76).
     /// With `None`, the usual pick stands.
     pub(crate) fn worker_for_retry(self, job: &Applicant, seed: u64) -> Option<WorkerNumber> {
         let failed_on = &self.jobs.past_attempts_of(job.number())?.failed_on;
         let request = self.worker_request(&job.interned, seed);
-        let with_suspects = self.workers_that_suspect_avoids(job.number());
+        let others = self.workers_avoided_by(job.number());
         // Readmit the workers one at a time, starting with the oldest failure.
-        let candidates = failed_on.len() + usize::from(!with_suspects.is_empty());
+        let candidates = failed_on.len() + usize::from(!others.is_empty());
         (0..candidates).find_map(|from| {
-            let avoided = union(&failed_on[from..], &with_suspects);
+            let avoided = union(&failed_on[from..], &others);
             self.fleet.capacity().pick_except(&request, &avoided)
         })
     }
 
-    /// Whether a job that could start on `usual` or its preferred worker waits for another (S204, S231).
+    /// Whether a job that could start on `usual` or its preferred worker waits for another (S204, S231, S252).
     pub(crate) fn should_await_other_worker(
         self,
         job: &Applicant,
@@ -69,7 +69,7 @@ impl<'a> Gates<'a> {
                 let interned = self.jobs.interned(job);
                 let request = Gates::worker_request(self, &interned, 0);
                 let failed_on = self.workers_that_last_attempt_avoids(*number);
-                let unsuitable = union(failed_on, &self.workers_that_suspect_avoids(*number));
+                let unsuitable = union(failed_on, &self.workers_avoided_by(*number));
                 let capacity = self.fleet.capacity();
                 unsuitable.is_empty() || capacity.pick_except(&request, &unsuitable).is_some()
             })
@@ -84,7 +84,28 @@ impl<'a> Gates<'a> {
             return Vec::new();
         }
         let failed_on = self.workers_that_last_attempt_avoids(number);
-        union(failed_on, &self.workers_that_suspect_avoids(number))
+        union(failed_on, &self.workers_avoided_by(number))
+    }
+
+    /// Those that it avoids whether or not it has failed on them.
+    fn workers_avoided_by(self, number: JobNumber) -> Vec<Arc<str>> {
+        let with_suspects = self.workers_that_suspect_avoids(number);
+        union(&with_suspects, &self.workers_that_cannot_run(number))
+    }
+
+    fn workers_that_cannot_run(self, number: JobNumber) -> Vec<Arc<str>> {
+        // Only a job with this row can have the attribute, and most clusters have no such row.
+        let past = self.jobs.past_attempts_of(number);
+        let programs = past.map_or_default(|_| self.jobs.avoided_programs(number));
+        let workers = programs.iter().flat_map(|it| self.fleet.workers_of(*it));
+        workers.cloned().collect()
+    }
+
+    /// Whether a worker whose program has not returned the job could run it once it has room (S252).
+    pub(crate) fn has_worker_of_other_program(self, number: JobNumber) -> bool {
+        let excluded = self.workers_that_cannot_run(number);
+        let interned = self.jobs.get(number).map(|job| self.jobs.interned(job));
+        interned.is_some_and(|it| self.fleet.could_run_except(&it, &excluded))
     }
 
     /// Those on which it has failed, if its next attempt is its last and it has another to wait for.
@@ -93,10 +114,11 @@ impl<'a> Gates<'a> {
         let Some((past, job)) = past.and_then(|past| Some((past, self.jobs.get(number)?))) else {
             return &[];
         };
+        let excluded = || union(&past.failed_on, &self.workers_that_cannot_run(number));
         let avoids = self.header.features().last_attempt_awaits_other_worker()
             && !self.jobs.has_retries_left(number)
             && !past.failed_on.is_empty()
-            && (self.fleet).could_run_except(&self.jobs.interned(job), &past.failed_on);
+            && (self.fleet).could_run_except(&self.jobs.interned(job), &excluded());
         if avoids { &past.failed_on } else { &[] }
     }
 

@@ -1,13 +1,16 @@
 //! What earlier attempts mean for a job's next ones, and the link from a job to its rerun.
 
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::job::{
     FAILED_WORKERS_MAX, INTERRUPTIONS_MAX, JobNumber, LOSSES_MAX, Note, PastAttempts, State,
+    UNSUPPORTED_MAX,
 };
 use crate::model::quota::THROTTLES_MAX;
+use crate::model::task::ProgramId;
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
 
@@ -69,10 +72,38 @@ impl Jobs {
             Some(LOSSES_MAX..) => return false,
             Some(losses) => self.replace_attribute(number, &Attribute::Losses(losses + 1)),
         }
-        // The choice of a worker looks for suspects only among the jobs that have this row.
+        self.keep_past_attempts(number);
+        true
+    }
+
+    /// The program of each worker that has returned the job because its code cannot run it (S252).
+    pub(crate) fn unsupported_by(&self, number: JobNumber) -> &[ProgramId] {
+        find_attribute!(self.attributes(number), UnsupportedBy).map_or(&[], |list| list)
+    }
+
+    /// The same programs, each once and sorted.
+    pub(crate) fn avoided_programs(&self, number: JobNumber) -> BTreeSet<ProgramId> {
+        self.unsupported_by(number).iter().copied().collect()
+    }
+
+    /// Counts such a return, which ends any earlier wait for a worker. Returns false if the job has had its last.
+    pub(crate) fn count_unsupported(&mut self, number: JobNumber, program: ProgramId) -> bool {
+        let earlier = self.unsupported_by(number);
+        let programs = Attribute::UnsupportedBy([earlier, &[program]].concat().into());
+        match earlier.len() {
+            0 => self.add_attribute(number, programs),
+            UNSUPPORTED_MAX.. => return false,
+            _ => self.replace_attribute(number, &programs),
+        }
+        self.forget_worker_wait(number);
+        self.keep_past_attempts(number);
+        true
+    }
+
+    /// The choice of a worker avoids none for a job without this row.
+    fn keep_past_attempts(&mut self, number: JobNumber) {
         let past = self.past_attempts_of(number).cloned().unwrap_or_default();
         self.tables.past_attempts.insert(number, past);
-        true
     }
 
     /// Remembers a worker on which the job failed, so that its retry can prefer another.

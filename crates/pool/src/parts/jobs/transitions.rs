@@ -127,9 +127,11 @@ impl Jobs {
             None => (self.new_worker_wait_s(number), Note::AwaitsOtherWorker),
         };
         let due = earlier.unwrap_or(now.plus_s(wait_s));
+        // The log of an unsupported job already says what it waits for.
+        let is_news = earlier.is_none() && self.unsupported_by(number).is_empty();
         self.transition(number, |job| {
             job.state = State::Delayed { due };
-            if earlier.is_none() {
+            if is_news {
                 job.log(now, note);
             }
         });
@@ -181,18 +183,19 @@ impl Jobs {
         self.count_and_list(number);
     }
 
-    /// Gives a waiting job another spec of the same pool (S247).
-    pub(crate) fn replace_spec(&mut self, number: JobNumber, spec: SpecNumber) {
+    /// Gives a waiting job that is in no queue another spec, and the pool of that spec (S247).
+    pub(crate) fn replace_spec(&mut self, number: JobNumber, spec: SpecNumber, pool: ScopeNumber) {
         let Some(job) = self.get(number).required() else {
             return;
         };
-        let (old, old_interned, pool) = (job.spec, self.interned(job), job.pool);
+        let (old, old_interned, old_pool) = (job.spec, self.interned(job), job.pool);
         self.uncount_and_unlist(number);
-        if let Some((interned, pool)) = self.interner.acquire_spec(spec).zip(pool).required() {
-            self.members.leave(pool, old, &old_interned, number);
+        let acquired = self.interner.acquire_spec(spec);
+        if let Some((interned, old_pool)) = acquired.zip(old_pool).required() {
+            self.members.leave(old_pool, old, &old_interned, number);
             self.members.join(pool, spec, &interned, number);
         }
-        self.transition(number, |job| job.spec = spec);
+        self.transition(number, |job| (job.spec, job.pool) = (spec, Some(pool)));
         self.release_spec(old);
         self.count_and_list(number);
     }
@@ -241,13 +244,15 @@ impl Jobs {
         self.begin_attempt_of_run(number);
     }
 
-    /// Makes a job that was confirmed in advance starting again, as if it had never run. The caller then releases it.
+    /// Makes an active job starting again, because its worker has not begun the attempt. The caller then releases it.
     pub(crate) fn undo_confirmation(&mut self, number: JobNumber) {
         self.transition(number, |job| {
             if let Some(mut attempt) = take_attempt(job).required() {
                 (attempt.confirmed_at, attempt.deadline, attempt.stop) = (None, None, None);
                 job.state = State::Starting(attempt);
-                job.meta.retain(|line| !line.note.is_confirmation());
+                if let Some(at) = job.meta.iter().rposition(|it| it.note.is_confirmation()) {
+                    job.meta.remove(at);
+                }
             }
         });
     }

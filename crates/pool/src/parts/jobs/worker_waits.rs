@@ -1,15 +1,18 @@
-//! The delayed jobs that wait for a worker on which they have not failed (S204), or that runs no suspect (S231).
+//! The delayed jobs that wait for a worker on which they have not failed (S204), that runs no suspect (S231), or
+//! whose code can run them (S252).
 //!
 //! Jobs that need the same workers form a group, so that only the first of each group has to be checked
 //! after a command, however many wait.
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
 use crate::model::job::{JobNumber, State};
+use crate::model::task::ProgramId;
 use crate::model::time::Instant;
 use crate::parts::jobs::Jobs;
 
@@ -30,6 +33,7 @@ pub(super) struct Group {
     failed_on: Vec<Arc<str>>,
     has_retries_left: bool,
     waits_as_suspect: bool,
+    avoided_programs: BTreeSet<ProgramId>,
 }
 
 pub(super) type WorkerWaiters = SortedMap<Group, SortedSet<JobNumber>>;
@@ -110,6 +114,7 @@ impl Jobs {
             failed_on,
             has_retries_left: self.has_retries_left(number),
             waits_as_suspect: self.waits_as_suspect(number),
+            avoided_programs: self.avoided_programs(number),
         })
     }
 

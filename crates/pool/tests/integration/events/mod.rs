@@ -1,5 +1,5 @@
 //! The gate, workers and results of events, pauses, changes to single jobs, schedules,
-//! notifications, workflows and children (S182–S250).
+//! notifications, workflows and children (S182–S252).
 
 mod child_laws;
 mod children;
@@ -32,8 +32,9 @@ mod schedules;
 mod step_order;
 mod step_pools;
 mod suspects;
-mod task_rates;
+mod task_limits;
 mod unsubmitted;
+mod unsupported;
 mod workers;
 mod workflow_laws;
 pub(crate) mod workflows;

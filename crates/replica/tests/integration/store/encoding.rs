@@ -211,6 +211,7 @@ fn ordinal(command: &Command) -> usize {
         Command::SubmitChildren { .. } => 74,
         Command::RequeueIfLost(_) => 75,
         Command::CancelChild(_) => 76,
+        Command::DeclareTask(_) => 77,
     }
 }
 

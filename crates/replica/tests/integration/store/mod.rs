@@ -33,6 +33,7 @@ mod format_8_children;
 mod format_8_tenants;
 mod format_8_workers;
 mod format_9_children;
+mod format_9_tasks;
 mod format_9_workers;
 mod frozen_fixtures;
 mod fsync;

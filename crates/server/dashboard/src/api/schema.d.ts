@@ -1698,7 +1698,7 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Create the events that code declares, and apply new, lower limits
+         * Apply what the code of a starting process declares
          * @description Role: submitter or worker.
          */
         post: operations["declare_tasks"];
@@ -2335,6 +2335,11 @@ export interface components {
              */
             take_next?: boolean;
             throttled?: components["schemas"]["Throttled"] | null;
+            /**
+             * @description The worker's code cannot run this job, and has not begun it. The start is refunded, and the job waits for a worker with
+             *     other `task_versions`. If none appears, the rest of this completion applies (S252).
+             */
+            unsupported?: boolean;
             value?: components["schemas"]["Params"] | null;
             /** @description Why the executor cannot send the value. */
             value_error?: string | null;
@@ -5041,6 +5046,8 @@ export interface components {
              * @description The expected revision; 0 requires that the worker does not exist.
              */
             revision?: number | null;
+            /** @description The field of this name from the worker's declaration of its tasks (S251). A registration without it runs no tasks. */
+            task_versions?: string[];
         };
         /** @description A candidate worker and its free capacity. */
         ServerRoom: {
@@ -5506,6 +5513,8 @@ export interface components {
              * @description Its jobs that may run at once (S182).
              */
             max?: number | null;
+            /** @description The module of its function, if the task is named after that. A task of this name from another module is refused. */
+            module?: string | null;
             /** @description The event's id. */
             name: string;
             /** @description The event that is told of its failures. */
@@ -5531,6 +5540,8 @@ export interface components {
             retry_delay_s?: number | null;
             /** @description Up to eight cron expressions, or one as a string. */
             schedule?: string[] | null;
+            /** @description Any text that changes with the names of the params that its code accepts (S252). */
+            signature?: string | null;
             /**
              * Format: int64
              * @description Seconds after which an attempt is stopped.
@@ -5566,15 +5577,23 @@ export interface components {
          * @enum {string}
          */
         TaskResult: "created" | "updated" | "unchanged";
+        /**
+         * @description The kind of process that declares tasks.
+         * @enum {string}
+         */
+        TaskSender: "worker" | "submitter";
         /** @description The body of `POST /v1/tasks/declare` and `/define`. */
         TasksRequest: {
             /** @description Only reports what would change. */
             dry_run?: boolean;
+            sender?: components["schemas"]["TaskSender"] | null;
             /** @description Up to 1,024 tasks. */
             tasks: components["schemas"]["Task"][];
         };
         /** @description What a request did to the events of its tasks. */
         TasksResponse: {
+            /** @description What a starting worker passes on in its registration. */
+            task_versions?: string[];
             /** @description In the order of the request. */
             tasks: components["schemas"]["TaskChanges"][];
             /** @description For humans: where an event differs from its task, or has none. */

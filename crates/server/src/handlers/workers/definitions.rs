@@ -17,7 +17,7 @@ use http::{HeaderMap, StatusCode};
 use super::event_filters::FilterEdit;
 use super::poll::requeues;
 use crate::convert::visibility::Visibility;
-use crate::convert::{from_api, rejections, to_api};
+use crate::convert::{from_api, rejections, task_versions, to_api};
 use crate::handlers::access::ownership::WorkerAction;
 use crate::handlers::revisions::{Resource, with_etag};
 use crate::protocol::actor::Actor;
@@ -52,6 +52,7 @@ pub(crate) async fn put(
         is_conditional: if_revision.is_some(),
     };
     let filter = app.replica.read(|state| edit.into_attribute(state, &id))?;
+    let tasks = task_versions::of_worker(&body.task_versions, principal.may_edit())?;
     let mut worker = from_api::worker(body, &id)?;
     // Workers send their groups at every start, and would exit after a rejection (S108).
     if !principal.is_admin()
@@ -70,6 +71,7 @@ pub(crate) async fn put(
     let is_worker = !principal.is_admin() || is_registration;
     let attributes = [
         filter,
+        tasks.map(Attribute::Tasks),
         is_worker.then_some(Attribute::SelfRegistered),
         principal.key_attribute(),
     ];

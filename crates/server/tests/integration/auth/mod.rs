@@ -22,6 +22,7 @@ mod roles;
 mod rollout;
 mod schedules;
 mod sessions;
+mod task_versions;
 mod tasks;
 mod workflows;
 

@@ -59,10 +59,10 @@ async fn worker_creates_the_event_and_its_jobs_wait_for_the_rate() {
     );
 
     let applied = *node.replica.applied().borrow();
-    for request in [DECLARE, DEFINE] {
-        assert_eq!(changes(&node, request, task.clone()).await, json!([]));
-    }
+    assert_eq!(changes(&node, DECLARE, task.clone()).await, json!([]));
     assert_eq!(*node.replica.applied().borrow(), applied);
+    assert_eq!(changes(&node, DEFINE, task.clone()).await, json!([]));
+    assert_eq!(event(&node).await, stored);
     for state in ["starting", "queued"] {
         let job = json!({"event": "send", "executor": "caller"});
         assert_eq!(
@@ -88,7 +88,7 @@ async fn job_waits_for_the_tasks_first_worker_instead_of_one_that_takes_any_job(
 }
 
 #[tokio::test]
-async fn worker_applies_only_limits_that_are_new_and_lower() {
+async fn unknown_sender_applies_only_limits_that_are_new_and_lower() {
     let node = secured().await;
     let old = json!({"max": 5, "rate": rate(10, 60), "retries": 3});
     changes(&node, DECLARE, old.clone()).await;

@@ -10,7 +10,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
-use fermata_pool::format::FINISHED_WORK;
+use fermata_pool::format::{FINISHED_WORK, TASK_VERSIONS};
 use fermata_pool::id::{check_scope_name, is_unit};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
 use fermata_pool::quota::Report;
@@ -90,7 +90,7 @@ impl Reports {
             let attempt = attempt_of(&ended);
             reports.bytes += ended.description.as_ref().map_or(0, String::len);
             reports.bytes += ended.value.as_ref().map_or(0, |it| it.as_json().len());
-            let is_result = ended.throttled.is_none() && !ended.requeue;
+            let is_result = ended.throttled.is_none() && !ended.requeue && !ended.unsupported;
             reports.successes.push(is_result.then_some(ended.code == 0));
             let tenant_only = reports::tenant_only(ended.throttled.as_ref());
             let report = reports::report(ended.cost, ended.throttled);
@@ -106,6 +106,8 @@ impl Reports {
             ));
             let has_finished = ended.finished && format >= FINISHED_WORK;
             attributes.extend(has_finished.then_some(Attribute::Finished));
+            let is_unsupported = ended.unsupported && format >= TASK_VERSIONS;
+            attributes.extend(is_unsupported.then_some(Attribute::Unsupported));
             attributes.extend((ended.take_next && poll.takes_next).then_some(Attribute::TakeNext));
             let command = Command::Completed {
                 job: from_api::id(&format!("{field}.job"), &ended.job)?,

@@ -1,11 +1,11 @@
-//! The waiting jobs of a task follow its current rates (S247).
+//! The waiting jobs of a task follow its current rates and quota (S247).
 
 use fermata_pool::declaration::{Declaration, Ownership, Subject};
 use fermata_pool::limits::Style;
 
 use super::*;
 use crate::many_tenants::rows::Random;
-use crate::quotas::harness::{bucket, costs};
+use crate::quotas::harness::{Formats, bucket, costs};
 
 fn per_10_s(key: &str, count: u64) -> Vec<Limit> {
     vec![bucket(key, count, 10, Style::Sliding)]
@@ -134,7 +134,58 @@ fn jobs_of_another_event_keep_their_rates() {
     assert_eq!(started(&mut cluster), 3);
 }
 
-/// Three tasks, one of them in a quota, change their counts and keys under a backlog with tenants and priorities.
+/// A quota with this many slots, whose queue is far shorter than the backlog.
+fn small_quota(name: &str, max: u64) -> Command {
+    let mut quota = Quota::new(name);
+    (quota.max, quota.queue) = (Some(max), 1);
+    put(&quota)
+}
+
+#[test]
+fn backlog_waits_for_a_new_quota_in_order_and_none_is_aborted() {
+    let mut cluster = backlog(Vec::new());
+    let delay_s = Some(5);
+    cluster.apply(Command::Submit(Box::new(JobRequest {
+        delay_s,
+        ..request("a100")
+    })));
+    cluster.apply(small_quota("vendor", 2));
+    cluster.apply(put_event("a", in_vendor(), None));
+    cluster.apply_all(worker("w", &["a"]));
+    cluster.wait(5);
+    assert_eq!(cluster.starts, ["a0", "a1"]);
+    cluster.restart();
+    let all = Vec::from_iter((0..=100).map(|it| format!("a{it}")));
+    assert_eq!(cluster.drain_jobs(), all);
+}
+
+#[test]
+fn backlog_follows_a_changed_or_removed_quota() {
+    let mut cluster = backlog(Vec::new());
+    cluster.apply_all(vec![small_quota("vendor", 1), small_quota("other", 3)]);
+    cluster.apply(put_event("a", in_vendor(), None));
+    cluster.apply_all(worker("w", &["a"]));
+    for (limits, running) in [(vec![Limit::quota("other")], 4), (Vec::new(), 100)] {
+        cluster.apply(put_event("a", limits, None));
+        assert_eq!(cluster.starts.len(), running);
+        assert_eq!(cluster.state.check_invariants(), Ok(()));
+    }
+}
+
+#[test]
+fn format_8_leaves_the_backlog_outside_a_new_quota() {
+    let mut cluster = Cluster::new(Formats::of(8));
+    cluster.apply_all(vec![put_event("a", Vec::new(), None), declare("a")]);
+    cluster.submit_all(&["a0", "a1", "a2"]);
+    cluster.apply_all(vec![
+        small_quota("vendor", 1),
+        put_event("a", in_vendor(), None),
+    ]);
+    cluster.apply_all(worker("w", &["a"]));
+    assert_eq!(cluster.starts.len(), 3);
+}
+
+/// Three tasks change their counts and keys, and move in and out of a quota, under a backlog with tenants and priorities.
 #[test]
 fn random_edits_never_let_a_job_exceed_its_current_rate() {
     for seed in 0..12 {
@@ -144,6 +195,7 @@ fn random_edits_never_let_a_job_exceed_its_current_rate() {
         cluster.apply(put_event("b", Vec::new(), None));
         cluster.apply_all(worker("w", &["a", "b", "c"]));
         let mut rates: [Option<(&str, u64)>; 3] = [None; 3];
+        let mut has_quota = [true, false, false];
         let (mut counted, mut submitted, mut finished) = (Vec::new(), 0, 0);
         for step in 0..500 {
             let task = random.below(3) as usize;
@@ -154,7 +206,8 @@ fn random_edits_never_let_a_job_exceed_its_current_rate() {
                     let key = ["k", "l"].get(random.below(5) as usize / 2);
                     rates[task] = key.map(|key| (*key, 1 + random.below(5)));
                     let rate = rates[task].map_or_default(|(key, count)| per_10_s(key, count));
-                    let quota = if task == 0 { in_vendor() } else { Vec::new() };
+                    has_quota[task] = random.below(2) == 0;
+                    let quota = has_quota[task].then(in_vendor).unwrap_or_default();
                     cluster.apply(put_event(event, [quota, rate].concat(), None));
                 }
                 2 | 3 => cluster.wait(1 + random.below(6)),
@@ -168,6 +221,9 @@ fn random_edits_never_let_a_job_exceed_its_current_rate() {
                     submitted += 1;
                 }
             }
+            let in_quota = |id: &&String| has_quota[usize::from(id.as_bytes()[0] - b'a')];
+            let running = cluster.starts.iter().filter(in_quota).count();
+            assert!(running <= 3, "seed {seed}, step {step}");
             for id in cluster.drain_jobs() {
                 finished += 1;
                 if let Some((key, count)) = rates[usize::from(id.as_bytes()[0] - b'a')] {
