@@ -70,14 +70,15 @@ function callSites(): NodeJS.CallSite[] {
   }
 }
 
-/** Bun and Deno lack some of these methods. */
-function frameOf(site: Partial<NodeJS.CallSite>): Frame {
+/** Bun lacks some of these methods, so there the outermost frame counts as the top level. */
+function frameOf(site: Partial<NodeJS.CallSite>, depth: number, all: unknown[]): Frame {
   const [path = "", query = ""] = (site.getScriptNameOrSourceURL?.() ?? "").split("?");
   const line = site.getLineNumber?.() ?? 0;
   // In a minified file every function begins on the first line.
-  const beginsFile =
-    site.getEnclosingLineNumber?.() === 1 &&
-    (line > 1 || (site.getEnclosingColumnNumber?.() ?? 1) <= 1);
+  const beginsFile = site.getEnclosingLineNumber
+    ? site.getEnclosingLineNumber() === 1 &&
+      (line > 1 || (site.getEnclosingColumnNumber?.() ?? 1) <= 1)
+    : depth === all.length - 1;
   return {
     path,
     version: `${query} ${site.getScriptHash?.()}`,
