@@ -47,30 +47,39 @@ test("worker runs 1,024 tasks, and a list only its own", async (t) => {
   assert.deepEqual([last.value, (await event("t2")).id, warnings], [1023, "t2", []]);
 });
 
-test("worker only lowers limits, and defineTasks applies the rest", async (t) => {
+test("event follows the newest code that runs, and what defineTasks declares", async (t) => {
   const { connect, event, warnings } = await start(t);
   const deploy = (options) => {
     const fermata = connect();
     const sync = fermata.task("sync", options, noop);
-    return { fermata, work: () => fermata.worker().runUntil(() => sync.submit()) };
+    return { fermata, sync, work: () => fermata.worker().runUntil(() => sync.submit()) };
   };
   const old = deploy({ max: 5, schedule: "0 2 1 1 *" });
+  await old.sync.submit();
+  assert.equal((await event("sync")).schedule, undefined, "a submitter adds no schedule");
   old.fermata.task("gone", noop);
   await old.work();
-  await deploy({ max: 3, schedule: "0 2 1 1 *" }).work();
-  await old.work();
-  assert.equal((await event("sync")).max, 3);
+  assert.deepEqual((await event("sync")).schedule, ["0 2 1 1 *"]);
 
-  const { fermata, work } = deploy({ max: 8 });
-  warnings.length = 0;
-  await work();
-  assert.match(warnings.join(), /schedule/);
+  const { fermata, sync } = deploy({ max: 8 });
+  const worker = fermata.worker();
+  const ran = worker.run();
+  await (await sync.submit()).wait();
+  await old.work();
+  assert.match(warnings.join(), /newer code that worker \S+ runs/);
+  const { max, schedule } = await event("sync");
+  assert.deepEqual([max, schedule], [8, undefined]);
+  worker.drain();
+  await ran;
+  await old.work();
+  assert.equal((await event("sync")).max, 5, "a rollback");
+
   const preview = await fermata.defineTasks({ dryRun: true });
-  assert.match(`${preview}`, /^sync: updated\n(.*\n)* {2}max: 3 -> 8\n(.*\n)*warning: .*gone/);
-  assert.equal((await event("sync")).max, 3);
+  assert.match(`${preview}`, /^sync: updated\n(.*\n)* {2}max: 5 -> 8\n(.*\n)*warning: .*gone/);
+  assert.equal((await event("sync")).max, 5);
   assert.deepEqual((await fermata.defineTasks()).tasks, preview.tasks);
-  const { max, schedule = [] } = await event("sync");
-  assert.deepEqual([max, schedule, (await event("gone")).id], [8, [], "gone"]);
+  await old.work();
+  assert.deepEqual([(await event("sync")).max, (await event("gone")).id], [8, "gone"]);
 });
 
 test("disabled event and an admin's field stay, and do not stop a worker", async (t) => {

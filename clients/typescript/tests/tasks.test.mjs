@@ -194,7 +194,10 @@ test("submission of a missing event fails with the reason why it cannot be creat
     outcomes.map(({ status }) => status),
     [403, 404, 403],
   );
-  assert.deepEqual(cluster.bodies("/declare"), Array(2).fill({ tasks: [{ name: "send" }] }));
+  assert.deepEqual(
+    cluster.bodies("/declare"),
+    Array(2).fill({ tasks: [{ name: "send" }], sender: "submitter" }),
+  );
 });
 
 test("submitMany throws unless every item has become a job", async (t) => {

@@ -4,6 +4,8 @@ export interface WorkerSettings {
   events: string[];
   /** Whether the events are those of tasks, which exist once the worker has declared them. */
   hasTasks: boolean;
+  /** What the cluster has returned for that declaration. */
+  taskVersions?: string[];
   maxJobs: number;
   workerId: string | undefined;
   groups: string[];

@@ -147,7 +147,7 @@ export class Worker {
     if (this.#session.usesTestNode) return this.#prepareTestNode();
     while (!this.#isDrained) {
       try {
-        return await this.#registry.declare(this.#workload.tasks);
+        return await this.#declareTasks();
       } catch (error) {
         if (!(error instanceof Unavailable)) throw error;
         this.#session.warn(`the tasks are not declared yet: ${error.message}`);
@@ -155,11 +155,17 @@ export class Worker {
     }
   }
 
+  async #declareTasks(): Promise<void> {
+    this.#settings.taskVersions = await this.#registry.declare(this.#workload.tasks, "worker");
+  }
+
   /** A test node gets all tasks of the client, and the events that the handlers lack. */
   async #prepareTestNode(): Promise<void> {
     const { tasks } = this.#workload;
     const byName = new Map([...this.#registry.all, ...tasks].map((task) => [task.name, task]));
-    await this.#registry.declare([...byName.values()]);
+    const others = [...byName.values()].filter((task) => !tasks.includes(task));
+    await this.#registry.declare(others, "submitter");
+    await this.#declareTasks();
     if (byName.size === 0) await disableSampleWorker(this.#session);
     for (const event of this.#settings.events.filter((name) => !byName.has(name))) {
       const [path, body] = [`/v1/events/${encodeURIComponent(event)}`, '{"revision":0}'];

@@ -5,6 +5,13 @@ export interface TaskResult {
   changes: string[];
 }
 
+/** @internal */
+export interface TasksResponse {
+  tasks: TaskResult[];
+  warnings?: string[];
+  task_versions?: string[];
+}
+
 /** What `defineTasks` has changed, or would change. Its string form is a list for people. */
 export class TaskChanges {
   readonly tasks: readonly TaskResult[];
@@ -12,7 +19,7 @@ export class TaskChanges {
   readonly warnings: readonly string[];
 
   /** @internal */
-  constructor(response: { tasks: TaskResult[]; warnings?: string[] }) {
+  constructor(response: TasksResponse) {
     this.tasks = response.tasks.map(({ name, result, changes = [] }) => ({
       name,
       result,

@@ -2,7 +2,7 @@
 import { ApiError, FermataError } from "../errors";
 import { disableSampleWorker, routedTasks, routing } from "../routing";
 import type { Session } from "../session";
-import { TaskChanges } from "./changes";
+import { TaskChanges, type TasksResponse } from "./changes";
 import type { TaskDefinition } from "./definition";
 import { isReload } from "./origin";
 
@@ -28,12 +28,12 @@ export class TaskRegistry {
     routedTasks().set(name, { registry: this, isFromTest });
   }
 
-  /** Creates the missing events and applies lower limits. It loosens and removes nothing. */
-  async declare(tasks: TaskDefinition[]): Promise<void> {
-    if (tasks.length === 0) return;
+  /** Returns the versions with which a worker registers. A submitter only creates the missing events. */
+  async declare(tasks: TaskDefinition[], sender: "worker" | "submitter"): Promise<string[]> {
+    if (tasks.length === 0) return [];
     if (this.session.usesTestNode) await disableSampleWorker(this.session);
     await declareQuotas(tasks);
-    await this.#send("declare", tasks);
+    return (await this.#send("declare", tasks, { sender })).task_versions ?? [];
   }
 
   /** Declares these tasks of this client, once for all concurrent callers. */
@@ -42,7 +42,7 @@ export class TaskRegistry {
     let created = this.#creating.get(key);
     if (!created) {
       const tasks = names.map((name) => this.#tasks.get(name)!);
-      created = this.declare(tasks).finally(() => this.#creating.delete(key));
+      created = this.declare(tasks, "submitter").finally(() => this.#creating.delete(key));
       this.#creating.set(key, created);
     }
     await created;
@@ -62,18 +62,22 @@ export class TaskRegistry {
     if (tasks.length === 0) throw noTasks();
     if (!dryRun) await declareQuotas(tasks);
     if (!dryRun && this.session.usesTestNode) await disableSampleWorker(this.session);
-    return this.#send("define", tasks, dryRun);
+    return new TaskChanges(await this.#send("define", tasks, { dry_run: dryRun || undefined }));
   }
 
-  async #send(route: string, definitions: TaskDefinition[], dryRun = false): Promise<TaskChanges> {
+  async #send(
+    route: string,
+    definitions: TaskDefinition[],
+    fields: object,
+  ): Promise<TasksResponse> {
     // A schedule would add jobs that the test has not submitted.
     const omitted = this.session.usesTestNode && { schedule: undefined, time_zone: undefined };
     const tasks = definitions.map(({ declaration }) => ({ ...declaration, ...omitted }));
-    const body = JSON.stringify({ tasks, dry_run: dryRun || undefined });
+    const body = JSON.stringify({ tasks, ...fields });
     const request = { method: "POST", path: `/v1/tasks/${route}`, body } as const;
-    const changes = new TaskChanges(await this.session.request(request));
-    for (const warning of changes.warnings) this.session.warnRarely(warning);
-    return changes;
+    const response: TasksResponse = await this.session.request(request);
+    for (const warning of response.warnings ?? []) this.session.warnRarely(warning);
+    return response;
   }
 }
 

@@ -47,12 +47,13 @@ async function defaultId(send: Send): Promise<string> {
 
 /** Returns false after a concurrent edit, which may have disabled the worker. */
 async function define(send: Send, settings: WorkerSettings, workerId: string, warn: Warn) {
-  const { events, groups, maxJobs } = settings;
+  const { events, groups, maxJobs, taskVersions } = settings;
   const path = workerPath(workerId);
   const read = await send({ method: "GET", path });
   const isNew = pick(read.body, "code") === "unknown_server";
   const { enabled, revision } = isNew ? { enabled: true, revision: 0 } : bodyOf<StoredWorker>(read);
-  const body = JSON.stringify({ events, groups, max_jobs: maxJobs, enabled, revision });
+  const own = { events, groups, max_jobs: maxJobs, task_versions: taskVersions };
+  const body = JSON.stringify({ ...own, enabled, revision });
   const written = await send({ method: "PUT", path, body, prefer: "ephemeral" });
   if (pick(written.body, "code") === "revision_conflict") return false;
   const stored = bodyOf<StoredWorker>(written);
