@@ -4,19 +4,21 @@ import asyncio
 import contextvars
 import json
 import multiprocessing
+import subprocess
+import sys
 import threading
-from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
 from multiprocessing.pool import ThreadPool
 
 import httpx2
 import pytest
 from conftest import together
 
-from fermata_client import NO_TENANT, AsyncFermata, Fermata, RunningJob
+from fermata_client import NO_TENANT, AsyncFermata, Fermata, FermataError, RunningJob
 from fermata_client._inherited_tenant import resolved
 from fermata_client._lending import JobLender
 from fermata_client._options import Options
-from fermata_client._worker import propagation
+from fermata_client._propagation import install
 from fermata_client._worker.handlers import Execution
 
 FIELDS = ("tenant", "tenant_inherited", "no_tenant")
@@ -25,7 +27,7 @@ ACME = {"tenant": "acme", "tenant_inherited": True}
 
 @pytest.fixture
 def fermata():
-    propagation.install()
+    install()
     with Fermata() as fermata:
         yield fermata
 
@@ -157,7 +159,7 @@ def test_task_of_a_shared_pool_belongs_to_its_submitter(fermata, create):
     assert in_job(fermata, "acme", first_job) == ["acme", "initech", None]
 
 
-def test_task_outlasts_its_job_but_a_thread_leaves_it(fermata):
+def test_task_outlasts_its_job_but_a_thread_leaves_one_without_a_tenant(fermata):
     has_looked, has_ended, seen = threading.Event(), threading.Event(), []
 
     def look_twice():
@@ -171,10 +173,11 @@ def test_task_outlasts_its_job_but_a_thread_leaves_it(fermata):
             thread = threading.Thread(target=look_twice)
             thread.start()
         has_looked.wait()
-        return thread, pool.submit(lambda: has_ended.wait() and own_tenant())
+        return thread
 
     with ThreadPoolExecutor() as pool:
-        thread, task = in_job(fermata, "acme", handler)
+        thread = in_job(fermata, None, handler)
+        task = in_job(fermata, "acme", lambda: pool.submit(lambda: has_ended.wait() and own_tenant()))
         has_ended.set()
         thread.join()
     assert (seen, task.result()) == (["globex", None], "acme")
@@ -223,7 +226,9 @@ def test_asyncio_task_leaves_its_job_when_that_ends(node, fermata):
         await has_ended.wait()
         with pytest.raises(RuntimeError, match="only in a running job"):
             fermata.current_job()
-        await asyncio.to_thread(lambda: fermata.quota("q").acquire().release())
+        with pytest.raises(FermataError, match="tenant 'acme', which has ended"):
+            fermata.quota("q").acquire()
+        await asyncio.to_thread(lambda: fermata.quota("q").acquire(tenant=NO_TENANT).release())
 
     async def handler(has_ended):
         with execution:
@@ -241,3 +246,126 @@ def test_asyncio_task_leaves_its_job_when_that_ends(node, fermata):
     ((request, body),) = [it for it in node.requests if it[0].url.path == "/v1/jobs"]
     assert not body.keys() & {"tenant", "borrows", "traceparent"}
     assert "traceparent" not in request.headers
+
+
+def on_thread(function):
+    """Starts a plain thread. The result is a function that joins it, and returns or raises as it did."""
+    future = Future()
+
+    def run():
+        try:
+            future.set_result(function())
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run).start()
+    return lambda: future.result(20)
+
+
+def on_pool(function):
+    with ThreadPoolExecutor() as pool:
+        return pool.submit(function).result
+
+
+def after_job(fermata, function):
+    """Calls a function on a thread that acme's job has left behind."""
+    has_ended = threading.Event()
+    join = in_job(fermata, "acme", lambda: on_thread(lambda: has_ended.wait() and function()))
+    has_ended.set()
+    return join()
+
+
+CALLS = {
+    "permit": lambda fermata: fermata.quota("q").acquire(),
+    "take": lambda fermata: fermata.quota("q").take(),
+    "try_take": lambda fermata: fermata.quota("q").try_take(),
+    "charge": lambda fermata: fermata.quota("q").charge(),
+    "http": lambda fermata: (
+        fermata.quota("q").http_client(inner=httpx2.MockTransport(None)).get("http://a.invalid")
+    ),
+    "submit": lambda fermata: fermata.submit("sync"),
+    "submit_many": lambda fermata: fermata.submit_many([{"event": "sync"}]),
+    "thread": lambda _: on_thread(own_tenant)(),
+    "pool": lambda _: on_pool(own_tenant)(),
+}
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_call_after_its_job_has_ended_is_refused(node, fermata, call):
+    with pytest.raises(FermataError, match=r"tenant 'acme', which has ended.*NO_TENANT"):
+        after_job(fermata, lambda: CALLS[call](fermata))
+    assert not sent(node)
+
+
+def test_call_after_its_job_has_ended_can_name_a_tenant_or_none(node, fermata):
+    def work():
+        spend(fermata, tenant="globex")
+        with fermata.context(tenant=NO_TENANT):
+            spend(fermata)
+        with fermata.quota("q").permit(tenant="acme"):
+            fermata.quota("q").take()
+
+    after_job(fermata, work)
+    assert [it.get("tenant") for it in sent(node)] == ["globex"] * 6 + [None] * 6 + ["acme"] * 2
+
+
+@pytest.mark.parametrize("block", ["fermata.context(tenant='acme')", "quota.permit(tenant='acme')"])
+def test_pool_inherits_in_a_process_without_a_worker(block):
+    program = f"""
+import conftest
+from concurrent.futures import ThreadPoolExecutor
+node = conftest.Node()
+conftest.Connections.exchange, conftest.Direct._connect = node.exchange, lambda *_: None
+fermata = conftest.Fermata("http://127.0.0.1:0")
+quota = fermata.quota("q")
+with ThreadPoolExecutor(1) as pool:
+    with {block}:
+        pool.submit(quota.charge).result()
+    pool.submit(quota.charge).result()
+assert [body.get("tenant") for body in node.bodies("charge")] == ["acme", None]
+"""
+    subprocess.run([sys.executable, "-c", f"import sys; sys.path[:] = {sys.path!r}{program}"], check=True)
+
+
+@pytest.mark.parametrize("create", [ThreadPoolExecutor, ThreadPool], ids=lambda it: it.__name__)
+def test_pool_outside_a_job_has_each_callers_tenant(fermata, create):
+    def tenants():
+        return list(pool.map(lambda _: (own_tenant(), on_thread(own_tenant)()), [1]))
+
+    with fermata.context(tenant="acme"):
+        pool = create(1)
+        assert tenants() == [("acme", "acme")]
+        with pool:
+            with fermata.context(tenant="globex"):
+                assert tenants() == [("globex", "globex")]
+            assert contextvars.Context().run(tenants) == [(None, None)]
+
+
+def test_thread_outside_a_job_has_a_blocks_tenant_until_its_end(fermata):
+    has_ended = threading.Event()
+    with fermata.context(priority=1):
+        with fermata.context(tenant="acme"):
+            assert on_thread(own_tenant)() == "acme"
+            join = on_thread(lambda: has_ended.wait() and own_tenant())
+        has_ended.set()
+        assert join() is None
+
+
+@pytest.mark.parametrize("start", [on_thread, on_pool])
+@pytest.mark.parametrize("job", ["outside", None, "initech"])
+def test_threads_permit_has_the_tenant_of_a_block_with_a_common_ancestor(node, fermata, start, job):
+    def define(request, _):
+        if request.method == "GET":
+            ancestors = [] if request.url.path.endswith("/unrelated") else ["vendor"]
+            return httpx2.Response(200, json={"usage": {"ancestors": ancestors}})
+
+    def work():
+        with fermata.quota("q").permit(tenant="acme"):
+            for name in ("sibling", "unrelated"):
+                start(lambda name=name: fermata.quota(name).acquire().release())()
+
+    node.intercept = define
+    work() if job == "outside" else in_job(fermata, job, work)
+    block, sibling, unrelated = node.bodies("jobs")
+    assert (sibling["tenant"], unrelated.get("tenant")) == ("acme", job if job == "initech" else None)
+    assert sibling.get("borrows") != block["id"]

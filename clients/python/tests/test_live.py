@@ -185,3 +185,44 @@ def test_last_poll_shortens_descriptions_before_it_drops_a_value(ledger):
     ledger.end(("last", 1), {"code": 0, "value": b"1" * 60_000}, OutputBuffer())
     *failed, succeeded = ledger.last_completions()
     assert "value" in succeeded and all(it["description"].endswith("a\nwhy") for it in failed)
+
+
+def test_only_progress_that_the_leader_lacks_causes_a_poll(ledger, live, monkeypatch):
+    time = 0
+    monkeypatch.setattr(live_module, "now", lambda: time)
+
+    def is_due_after(seconds):
+        nonlocal time
+        time += seconds
+        return live.check_progress()
+
+    job = begin(ledger, "a")
+    assert not is_due_after(1)
+    job.progress(1, 3)
+    assert not is_due_after(0.5) and is_due_after(0.5)
+    older = live.fields([]) | {"number": 1}
+    job.progress(2, 3)
+    assert is_due_after(1)
+    live.note_success(live.fields([]) | {"number": 2})
+    live.note_success(older)
+    assert not is_due_after(1)
+    live.note_failure()
+    assert is_due_after(1)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_progress_does_not_wait_for_the_long_poll(node, kind, tmp_path, monkeypatch):
+    def handler(job):
+        for done in (1, 2):
+            job.progress(done, 2)
+            wait_for((tmp_path / str(done)).exists)
+
+    def on_poll(poll):
+        for entry in poll.get("progress", []):
+            (tmp_path / str(entry["done"])).touch()
+        return {"drain": True} if completes(poll, "1") else None
+
+    monkeypatch.setattr(live_module, "PROGRESS_INTERVAL_S", 0.05)
+    serve(node, [offer("1")], on_poll)
+    work(kind, handler)
+    assert reported(node, "completed")[0]["code"] == 0

@@ -5,6 +5,7 @@ import logging
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from decimal import Decimal
 from fractions import Fraction
 from unittest.mock import Mock
 
@@ -13,8 +14,9 @@ import pytest
 
 from fermata_client import Fermata, JobLogHandler, JobProgress, RunningJob, _output
 from fermata_client._output import KEPT_BYTES_MAX, KEPT_OVER_BUDGET_BYTES_MAX, Budget, OutputBuffer
+from fermata_client._propagation import install
 from fermata_client._runtime import loop
-from fermata_client._worker import propagation, shared_output
+from fermata_client._worker import shared_output
 from fermata_client._worker.descriptions import finish_output
 from fermata_client._worker.handlers import Execution
 from fermata_client._worker.shared_output import SharedOutput
@@ -45,19 +47,35 @@ def test_made_up_job_records_lines_and_progress():
 
 
 @pytest.mark.parametrize(
-    ("value", "error"),
-    [
-        *((value, TypeError) for value in ("1", None, True)),
-        *((value, ValueError) for value in (-1, 1.5, 2**53, 10**400, float("nan"), float("inf"))),
-    ],
+    ("value", "count"),
+    [(100 / 3, 33), (Decimal("1.6"), 2), (-1, 0), (10**30, 2**53 - 1), (float("inf"), 2**53 - 1)],
 )
-def test_bad_progress_names_the_field(value, error):
+def test_progress_is_rounded_and_clamped(value, count, caplog):
     job = RunningJob()
-    with pytest.raises(error, match="done: expected a whole number"):
-        job.progress(value, 1)
-    with pytest.raises(error, match="total: expected a whole number"):
-        job.progress(1, value)
-    assert job.reported_progress is None
+    job.progress(value, value)
+    assert job.reported_progress == JobProgress(done=count, total=count) and not caplog.records
+
+
+class Unprintable:
+    def __repr__(self):
+        raise LookupError
+
+
+@pytest.mark.parametrize("value", ["1", None, float("nan"), Unprintable()], ids=type)
+def test_unusable_progress_is_ignored_with_one_warning(value, caplog):
+    job = RunningJob()
+    job.progress(1, 2)
+    job.progress(value, 1)
+    job.progress(1, value)
+    assert job.reported_progress == JobProgress(done=1, total=2)
+    assert ["ignoring a call of progress()" in message for message in caplog.messages] == [True]
+
+
+def test_unprintable_line_is_ignored_with_one_warning(caplog):
+    job = RunningJob()
+    job.log(Unprintable())
+    job.log(Unprintable())
+    assert job.logged == [] and len(caplog.records) == 1
 
 
 def test_submitted_job_has_its_progress(node):
@@ -219,7 +237,7 @@ def test_log_handler_omits_a_thread_that_may_serve_other_jobs(logger):
         thread.join()
         pool.submit(logger.warning, "of this job").result()
 
-    propagation.install()
+    install()
     with ThreadPoolExecutor() as pool:
         assert lines_of(handler) == ["WARNING of this job"]
 

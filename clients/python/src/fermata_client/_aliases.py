@@ -7,11 +7,11 @@ It is charged once a later call reveals the price.
 
 import asyncio
 import math
-import os
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from . import _forks
 from ._errors import QuotaTimeout
 from ._runtime import loop, now, resolve
 from ._tally import ModelUsage
@@ -107,5 +107,4 @@ async def await_trial(key: str, deadline: float) -> None:
             raise QuotaTimeout("the model has no price until its first call responds, which took too long")
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_trials.clear)
+_forks.in_child(_trials.clear)

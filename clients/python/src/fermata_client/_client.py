@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, TypedDict, overload
 
 import httpx2
 
-from . import _declared, _job, _options, _sdk_clients, _testing
+from . import _declared, _job, _propagation, _sdk_clients, _testing
 from ._bulk import BulkSubmission, JobRequest, bodies_of
 from ._call import Call, Json, path, present
 from ._cluster import Cluster
@@ -156,7 +156,7 @@ class _Client:
 
     def context(self, *, tenant: Tenant = None, priority: int | None = None) -> AbstractContextManager[None]:
         """Sets the defaults of every call in a `with` block, including those of wrapped HTTP clients."""
-        return _options.context(tenant, priority)
+        return _propagation.context(tenant, priority)
 
     def current_job(self) -> RunningJob:
         """The job that this code runs in. Outside of one, it raises `RuntimeError`."""

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, MutableMapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from . import _green, _origin, _testing
+from . import _forks, _green, _origin, _shared_loop, _testing
 from ._call import Call, Json
 from ._config import Config, Portable
 from ._declared import Declarations
@@ -82,12 +82,13 @@ class Cluster:
 
     def run(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Blocks for an operation. An exception such as KeyboardInterrupt cancels it."""
+        _forks.check()
         if self._is_routable and not is_close:
             self._route(operation)
         caller = Blocked()
         try:
             loop().post(self._start, operation, caller, is_close)
-            result: T = caller.result()
+            result: T = _shared_loop.result_of(caller)
             return result
         finally:
             if not caller.is_done:
@@ -100,6 +101,7 @@ class Cluster:
 
     async def arun(self, operation: Coroutine[Any, Any, T], is_close: bool = False) -> T:
         """Awaits an operation from another event loop. Cancelling the caller cancels it."""
+        _forks.check()
         if self._is_routable and not is_close:
             self._route(operation)
         source = asyncio.get_running_loop()
@@ -113,6 +115,7 @@ class Cluster:
 
     def may_bypass_loop(self, quota: str) -> bool:
         """Whether a call may bypass the loop: it would overtake no other, and the loop has nothing to add."""
+        _forks.check()
         if self._operations:
             self.sender.direct.note_overlap()
             return False
@@ -334,5 +337,4 @@ def _after_fork() -> None:
 
 _inherited: list[object] = []
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+_forks.in_child(_after_fork)

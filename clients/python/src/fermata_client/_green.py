@@ -16,6 +16,8 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import Any, Protocol
 
+from . import _forks
+
 Function = Callable[[], object]
 
 
@@ -154,5 +156,4 @@ def _after_fork() -> None:
     _eventlet_hubs.clear()
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+_forks.in_child(_after_fork)

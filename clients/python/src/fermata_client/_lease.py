@@ -17,7 +17,7 @@ from ._costs import PresetCost
 from ._early_timeout import EarlyTimeout
 from ._errors import ApiError, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from ._fencing import FencingToken
-from ._inherited_tenant import resolved
+from ._inherited_tenant import Relatives, resolved
 from ._lending import Borrower, Lender, is_refusal
 from ._options import Options
 from ._outcome import WITHDRAWN, Outcome
@@ -48,6 +48,7 @@ class Lease:
         """A preset's `estimate` replaces the cost of the options, and is fitted to the quota."""
         self.cluster = cluster
         self.options = resolved(cluster, options)
+        self._relatives = Relatives.around(cluster, self.options)
         attempt = self._enclosing_attempt = _origin.current().attempt
         self._tenant = self.options.tenant_name
         """Once granted, the one that the cluster chose, which may be that of a permit in a related quota."""
@@ -183,6 +184,11 @@ class Lease:
         self.cluster.releases.add(self._close)
         options, self._early_timeout = self.options, None
         try:
+            if self._relatives:
+                self.options = await _declared.with_quota(
+                    self.cluster, options.quota, self._relatives.resolved, self._lookup_deadline()
+                )
+                self._tenant, self._relatives = self.options.tenant_name, None
             if self.retry_after is not None:
                 await self._requeue(self.retry_after)
             await self._wait_for_slot()
@@ -219,9 +225,11 @@ class Lease:
         # Each lender's borrowers are a group, because the other waiters may be waiting for that lender.
         group = (options.tenant_name, options.priority or 0, self._as_borrower.lender, free_units)
         wait = functools.partial(self.cluster.in_turn, options.quota, group, self.deadline, self._wait)
-        # A call that does not wait still has the whole unavailable timeout to find the leader.
-        deadline = math.inf if options.timeout == 0 else self.deadline
-        await _declared.with_quota(self.cluster, options.quota, wait, deadline)
+        await _declared.with_quota(self.cluster, options.quota, wait, self._lookup_deadline())
+
+    def _lookup_deadline(self) -> float:
+        """A call that does not wait still has the whole unavailable timeout to find the leader."""
+        return math.inf if self.options.timeout == 0 else self.deadline
 
     def _stop(self) -> None:
         _long_waits.held.pop(self, None)

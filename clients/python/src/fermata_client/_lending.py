@@ -22,7 +22,7 @@ _CONSEQUENCE = "a permit that needs its slot will wait for it"
 _enclosing: ContextVar[tuple["Lender", ...]] = ContextVar("fermata_lenders", default=())
 
 
-class Lender:
+class Lender(_origin.Block):
     """A permit that is held for a block, and lends its slot to the permits inside it."""
 
     def __init__(
@@ -39,7 +39,6 @@ class Lender:
         """Set for a worker's job."""
         self.tenant = tenant
         self.may_borrow = may_borrow
-        self.is_in_block = True
         self._is_held = is_held
 
     @property

@@ -2,10 +2,10 @@
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field
 
+from . import _forks
 from ._call import Call, Json, path
 from ._config import Config, QuotaKey
 from ._errors import FermataError
@@ -22,8 +22,7 @@ HOLDERS_MAX = 3
 # The quota key of each permit that this process holds, through any client. Only the loop uses it.
 held: dict[object, QuotaKey] = {}
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=held.clear)
+_forks.in_child(held.clear)
 
 
 @dataclass(slots=True)

@@ -9,7 +9,7 @@ import weakref
 from collections.abc import AsyncGenerator, Callable, Generator, Mapping
 from typing import Any, NoReturn, TypeVar, cast
 
-from . import _costs
+from . import _costs, _propagation
 from ._cluster import Cluster
 from ._direct_lease import DirectLease
 from ._errors import FermataError, LeaseLost
@@ -129,6 +129,8 @@ class _Request:
     def _begin_block(self) -> None:
         self._lender = self._lease.lend()
         self._lender.enter()
+        if self._lender.tenant:
+            _propagation.install()
 
     def __call__(self, function: F) -> F:
         """Runs each call of a function under its own permit. A generator holds it until it is closed."""

@@ -78,6 +78,7 @@ class RunningJob:
         self.reported: Json = {}
         """What `report` has recorded, in the form of the HTTP API."""
         self._attempt = Attempt(id)
+        self._warned: set[str] = set()
         self._spawned = Spawned()
         self._task: Declaration | None = None
         self._tokens: list[Token[_origin.Origin]] = []
@@ -123,11 +124,27 @@ class RunningJob:
 
         Readers can follow the output while the job runs, and the job's result stores its end.
         """
-        self._attempt.log(str(text))
+        try:
+            line = str(text)
+        except Exception:
+            self._warn_once("log", f"its {type(text).__name__} cannot be converted to text")
+        else:
+            self._attempt.log(line)
 
     def progress(self, done: SupportsFloat, total: SupportsFloat) -> None:
-        """Records how far the job is, in whole numbers from 0. It is cheap, because it sends no request."""
-        self._attempt.output.set_progress(_count("done", done), _count("total", total))
+        """Records how far the job is, rounded to whole numbers from 0. It is cheap, and never raises."""
+        try:
+            counts = _count(done), _count(total)
+        except Exception:
+            self._warn_once("progress", f"expected two numbers, got {_shown(done)} and {_shown(total)}")
+        else:
+            self._attempt.output.set_progress(*counts)
+
+    def _warn_once(self, method: str, why: str) -> None:
+        """A call that only informs must not fail the job, and may be in a tight loop."""
+        if method not in self._warned:
+            self._warned.add(method)
+            log.warning("job %s: ignoring a call of %s(): %s", self.id, method, why)
 
     def spawn(
         self,
@@ -200,12 +217,16 @@ def current_job(caller: str) -> RunningJob:
     raise RuntimeError(f"{caller} works only in a running job; in a unit test, use `with RunningJob():`")
 
 
-def _count(field: str, value: Any) -> int:
-    if not _costs.is_number(value):
-        raise TypeError(f"{field}: expected a whole number, got {value!r}")
-    if not (value % 1 == 0 and 0 <= int(value) <= COUNT_MAX):
-        raise ValueError(f"{field}: expected a whole number from 0 to 2**53 - 1, got {value!r}")
-    return int(value)
+def _count(value: Any) -> int:
+    """Raises for NaN, and for anything but a number."""
+    if value <= 0:
+        return 0
+    return COUNT_MAX if value >= COUNT_MAX else round(float(value))
+
+
+def _shown(value: object) -> str:
+    """Another type's `repr` may raise."""
+    return repr(value) if type(value) is float else type(value).__name__
 
 
 def _delay(throttled: float | str) -> float:

@@ -20,7 +20,8 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar
 
-from . import _green
+from . import _forks, _green
+from ._log_text import escape_record
 
 T = TypeVar("T")
 
@@ -39,6 +40,7 @@ def _log_in_hub(record: logging.LogRecord) -> bool:
     return False
 
 
+log.addFilter(escape_record)
 log.addFilter(_log_in_hub)
 
 # Monotonic seconds. On Linux they include a suspension of the machine, as a lease does.
@@ -115,11 +117,17 @@ class Blocked:
         else:
             self._pending.release()
 
+    def wait(self, timeout: float | None = None) -> None:
+        if timeout is not None:
+            self._pending.acquire(timeout=timeout)
+            return
+        # gevent takes a wait without a timer for a deadlock, because it cannot see the loop's thread.
+        while not self.is_done:
+            self._pending.acquire(timeout=3600)
+
     def result(self, timeout: float | None = None) -> Any:
         """Returns None after the timeout."""
-        # gevent takes a wait without a timer for a deadlock, because it cannot see the loop's thread.
-        while not self._pending.acquire(timeout=3600 if timeout is None else timeout) and timeout is None:
-            pass
+        self.wait(timeout)
         if self._error:
             raise self._error
         return self._result
@@ -317,5 +325,4 @@ def _after_fork() -> None:
     _loop, _lock = None, threading.Lock()
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+_forks.in_child(_after_fork)

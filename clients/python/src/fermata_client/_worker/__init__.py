@@ -6,12 +6,13 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, TypeVar
 
+from .. import _propagation
 from .._cluster import Cluster
 from .._job import AsyncJob, Job, read_job
 from .._running_job import RunningJob
 from .._runtime import log, loop, spawn
 from .._strict import strict
-from . import descendants, propagation, signals, task_handlers
+from . import descendants, signals, task_handlers
 from .asyncio_tasks import AsyncioTasks
 from .handlers import Executor, Threads
 from .idle import IdleWait
@@ -43,7 +44,7 @@ class _Worker:
     def _running(self) -> Iterator[None]:
         if not self._used.acquire(blocking=False):
             raise RuntimeError("a worker runs once; call worker() again")
-        propagation.install()
+        _propagation.install()
         descendants.mark()
         with signals.listening(lambda: loop().post(self._worker_loop.on_signal)):
             yield
@@ -96,7 +97,7 @@ class Worker(_Worker):
     """Runs each job's function on a thread, or in a child process."""
 
     def run(self) -> None:
-        """Works until it has drained, after SIGTERM, Ctrl-C or `fermata workers drain`.
+        """Works until it has drained, after SIGTERM, SIGHUP, Ctrl-C or `fermata workers drain`.
 
         Raises `FermataError` if a job that it interrupted was not requeued, or the cluster rejects it.
         If a handler on a thread does not stop when it must, the process exits.

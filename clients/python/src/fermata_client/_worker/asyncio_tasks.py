@@ -12,7 +12,8 @@ from typing import Any
 from .. import _origin
 from .._attempt import SHUTDOWN, Attempt
 from .._running_job import RunningJob
-from .._runtime import log
+from .._runtime import Blocked, log
+from .._shared_loop import shared_loop
 from . import descendants, django, sentry
 from .handlers import Execution, Executor, Handlers, Threads, exit_child, is_awaitable
 
@@ -27,10 +28,7 @@ class AsyncioTasks(Executor):
         # Only the end of the event loop cancels this, as `asyncio.run` does with every task.
         self._loop_end: asyncio.Future[None] = self._loop.create_future()
         self._sentinel = self._loop.create_task(_wait_for(self._loop_end))
-        _track_threads(self._loop)
-        _track_processes()
-        if not isinstance(self._loop.get_task_factory(), _TaskFactory):
-            self._loop.set_task_factory(_TaskFactory(self._loop.get_task_factory()))
+        _prepare(self._loop)
 
     def start(self, executions: list[Execution]) -> None:
         if self._threads and (plain := [it for it in executions if it.job.event not in self._handlers]):
@@ -61,13 +59,43 @@ class AsyncioTasks(Executor):
                 await _finish(attempt)
 
 
-async def run_alone(handler: Callable[[RunningJob], Any], job: RunningJob) -> object:
-    """Runs a handler on an event loop that serves only its job."""
+def await_on_shared_loop(awaitable: object, job: RunningJob) -> object:
+    """Blocks the job's thread, and lends its context to the awaitable."""
+    event_loop, caller, pid = shared_loop(), Blocked(), os.getpid()
+
+    async def call() -> None:
+        result, error = None, None
+        try:
+            try:
+                result = await _run(lambda _: awaitable, job)
+            finally:
+                await _finish(job._attempt)
+        except BaseException as raised:
+            error = raised
+        if pid != os.getpid():
+            exit_child(error)
+        caller.complete((result, error), None)
+
+    def start() -> None:
+        if not isinstance(event_loop.get_task_factory(), _TaskFactory):
+            _prepare(event_loop)
+        # Not `create_task`, whose factory would count it as a task that the handler has started.
+        tasks.append(asyncio.Task(call(), loop=event_loop))
+
+    # The loop itself does not keep a task alive.
+    tasks: list[asyncio.Task[None]] = []
+    event_loop.call_soon_threadsafe(start)
+    result, error = caller.result()
+    if error is not None:
+        raise error
+    return result
+
+
+def _prepare(event_loop: asyncio.AbstractEventLoop) -> None:
+    _track_threads(event_loop)
     _track_processes()
-    try:
-        return await _run(handler, job)
-    finally:
-        await _finish(job._attempt)
+    if not isinstance(event_loop.get_task_factory(), _TaskFactory):
+        event_loop.set_task_factory(_TaskFactory(event_loop.get_task_factory()))
 
 
 async def _run(handler: Callable[[RunningJob], Any], job: RunningJob) -> object:

@@ -44,18 +44,18 @@ def describe(error: BaseException) -> str:
 
 
 def _summary(error: BaseException) -> str:
-    outer = inner = _ungrouped(error)
+    outer = inner = ungrouped(error)
     for _ in range(CAUSES_MAX):
         # A process pool attaches the child's traceback as a cause.
         if inner.__cause__ is None or type(inner.__cause__).__name__.endswith("RemoteTraceback"):
             break
-        inner = _ungrouped(inner.__cause__)
+        inner = ungrouped(inner.__cause__)
     if inner is outer:
         return _line(outer)
     return f"{_line(outer)[:WRAPPER_LENGTH_MAX]}, caused by {_line(inner)}"
 
 
-def _ungrouped(error: BaseException) -> BaseException:
+def ungrouped(error: BaseException) -> BaseException:
     """A group's own message is the same for any failure."""
     while issubclass(type(error), _GROUP):
         error = error.exceptions[0]  # type: ignore[attr-defined]

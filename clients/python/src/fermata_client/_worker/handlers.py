@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, NoReturn, cast
 
-from .. import _green, _origin
+from .. import _green, _options, _origin
 from .._call import Json, parse_time
 from .._cluster import Cluster
 from .._errors import JobStopped
@@ -26,7 +26,7 @@ from .._runtime import log
 from .._steps import Steps
 from . import django, sentry
 from .children import is_child_error
-from .errors import describe, or_empty
+from .errors import describe, or_empty, ungrouped
 from .values import value_fields
 
 CODE_INTERRUPTED = 75
@@ -80,7 +80,7 @@ class Execution:
 
     def __enter__(self) -> None:
         """Encloses the handler, which has a context of its own."""
-        _origin.variable.set(_origin.Origin(self.attempt, job=self.job))
+        _origin.variable.set(_origin.Origin(self.attempt, defaults=_options.defaults(), job=self.job))
         self._lender.enter()
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
@@ -103,7 +103,6 @@ class Execution:
             else:
                 self._fail(error)
                 self.has_child_error = is_child_error(error)
-        self._lender.leave()
         self.end()
         return True
 
@@ -116,7 +115,9 @@ class Execution:
                 log.warning("the value of job %s is not stored: %s", self.job.id, why)
 
     def end(self) -> None:
+        # First, so that code that outlives the job always sees either its tenant or its end.
         self.attempt.end()
+        self._lender.leave()
         self._lender.end()
         self._on_end(self)
 
@@ -129,13 +130,14 @@ class Execution:
     def _fail(self, error: BaseException) -> None:
         description = self.result["description"] = describe(error)
         retry_on = self.job._task.retry_on if self.job._task else None
-        if retry_on is not None and not issubclass(type(error), retry_on):
+        kinds = type(error), type(ungrouped(error))
+        if retry_on is not None and not any(issubclass(kind, retry_on) for kind in kinds):
             self.result["retry"] = False
         if or_empty(lambda: "".join(traceback.format_exception(error))):
             exc_info = (type(error), error, error.__traceback__)
             log.error("job %s of event %r failed", self.job.id, self.job.event, exc_info=exc_info)
         else:
-            log.error("job %s of event %r failed\n%s", self.job.id, self.job.event, description)
+            log.error("job %s of event %r failed: %s", self.job.id, self.job.event, description)
 
 
 def is_awaitable(result: object) -> bool:
@@ -196,6 +198,9 @@ class Executor:
     def renew(self, usable_until: float, exit_at: float) -> None:
         """Passes on the times of the worker's lease."""
 
+    def note_signal(self) -> None:
+        """The worker has got a signal, which may mean that its terminal has gone."""
+
     async def close(self) -> None:
         """Follows the last job."""
 
@@ -205,7 +210,10 @@ class Threads(Executor):
 
     def __init__(self, handlers: Handlers) -> None:
         self._handlers = handlers
-        self._context = contextvars.copy_context()
+        # Empty, as for any thread. Jobs would otherwise share what it holds, such as a database session.
+        self._context = contextvars.Context()
+        self._context.run(_origin.variable.set, _origin.Origin(None, defaults=_options.defaults()))
+        sentry.pass_scope(self._context)
         self._hub = _green.current_hub()
         self._queue: queue.SimpleQueue[Execution | None] = queue.SimpleQueue()
         self._threads = 0

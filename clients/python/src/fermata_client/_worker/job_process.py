@@ -37,6 +37,10 @@ class Stop(NamedTuple):
     reason: str
 
 
+class Signalled(NamedTuple):
+    """A child has a session of its own, so it gets no SIGHUP from the worker's terminal."""
+
+
 class DeclineResult(NamedTuple):
     is_stored: bool
 
@@ -119,6 +123,8 @@ class JobProcess:
             message = self._connection.recv()
             if isinstance(message, Start):
                 self._start(message)
+            elif isinstance(message, Signalled):
+                signals.leave_closed_terminal()
             elif (execution := self._execution) and isinstance(message, Stop):
                 loop().post(execution.attempt.stop, message.reason)
             elif execution:

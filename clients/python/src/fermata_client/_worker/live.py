@@ -1,6 +1,6 @@
 """Adds to a worker's polls the output that someone reads, and the progress of its running jobs.
 
-The leader does all the timing: it asks with `follow`, and the next poll has the output.
+The leader times the output: it asks with `follow`, and the next poll has it. New progress causes a poll.
 """
 
 import math
@@ -23,6 +23,34 @@ class Live:
         """From where the leader has last asked for the output of each followed attempt."""
         self._due: set[Key] = set()
         self._progress_listed_at = -math.inf
+        self._progress_checked_at = -math.inf
+        self._delivered: tuple[int, list[Json]] = 0, []
+        """The newest successful poll that had progress, by its number."""
+
+    def next_progress_check(self) -> float:
+        return self._progress_checked_at + PROGRESS_INTERVAL_S
+
+    def check_progress(self) -> bool:
+        """Returns whether a poll is due because the leader lacks some progress. The next poll lists it."""
+        if now() < self.next_progress_check():
+            return False
+        self._progress_checked_at = now()
+        if not (progress := self._progress()):
+            return False
+        delivered = {entry["job"]: entry for entry in self._delivered[1]}
+        if all(entry == delivered.get(entry["job"]) for entry in progress):
+            return False
+        self._progress_listed_at = -math.inf
+        return True
+
+    def note_success(self, poll: Json) -> None:
+        # A long poll ends after the later ones.
+        if "progress" in poll and poll["number"] > self._delivered[0]:
+            self._delivered = poll["number"], poll["progress"]
+
+    def note_failure(self) -> None:
+        """Progress is only in the leader's memory, so a new one lacks it."""
+        self._delivered = self._delivered[0], []
 
     def follow(self, entries: list[Json]) -> None:
         """Must come after the offers of the same response."""

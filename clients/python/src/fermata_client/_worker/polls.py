@@ -81,12 +81,14 @@ class Polls:
     def send(self, may_report: bool) -> float:
         """Starts the polls that are due. Returns when to call it again, unless it wakes the worker first."""
         must_report = (may_report and self._ledger.has_reports()) or self._status() != self._reported_status
-        if must_report and PollKind.REPORT not in self._tasks:
+        if PollKind.REPORT not in self._tasks and (self._live.check_progress() or must_report):
             self._tasks[PollKind.REPORT] = spawn(self._poll(PollKind.REPORT))
             self._long_poll_at = now() + SLOW_REPORT_S
         if PollKind.LONG_POLL not in self._tasks and now() >= self._long_poll_at:
             self._tasks[PollKind.LONG_POLL] = spawn(self._poll(PollKind.LONG_POLL))
-        return math.inf if PollKind.LONG_POLL in self._tasks else self._long_poll_at
+        long_poll_at = math.inf if PollKind.LONG_POLL in self._tasks else self._long_poll_at
+        may_check = self._ledger.running and PollKind.REPORT not in self._tasks
+        return min(long_poll_at, self._live.next_progress_check() if may_check else math.inf)
 
     def close(self) -> None:
         for task in self._tasks.values():
@@ -159,7 +161,10 @@ class Polls:
         if is_status_report:
             self._reported_status = status_sent
         self._failing_since, self._has_warned, self._denials = math.inf, False, 0
+        self._live.note_success(body)
         has_changes = self._on_response(response, forgotten)
+        # A pause after a poll that had only progress would delay the next completion.
+        has_changes |= is_report and "progress" in body
         made_progress = has_changes or is_first_response or has_recovered or is_status_report
         if is_report and made_progress:
             has_jobs = response["launches"] or response["started"]
@@ -216,6 +221,7 @@ class Polls:
         return True
 
     def _note_failure(self, cause: Exception) -> bool:
+        self._live.note_failure()
         self._failing_since = min(self._failing_since, now())
         if now() >= self._failing_since + WARN_AFTER_S and not self._has_warned:
             self._has_warned = True

@@ -19,7 +19,17 @@ from .._runtime import log, loop, now, resolve, wait_until
 from . import shutdown
 from .fork_server import NOT_STARTED, ForkServer
 from .handlers import Execution, Executor, Handlers
-from .job_process import DeclineResult, Ended, JobProcess, Reported, SharedLease, Start, Stop, Waiting
+from .job_process import (
+    DeclineResult,
+    Ended,
+    JobProcess,
+    Reported,
+    SharedLease,
+    Signalled,
+    Start,
+    Stop,
+    Waiting,
+)
 from .options import Settings
 from .shared_output import SharedOutput, create_file, map_file
 
@@ -74,6 +84,10 @@ class Processes(Executor):
 
     def renew(self, usable_until: float, exit_at: float) -> None:
         self._lease.renew(usable_until, exit_at)
+
+    def note_signal(self) -> None:
+        for child in self._children.values():
+            _send(child, Signalled())
 
     async def close(self) -> None:
         """Gives the children the grace period to exit."""
@@ -167,7 +181,7 @@ class Processes(Executor):
         else:
             execution.result = _result_of(code)
             # A new child does not yet ignore the signals that drain its worker.
-            execution.has_child_error = -code in (signal.SIGTERM, signal.SIGINT)
+            execution.has_child_error = -code in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
         job = execution.job
         log.error("job %s of event %r failed: %s", job.id, job.event, execution.result["description"])
 
@@ -181,7 +195,7 @@ def _end(execution: Execution) -> None:
     execution.end()
 
 
-def _send(child: _Child, message: Start | Stop | DeclineResult) -> None:
+def _send(child: _Child, message: Start | Stop | Signalled | DeclineResult) -> None:
     # If the child has ended, the fork server says so next.
     with contextlib.suppress(OSError):
         child.connection.send(message)

@@ -1,10 +1,17 @@
-"""Passes SIGTERM and Ctrl-C on to every worker of the process."""
+"""Passes SIGTERM, Ctrl-C and SIGHUP on to every worker of the process."""
 
 import contextlib
+import errno
 import os
 import signal
+import stat
 from collections.abc import Callable, Iterator
 from typing import Any
+
+from .. import _forks
+
+# Windows has none.
+_HANGUP = getattr(signal, "SIGHUP", None)
 
 _pid = os.getpid()
 _listeners: list[Callable[[], None]] = []
@@ -21,6 +28,9 @@ def listening(listener: Callable[[], None]) -> Iterator[None]:
     with contextlib.suppress(ValueError):
         for number in (signal.SIGTERM, signal.SIGINT):
             _previous.setdefault(number, signal.signal(number, _on_signal))
+        # One that is ignored, as under nohup, or that the application handles, ends no job.
+        if _HANGUP and signal.getsignal(_HANGUP) == signal.SIG_DFL:
+            _previous[_HANGUP] = signal.signal(_HANGUP, _on_signal)
         is_on_main_thread = True
         _main_thread_workers += 1
     try:
@@ -34,8 +44,22 @@ def listening(listener: Callable[[], None]) -> Iterator[None]:
                     _restore()
 
 
+def leave_closed_terminal() -> None:
+    """Discards the output to a terminal that has gone, because each `print` would fail its job."""
+    for fd in (1, 2):
+        try:
+            if stat.S_ISCHR(os.fstat(fd).st_mode):
+                os.write(fd, b"")
+        except OSError as error:
+            if error.errno == errno.EIO:
+                with contextlib.suppress(OSError), open(os.devnull, "wb") as null:
+                    os.dup2(null.fileno(), fd)
+
+
 def _on_signal(number: int, _: object) -> None:
     if _pid == os.getpid():
+        if number == _HANGUP:
+            leave_closed_terminal()
         for listener in list(_listeners):
             listener()
     else:
@@ -53,10 +77,11 @@ def _restore() -> None:
 def _after_fork() -> None:
     """A forked child is no worker, and must end when it is terminated."""
     global _pid, _main_thread_workers
-    _restore()
+    # After a fork from C, the interpreter may not regard this thread as its main one.
+    with contextlib.suppress(ValueError):
+        _restore()
     _listeners.clear()
     _pid, _main_thread_workers = os.getpid(), 0
 
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+_forks.in_child(_after_fork)

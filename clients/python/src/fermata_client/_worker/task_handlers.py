@@ -1,6 +1,5 @@
 """Makes a handler of a declared task's function."""
 
-import asyncio
 import functools
 import inspect
 from collections.abc import Iterable
@@ -8,7 +7,7 @@ from typing import Any
 
 from .._running_job import RunningJob
 from .._tasks.declaration import Declaration
-from .asyncio_tasks import run_alone
+from .asyncio_tasks import await_on_shared_loop
 from .handlers import Handlers, is_awaitable
 
 
@@ -40,8 +39,7 @@ def _call_on_thread(task: Declaration, job: RunningJob) -> object:
     if result is None or not is_awaitable(result):
         return result
     try:
-        # A loop for each job, because on a shared one a call of the synchronous client would block them all.
-        return asyncio.run(run_alone(lambda _: result, job))
+        return await_on_shared_loop(result, job)
     finally:
         # A stop may have come before its first step.
         if inspect.iscoroutine(result):

@@ -102,6 +102,8 @@ class WorkerLoop:
             self._wake()
 
     def on_signal(self) -> None:
+        if not self._ledger.is_empty():
+            self._executor.note_signal()
         if now() < self._signalled_at + DEBOUNCE_S:
             return
         self._signals, self._signalled_at = self._signals + 1, now()

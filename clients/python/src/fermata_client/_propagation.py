@@ -1,41 +1,64 @@
-"""Passes a handler's job on to the threads that it starts, and to the tasks that it gives to a pool.
+"""Passes a job or a block's tenant on to the threads that start inside it, and to the tasks of a pool.
 
-The standard library has no hook for either, so a worker wraps the methods. Outside a job they do nothing
-more. Only fermata's own state is passed on, so the application's context variables behave as before.
+The standard library has no hook for either, so the first worker, `context` or permit block with a tenant
+wraps the methods. Only fermata's own state is passed on, so the application's context variables behave as
+before.
 """
 
+import contextlib
 import contextvars
 import functools
 import threading
 import types
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
-from .. import _green, _lending, _options, _origin
-from .._origin import Origin
+from . import _green, _lending, _options, _origin
+from ._origin import NO_JOB, Block, Origin
 
 _POOL_METHODS = ("apply_async", "map", "map_async", "starmap", "starmap_async", "imap", "imap_unordered")
 
 Method = Callable[..., Any]
 
-_installed = threading.Lock()
+_is_installed = False
+# The innermost `context` that names a tenant.
+_tenant_block: contextvars.ContextVar[Block | None] = contextvars.ContextVar("fermata_block", default=None)
+
+
+@contextlib.contextmanager
+def context(tenant: _options.Tenant, priority: int | None) -> Iterator[None]:
+    install()
+    block = Block()
+    token = _tenant_block.set(_tenant_block.get() if tenant is None else block)
+    try:
+        with _options.context(tenant, priority):
+            yield
+    finally:
+        block.is_in_block = False
+        _tenant_block.reset(token)
 
 
 def install() -> None:
-    # Imported here, so that only a process with a worker loads multiprocessing.
+    global _is_installed
+    _green.on_gevent_spawn(_adopt_greenlet)
+    if _is_installed:
+        return
+    # Imported here, so that only a process that needs the wrappers loads multiprocessing.
     from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
     from multiprocessing.pool import Pool
 
-    _green.on_gevent_spawn(_adopt_greenlet)
-    if not _installed.acquire(blocking=False):
-        return
+    # No lock, which a fork could leave held. Threads that race here wrap twice, which is harmless.
     _wrap(threading.Thread, "start", _start)
+    # OpenTelemetry gives it a `start` of its own, which calls the one that `Thread` had at that time.
+    if "start" in vars(threading.Timer):
+        _wrap(threading.Timer, "start", _start)
     for executor in (ThreadPoolExecutor, ProcessPoolExecutor):
         _wrap(executor, "submit", _submit)
     # `ThreadPool` inherits these.
     _wrap(Pool, "__init__", _outside_job)
     for name in _POOL_METHODS:
         _wrap(Pool, name, _submit_to_pool)
+    _is_installed = True
 
 
 def _wrap(cls: type, name: str, wrapper: Method) -> None:
@@ -43,11 +66,13 @@ def _wrap(cls: type, name: str, wrapper: Method) -> None:
 
     @functools.wraps(method)
     def call(*args: Any, **kwargs: Any) -> Any:
-        if _origin.current() is _origin.NO_JOB:
-            return method(*args, **kwargs)
-        return wrapper(method, *args, **kwargs)
+        return wrapper(method, *args, **kwargs) if _is_enclosed() else method(*args, **kwargs)
 
     setattr(cls, name, call)
+
+
+def _is_enclosed() -> bool:
+    return _origin.current() is not NO_JOB or bool(_options.defaults() or _lending.open_blocks())
 
 
 def _capture() -> Origin:
@@ -56,7 +81,12 @@ def _capture() -> Origin:
 
 
 def _thread_origin() -> Origin:
-    return _capture()._replace(outlasts_job=False, may_be_shared=True)
+    origin = _capture()._replace(outlasts_job=False, may_be_shared=True)
+    if origin.is_from_job:
+        return origin
+    permit = next((lender for lender in _lending.open_blocks() if lender.tenant), None)
+    block = _tenant_block.get() or origin.block or permit
+    return origin._replace(block=block) if block else NO_JOB
 
 
 class _Task:
@@ -68,10 +98,15 @@ class _Task:
         return _Task, (self._origin._replace(attempt=None, job=None), self._function)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
-        token = _origin.variable.set(self._origin)
+        origin, block = self._origin, Block()
+        if origin.outlasts_job and not origin.is_from_job:
+            # The threads that a pool's task starts have its tenant for as long as it runs.
+            origin = origin._replace(block=block)
+        token = _origin.variable.set(origin)
         try:
             return self._function(*args, **kwargs)
         finally:
+            block.is_in_block = False
             _origin.variable.reset(token)
 
 
@@ -89,7 +124,7 @@ def _start(start: Method, thread: threading.Thread, /) -> Any:
 
 
 def _adopt_greenlet(greenlet: Any) -> None:
-    if _origin.current() is _origin.NO_JOB:
+    if not _is_enclosed():
         return
     # Its spawner may have given it a copy of its own context.
     if _origin.variable not in (context := _green.context_of(greenlet)):
@@ -97,7 +132,7 @@ def _adopt_greenlet(greenlet: Any) -> None:
 
 
 def _submit(submit: Method, executor: object, function: Method, /, *args: Any, **kwargs: Any) -> Any:
-    task = _Task(_capture()._replace(outlasts_job=True), function)
+    task = _Task(_capture()._replace(outlasts_job=True, block=None), function)
     return _outside_job(submit, executor, task, *args, **kwargs)
 
 
@@ -107,10 +142,11 @@ def _submit_to_pool(submit: Method, pool: object, /, func: Method, *args: Any, *
 
 
 def _outside_job(method: Method, /, *args: Any, **kwargs: Any) -> Any:
-    """A pool's threads and processes serve every job, so they must inherit nothing from this one."""
+    """A pool's threads and processes serve every caller, so they must inherit nothing from this one."""
 
     def call() -> Any:
-        _origin.variable.set(_origin.NO_JOB)
+        _origin.variable.set(NO_JOB)
+        _tenant_block.set(None)
         _lending.forget_blocks()
         _options.forget_defaults()
         return method(*args, **kwargs)
