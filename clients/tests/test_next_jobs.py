@@ -61,9 +61,8 @@ def test_lost_responses_run_each_job_of_a_backlog_once(each: Each, cluster: Clus
             assert len(jobs) < 10 * per_backlog, "too few offers came confirmed"
             gate = event.gate.with_name(f"backlog-{len(jobs)}")
             jobs += [event.submit({"until": str(gate), "settle": True}) for _ in range(per_backlog)]
-            wait_for(
-                lambda: len(worker.find("begin")) == len(jobs) - per_backlog + 4, "a full worker"
-            )
+            full = len(jobs) - per_backlog + 4
+            wait_for(lambda full=full: len(worker.find("begin")) == full, "a full worker")
             gate.touch()
             ended = [event.wait_for(job) for job in jobs]
         assert {(job["result"], job["attempt"]) for job in ended} == {("succeeded", 1)}

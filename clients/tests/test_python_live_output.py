@@ -1,6 +1,7 @@
 """Readers follow the output and progress of Python handlers. drivers/live_output.py has them."""
 
 import signal
+import time
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlencode
@@ -79,6 +80,26 @@ def test_reader_follows_a_job_to_its_traceback(event):
     assert text.startswith("één\ntwo\nthree\nTraceback") and text.count("Traceback") == 1
     job = event.wait_for(reader.job)
     assert (job["description"] + "\n", job["error"]) == (text, "LookupError: no such row")
+
+
+@with_kinds("sync")
+def test_progress_is_fresh_without_a_reader(event):
+    start_worker(event)
+    later = event.gate.with_name("later")
+    steps = [["progress", 0, 100], ["until", str(event.gate)], ["progress", 100 / 3, 100]]
+    job = event.submit({"steps": [*steps, ["until", str(later)]]})
+
+    def has_done(done: int) -> bool:
+        return event.case.cluster.job(job).get("progress") == {"done": done, "total": 100}
+
+    wait_for(lambda: has_done(0), "the first progress")
+    event.release()
+    began = time.monotonic()
+    wait_for(lambda: has_done(33), "the new progress")
+    # It allows for a loaded machine. A long poll lasts 10 seconds.
+    assert time.monotonic() - began < 6
+    later.touch()
+    assert event.wait_for(job)["result"] == "succeeded"
 
 
 @with_kinds("processes")
