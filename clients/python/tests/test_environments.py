@@ -1,5 +1,6 @@
 """A worker beside real packages that wrap threads or use the context, and on a real terminal."""
 
+import importlib.util
 import os
 import select
 import subprocess
@@ -93,6 +94,33 @@ def test_jobs_do_not_share_the_session_of_flasks_context(node):
     with app.app_context():
         assert [it["value"] for it in run(node, fermata, 2)] == [False, False]
     assert sessions[0] is not sessions[1]
+
+
+ASYNC_TASKS = """
+import asyncio
+from fermata_client._worker import worker_loop
+from test_task_runs import run
+
+worker_loop.declare_tasks = lambda *_: asyncio.sleep(0)
+
+@fermata.task(name="a")
+async def call():
+    with fermata.quota("q").permit():
+        await asyncio.sleep(0.01)
+    return id(asyncio.get_running_loop())
+
+assert len({result["value"] for result in run(node, fermata, 3)}) == 1
+"""
+
+
+@pytest.mark.parametrize("patch", ["gevent.monkey.patch_all", "eventlet.monkey_patch"])
+def test_async_tasks_share_a_loop_under_monkey_patching(patch):
+    module = patch.rpartition(".")[0]
+    if not importlib.util.find_spec(patch.partition(".")[0]):
+        pytest.skip(f"needs {module}")
+    command = [sys.executable, "-Wignore", "-c", f"import {module}; {patch}(){PRELUDE}{ASYNC_TASKS}"]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    assert (result.returncode, result.stderr) == (0, "")
 
 
 HANGUP = """

@@ -48,7 +48,7 @@ _CLOCK = getattr(time, "CLOCK_BOOTTIME", None)
 now: Callable[[], float] = time.monotonic if _CLOCK is None else functools.partial(time.clock_gettime, _CLOCK)
 
 
-class _Selector(selectors.SelectSelector):
+class Selector(selectors.SelectSelector):
     """Uses `poll`, because a forked child would share an epoll instance with its parent.
 
     `PollSelector` will not do: gevent patches it, and eventlet removes it.
@@ -141,7 +141,7 @@ class Loop(asyncio.SelectorEventLoop):
     """Waking a thread costs more than a call, so work arrives and results leave in groups."""
 
     def __init__(self) -> None:
-        self._timed_selector = _Selector()
+        self._timed_selector = Selector()
         super().__init__(self._timed_selector)
         self._tasks: set[asyncio.Task[Any]] = set()
         self._inbox: deque[tuple[contextvars.Context, Callable[..., object], tuple[object, ...]]] = deque()

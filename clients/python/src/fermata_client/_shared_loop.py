@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _green
-from ._runtime import Blocked
+from ._runtime import Blocked, Selector
 
 # Most calls end sooner, so tasks rarely change threads.
 STEP_ASIDE_AFTER_S = 0.1
@@ -32,7 +32,11 @@ class SharedLoop(_DefaultLoop):
     _run_once: Callable[[], None]
 
     def __init__(self) -> None:
-        super().__init__()
+        if sys.platform == "win32":
+            super().__init__()
+        else:
+            # gevent's selector would belong to one thread.
+            super().__init__(Selector())
         self._waiting: deque[Blocked] = deque()
         """The threads that want their turn back. The loop's own is last, because it never ends."""
         self._own_thread: int | None = None
