@@ -7,6 +7,7 @@ import json
 import os
 import re
 import secrets
+import shutil
 import signal
 import subprocess
 import sys
@@ -113,14 +114,44 @@ def test_with_sentry_threads_run_and_jobs_keep_their_users_apart(app, kind):
     assert worker.wait(TIMEOUT_S) == 0
 
 
-def test_worker_only_lowers_and_a_definition_also_loosens(app):
-    app.work(max=5, schedule="0 0 1 1 *")
-    app.work(max=3, schedule="0 0 1 1 *")
-    assert "until define_tasks changes it" in app.work(max=9)
-    assert f"{app.event}: would be updated\n  max: 3 -> 9" in app.run("preview", max=9)
-    assert (app.stored()["max"], app.stored()["schedule"]) == (3, ["0 0 1 1 *"])
-    app.run("define", max=9)
-    assert (app.stored()["max"], app.stored().get("schedule")) == (9, None)
+def test_event_follows_the_newest_code_that_runs(app):
+    app.work(max=5)
+    new = app.start("work", max=9, retries=2, schedule="0 0 1 1 *")
+    wait_for(lambda: app.stored()["max"] == 9, "the new declaration")
+    assert app.stored()["schedule"] == ["0 0 1 1 *"]
+    old = app.start("work", max=5)
+    assert "follows newer code" in old.stderr.readline() and app.stored()["max"] == 9
+    app.run("query", max=5)
+    for worker in (old, new):
+        worker.terminate()
+        assert worker.wait(TIMEOUT_S) == 0
+    assert f"{app.event}: would be updated\n  max: 9 -> 3" in app.run("preview", max=3)
+    app.run("define", max=3)
+    assert (app.stored()["max"], app.stored().get("schedule")) == (3, None)
+
+
+def test_old_worker_leaves_a_new_argument_to_a_new_one(app):
+    def submit(**params):
+        return app.run("submit", json.dumps(params), program="rolling.py", is_new=True)
+
+    def ended(id):
+        return wait_for(lambda: (job := app.cluster.job(id)).get("result") and job, "the job's end")
+
+    app.start("work", program="rolling.py")
+    with_cc, without = submit(to="a", cc="b"), submit(to="c")
+    assert ended(without)["value"] == "c"
+    wait_for(lambda: app.cluster.job(with_cc)["state"] == "delayed", "the returned job")
+    app.start("work", program="rolling.py", is_new=True)
+    assert ended(with_cc)["value"] == "a,b"
+
+
+def test_task_of_another_application_with_the_same_name_is_refused(app):
+    worker = app.start("work", program="rolling.py")
+    job = app.run("submit", '{"to": "a"}', program="rolling.py")
+    assert app.cluster.cli("job", "watch", job).returncode == 0
+    other = shutil.copy(app.installed.directory / "tasks/rolling.py", app.directory / "other.py")
+    assert 'module "rolling" has a task of this name' in app.run("work", program=other, status=1)
+    assert worker.poll() is None
 
 
 def test_key_that_may_not_create_the_event_gets_the_cause(app):

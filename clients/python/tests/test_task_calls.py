@@ -7,6 +7,7 @@ import json
 import socket
 from datetime import date
 
+import pydantic
 import pytest
 from typing_extensions import NotRequired, TypedDict, Unpack
 
@@ -206,12 +207,24 @@ def test_decorator_keeps_the_names_and_checks(function):
         (plain, ["day", "to"]),
         (deliver, ["days", "urgent", "url"]),
         (anything, ["**", "args", "first"]),
-        (unpacked, ["day", "note"]),
+        (unpacked, ["**", "Options.day", "Options.note"]),
         (consumes_keyword(supplies_first(session_first)), ["day", "dry_run", "to"]),
     ],
 )
 def test_names_are_those_of_the_params(function, names):
     assert Signature("t", function).names == names
+
+
+def test_new_field_of_a_nested_record_changes_the_digest():
+    def digest(**fields):
+        address = TypedDict("Address", fields)
+        order = pydantic.create_model("Order", to=(list[address], ...))
+
+        def ship(order: order | None): ...
+
+        return Signature("t", ship).digest()
+
+    assert digest(city=str) == digest(city=str) != digest(city=str, floor=int)
 
 
 @pytest.mark.parametrize(

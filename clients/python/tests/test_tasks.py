@@ -10,6 +10,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
+from unittest.mock import ANY
 
 import httpx2
 import pytest
@@ -114,7 +115,7 @@ def test_define_sends_only_what_is_declared_after_its_quota(fermata, node):
     paths = [request.url.path for request, _ in node.requests]
     assert paths == ["/v1/tasks/define", "/v1/quotas/mail/declare", "/v1/tasks/define"]
     tasks = [
-        {"name": "alert"},
+        {"name": "alert", "module": "test_tasks", "signature": ANY},
         {
             "name": "mail.nightly",
             "max": 3,
@@ -189,7 +190,9 @@ def test_reload_and_main_repeat_a_declaration(fermata, node, tmp_path, monkeypat
     module.write_text("\n" + text % 2)
     importlib.reload(imported)
     fermata.define_tasks()
-    assert node.bodies("tasks/define") == [{"tasks": [{"name": "sync", "max": 2}]}]
+    assert node.bodies("tasks/define") == [
+        {"tasks": [{"name": "sync", "max": 2, "module": "reloaded_tasks"}]}
+    ]
 
 
 def submitted(node):
@@ -254,7 +257,8 @@ def test_refused_declaration_is_the_error_of_a_submission(fermata, node):
     node.intercept = intercept
     with pytest.raises(ApiError, match="run define_tasks"):
         fermata.task(send).submit("a")
-    assert node.bodies("tasks/declare") == [{"tasks": [{"name": "send"}]}]
+    task = {"name": "send", "module": "test_tasks", "signature": ANY}
+    assert node.bodies("tasks/declare") == [{"tasks": [task], "sender": "submitter"}]
 
 
 def test_current_job_exists_only_in_a_job_and_its_pools(fermata):

@@ -104,7 +104,7 @@ class BulkSubmission:
         missing = [index for index, outcome in enumerate(outcomes) if _is_event_missing(outcome)]
         if self._task and missing:
             try:
-                await events.declare(cluster, [self._task])
+                await events.create(cluster, self._task)
                 repeated = await self._send([items[index] for index in missing])
             except FermataError as error:
                 # The event may have been created or deleted meanwhile, so other jobs may be accepted.

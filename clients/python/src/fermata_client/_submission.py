@@ -126,7 +126,7 @@ class Submission:
             if not (self._task and error.code == "event_missing"):
                 raise
         # No worker of the task has started yet.
-        await events.declare(self._cluster, [self._task])
+        await events.create(self._cluster, self._task)
         return await self._cluster.send(call)
 
     def _new_call(self) -> Call:

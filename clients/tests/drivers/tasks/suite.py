@@ -84,6 +84,12 @@ def test_params_that_do_not_fit_fail_without_a_retry(fermata):
     assert (job.error, job.data["attempt"]) == (cause, 1)
 
 
+def test_unknown_argument_fails_the_job_if_no_other_code_appears(fermata):
+    fermata.submit("flaky", params={"failures": 0, "colour": "red"})
+    (job,) = fermata.worker().run_until_idle()
+    assert job.result == "failed" and "colour" in job.error
+
+
 def test_value_that_does_not_fit_fails_no_job(fermata):
     job = fermata.worker().run_until(shop.wrong_value.submit)
     assert job.succeeded

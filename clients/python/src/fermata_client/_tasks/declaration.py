@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, MutableMapping
 from typing import Any
 
-from .._call import Json
+from .._call import Json, present
 from .._cluster import Cluster
 from .._quota import AsyncQuota, Quota
 from .options import event_fields, retry_classes
@@ -49,6 +49,10 @@ class Declaration:
     def __reduce__(self) -> tuple[Any, ...]:
         # For a pickled job. The function's name now refers to its task.
         return _unpickle, (f"{self._source.module}:{self._source.qualname}._declaration",)
+
+    def body(self) -> Json:
+        """Its form in the HTTP API."""
+        return self.fields | present(module=self.module, signature=self.signature.digest() or None)
 
     def add_to(self, tasks: MutableMapping[str, "Declaration"]) -> None:
         if (earlier := tasks.get(self.name)) and not self._source.repeats(earlier._source):

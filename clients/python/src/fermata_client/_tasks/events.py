@@ -50,13 +50,19 @@ def tasks_of(cluster: Cluster) -> list["Declaration"]:
     return list({task.name: task for task in sorted(tasks, key=lambda task: task.serial)}.values())
 
 
-async def declare(cluster: Cluster, tasks: Sequence["Declaration"]) -> None:
-    """Creates missing events and lowers limits, but loosens nothing."""
-    await _send(cluster, "declare", tasks, dry_run=False)
+async def declare(cluster: Cluster, tasks: Sequence["Declaration"]) -> list[str]:
+    """Applies a starting worker's tasks, unless newer code runs. Returns their versions."""
+    versions: list[str] = (await _send(cluster, "declare", tasks, sender="worker")).get("task_versions", [])
+    return versions
+
+
+async def create(cluster: Cluster, task: "Declaration") -> None:
+    """Creates a missing event for a submission."""
+    await _send(cluster, "declare", [task], sender="submitter")
 
 
 async def define(cluster: Cluster, dry_run: bool) -> DefinedTasks:
-    response = await _send(cluster, "define", tasks_of(cluster), dry_run)
+    response = await _send(cluster, "define", tasks_of(cluster), dry_run=dry_run)
     tasks = [
         DefinedTask(name=task["name"], result=task["result"], changes=task.get("changes", []))
         for task in response["tasks"]
@@ -64,14 +70,20 @@ async def define(cluster: Cluster, dry_run: bool) -> DefinedTasks:
     return DefinedTasks(tasks=tasks, warnings=response.get("warnings", []), dry_run=dry_run)
 
 
-async def _send(cluster: Cluster, action: str, tasks: Sequence["Declaration"], dry_run: bool) -> Json:
+async def _send(
+    cluster: Cluster,
+    action: str,
+    tasks: Sequence["Declaration"],
+    sender: str | None = None,
+    dry_run: bool = False,
+) -> Json:
     if not dry_run:
         for task in tasks:
             await _declare_quota(cluster, task)
-    # A schedule would submit jobs that the test has not asked for.
-    omitted = ("schedule", "time_zone") if cluster.is_on_test_node else ()
-    bodies = [{name: it for name, it in task.fields.items() if name not in omitted} for task in tasks]
-    body = present(tasks=bodies, dry_run=dry_run or None)
+    # A schedule would submit jobs that the test has not asked for, and each test may have its own module.
+    omitted = ("schedule", "time_zone", "module") if cluster.is_on_test_node else ()
+    bodies = [{name: it for name, it in task.body().items() if name not in omitted} for task in tasks]
+    body = present(tasks=bodies, sender=sender, dry_run=dry_run or None)
     response = await cluster.send(Call("POST", f"/v1/tasks/{action}", body))
     for warning in response.get("warnings", ()):
         cluster.warn_once(warning)

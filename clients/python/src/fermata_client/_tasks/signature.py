@@ -6,6 +6,7 @@ cannot express: see `UNNAMED` and `SHADOWED`.
 
 import contextlib
 import functools
+import hashlib
 import inspect
 import sys
 import typing
@@ -20,6 +21,7 @@ from .._errors import FermataError
 from .._params import Mismatch, check_json
 from . import typed_dicts
 from .codecs import Codec, Unusable, codec_of
+from .field_names import field_names
 from .json_types import Check, check_fields
 from .sources import innermost
 from .wrappers import POSITIONAL, SUPPLIED, parameters_of, signature_of
@@ -65,9 +67,22 @@ class Signature:
 
     @property
     def names(self) -> list[str]:
-        """The sorted names of the params that this code knows, with `**` if it takes any."""
-        fields = self._fields[1]
-        return sorted({*fields.named, *(["**"] if fields.other else [])})
+        """The sorted names that this code knows, also inside its params, with `**` if it takes any."""
+        names = {it.name for it in (*self._named, self._rest) if it}
+        if self._other or not self._is_certain:
+            names.add("**")
+        for parameter in (*self._named, self._rest, self._other):
+            # The task's submissions and workers report an annotation that cannot be used.
+            with contextlib.suppress(NameError, TypeError):
+                names.update(
+                    field_names(self._hint(parameter.annotation), self._namespace()) if parameter else ()
+                )
+        return sorted(names)
+
+    def digest(self) -> str:
+        """Differs between two versions of the code if one may raise `UnknownArgument` for the other's job."""
+        names = self.names
+        return hashlib.sha256(repr(names).encode()).hexdigest()[:16] if names else ""
 
     def accepts(self, name: str) -> bool:
         return self._other is not None or not self._is_certain or any(it.name == name for it in self._named)

@@ -24,6 +24,7 @@ from .._lending import JobLender, Lender
 from .._running_job import RunningJob
 from .._runtime import log
 from .._steps import Steps
+from .._tasks.signature import UnknownArgument
 from . import django, sentry
 from .children import is_child_error
 from .errors import describe, or_empty, ungrouped
@@ -129,6 +130,11 @@ class Execution:
 
     def _fail(self, error: BaseException) -> None:
         description = self.result["description"] = describe(error)
+        # A job has its task only once the function is called.
+        if type(error) is UnknownArgument and self.job._task is None:
+            self.result |= {"retry": False, "unsupported": True}
+            log.warning("job %s is left to a worker with other code: %s", self.job.id, description)
+            return
         retry_on = self.job._task.retry_on if self.job._task else None
         kinds = type(error), type(ungrouped(error))
         if retry_on is not None and not any(issubclass(kind, retry_on) for kind in kinds):

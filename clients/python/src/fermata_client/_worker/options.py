@@ -49,6 +49,8 @@ class Settings:
     drain_timeout: float
     requeue_interrupted: bool
     processes: bool
+    task_versions: Sequence[str] = ()
+    """What the cluster has returned for the declaration of `tasks`."""
 
 
 def checked(work: object, declared: list[Declaration], options: WorkerOptions, is_async: bool) -> Settings:

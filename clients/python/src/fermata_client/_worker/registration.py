@@ -16,13 +16,14 @@ from .options import Settings
 HOST_LENGTH_MAX = 40
 
 
-async def declare_tasks(cluster: Cluster, settings: Settings) -> None:
-    """Keeps trying while the cluster is unreachable."""
+async def declare_tasks(cluster: Cluster, settings: Settings) -> list[str]:
+    """Returns their versions. It keeps trying while the cluster is unreachable."""
     while settings.tasks:
         try:
             return await events.declare(cluster, settings.tasks)
         except Unavailable as error:
             log.warning("the worker has not declared its tasks yet: %s", error)
+    return []
 
 
 async def register(sender: Sender, settings: Settings, worker_id: str | None) -> str:
@@ -55,6 +56,8 @@ async def _define(sender: Sender, settings: Settings, worker_id: str) -> bool:
         "enabled": known.get("enabled", True),
         "revision": known.get("revision", 0),
     }
+    if settings.task_versions:
+        body["task_versions"] = settings.task_versions
     status, stored = await sender.insist(Call("PUT", path("servers", worker_id), body, prefer="ephemeral"))
     if stored.get("code") == "revision_conflict":
         return False

@@ -7,6 +7,7 @@ from typing import Any
 
 from .._running_job import RunningJob
 from .._tasks.declaration import Declaration
+from .._tasks.signature import UnknownArgument
 from .asyncio_tasks import await_on_shared_loop
 from .handlers import Handlers, is_awaitable
 
@@ -27,6 +28,8 @@ def _is_async(function: Any) -> bool:
 def _call(task: Declaration, job: RunningJob) -> object:
     try:
         args, kwargs = task.signature.arguments_of(job.params)
+    except UnknownArgument:
+        raise
     except TypeError:
         job.report(retry=False)
         raise

@@ -4,6 +4,7 @@ working ──► draining: jobs finish ──► stopping: handlers are told �
 """
 
 import asyncio
+import dataclasses
 import functools
 import math
 from typing import NoReturn
@@ -160,7 +161,8 @@ class WorkerLoop:
             raise FermataError(f"{self._failure or 'the drain was incomplete'}; {counts}")
 
     async def _register(self) -> str:
-        await declare_tasks(self._cluster, self._settings)
+        versions = await declare_tasks(self._cluster, self._settings)
+        self._settings = dataclasses.replace(self._settings, task_versions=versions)
         return await register(self._sender, self._settings, self._settings.worker_id)
 
     async def _work(self) -> None:
