@@ -50,11 +50,8 @@ def no_declarations(monkeypatch):
     monkeypatch.setattr("fermata_client._worker.worker_loop.declare_tasks", declare)
 
 
-@pytest.mark.filterwarnings("ignore:.*fork")
-@pytest.mark.parametrize(
-    ("client", "options"), [(Fermata, {}), (Fermata, {"processes": True}), (AsyncFermata, {})]
-)
-def test_job_on_a_thread_starts_with_an_empty_context(node, client, options):
+@pytest.mark.parametrize("client", [Fermata, AsyncFermata])
+def test_job_on_a_thread_starts_with_an_empty_context(node, client):
     fermata = client()
 
     @fermata.task(name="a")
@@ -66,7 +63,7 @@ def test_job_on_a_thread_starts_with_an_empty_context(node, client, options):
     def work():
         variable.set("of the application")
         with fermata.context(priority=7):
-            return run(node, fermata, 2, max_jobs=1, **options)
+            return run(node, fermata, 2, max_jobs=1)
 
     assert [it["value"] for it in contextvars.Context().run(work)] == [["unset", 7]] * 2
 

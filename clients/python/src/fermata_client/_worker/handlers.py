@@ -211,15 +211,21 @@ class Executor:
         """Follows the last job."""
 
 
+def _empty_context() -> contextvars.Context:
+    """As for any thread. Concurrent jobs would otherwise share what it holds, such as a database session."""
+    context = contextvars.Context()
+    context.run(_origin.variable.set, _origin.Origin(None, defaults=_options.defaults()))
+    sentry.pass_scope(context)
+    return context
+
+
 class Threads(Executor):
     """Keeps its threads, and with them a handler's connections. With monkey-patching it uses greenlets."""
 
-    def __init__(self, handlers: Handlers) -> None:
+    def __init__(self, handlers: Handlers, context: contextvars.Context | None = None) -> None:
+        """Each job gets a copy of `context`."""
         self._handlers = handlers
-        # Empty, as for any thread. Jobs would otherwise share what it holds, such as a database session.
-        self._context = contextvars.Context()
-        self._context.run(_origin.variable.set, _origin.Origin(None, defaults=_options.defaults()))
-        sentry.pass_scope(self._context)
+        self._context = _empty_context() if context is None else context
         self._hub = _green.current_hub()
         self._queue: queue.SimpleQueue[Execution | None] = queue.SimpleQueue()
         self._threads = 0

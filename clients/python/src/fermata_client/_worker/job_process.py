@@ -6,6 +6,7 @@ worker.
 
 import atexit
 import contextlib
+import contextvars
 import faulthandler
 import logging
 import math
@@ -86,7 +87,7 @@ class JobProcess:
     ) -> None:
         self._connection, self._cluster, self._lease = connection, cluster, lease
         self._memory = map_file(output_fd)
-        self._threads = Threads(handlers)
+        self._threads = Threads(handlers, contextvars.copy_context())
         self._child_processes = ChildProcesses()
         self._execution: Execution | None = None
         self._pid = os.getpid()
