@@ -45,7 +45,7 @@ def test_deploy_step_and_both_workers(cluster, shell):
     assert "send: would be created" in shell.run("python3 deploy.py --dry-run")
     assert "nightly: created" in shell.run("python3 deploy.py")
     with shell.start("python3 mail.py"):
-        assert shell.run("python3 submit.py") == "250\n[]\n"
+        assert shell.run("python3 submit.py") == "250\n5\n"
         shell.run("fermata job submit nightly --id trial --wait end")
     assert cluster.api("GET", "/v1/jobs/trial")["child_counts"]["succeeded"] == 2
     disable_workers(cluster, shell)
