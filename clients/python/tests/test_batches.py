@@ -102,7 +102,7 @@ def test_bad_or_large_call_fails_no_other(node):
     node.intercept = lambda _, body: is_bad(body) and httpx2.Response(400, json={"field": "params"})
     fermata, values = AsyncFermata(), [1, object(), "\ud800", float("nan"), "unreadable", "x" * 70_000, 2]
     results = gather(fermata.submit("e", params={"v": value}) for value in values)
-    kinds = ["AsyncJob", "TypeError", "UnicodeEncodeError", "ValueError", "ApiError", "AsyncJob", "AsyncJob"]
+    kinds = ["AsyncJob", "TypeError", "UnicodeEncodeError", "TypeError", "ApiError", "AsyncJob", "AsyncJob"]
     assert [type(result).__name__ for result in results] == kinds
     assert results[4].field == "params" and "xxx" not in repr(node.batches)
 

@@ -221,7 +221,7 @@ def test_submission_logs_its_warnings_and_raises_its_errors(fermata, server, nod
     node.intercept = lambda *_: httpx2.Response(404, json={"code": "unknown_event"})
     with pytest.raises(ApiError, match="unknown_event"):
         submit(fermata)
-    with pytest.raises(ValueError, match="JSON"):
+    with pytest.raises(TypeError, match="x: "):
         submit(fermata, params={"x": float("nan")})
     assert (len(server.direct), len(node.requests)) == (2, 2)
     fermata._cluster.config.unavailable_timeout = 0.05
