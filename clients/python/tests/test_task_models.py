@@ -11,7 +11,7 @@ import pytest
 from pydantic import BaseModel, Field, RootModel, TypeAdapter, model_validator
 from test_task_types import signature_of, through_json
 
-from fermata_client._tasks.signature import UnknownArgument
+from fermata_client._tasks.signature import Signature, UnknownArgument
 
 
 class Patch(BaseModel):
@@ -143,3 +143,25 @@ def test_submitters_text_is_escaped(text):
     with pytest.raises(TypeError) as caught:
         signature_of(int).params_of((), {text: 1})
     assert f"{text!r}: unknown" in str(caught.value)
+
+
+def test_field_that_a_model_would_ignore_is_unknown_only_beside_newer_code():
+    class Refund(BaseModel):
+        order: int
+
+    @dataclass
+    class Batch:
+        refunds: list[Refund]
+
+    def refund(batch: Batch): ...
+
+    signature = Signature("t", refund)
+    unset = {"batch": {"refunds": [{"order": 1, "cents": 0, "__fermata_unset__": ["cents"]}]}}
+    assert signature.arguments_of(unset, has_newer_code=True)[1] == {"batch": Batch([Refund(order=1)])}
+    for batch, cause in [
+        ({"refunds": [{"order": 1, "cents": 500}]}, "Refund has no field 'cents'"),
+        ({"refunds": [], "urgent": True}, "urgent"),
+    ]:
+        with pytest.raises(UnknownArgument, match=cause):
+            signature.arguments_of({"batch": batch}, has_newer_code=True)
+    assert signature.arguments_of({"batch": {"refunds": [{"order": 1, "cents": 500}]}})

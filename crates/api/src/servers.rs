@@ -431,6 +431,10 @@ pub struct JobOffer {
     /// has begun to drain must ignore it (S238).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirmed: bool,
+    /// Code that is newer than this worker's may have submitted the job. The worker should then report it as `unsupported`,
+    /// instead of ignoring a part of its params (S252).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_newer_code: bool,
 }
 
 /// The request body of a [`crate::events::StartAction`].

@@ -29,6 +29,8 @@ class Attempt:
         self.usable_until: Callable[[], float] = lambda: math.inf
         """When the handler must stop unless the lease is renewed. A job in a unit test has no lease."""
         self.stop_reason: str | None = None
+        self.has_newer_code = False
+        """Whether code that is newer than this worker's may have submitted the job."""
         self.has_ended = False
         self.is_interrupted = False
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""

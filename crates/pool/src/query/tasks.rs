@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use crate::engine::ClusterState;
 use crate::model::attribute::find_attribute;
+use crate::model::job::JobNumber;
 use crate::model::task::{TaskRecord, TaskSettings, TaskVersion, VersionId};
 use crate::model::time::Instant;
 
@@ -94,6 +95,30 @@ impl ClusterState {
                 worker,
             })
         }))
+    }
+
+    /// Whether a newer version of a running job's task than its worker's is online or being deployed, or was when that
+    /// worker's program returned the job (S252).
+    #[must_use]
+    pub fn has_newer_code(&self, number: JobNumber) -> bool {
+        let found = self.jobs.get(number).and_then(|job| {
+            let tasks = self.fleet.tasks_of(job.current()?.worker?)?;
+            Some((tasks, self.task(self.jobs.spec(job.spec)?.event.as_ref()?)?))
+        });
+        found.is_some_and(|(tasks, record)| {
+            let own = record.versions.iter().rfind(|it| tasks.has(it.id));
+            let mut newer = own.map_or(&[][..], |it| record.newer_than(it.id)).iter();
+            let returned_by = self.jobs.unsupported_by(number);
+            newer.any(|it| it.awaits_workers(self.now()) || self.fleet.is_online(it.id))
+                || (!returned_by.is_empty() && returned_by.contains(&tasks.program()))
+        })
+    }
+
+    /// Whether an online worker runs any version of a task.
+    #[must_use]
+    pub fn is_task_online(&self, event: &str) -> bool {
+        let mut versions = self.task(event).into_iter().flat_map(|it| &it.versions);
+        versions.any(|it| self.fleet.is_online(it.id))
     }
 
     /// Whether a worker has returned a job because its code cannot run it (S252).

@@ -214,6 +214,7 @@ pub(crate) fn offer(state: &ClusterState, view: &JobView<'_>, attempt: &Attempt)
             .map(|(graph, _)| &graph.nodes[step.position()]);
         offer.has_earlier_steps = node.is_some_and(|node| !node.after.is_empty());
     }
+    offer.has_newer_code = state.has_newer_code(view.number);
     offer
 }
 

@@ -85,7 +85,10 @@ class Adapter:
 
 def check_same(sent: object, received: object, tuples_may_be_lists: bool) -> None:
     if not _is_same(sent, received, tuples_may_be_lists):
-        raise Mismatch(f"this {type(sent).__name__} would arrive changed, as JSON of its annotation")
+        raise Mismatch(
+            f"this {type(sent).__name__} would arrive changed, as JSON of its annotation; look for a secret "
+            "or excluded field, a subclass, or a validator that changes its own result"
+        )
 
 
 def _is_exact_as_text(value: object) -> bool:

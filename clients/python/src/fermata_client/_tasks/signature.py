@@ -111,7 +111,8 @@ class Signature:
             raise self._invalid_arguments(mismatch) from None
         return params
 
-    def arguments_of(self, params: object) -> tuple[list[Any], dict[str, Any]]:
+    def arguments_of(self, params: object, has_newer_code: bool = False) -> tuple[list[Any], dict[str, Any]]:
+        """A model may ignore unknown fields by design, but not while newer code may have added them."""
         try:
             if not isinstance(params, dict):
                 raise Mismatch(f"expected an object, got {type(params).__name__}")
@@ -119,6 +120,11 @@ class Signature:
         except Mismatch as mismatch:
             kind = UnknownArgument if mismatch.is_unknown else TypeError
             raise kind(f"task {self._task!r}: invalid params: {mismatch}") from None
+        if has_newer_code and "pydantic" in sys.modules:
+            from .unset_fields import dropped_field
+
+            if dropped := dropped_field(kwargs, params):
+                raise UnknownArgument(f"task {self._task!r}: invalid params: {dropped}")
         if not self._is_certain and UNNAMED in kwargs:
             return kwargs.pop(UNNAMED), kwargs
         rest = kwargs.pop(self._rest.name, []) if self._rest else []

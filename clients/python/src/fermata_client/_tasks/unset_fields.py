@@ -50,6 +50,20 @@ def restore(value: object, data: object) -> None:
             model.model_fields_set.difference_update(it for it in names if isinstance(it, str))
 
 
+def dropped_field(value: object, data: object) -> str | None:
+    """Names a field that `data` sets, and that a model or dataclass in `value` has ignored."""
+    for record, fields, _ in _records(value, data):
+        if isinstance(record, BaseModel):
+            known = {*type(record).model_fields, *(record.model_extra or ())}
+        else:
+            known = {field.name for field in dataclasses.fields(record)}
+        unset = fields.get(MARKER)
+        for name in fields:
+            if name not in known and name != MARKER and not (isinstance(unset, list) and name in unset):
+                return f"{type(record).__name__} has no field {name!r}"
+    return None
+
+
 def _is_omitted(model: BaseModel, name: str, omit: Omit) -> bool:
     field, value = type(model).model_fields[name], vars(model).get(name)
     if omit is Omit.NOTHING or field.default_factory is not None:
@@ -57,10 +71,12 @@ def _is_omitted(model: BaseModel, name: str, omit: Omit) -> bool:
     return (omit is Omit.DEFAULTS or value is None) and bool(value == field.default)
 
 
-def _models(
-    value: Any, data: Any, is_in_set: bool = False
-) -> Iterator[tuple[BaseModel, dict[str, Any], bool]]:
-    """Pairs each model with its JSON. What a custom serializer has rearranged is left to the round trip."""
+def _models(value: object, data: object) -> Iterator[tuple[BaseModel, dict[str, Any], bool]]:
+    return (it for it in _records(value, data) if isinstance(it[0], BaseModel))
+
+
+def _records(value: Any, data: Any, is_in_set: bool = False) -> Iterator[tuple[Any, dict[str, Any], bool]]:
+    """Pairs each model and dataclass with its JSON. The round trip checks what a serializer rearranges."""
     pairs: Any = ()
     if isinstance(value, RootModel):
         pairs = [(value.root, data)]
@@ -75,8 +91,9 @@ def _models(
         yield value, data, is_in_set
         pairs = [(item, data[name]) for name, item in vars(value).items() if name in data]
     elif isinstance(data, dict) and dataclasses.is_dataclass(value):
+        yield value, data, is_in_set
         names = [field.name for field in dataclasses.fields(value) if field.name in data]
         pairs = [(getattr(value, name), data[name]) for name in names]
     for item, item_data in pairs:
         if isinstance(item_data, dict | list):
-            yield from _models(item, item_data, is_in_set)
+            yield from _records(item, item_data, is_in_set)

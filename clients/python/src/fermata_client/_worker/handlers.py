@@ -27,7 +27,7 @@ from .._steps import Steps
 from .._tasks.signature import UnknownArgument
 from . import django, sentry
 from .children import is_child_error
-from .errors import describe, or_empty, ungrouped
+from .errors import describe, one_line, or_empty, ungrouped
 from .values import value_fields
 
 CODE_INTERRUPTED = 75
@@ -74,6 +74,7 @@ class Execution:
             job.steps = Steps(job.id, cluster)
         execution = cls(job, JobLender(cluster.config, job.id, job.attempt, job.tenant), on_end)
         execution.offer, execution.attempt.traceparent = offer, offer["traceparent"]
+        execution.attempt.has_newer_code = offer.get("has_newer_code", False)
         pid = execution.attempt.pid = execution._pid
         # A forked child never learns of a renewal.
         execution.attempt.usable_until = lambda: usable_until() if pid == os.getpid() else math.inf
@@ -129,12 +130,12 @@ class Execution:
         return self.attempt.is_interrupted and issubclass(type(error), JobStopped | asyncio.CancelledError)
 
     def _fail(self, error: BaseException) -> None:
-        description = self.result["description"] = describe(error)
         # A job has its task only once the function is called.
         if type(error) is UnknownArgument and self.job._task is None:
-            self.result |= {"retry": False, "unsupported": True}
-            log.warning("job %s is left to a worker with other code: %s", self.job.id, description)
+            self.result |= {"description": one_line(error), "retry": False, "unsupported": True}
+            log.warning("job %s is left to a worker with other code: %s", self.job.id, error)
             return
+        description = self.result["description"] = describe(error)
         retry_on = self.job._task.retry_on if self.job._task else None
         kinds = type(error), type(ungrouped(error))
         if retry_on is not None and not any(issubclass(kind, retry_on) for kind in kinds):

@@ -27,7 +27,7 @@ def _is_async(function: Any) -> bool:
 
 def _call(task: Declaration, job: RunningJob) -> object:
     try:
-        args, kwargs = task.signature.arguments_of(job.params)
+        args, kwargs = task.signature.arguments_of(job.params, job._attempt.has_newer_code)
     except UnknownArgument:
         raise
     except TypeError:

@@ -11,7 +11,7 @@ impl ClusterState {
         declaration: &TaskDeclaration,
     ) -> Result<Outcome, Refusal> {
         let (now, fleet) = (self.now(), &self.fleet);
-        let is_online = |id| fleet.online_tasks().any(|(_, tasks)| tasks.has(id));
+        let is_online = |id| fleet.is_online(id);
         self.definitions.declare_task(declaration, now, is_online)
     }
 

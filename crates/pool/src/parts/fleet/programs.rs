@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 
 use crate::collections::sorted::SortedSet;
 use crate::model::job::WorkerNumber;
-use crate::model::task::{ProgramId, WorkerTasks};
+use crate::model::task::{ProgramId, VersionId, WorkerTasks};
 use crate::parts::fleet::Fleet;
 
 /// The online workers that run tasks, by program and by whether they may edit events.
@@ -41,6 +41,11 @@ impl Fleet {
         };
         let firsts = core::iter::successors(self.online_programs.first().copied(), next);
         firsts.filter_map(|(.., it)| Some((&self.get(it)?.definition.id, self.tasks_of(it)?)))
+    }
+
+    /// Whether an online worker runs this version of a task.
+    pub(crate) fn is_online(&self, version: VersionId) -> bool {
+        self.online_tasks().any(|(_, tasks)| tasks.has(version))
     }
 
     /// Call this when a worker may have come online or gone offline.

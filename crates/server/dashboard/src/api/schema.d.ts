@@ -3861,6 +3861,11 @@ export interface components {
             first_run?: string | null;
             /** @description Whether it is a step that comes after others, whose results `GET /v1/jobs/{id}/steps` has. */
             has_earlier_steps?: boolean;
+            /**
+             * @description Code that is newer than this worker's may have submitted the job. The worker should then report it as `unsupported`,
+             *     instead of ignoring a part of its params (S252).
+             */
+            has_newer_code?: boolean;
             /** @description The job. */
             job: string;
             params?: components["schemas"]["Params"] | null;

@@ -27,6 +27,8 @@ pub(super) struct Plan<'a> {
     pub(super) new: Settings,
     /// Whether the event follows this version afterwards.
     pub(super) is_followed: bool,
+    /// Whether the task's record has this version.
+    pub(super) is_known: bool,
     /// Whether the task's record lacks this version, its module, or a worker that runs it.
     pub(super) is_news: bool,
     pub(super) record: Option<Declarations>,
@@ -40,7 +42,7 @@ struct Stored {
     applied: Option<Settings>,
     record: Option<Declarations>,
     module: Option<Box<str>>,
-    /// Whether the task's record has this version, and a worker runs it.
+    is_known: bool,
     is_online: bool,
     /// Where newer code is, if any outranks this version.
     newer: Option<String>,
@@ -61,6 +63,7 @@ impl Stored {
             applied: state.declared_settings(name).map(task_versions::settings),
             record: state.event_declarations(name).cloned(),
             module: versions.and_then(|it| it.module.clone()),
+            is_known,
             is_online: is_known && online.worker(task.id).is_some(),
             newer: newer.map(|newer| match online.worker(newer.id) {
                 Some(worker) => format!("that worker {worker} runs"),
@@ -146,6 +149,7 @@ impl Edit {
             new: Settings::of(&event),
             old,
             is_followed,
+            is_known: stored.is_known,
             is_news: !stored.is_online || (stored.module.is_none() && task.module.is_some()),
             record: stored.record,
             warnings: Vec::new(),

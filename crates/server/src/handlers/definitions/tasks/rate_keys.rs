@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fermata_api::limits::RateLimit;
 use fermata_pool::ClusterState;
 use fermata_pool::limits::LimitKind;
 
@@ -72,34 +73,34 @@ pub(super) fn conflicts(state: &ClusterState, plans: &[Plan<'_>]) -> Vec<Conflic
         plan.new.rates().filter_map(move |rate| {
             let old = plan.old.rates().find(|it| it.key == rate.key);
             let is_written = old.is_none_or(|old| old.per_seconds != rate.per_seconds);
-            is_written.then_some((&*plan.task.name, rate, old.is_some()))
+            is_written.then_some((plan, rate, old.is_some()))
         })
     }));
     if written.is_empty() {
         return Vec::new();
     }
     let windows = windows_after(state, plans);
-    Vec::from_iter(
-        written
-            .into_iter()
-            .filter_map(|(task, rate, changes_window)| {
-                let mut lengths = windows.get(&*rate.key)?.iter();
-                let (other_s, other) = lengths.find(|(length, _)| **length != rate.per_seconds)?;
-                Some(Conflict {
-                    changes_window,
-                    ..Conflict::new(&rate.key, (task, rate.per_seconds), (other, *other_s))
-                })
-            }),
-    )
+    let conflict = |(plan, rate, changes_window): (&Plan<'_>, &RateLimit, bool)| {
+        let mut others = windows.get(&*rate.key)?.iter();
+        // A task that only the newer code had must not stand in the way of a rollback.
+        let is_rollback = changes_window && plan.is_known;
+        let is_in_use = |task| !is_rollback || state.is_task_online(task);
+        let other = others.find(|(task, length)| *length != rate.per_seconds && is_in_use(task))?;
+        Some(Conflict {
+            changes_window,
+            ..Conflict::new(&rate.key, (&plan.task.name, rate.per_seconds), *other)
+        })
+    };
+    written.into_iter().filter_map(conflict).collect()
 }
 
-/// The window lengths of each key, each with a task that has it.
+/// The tasks of each key, with the length of their windows.
 fn windows_after<'a>(
     state: &'a ClusterState,
     plans: &'a [Plan<'_>],
-) -> BTreeMap<&'a str, BTreeMap<u64, &'a str>> {
-    let mut windows = BTreeMap::<_, BTreeMap<_, _>>::new();
-    let mut add = |key, window_s, task| windows.entry(key).or_default().insert(window_s, task);
+) -> BTreeMap<&'a str, Vec<(&'a str, u64)>> {
+    let mut windows = BTreeMap::<_, Vec<_>>::new();
+    let mut add = |key, window_s, task| windows.entry(key).or_default().push((task, window_s));
     for plan in plans {
         for rate in plan.new.rates() {
             add(&*rate.key, rate.per_seconds, &*plan.task.name);

@@ -274,3 +274,44 @@ async fn unsupported_job_waits_for_a_worker_with_another_signature() {
         "{job}"
     );
 }
+
+#[tokio::test]
+async fn task_that_only_the_newer_code_had_does_not_block_a_rollback_of_its_key() {
+    for is_running in [true, false] {
+        let node = secured().await;
+        node.start_worker(ROOT, "old", keyed("send", 9, 60)).await;
+        let tasks = [keyed("send", 1, 3600), keyed("added", 1, 3600)];
+        node.expect(
+            200,
+            ROOT,
+            DECLARE,
+            json!({"tasks": tasks, "sender": "worker"}),
+        )
+        .await;
+        node.pass_time(if is_running { 300 } else { 20 }).await;
+        if !is_running {
+            node.start_worker(ROOT, "again", keyed("send", 9, 60)).await;
+        }
+        assert_eq!(node.settled().await["limits"][0]["per_seconds"], 60);
+    }
+}
+
+#[tokio::test]
+async fn offer_says_whether_newer_code_is_online() {
+    let node = secured().await;
+    let offer = async |worker: &str, job: &str| {
+        let body = json!({"id": job, "event": "send", "targets": [worker]});
+        node.expect(201, ROOT, "POST /v1/jobs", body).await;
+        let offers = node.poll_as(ROOT, worker, json!({})).await["launches"].take();
+        let mut offers = offers.as_array().unwrap().iter();
+        offers.find(|it| it["job"] == job).unwrap()["has_newer_code"] == true
+    };
+    node.start_worker(ROOT, "old", json!({"signature": "a"}))
+        .await;
+    assert!(!offer("old", "alone").await);
+    node.start_worker(ROOT, "new", json!({"signature": "b"}))
+        .await;
+    assert!(offer("old", "beside").await && !offer("new", "newest").await);
+    node.stop_worker("new").await;
+    assert!(!offer("old", "rolled-back").await);
+}
