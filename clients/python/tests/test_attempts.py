@@ -16,7 +16,7 @@ import pytest
 from conftest import wait_for
 from test_children import serve_parent, spawn_one
 from test_next_jobs import completes, offer, reported, serve
-from test_values import KINDS, completion_of, work
+from test_values import IN_PROCESS, KINDS, completion_of, work
 
 from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob, _sender
 from fermata_client._worker import shutdown
@@ -232,7 +232,7 @@ def test_overrun_is_reported_before_an_exit_that_no_interpreter_can_follow(node,
     assert "did not stop" in completion["description"] and "requeue" not in completion
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", IN_PROCESS)
 def test_calls_of_an_attempt_outlast_a_proxys_errors(node, kind, monkeypatch):
     monkeypatch.setattr(_sender, "REPEAT_PAUSE_MIN_S", 0.001)
     failures = {}

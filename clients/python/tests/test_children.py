@@ -6,8 +6,9 @@ import os
 
 import httpx2
 import pytest
+from conftest import wait_for
 from test_next_jobs import completes, offer, reported, serve
-from test_values import KINDS, completion_of, work
+from test_values import IN_PROCESS, KINDS, completion_of, work
 
 from fermata_client import NO_TENANT, AsyncFermata, AsyncJob, Fermata, FermataError, Job, RunningJob, _spawned
 from fermata_client._worker import stall
@@ -197,7 +198,7 @@ def test_children_are_read_a_page_at_a_time(node):
     assert asyncio.run(read()) == [(AsyncJob, "a"), (AsyncJob, "b")]
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", IN_PROCESS)
 def test_step_reads_earlier_steps(node, kind):
     def handler(job):
         sync, count = job.steps["sync"], job.steps["count"]
@@ -244,12 +245,18 @@ def test_worker_full_of_waiting_handlers_warns_once(node, kind, max_jobs, monkey
     async def ahandler(job):
         await (await AsyncFermata().submit("b")).wait()
 
+    def waits_without_a_node(job):
+        job._attempt.count_job_wait(1)
+        wait_for(job.check)
+
     monkeypatch.setattr(stall.Stall, "observe", observe)
     serve_parent(node, on_poll=lambda poll: order if observations else None)
     polls = node.intercept
     node.intercept = lambda request, body: polls(request, body) if "/servers/" in request.url.path else None
     if kind == "asyncio":
         asyncio.run(AsyncFermata().worker({"a": ahandler}, max_jobs=max_jobs).run())
+    elif kind == "processes":
+        work(kind, waits_without_a_node)
     else:
         work(kind, lambda job: Fermata().submit("b").wait(), max_jobs=max_jobs)
     assert sum("job.spawn()" in message for message in caplog.messages) == (max_jobs == 1)

@@ -7,8 +7,10 @@ import random
 import signal
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import uvloop
 from conftest import until, wait_for
 from test_next_jobs import offer, reported, serve
 
@@ -68,9 +70,7 @@ def test_job_on_a_thread_starts_with_an_empty_context(node, client):
     assert [it["value"] for it in contextvars.Context().run(work)] == [["unset", 7]] * 2
 
 
-@pytest.mark.filterwarnings("ignore:.*fork")
-@pytest.mark.parametrize("processes", [False, True])
-def test_async_tasks_share_a_loop_but_no_context(node, processes):
+def test_async_tasks_share_a_loop_but_no_context(node):
     fermata, loops = Fermata(), set()
 
     @fermata.task(name="a")
@@ -82,7 +82,7 @@ def test_async_tasks_share_a_loop_but_no_context(node, processes):
 
     # The loop outlasts a worker, as in an application's tests.
     for _ in range(2):
-        results = run(node, fermata, 2, max_jobs=1, processes=processes)
+        results = run(node, fermata, 2, max_jobs=1)
         assert [it["value"] for it in results] == [[1, "unset"]] * 2
 
 
@@ -208,3 +208,35 @@ def test_text_from_a_job_forges_no_line_of_the_log(node, caplog):
     assert caplog.records[-1].exc_info and r"ValueError: x\nERROR forged\x1b[2J" in caplog.text
     lines = caplog.text.split("\n")
     assert all(line.isprintable() and not line.startswith("ERROR forged") for line in lines)
+
+
+def test_asyncio_worker_leaves_the_default_executor_and_waits_for_its_threads(node):
+    fermata, names, is_told = AsyncFermata(), [], threading.Event()
+
+    def work():
+        names.append(threading.current_thread().name)
+        is_told.wait()
+        # The job must not be reported while this runs.
+        wait_for(lambda: node.bodies("poll")[-1]["number"] > polls[0] + 1)
+        names.append(reported(node, "completed"))
+
+    async def handler(job):
+        try:
+            await asyncio.to_thread(work)
+        finally:
+            polls.append(node.bodies("poll")[-1]["number"])
+            is_told.set()
+
+    def on_poll(poll):
+        if reported(node, "completed"):
+            return {"drain": True}
+        return {"stop": [{"job": "1", "attempt": 1, "reason": "cancelled"}]} if names else None
+
+    async def main():
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(thread_name_prefix="own"))
+        await fermata.worker({"a": handler}).run()
+
+    polls = []
+    serve(node, [offer("1")], on_poll)
+    uvloop.run(main())
+    assert names == ["own_0", []]

@@ -6,13 +6,16 @@ import threading
 
 import httpx2
 import pytest
+from by_value import by_value
 from test_next_jobs import completes, offer, reported, serve
 
 from fermata_client import AsyncFermata, ChildCounts, Fermata, FermataError
 from fermata_client._worker import values
 from fermata_client._worker.ledger import Ledger
 
-KINDS = ["threads", "asyncio", "processes"]
+# A child process cannot reach the stand-in node.
+IN_PROCESS = ["threads", "asyncio"]
+KINDS = [*IN_PROCESS, "processes"]
 
 
 def work(kind, handler, **options):
@@ -24,7 +27,8 @@ def work(kind, handler, **options):
     if kind == "asyncio":
         asyncio.run(AsyncFermata().worker({"a": ahandler}, **options).run())
     else:
-        Fermata().worker({"a": handler}, processes=kind == "processes", **{"max_jobs": 1} | options).run()
+        handlers = {"a": by_value(handler) if kind == "processes" else handler}
+        Fermata().worker(handlers, processes=kind == "processes", **{"max_jobs": 1} | options).run()
 
 
 def completion_of(node, handler, kind="threads", **fields):

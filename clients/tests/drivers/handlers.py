@@ -29,7 +29,8 @@ events, permit_key = options.pop("events"), options.pop("permit_key", None)
 groups = [[event] for event in events] if options.pop("worker_each", False) else [events]
 if kind == "processes":
     options["processes"] = True
-worker_pid = os.getpid()
+# A child process runs this script again.
+worker_pid = int(os.environ.setdefault("WORKER_PID", str(os.getpid())))
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
 
 if database := options.pop("django", None):

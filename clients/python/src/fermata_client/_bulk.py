@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast
 
-from . import _declared
+from . import _declared, _importing
 from ._call import GENERATED_IDS, Call, Json, encode, error_of, is_transient, parts
 from ._cluster import Cluster
 from ._errors import ApiError, FermataError, SubmitManyError, Unavailable
@@ -60,6 +60,7 @@ class _Item(NamedTuple):
 class BulkSubmission:
     def __init__(self, cluster: Cluster, bodies: Iterable[Json], task: "Declaration | None" = None) -> None:
         """Encodes every job, so that a bad one raises before any is sent."""
+        _importing.refuse_in_child("submit_many")
         self._cluster, self._task = cluster, task
         self._items: list[_Item] = []
         prefix = os.urandom(12).hex()

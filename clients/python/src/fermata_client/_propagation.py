@@ -5,6 +5,7 @@ wraps the methods. Only fermata's own state is passed on, so the application's c
 before.
 """
 
+import asyncio
 import contextlib
 import contextvars
 import functools
@@ -52,8 +53,8 @@ def install() -> None:
     # OpenTelemetry gives it a `start` of its own, which calls the one that `Thread` had at that time.
     if "start" in vars(threading.Timer):
         _wrap(threading.Timer, "start", _start)
-    for executor in (ThreadPoolExecutor, ProcessPoolExecutor):
-        _wrap(executor, "submit", _submit)
+    _wrap(ThreadPoolExecutor, "submit", _submit_to_thread)
+    _wrap(ProcessPoolExecutor, "submit", _submit)
     # `ThreadPool` inherits these.
     _wrap(Pool, "__init__", _outside_job)
     for name in _POOL_METHODS:
@@ -134,6 +135,16 @@ def _adopt_greenlet(greenlet: Any) -> None:
 def _submit(submit: Method, executor: object, function: Method, /, *args: Any, **kwargs: Any) -> Any:
     task = _Task(_capture()._replace(outlasts_job=True, block=None), function)
     return _outside_job(submit, executor, task, *args, **kwargs)
+
+
+def _submit_to_thread(submit: Method, executor: object, /, *args: Any, **kwargs: Any) -> Any:
+    """Notes what a coroutine's job runs on threads, since cancelling the wait for one does not stop it."""
+    future, attempt = _submit(submit, executor, *args, **kwargs), _origin.current().attempt
+    with contextlib.suppress(RuntimeError):
+        if attempt and asyncio.get_running_loop():
+            attempt.threads.add(future)
+            future.add_done_callback(attempt.threads.discard)
+    return future
 
 
 def _submit_to_pool(submit: Method, pool: object, /, func: Method, *args: Any, **kwargs: Any) -> Any:

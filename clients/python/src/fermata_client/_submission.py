@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict
 
+from . import _importing
 from ._call import Call, Json, encode, present
 from ._cluster import Cluster
 from ._declared import with_quota
@@ -90,6 +91,7 @@ class Submission:
     def __init__(
         self, cluster: Cluster, event: str | None, options: SubmitOptions, task: "Declaration | None" = None
     ) -> None:
+        _importing.refuse_in_child("submit")
         self._cluster, self._event, self._options, self._task = cluster, event, options, task
         self._quota = options.get("quota") or ""
         self._call: Call | None = None

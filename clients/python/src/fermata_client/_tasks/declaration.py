@@ -3,18 +3,28 @@
 import itertools
 import pkgutil
 import re
+import weakref
 from collections.abc import Callable, MutableMapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._call import Json, present
 from .._cluster import Cluster
 from .._quota import AsyncQuota, Quota
-from .options import event_fields, retry_classes
+from .options import event_fields, queue_name, retry_classes
 from .signature import Signature
-from .sources import Source
+from .sources import MAIN_NAMES, Source
 
 _NAME = re.compile(r"[A-Za-z0-9._:-]{1,64}")
 _serials = itertools.count()
+
+
+class Reference(NamedTuple):
+    """Identifies a task in another process of the same application."""
+
+    name: str
+    function: str
+    declared_in: str | None
+    """The module whose import declares it, unless that is the main script."""
 
 
 class Declaration:
@@ -27,6 +37,7 @@ class Declaration:
         self.name, self.function = name, function
         self.serial = next(_serials)
         self.signature = Signature(name, function)
+        self.queue = queue_name(options.get("queue"))
         self.retry_on = retry_classes(options.get("retry_on"))
         self.quotas = cluster.declared
         """Where the limits of its quota are, if the code declares them."""
@@ -45,6 +56,12 @@ class Declaration:
         self._source = Source(function)
         self.module = self._source.importable_module() if options.get("name") is None else None
         """What tells it from another application's function of this name. An explicit name needs none."""
+        _by_reference[self.reference()] = self
+
+    def reference(self) -> Reference:
+        source = self._source
+        module = "__main__" if source.module in MAIN_NAMES else source.module
+        return Reference(self.name, f"{module}:{source.qualname}", source.importer())
 
     def __reduce__(self) -> tuple[Any, ...]:
         # For a pickled job. The function's name now refers to its task.
@@ -61,6 +78,13 @@ class Declaration:
                 "give each its own name=, as those of a factory or of a decorator without wraps need"
             )
         tasks[self.name] = self
+
+
+_by_reference: "weakref.WeakValueDictionary[Reference, Declaration]" = weakref.WeakValueDictionary()
+
+
+def find(reference: Reference) -> Declaration | None:
+    return _by_reference.get(reference)
 
 
 def _unpickle(name: str) -> object:

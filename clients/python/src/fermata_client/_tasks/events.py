@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from .. import _declared
+from .. import _declared, _importing
 from .._call import Call, Json, path, present
 from .._cluster import Cluster, routable_clusters
 from .._errors import ApiError
@@ -62,6 +62,7 @@ async def create(cluster: Cluster, task: "Declaration") -> None:
 
 
 async def define(cluster: Cluster, dry_run: bool) -> DefinedTasks:
+    _importing.refuse_in_child("define_tasks")
     response = await _send(cluster, "define", tasks_of(cluster), dry_run=dry_run)
     tasks = [
         DefinedTask(name=task["name"], result=task["result"], changes=task.get("changes", []))

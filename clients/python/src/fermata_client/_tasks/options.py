@@ -41,6 +41,8 @@ class TaskOptions(TypedDict, total=False):
     notify: str | Task[..., Any, Any] | AsyncTask[..., Any, Any] | None
     """The event that gets a job when one of this task fails."""
     priority: int | None
+    queue: str | None
+    """A name by which a worker can select its tasks. The default is `"default"`."""
 
 
 class TaskSubmitOptions(JobOptions, total=False):
@@ -63,7 +65,8 @@ def event_fields(options: Json) -> Json:
     for name in ("retry_delay", "retry_backoff", "retry_on"):
         if name in fields and not fields.get("retries"):
             raise ValueError(f"{name}: it has no effect without retries")
-    fields.pop("retry_on", None)
+    for name in ("retry_on", "queue"):
+        fields.pop(name, None)
     for name, value in list(fields.items()):
         if name in ("max", "retries", "retry_backoff", "priority"):
             fields[name] = integer(name, value)
@@ -78,6 +81,10 @@ def event_fields(options: Json) -> Json:
         else:
             _text(name, value)
     return fields
+
+
+def queue_name(queue: object) -> str:
+    return "default" if queue is None else _text("queue", queue)
 
 
 def retry_classes(retry_on: Any) -> tuple[type[BaseException], ...] | None:

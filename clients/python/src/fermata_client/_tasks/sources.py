@@ -60,6 +60,11 @@ class Source:
             return True
         return _is_same(self._function, earlier._function, set())
 
+    def importer(self) -> str | None:
+        """The module whose top-level code has declared the task, unless that is the main script."""
+        module = self._statement.module if self._statement else None
+        return None if module in MAIN_NAMES else module
+
     def importable_module(self) -> str | None:
         """The name under which other processes import the function's module."""
         if self.module not in MAIN_NAMES:

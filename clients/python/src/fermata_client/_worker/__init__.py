@@ -8,11 +8,12 @@ from typing import Any, TypeVar
 
 from .. import _propagation
 from .._cluster import Cluster
+from .._importing import GUARD
 from .._job import AsyncJob, Job, read_job
 from .._running_job import RunningJob
 from .._runtime import log, loop, spawn
 from .._strict import strict
-from . import descendants, signals, task_handlers
+from . import descendants, signals, takeover, task_handlers
 from .asyncio_tasks import AsyncioTasks
 from .handlers import Executor, Threads
 from .idle import IdleWait
@@ -35,6 +36,7 @@ class _Worker:
         self._worker_loop = WorkerLoop(settings)
         self._working: asyncio.Task[None] | None = None
         self._used = threading.Lock()
+        takeover.note_worker(settings)
 
     def drain(self) -> None:
         """Accepts no more jobs, so that `run` returns once the running ones have ended. It is thread-safe."""
@@ -86,6 +88,11 @@ class _Worker:
             self._worker_loop.drain()
 
 
+def _refuse_import(may_serve: bool) -> None:
+    if takeover.skips_worker(may_serve):
+        raise RuntimeError(f"a new process is importing this script; run the worker under `{GUARD}`")
+
+
 def _submitted(job: object, kind: type[J]) -> J:
     if not isinstance(job, kind):
         raise TypeError(f"submit: expected a function that returns the submitted job, got {job!r}")
@@ -102,11 +109,13 @@ class Worker(_Worker):
         Raises `FermataError` if a job that it interrupted was not requeued, or the cluster rejects it.
         If a handler on a thread does not stop when it must, the process exits.
         """
-        self._cluster.run(self._prepare())
-        self._run(None)
+        if not takeover.skips_worker(may_serve=True):
+            self._cluster.run(self._prepare())
+            self._run(None)
 
     def run_until(self, submit: Callable[[], Job[V]]) -> Job[V]:
         """For tests: calls `submit`, works until its job has ended, and returns that job."""
+        _refuse_import(may_serve=True)
         self._cluster.run(self._prepare())
         job = _submitted(submit(), Job)
         self._run(lambda: job._wait(None))
@@ -118,6 +127,7 @@ class Worker(_Worker):
 
         It skips delays and resets rates. If jobs still cannot start, it raises `FermataError` with the cause.
         """
+        _refuse_import(may_serve=True)
         idle = self._cluster.run(self._prepare_idle_wait())
         self._run(idle.wait)
         return self._cluster.run(self._ended(idle, Job))
@@ -127,13 +137,12 @@ class Worker(_Worker):
             self._cluster.run(self._work(self._executor(), until))
 
     def _executor(self) -> Executor:
-        handlers = self._settings.handlers or task_handlers.for_threads(self._settings.tasks)
         if not self._settings.processes:
-            return Threads(handlers)
+            return Threads(self._settings.handlers or task_handlers.for_threads(self._settings.tasks))
         # Imported here, so that only such a worker loads multiprocessing's connections.
         from .processes import Processes
 
-        return Processes(handlers, self._cluster, self._settings)
+        return Processes(self._cluster, self._settings)
 
 
 @strict
@@ -142,11 +151,13 @@ class AsyncWorker(_Worker):
 
     async def run(self) -> None:
         """Like `Worker.run`. Cancelling it cancels the jobs, and waits for their handlers."""
-        await self._cluster.arun(self._prepare())
-        await self._run(None)
+        if not takeover.skips_worker(may_serve=False):
+            await self._cluster.arun(self._prepare())
+            await self._run(None)
 
     async def run_until(self, submit: Callable[[], Awaitable[AsyncJob[V]]]) -> AsyncJob[V]:
         """For tests: awaits `submit()`, works until its job has ended, and returns that job."""
+        _refuse_import(may_serve=False)
         await self._cluster.arun(self._prepare())
         job = _submitted(await submit(), AsyncJob)
         await self._run(lambda: job._wait(None))
@@ -154,6 +165,7 @@ class AsyncWorker(_Worker):
 
     async def run_until_idle(self) -> list[AsyncJob]:
         """Like `Worker.run_until_idle`."""
+        _refuse_import(may_serve=False)
         idle = await self._cluster.arun(self._prepare_idle_wait())
         await self._run(idle.wait)
         return await self._cluster.arun(self._ended(idle, AsyncJob))

@@ -4,9 +4,12 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from .._runtime import loop, now
-from .ledger import Ledger
+
+if TYPE_CHECKING:
+    from .ledger import Ledger
 
 # After this long without a response from its event loop, a worker returns its offers.
 BLOCKED_S = 0.5
@@ -18,7 +21,7 @@ class Admission:
     """Without an event loop, it admits every offer."""
 
     def __init__(
-        self, ledger: Ledger, event_loop: asyncio.AbstractEventLoop | None, wake: Callable[[], None]
+        self, ledger: "Ledger", event_loop: asyncio.AbstractEventLoop | None, wake: Callable[[], None]
     ) -> None:
         self._ledger, self._event_loop, self._wake = ledger, event_loop, wake
         self._probed_at: float | None = None
@@ -84,3 +87,32 @@ class Admission:
             self._probed_at = None
             self._admitted += self._ledger.admit(self._width())
         self._wake()
+
+
+class ChildAdmission(Admission):
+    """Admits no job for a child process that is still importing the application."""
+
+    def __init__(self, ledger: "Ledger", vacancies: Callable[[], float], wake: Callable[[], None]) -> None:
+        super().__init__(ledger, None, wake)
+        self._vacancies = vacancies
+        self._busy_at = math.inf
+
+    def is_busy(self) -> bool:
+        return now() >= self._busy_at
+
+    def next_jobs_width(self) -> float:
+        return self._vacancies()
+
+    def update(self, is_watching: bool) -> float:
+        if vacancies := self._vacancies():
+            self._ledger.admit(vacancies)
+            self._busy_at = math.inf
+        elif not self._ledger.running:
+            self._busy_at = -math.inf
+        elif self._ledger.admissible(math.inf):
+            # Another child may finish its job soon, which saves the offer a return to its queue.
+            self._busy_at = min(self._busy_at, now() + BLOCKED_S)
+        if self.is_busy():
+            self._ledger.drop_offers()
+            return math.inf
+        return self._busy_at

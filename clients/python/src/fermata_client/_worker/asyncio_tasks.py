@@ -1,12 +1,12 @@
 """Runs handlers as asyncio tasks. asyncio has no hooks for what they start, so this wraps a few methods."""
 
 import asyncio
+import atexit
 import contextlib
 import contextvars
 import functools
 import os
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 from .. import _origin
@@ -66,10 +66,7 @@ def await_on_shared_loop(awaitable: object, job: RunningJob) -> object:
     async def call() -> None:
         result, error = None, None
         try:
-            try:
-                result = await _run(lambda _: awaitable, job)
-            finally:
-                await _finish(job._attempt)
+            result = await _await(awaitable, job)
         except BaseException as raised:
             error = raised
         if pid != os.getpid():
@@ -91,8 +88,28 @@ def await_on_shared_loop(awaitable: object, job: RunningJob) -> object:
     return result
 
 
+def await_on_own_loop(awaitable: object, job: RunningJob) -> object:
+    """For a process that runs one job at a time. Its loop stands still between them."""
+    event_loop = _own_loop()
+    return event_loop.run_until_complete(asyncio.Task(_await(awaitable, job), loop=event_loop))
+
+
+@functools.cache
+def _own_loop() -> asyncio.AbstractEventLoop:
+    event_loop = asyncio.new_event_loop()
+    _prepare(event_loop)
+    atexit.register(event_loop.close)
+    return event_loop
+
+
+async def _await(awaitable: object, job: RunningJob) -> object:
+    try:
+        return await _run(lambda _: awaitable, job)
+    finally:
+        await _finish(job._attempt)
+
+
 def _prepare(event_loop: asyncio.AbstractEventLoop) -> None:
-    _track_threads(event_loop)
     _track_processes()
     if not isinstance(event_loop.get_task_factory(), _TaskFactory):
         event_loop.set_task_factory(_TaskFactory(event_loop.get_task_factory()))
@@ -196,20 +213,3 @@ def _track_processes() -> None:
 
     for name in ("wait", "communicate"):
         setattr(asyncio.subprocess.Process, name, tracked(getattr(asyncio.subprocess.Process, name)))
-
-
-def _track_threads(event_loop: asyncio.AbstractEventLoop) -> None:
-    """Notes which job each call on the loop's default executor belongs to."""
-    executor: Any = getattr(event_loop, "_default_executor", None)
-    if executor is None:
-        executor = ThreadPoolExecutor(thread_name_prefix="asyncio")
-        event_loop.set_default_executor(executor)
-
-    def submit(*args: Any, **kwargs: Any) -> Future[Any]:
-        future: Future[Any] = type(executor).submit(executor, *args, **kwargs)
-        if attempt := _origin.current().attempt:
-            attempt.threads.add(future)
-            future.add_done_callback(attempt.threads.discard)
-        return future
-
-    executor.submit = submit

@@ -19,10 +19,10 @@ def mark() -> None:
     os.environ[f"FERMATA_ANCESTOR_{os.getpid()}"] = _run
 
 
-def continue_marks() -> None:
-    """For a program that has replaced the one that called `mark`."""
+def continue_marks(worker: int) -> None:
+    """For a new interpreter that works for a process that has called `mark`."""
     global _run
-    _run = os.environ.get(f"FERMATA_ANCESTOR_{os.getpid()}", _run)
+    _run = os.environ.get(f"FERMATA_ANCESTOR_{worker}", _run)
 
 
 def find(root: int) -> dict[int, int]:

@@ -14,7 +14,7 @@ import threading
 import traceback
 from collections.abc import Callable, Mapping
 from types import AsyncGeneratorType, GeneratorType
-from typing import Any, NoReturn, cast
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from .. import _green, _options, _origin
 from .._call import Json, parse_time
@@ -26,9 +26,13 @@ from .._runtime import log
 from .._steps import Steps
 from .._tasks.signature import UnknownArgument
 from . import django, sentry
+from .admission import Admission
 from .children import is_child_error
 from .errors import describe, one_line, or_empty, ungrouped
 from .values import value_fields
+
+if TYPE_CHECKING:
+    from .ledger import Ledger
 
 CODE_INTERRUPTED = 75
 
@@ -192,8 +196,17 @@ class Executor:
     linger_s = 0.001
     """For how long after their start the results of jobs that began together wait to share a commit."""
 
+    failure: str | None = None
+    """Why it can run no further jobs."""
+
+    def admission(self, ledger: "Ledger", wake: Callable[[], None]) -> Admission:
+        return Admission(ledger, self.event_loop, wake)
+
     def open(self) -> None:
         """Precedes the first job."""
+
+    async def wait_until_ready(self) -> None:
+        """Precedes the worker's first request. It raises if no job could run."""
 
     def start(self, executions: list[Execution]) -> None:
         raise NotImplementedError
@@ -208,25 +221,19 @@ class Executor:
     def note_signal(self) -> None:
         """The worker has got a signal, which may mean that its terminal has gone."""
 
+    def drain(self) -> None:
+        """The worker takes no further jobs."""
+
     async def close(self) -> None:
         """Follows the last job."""
-
-
-def _empty_context() -> contextvars.Context:
-    """As for any thread. Concurrent jobs would otherwise share what it holds, such as a database session."""
-    context = contextvars.Context()
-    context.run(_origin.variable.set, _origin.Origin(None, defaults=_options.defaults()))
-    sentry.pass_scope(context)
-    return context
 
 
 class Threads(Executor):
     """Keeps its threads, and with them a handler's connections. With monkey-patching it uses greenlets."""
 
-    def __init__(self, handlers: Handlers, context: contextvars.Context | None = None) -> None:
-        """Each job gets a copy of `context`."""
+    def __init__(self, handlers: Handlers) -> None:
         self._handlers = handlers
-        self._context = _empty_context() if context is None else context
+        self._context = _empty_context()
         self._hub = _green.current_hub()
         self._queue: queue.SimpleQueue[Execution | None] = queue.SimpleQueue()
         self._threads = 0
@@ -235,7 +242,9 @@ class Threads(Executor):
     def start(self, executions: list[Execution]) -> None:
         if self._hub:
             for execution in executions:
-                self._hub.spawn(functools.partial(self._context.copy().run, self._call, execution))
+                self._hub.spawn(
+                    functools.partial(self._context.copy().run, call_handler, self._handlers, execution)
+                )
             return
         self._running = [it for it in self._running if not it.attempt.has_ended] + executions
         while self._threads < len(self._running):
@@ -252,10 +261,19 @@ class Threads(Executor):
 
     def _serve(self) -> None:
         while execution := self._queue.get():
-            self._context.copy().run(self._call, execution)
+            self._context.copy().run(call_handler, self._handlers, execution)
 
-    def _call(self, execution: Execution) -> None:
-        db = django.database()
-        with sentry.isolation(), execution, django.connections(db) if db else contextlib.nullcontext():
-            execution.job.check()
-            execution.note_return(self._handlers[execution.job.event](execution.job))
+
+def _empty_context() -> contextvars.Context:
+    """As for any thread. Concurrent jobs would otherwise share what it holds, such as a database session."""
+    context = contextvars.Context()
+    context.run(_origin.variable.set, _origin.Origin(None, defaults=_options.defaults()))
+    sentry.pass_scope(context)
+    return context
+
+
+def call_handler(handlers: Handlers, execution: Execution) -> None:
+    db = django.database()
+    with sentry.isolation(), execution, django.connections(db) if db else contextlib.nullcontext():
+        execution.job.check()
+        execution.note_return(handlers[execution.job.event](execution.job))

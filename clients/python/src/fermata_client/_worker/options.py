@@ -4,6 +4,7 @@ import contextlib
 import inspect
 import math
 import os
+import sys
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,6 +25,12 @@ class WorkerOptions(TypedDict, total=False):
     """Jobs that run at once, in units of job weight. The default is the number of usable CPUs."""
     processes: bool
     """Runs each job in one of `max_jobs` child processes instead of on a thread. Not for `AsyncFermata`."""
+    max_jobs_per_process: int | None
+    """Replaces a child process after this many jobs."""
+    max_memory_mib: int | None
+    """Replaces a child process after a job, if it has ever used more memory than this."""
+    queues: Sequence[str] | None
+    """Runs only the tasks that have one of these as their `queue`."""
     server: str | None
     """The worker's ID. The default is the API key's worker, or else an ID that no other worker has."""
     groups: Sequence[str]
@@ -49,6 +56,10 @@ class Settings:
     drain_timeout: float
     requeue_interrupted: bool
     processes: bool
+    max_jobs_per_process: float
+    max_memory_mib: float
+    entry_module: str | None = None
+    """The module that `fermata-worker` was given."""
     task_versions: Sequence[str] = ()
     """What the cluster has returned for the declaration of `tasks`."""
 
@@ -57,6 +68,11 @@ def checked(work: object, declared: list[Declaration], options: WorkerOptions, i
     """`work` is a mapping of handlers, a list of tasks, or None for those that are `declared`."""
     handlers = _handlers(work, is_async) if isinstance(work, Mapping) else {}
     tasks = [] if isinstance(work, Mapping) else _tasks(work, declared)
+    if (queues := options.get("queues")) is not None:
+        tasks = _in_queues(tasks, [queues] if isinstance(queues, str) else list(queues))
+    for task in tasks:
+        # Otherwise a missing import would fail every job of the task without a retry, or lose its value.
+        task.signature.resolve()
     events = sorted([*handlers, *(task.name for task in tasks)])
     if not 1 <= len(events) <= EVENTS_MAX:
         raise ValueError(f"handlers: expected 1 to {EVENTS_MAX} events, got {len(events)}")
@@ -79,6 +95,8 @@ def checked(work: object, declared: list[Declaration], options: WorkerOptions, i
         _duration("drain_timeout", drain_timeout or math.inf),
         boolean("requeue_interrupted", options.get("requeue_interrupted", True)),
         _uses_processes(options, is_async),
+        _process_limit("max_jobs_per_process", options),
+        _process_limit("max_memory_mib", options),
     )
 
 
@@ -87,9 +105,21 @@ def _uses_processes(options: WorkerOptions, is_async: bool) -> bool:
         return False
     if is_async:
         raise TypeError("processes: expected Fermata and plain functions, which can call asyncio.run")
-    if not hasattr(os, "fork") or _green.is_patched():
-        raise ValueError("processes: not available on Windows, or with gevent or eventlet")
+    if os.name != "posix" or _green.is_patched() or getattr(sys, "frozen", False):
+        raise ValueError(
+            "processes: not available on Windows, in a frozen executable, or with gevent or eventlet"
+        )
     return True
+
+
+def _process_limit(field: str, options: Mapping[str, Any]) -> float:
+    if (limit := options.get(field)) is None:
+        return math.inf
+    if not options.get("processes"):
+        raise ValueError(f"{field}: it has no effect without processes=True")
+    if (checked := integer(field, limit)) < 1:
+        raise ValueError(f"{field}: expected at least 1, got {limit}")
+    return checked
 
 
 def _cpus() -> int:
@@ -122,10 +152,14 @@ def _tasks(work: object, declared: list[Declaration]) -> list[Declaration]:
         raise _unexpected(work)
     if len({task.name for task in tasks}) < len(tasks):
         raise ValueError(f"handlers: expected tasks with different names, got {work!r}")
-    for task in tasks:
-        # Otherwise a missing import would fail every job of the task without a retry, or lose its value.
-        task.signature.resolve()
     return tasks
+
+
+def _in_queues(tasks: list[Declaration], queues: list[str]) -> list[Declaration]:
+    known = sorted({task.queue for task in tasks})
+    if not queues or not set(queues) <= set(known):
+        raise ValueError(f"queues: expected some of those that the tasks have, {known}; got {queues}")
+    return [task for task in tasks if task.queue in queues]
 
 
 def _unexpected(work: object) -> TypeError:

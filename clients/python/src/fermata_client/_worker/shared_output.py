@@ -17,25 +17,25 @@ RING_BYTES = KEPT_BYTES_MAX + PIECE_BYTES_MAX
 
 # The integers that follow the ring.
 _END, _DONE, _TOTAL = range(3)
-_MEMORY_BYTES = RING_BYTES + 3 * 8
+OUTPUT_BYTES = RING_BYTES + 3 * 8
 _NO_PROGRESS = -1
 
 
-def create_file() -> int:
-    """Returns a descriptor for the worker and one child to map. Only the pages that they use take memory."""
+def create_file(size: int) -> int:
+    """Returns a descriptor for the worker and its children to map. Only the pages in use take memory."""
     if hasattr(os, "memfd_create"):
-        fd = os.memfd_create("fermata-output")
+        fd = os.memfd_create("fermata")
     else:
         fd, name = tempfile.mkstemp()
         os.unlink(name)
-    os.ftruncate(fd, _MEMORY_BYTES)
+    os.ftruncate(fd, size)
     return fd
 
 
 def map_file(fd: int) -> memoryview:
     """Closes the descriptor."""
     try:
-        return memoryview(mmap.mmap(fd, _MEMORY_BYTES))
+        return memoryview(mmap.mmap(fd, 0))
     finally:
         os.close(fd)
 

@@ -118,7 +118,7 @@ async def _send_last_poll(sender: Sender, worker_id: str, poll: Json) -> None:
 
 def report() -> NoReturn:
     """The main function of the new interpreter."""
-    descendants.continue_marks()
+    descendants.continue_marks(os.getpid())
     descendants.end(os.getpid())
     settings, worker_id, poll = pickle.load(sys.stdin.buffer)
     done = Blocked()

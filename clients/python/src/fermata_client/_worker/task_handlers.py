@@ -2,18 +2,22 @@
 
 import functools
 import inspect
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from .._running_job import RunningJob
 from .._tasks.declaration import Declaration
 from .._tasks.signature import UnknownArgument
-from .asyncio_tasks import await_on_shared_loop
+from .asyncio_tasks import await_on_own_loop, await_on_shared_loop
 from .handlers import Handlers, is_awaitable
 
 
 def for_threads(tasks: Iterable[Declaration]) -> Handlers:
-    return {task.name: functools.partial(_call_on_thread, task) for task in tasks}
+    return {task.name: functools.partial(_call_and_await, task, await_on_shared_loop) for task in tasks}
+
+
+def for_main_thread(tasks: Iterable[Declaration]) -> Handlers:
+    return {task.name: functools.partial(_call_and_await, task, await_on_own_loop) for task in tasks}
 
 
 def for_event_loop(tasks: Iterable[Declaration]) -> Handlers:
@@ -37,12 +41,14 @@ def _call(task: Declaration, job: RunningJob) -> object:
     return task.function(*args, **kwargs)
 
 
-def _call_on_thread(task: Declaration, job: RunningJob) -> object:
+def _call_and_await(
+    task: Declaration, wait: Callable[[object, RunningJob], object], job: RunningJob
+) -> object:
     result = _call(task, job)
     if result is None or not is_awaitable(result):
         return result
     try:
-        return await_on_shared_loop(result, job)
+        return wait(result, job)
     finally:
         # A stop may have come before its first step.
         if inspect.iscoroutine(result):

@@ -19,7 +19,7 @@ from .._runtime import log, loop, now, resolve, spawn, wait_until
 from .._sender import Sender
 from .._spawned import without_delay
 from . import shutdown
-from .admission import BLOCKED_S, Admission
+from .admission import BLOCKED_S
 from .children import WINDOW_S, ChildProcesses
 from .errors import one_line
 from .handlers import CODE_INTERRUPTED, Execution, Executor
@@ -120,9 +120,9 @@ class WorkerLoop:
 
     async def run(self, cluster: Cluster, executor: Executor) -> None:
         self._cluster, self._config, self._executor = cluster, cluster.config, executor
-        self._admission = Admission(self._ledger, executor.event_loop, self._wake)
+        self._admission = executor.admission(self._ledger, self._wake)
+        executor.open()
         try:
-            executor.open()
             if self._drain_ends is None:
                 await self._run()
         finally:
@@ -161,6 +161,7 @@ class WorkerLoop:
             raise FermataError(f"{self._failure or 'the drain was incomplete'}; {counts}")
 
     async def _register(self) -> str:
+        await self._executor.wait_until_ready()
         versions = await declare_tasks(self._cluster, self._settings)
         self._settings = dataclasses.replace(self._settings, task_versions=versions)
         return await register(self._sender, self._settings, self._settings.worker_id)
@@ -172,6 +173,12 @@ class WorkerLoop:
                 self.stop(str(polls.error))
                 while ledger.declining:
                     ledger.declining.popitem()[1].attempt.set_decline_result(False)
+            if self._executor.failure and not self._failure:
+                self._failure = self._executor.failure
+                log.error("%s; draining", self._failure)
+                self.drain()
+            if self._drain_ends is not None:
+                self._executor.drain()
             self._child_processes.observe()
             self._stall.observe(ledger.running.values(), now())
             next_at = min(await self._enforce_deadlines(), self._ledger.release_withheld(now()))
