@@ -231,7 +231,9 @@ def test_handler_that_a_drain_stops_has_not_succeeded(each: Each, cluster, reque
         # Only a worker with processes can end a handler without ending itself.
         assert worker.exit_code() == (0 if requeue and case.kind == "processes" else 1)
         ends = [(job["state"], job.get("code")) for job in map(cluster.job, jobs)]
-        failed = [("complete", 75), ("complete", 75), ("complete", 1)]
+        # In a process of its own, the deaf handler is interrupted.
+        deaf = 75 if case.kind == "processes" else 1
+        failed = [("complete", 75), ("complete", 75), ("complete", deaf)]
         assert ends == ([("queued", None)] * 3 if requeue else failed)
 
 

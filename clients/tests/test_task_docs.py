@@ -44,7 +44,7 @@ def test_pages_have_no_untested_block():
 def test_deploy_step_and_both_workers(cluster, shell):
     assert "send: would be created" in shell.run("python3 deploy.py --dry-run")
     assert "nightly: created" in shell.run("python3 deploy.py")
-    with shell.start("python3 mail.py"):
+    with shell.start("fermata-worker mail:fermata"):
         assert shell.run("python3 submit.py") == "250\n5\n"
         shell.run("fermata job submit nightly --id trial --wait end")
     assert cluster.api("GET", "/v1/jobs/trial")["child_counts"]["succeeded"] == 2
@@ -68,8 +68,8 @@ def test_django_worker_finds_the_tasks_of_each_application(shell):
     }.items():
         (shell.directory / "shop" / name).write_text(code)
     shell.env["DJANGO_SETTINGS_MODULE"] = "shop.settings"
-    assert "total: created" in shell.run("python3 worker.py deploy")
-    with shell.start("python3 worker.py"):
+    assert "total: created" in shell.run("python3 worker.py")
+    with shell.start("fermata-worker worker:fermata"):
         assert "code 0" in shell.run("fermata job submit total --wait end")
 
 

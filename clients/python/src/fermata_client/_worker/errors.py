@@ -40,7 +40,8 @@ def describe(error: BaseException) -> str:
     summary = (or_empty(lambda: _summary(error)) or _line(error))[:SUMMARY_LENGTH_MAX]
     if not text.endswith(f"\n{summary}"):
         text += f"\n{summary}"
-    return tail(text, TRACEBACK_BYTES_MAX)
+    # A failure belongs to the same group whether its job ran on a thread or in a child process.
+    return tail(text.replace("__mp_main__.", ""), TRACEBACK_BYTES_MAX)
 
 
 def _summary(error: BaseException) -> str:
