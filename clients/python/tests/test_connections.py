@@ -1,14 +1,20 @@
 """HTTP over real sockets."""
 
+import asyncio
 import contextlib
+import gc
 import socket
 import threading
+import warnings
 
 import pytest
 from conftest import SOCKET_EXCHANGE
 
 from fermata_client import Fermata, Unavailable
 from fermata_client._connections import Connections
+from fermata_client._runtime import loop
+from fermata_client._trust import Trust
+from fermata_client._wire import Request
 
 OK = b'HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n{"a":1}'
 CLOSE = b""
@@ -60,3 +66,22 @@ def test_refused_connection_leaves_nothing_to_withdraw():
             with pytest.raises(Unavailable, match="cannot reach"):
                 fermata.quota("q").take()
             assert not fermata._cluster._cleanups
+
+
+@pytest.mark.parametrize("iterations", range(14))
+def test_cancelled_connect_leaks_no_socket(iterations):
+    async def cancel_connect(url):
+        others, connections = asyncio.all_tasks(), Connections(Trust(None))
+        exchange = asyncio.ensure_future(connections.exchange(Request("GET", url, "/", {}, b"")))
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        exchange.cancel()
+        await asyncio.wait([exchange])
+        await asyncio.wait({exchange} | asyncio.all_tasks() - others)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always", ResourceWarning)
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        asyncio.run_coroutine_threadsafe(cancel_connect(url), loop()).result()
+        gc.collect()
+    assert [str(it.message) for it in caught if url.rpartition(":")[2] in str(it.message)] == []

@@ -6,7 +6,7 @@ from typing import cast
 
 import httpx2
 
-from ._runtime import loop, now
+from ._runtime import loop, now, spawn
 from ._trust import Trust
 from ._wire import RawResponse, Request, ResponseParser, parse_url
 
@@ -15,6 +15,7 @@ IDLE_S = 15
 IDLE_PER_NODE_MAX = 8
 # How long one of a host's addresses is tried before the next joins in.
 NEXT_ADDRESS_S = 0.25
+ABANDONED_CONNECT_S = 1
 
 
 class ConnectError(OSError):
@@ -54,14 +55,22 @@ class Connections:
 
     async def _connect(self, url: httpx2.URL) -> "_Connection":
         is_tls, context = url.scheme == "https", self._trust.context
-        try:
-            _, connection = await loop().create_connection(
+        connecting = spawn(
+            loop().create_connection(
                 lambda: _Connection(self._open),
                 url.raw_host.decode(),
                 url.port or (443 if is_tls else 80),
                 ssl=context if is_tls else None,
                 happy_eyeballs_delay=NEXT_ADDRESS_S,
             )
+        )
+        try:
+            _, connection = await asyncio.shield(connecting)
+        except asyncio.CancelledError:
+            # asyncio leaks a socket that has just won its race if it is cancelled then.
+            connecting.add_done_callback(_close_unused)
+            loop().call_later(ABANDONED_CONNECT_S, connecting.cancel)
+            raise
         except (OSError, UnicodeError) as error:
             if isinstance(error, ssl.SSLCertVerificationError):
                 self._trust.reread()
@@ -69,6 +78,11 @@ class Connections:
                     return await self._connect(url)
             raise ConnectError(str(error) or type(error).__name__) from error
         return connection
+
+
+def _close_unused(connecting: "asyncio.Task[tuple[asyncio.Transport, _Connection]]") -> None:
+    if not connecting.cancelled() and not connecting.exception():
+        connecting.result()[1].close()
 
 
 class _Connection(asyncio.Protocol):
