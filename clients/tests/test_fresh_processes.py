@@ -162,7 +162,7 @@ def work(how: str):
 
 def test_handler_that_does_not_notice_its_stop_is_interrupted_once(app):
     app.write("""
-import socket
+import ctypes, socket
 
 @fermata.task(name=NAME)
 def work(how: str):
@@ -174,6 +174,9 @@ def work(how: str):
             job.progress(1, 2)
         if how == "blocks":
             socket.create_server(("127.0.0.1", 0)).accept()
+        while how == "restarts":
+            # Like psycopg, it returns to Python only after a whole interval without a signal.
+            ctypes.CDLL("./restarts.so").wait_100_ms()
         while how == "checks":
             job.check()
         return os.getpid()
@@ -188,15 +191,18 @@ def work(how: str):
         time.sleep(0.2 if how == "blocks" else 0)
         note("cleaned", how)
 """)
+    source = b"#include <poll.h>\nvoid wait_100_ms(void) { while (poll(0, 0, 100) < 0); }"
+    command = ["cc", "-shared", "-fPIC", "-o", app.directory / "restarts.so", "-xc", "-"]
+    subprocess.run(command, input=source, check=True)
     app.start("app:fermata", "--max-jobs", "1", "--grace", "4s")
     pid = app.value(how="returns")
-    for how in ("checks", "blocks", "logs"):
+    for how in ("checks", "blocks", "logs", "restarts"):
         job = app.submit(how=how)
         wait_for(lambda how=how: app.notes(how), "the job's start")
         app.cluster.api("POST", f"/v1/jobs/{job}/cancel", {})
         assert app.ended(job)["reason"] == "cancelled" and app.notes("cleaned")[-1] == how
-    # The signal's handler is the first frame of this package, so it has interrupted no other.
-    assert app.notes("landed")[1:] == ["_on_signal"] * 2
+    # These are the first frames of this package, so they have interrupted no other.
+    assert {*app.notes("landed")[1:]} <= {"_on_signal", "_on_trace"}
     assert app.value(how="returns") == pid
 
 
@@ -277,6 +283,43 @@ def work():
     assert app.value() == "ContentType"
 
 
+def test_unguarded_django_script_gives_each_child_its_own_connection(app):
+    """The script is that of the manual of 0.8.0."""
+    (app.directory / "shop").mkdir()
+    for name, code in {
+        "settings.py": 'INSTALLED_APPS = ["shop"]\n'
+        'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}',
+        "jobs.py": "from fermata_client import Fermata\nfermata = Fermata()",
+        "tasks.py": f"""
+import os
+from django.db import connection
+from shop.jobs import fermata
+connection.cursor().execute(f"create table opened as select {{os.getpid()}}")
+@fermata.task(name="{app.name}")
+def work():
+    return connection.cursor().execute("select * from opened").fetchone() == (os.getpid(),)
+""",
+    }.items():
+        (app.directory / "shop" / name).write_text(code)
+    (app.directory / "app.py").write_text("""
+import sys
+
+import django
+from django.utils.module_loading import autodiscover_modules
+from shop.jobs import fermata
+
+django.setup()  # reads DJANGO_SETTINGS_MODULE
+autodiscover_modules("tasks")
+if "deploy" in sys.argv:
+    print(fermata.define_tasks())
+else:
+    fermata.worker(processes=True).run()
+""")
+    worker = app.start(DJANGO_SETTINGS_MODULE="shop.settings")
+    assert app.value() is True
+    app.drain(worker)
+
+
 RUN = "fermata.worker(processes=True, max_jobs=2).run()"
 TASK = "work = fermata.task(name=NAME)(lambda: None)"
 FAILURES = {
@@ -326,6 +369,7 @@ def test_child_is_replaced_after_its_jobs_or_its_memory(app):
     pids = [app.value(mib=mib) for mib in (0, 0, 0, 0, 150, 0)]
     assert [pids.index(pid) for pid in pids] == [0, 0, 0, 3, 3, 5]
     wait_for(lambda: app.notes("exits") == [str(pids[0]), str(pids[3])], "both exits")
+    assert "it has run 3 jobs" in app.log() and " MiB" in app.log()
 
 
 @pytest.mark.parametrize("others", [0, 1])
@@ -353,7 +397,7 @@ def test_import_that_begins_to_fail_drains_the_worker(app):
     (app.directory / "broken").touch()
     os.kill(pid, signal.SIGKILL)
     assert worker.wait(TIMEOUT_S) == 1
-    assert "the database is gone" in app.log().splitlines()[-1]
+    assert "the database is gone" in app.log().splitlines()[-1] and "\\n" not in app.log()
     assert len(app.notes("imports")) == 2 + 3
 
 

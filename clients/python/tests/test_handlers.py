@@ -11,6 +11,7 @@ import pytest
 from conftest import wait_for
 
 from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
+from fermata_client._attempt import SHUTDOWN, TIME_LIMIT
 from fermata_client._worker import options
 from fermata_client._worker.asyncio_tasks import AsyncioTasks
 from fermata_client._worker.errors import TRACEBACK_BYTES_MAX, describe
@@ -272,3 +273,13 @@ def test_asyncio_worker_starts_threads_only_for_its_plain_functions():
         await executor.close()
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(("reason", "is_logged"), [(TIME_LIMIT, True), (SHUTDOWN, False)])
+def test_time_limit_is_logged_as_a_failure_with_its_place(reason, is_logged, caplog):
+    def slow(job):
+        job._attempt.stop_reason = reason
+        job.check()
+
+    assert result_of(slow, Threads)["code"] == 0
+    assert ("failed: it exceeded its time limit" in caplog.text, "in slow" in caplog.text) == (is_logged,) * 2

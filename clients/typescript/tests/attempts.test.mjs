@@ -155,6 +155,11 @@ async function stopped(t, handler, options) {
   return { outcome: [code, finished, value, children], warnings: work.warnings };
 }
 
+test("a time limit that the handler notices is logged as a failure", async (t) => {
+  const { warnings } = await stopped(t, (job, told) => told.then(() => job.check()));
+  assert.match(warnings.join(), /failed: "it exceeded its time limit"/);
+});
+
 test("a return without noticing a stop is finished", async (t) => {
   const { outcome, warnings } = await stopped(t, (job, told) => (job.check(), told));
   assert.deepEqual(outcome, [0, true, "value", 1]);

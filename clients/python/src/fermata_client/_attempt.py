@@ -16,6 +16,7 @@ T = TypeVar("T")
 
 SHUTDOWN = "the worker is shutting down"
 LEASE_ENDING = "the worker's lease could not be renewed in time"
+TIME_LIMIT = "it exceeded its time limit"
 STALE = "the attempt is no longer current"
 
 # How often a handler that waits for its declined retry to be stored looks at the lease.

@@ -27,6 +27,7 @@ import {
   type Result,
   SharedStopState,
   type Stop,
+  STOP_REASONS,
   type WorkerSettings,
 } from "./messages";
 import { checkWorker, type WorkerOptions } from "./options";
@@ -356,6 +357,10 @@ export class Worker {
     this.#waiting.remove(call);
     lender.close();
     let cause: Cause | undefined = attempt.interruptedBy;
+    if (result.code === 0 && cause === "time_limit") {
+      const reason = STOP_REASONS.time_limit;
+      this.#logError(`job ${id} of event "${event}" failed`, new JobStopped(reason), reason);
+    }
     if (result.code === 0 && !cause && !attempt.hasLostPermit) result.finished = true;
     if (
       !cause &&

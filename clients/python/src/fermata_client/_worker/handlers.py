@@ -17,6 +17,7 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from .. import _green, _options, _origin
+from .._attempt import TIME_LIMIT
 from .._call import Json, parse_time
 from .._cluster import Cluster
 from .._errors import JobStopped
@@ -99,6 +100,10 @@ class Execution:
         # Any use of an exception can run the application's code, which can raise another.
         with contextlib.suppress(BaseException):
             if error is None or self._is_return(error):
+                if self.attempt.is_interrupted and self.attempt.stop_reason == TIME_LIMIT:
+                    # The traceback shows where the time went.
+                    job = self.job
+                    log.error("job %s of event %r failed: %s", job.id, job.event, TIME_LIMIT, exc_info=error)
                 error = self.attempt.subtask_error if spawned.error is None else spawned.error
             if error is None:
                 self.result = {"code": 0, **self.value}

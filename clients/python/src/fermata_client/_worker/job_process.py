@@ -45,8 +45,6 @@ from .messages import (
 from .shared_output import SharedOutput, map_file
 from .supervisor import DRAIN_SIGNALS
 
-# How soon an interruption is repeated if it has met this package's code.
-INTERRUPT_INTERVAL_S = 0.02
 _MIB_PER_MAXRSS = 2**-20 if sys.platform == "darwin" else 2**-10
 
 # It stays open until the interpreter has ended.
@@ -157,14 +155,15 @@ class JobProcess:
             _cluster.close_all_at_exit()
         _flush_output()
         self._jobs_run += 1
-        is_worn = self._jobs_run >= self._setup.jobs_max or self._has_too_much_memory()
-        self._send(execution, Ended(result, attempt.is_interrupted, has_child_error, has_killed, is_worn))
+        limit = self._reached_limit()
+        self._send(execution, Ended(result, attempt.is_interrupted, has_child_error, has_killed, limit))
 
-    def _has_too_much_memory(self) -> bool:
-        limit = self._setup.memory_mib_max
-        return (
-            limit < math.inf and resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * _MIB_PER_MAXRSS > limit
-        )
+    def _reached_limit(self) -> str | None:
+        if self._setup.memory_mib_max < math.inf:
+            mib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * _MIB_PER_MAXRSS
+            if mib > self._setup.memory_mib_max:
+                return f"it has used {mib:.0f} MiB"
+        return f"it has run {self._jobs_run} jobs" if self._jobs_run >= self._setup.jobs_max else None
 
     def _send(self, execution: Execution, message: ToWorker) -> None:
         # A forked child is no worker, and a thread may outlive its job.
@@ -214,8 +213,7 @@ class JobProcess:
             if execution.attempt.is_interrupted:
                 self._interrupt_at = math.inf
             elif now() >= self._interrupt_at:
-                self._interrupt_at = now() + INTERRUPT_INTERVAL_S
-                self._interrupter.interrupt(execution.attempt)
+                self._interrupt_at = now() + self._interrupter.interrupt(execution.attempt)
 
 
 def _flush_output() -> None:

@@ -89,8 +89,8 @@ class Ended(NamedTuple):
     has_child_error: bool
     has_killed: bool
     """The job was cut short, so the child has killed its processes. The application may have needed one."""
-    is_worn: bool
-    """The child has reached its limit of jobs or of memory."""
+    reached_limit: str | None
+    """Why the child must be replaced, if it has reached its limit of jobs or of memory."""
 
 
 ToChild = Stop | Signalled | DeclineResult

@@ -291,7 +291,12 @@ class Processes(Executor):
         child.execution = None
         del self._busy[execution]
         _end(execution)
-        if ended.has_killed or ended.is_worn:
+        if ended.reached_limit:
+            job = execution.job
+            log.info(
+                "replacing a process after job %s of event %r: %s", job.id, job.event, ended.reached_limit
+            )
+        if ended.has_killed or ended.reached_limit:
             self._retire(child, spares_descendants=not ended.has_killed)
             loop().call_later(self._exit_time(), self._kill_overdue, child)
             self._replace(child)
@@ -323,7 +328,9 @@ class Processes(Executor):
             return
         cause, traceback = child.not_ready or (f"a new process {_result_of(code)[1]}", "")
         if traceback or not is_last:
-            log.error("%s", traceback.rstrip() or cause)
+            # Each line is an argument, because the log escapes the line breaks within one.
+            lines = (traceback or cause).splitlines()
+            log.error("\n".join(["%s"] * len(lines)), *lines)
         if is_last:
             self.failure = f"the worker's processes cannot start: {cause}"
 

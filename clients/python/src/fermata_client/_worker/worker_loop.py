@@ -9,7 +9,7 @@ import functools
 import math
 from typing import NoReturn
 
-from .._attempt import LEASE_ENDING, SHUTDOWN, STALE
+from .._attempt import LEASE_ENDING, SHUTDOWN, STALE, TIME_LIMIT
 from .._call import Json
 from .._cluster import Cluster
 from .._completion import ENDED_CODES
@@ -38,7 +38,6 @@ SLEEP_MAX_S = 1
 # A wrapper such as `timeout` can deliver one signal twice.
 DEBOUNCE_S = 0.2
 
-TIME_LIMIT = "it exceeded its time limit"
 _STOP_REASONS = {"cancelled": "it was cancelled", "time_limit": TIME_LIMIT, "stale": STALE}
 # The cluster has not asked for these. A handler can notice the lease's end before a reason is set.
 _OWN_STOPS = (SHUTDOWN, LEASE_ENDING, None)
