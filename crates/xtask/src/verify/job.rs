@@ -6,6 +6,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use super::counts::Counts;
+use super::groups::Group;
 use super::process;
 
 /// Time for a script to clean up between SIGTERM and SIGKILL.
@@ -16,10 +17,18 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) struct Job {
     pub(super) name: String,
+    pub(super) group: Group,
     pub(super) command: Command,
     pub(super) kind: Kind,
     pub(super) load: Load,
     pub(super) timeout: Duration,
+}
+
+pub(super) struct Outcome {
+    pub(super) counts: Counts,
+    /// Empty unless the job has failed.
+    pub(super) output: String,
+    pub(super) cpu: Duration,
 }
 
 /// How a job's output is used. Captured output is printed on failure.
@@ -57,21 +66,18 @@ impl Load {
 }
 
 impl Job {
-    /// Returns the counts, and the output if the job failed.
-    pub(super) fn run(&mut self) -> (Counts, String) {
-        match self.execute() {
-            Ok((success, output)) => match self.kind.judge(success, &output) {
-                counts if counts.failed == 0 => (counts, String::new()),
-                counts => (counts, output),
-            },
-            Err(error) => {
-                let binary = self.command.get_program().display();
-                (Counts::one(false), format!("cannot run {binary}: {error}"))
-            }
-        }
+    pub(super) fn run(&mut self) -> Outcome {
+        self.execute().unwrap_or_else(|error| Outcome {
+            counts: Counts::one(false),
+            output: format!(
+                "cannot run {}: {error}",
+                self.command.get_program().display()
+            ),
+            cpu: Duration::ZERO,
+        })
     }
 
-    fn execute(&mut self) -> io::Result<(bool, String)> {
+    fn execute(&mut self) -> io::Result<Outcome> {
         // A pipe would stay open for as long as any descendant lives.
         let mut log = tempfile::tempfile()?;
         if self.kind != Kind::Streamed {
@@ -83,22 +89,35 @@ impl Job {
         if self.load.is_background() {
             process::set_idle_priority(&mut self.command);
         }
-        let mut child = self.command.spawn()?;
-        let status = wait(&mut child, self.timeout, process::is_interrupted)?;
-        if status.is_none() {
+        let child = self.command.spawn()?;
+        let mut ended = wait(&child, self.timeout, process::is_interrupted)?;
+        let status = ended.map(|(status, _)| status);
+        if ended.is_none() {
             process::signal_group(&child, libc::SIGTERM);
-            wait(&mut child, GRACE_PERIOD, || false)?;
+            ended = wait(&child, GRACE_PERIOD, || false)?;
         }
         // Leftover nodes would slow down every later test.
         process::signal_group(&child, libc::SIGKILL);
-        child.wait()?;
+        if ended.is_none() {
+            ended = wait(&child, Duration::MAX, || false)?;
+        }
         let reason = match status {
             Some(status) => status.to_string(),
             None if process::is_interrupted() => "interrupted".to_owned(),
             None => format!("timed out after {:?}", self.timeout),
         };
         let success = status.is_some_and(|status| status.success());
-        Ok((success, format!("{}\n{reason}", tail(&mut log)?)))
+        let mut output = format!("{}\n{reason}", tail(&mut log)?);
+        let counts = self.kind.judge(success, &output);
+        if counts.failed == 0 {
+            output.clear();
+        }
+        let cpu = ended.map_or(Duration::ZERO, |(_, cpu)| cpu);
+        Ok(Outcome {
+            counts,
+            output,
+            cpu,
+        })
     }
 }
 
@@ -130,15 +149,15 @@ impl Kind {
 /// Returns `None` if the child still runs at the timeout or on cancellation.
 #[expect(clippy::disallowed_methods, reason = "std has no wait with a timeout")]
 fn wait(
-    child: &mut Child,
+    child: &Child,
     timeout: Duration,
     is_cancelled: fn() -> bool,
-) -> io::Result<Option<ExitStatus>> {
+) -> io::Result<Option<(ExitStatus, Duration)>> {
     let started = Instant::now();
     loop {
-        let status = child.try_wait()?;
-        if status.is_some() || started.elapsed() >= timeout || is_cancelled() {
-            return Ok(status);
+        let ended = process::reap(child)?;
+        if ended.is_some() || started.elapsed() >= timeout || is_cancelled() {
+            return Ok(ended);
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -156,11 +175,12 @@ fn tail(log: &mut File) -> io::Result<String> {
 mod tests {
     use super::*;
 
-    fn run(kind: Kind, script: &str, timeout_s: u64) -> (Counts, String) {
+    fn run(kind: Kind, script: &str, timeout_s: u64) -> Outcome {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
         let mut job = Job {
             name: String::new(),
+            group: Group::Tests,
             command,
             kind,
             load: Load::Light,
@@ -179,21 +199,28 @@ mod tests {
                 ("echo 'test result: ok. 0 passed; 3 filtered out'", 1),
                 ("true", 1),
             ] {
-                assert_eq!(run(kind, script, 600).0.failed, failed, "{script}");
+                assert_eq!(run(kind, script, 600).counts.failed, failed, "{script}");
             }
         }
     }
 
     #[test]
     fn a_failure_shows_both_streams() {
-        let (counts, output) = run(Kind::Check, "echo out; echo err >&2; exit 3", 600);
+        let Outcome { counts, output, .. } =
+            run(Kind::Check, "echo out; echo err >&2; exit 3", 600);
         assert_eq!(counts, Counts::one(false));
         assert_eq!(output, "out\nerr\n\nexit status: 3");
     }
 
     #[test]
+    fn cpu_time_includes_that_of_descendants() {
+        let script = "(ulimit -t 1; while :; do :; done); true";
+        assert!(run(Kind::Check, script, 600).cpu >= Duration::from_millis(900));
+    }
+
+    #[test]
     fn a_hanging_job_times_out() {
-        let (counts, output) = run(Kind::Check, "sleep 600", 0);
+        let Outcome { counts, output, .. } = run(Kind::Check, "sleep 600", 0);
         assert_eq!(counts, Counts::one(false));
         assert!(output.contains("timed out"), "{output}");
     }

@@ -14,6 +14,7 @@ mod process;
 mod scheduler;
 mod selection;
 mod test_lists;
+mod times;
 
 use std::io;
 use std::path::Path;
@@ -23,6 +24,7 @@ use build::Build;
 use counts::Counts;
 pub(crate) use groups::Group;
 pub(crate) use selection::Selection;
+use times::Times;
 
 use crate::{cargo, tidy};
 
@@ -33,6 +35,7 @@ const SLOW_TEST_TIME: Duration = Duration::from_secs(30);
 struct Report {
     counts: Counts,
     failures: Vec<String>,
+    times: Times,
     /// Whether every test that passes gets a line, as when tests are selected by name.
     lists_tests: bool,
 }
@@ -72,6 +75,7 @@ pub(crate) fn run(root: &Path, selection: &Selection) -> bool {
         );
     }
     println!("== finished after {} s", started.elapsed().as_secs());
+    report.times.print();
     let omitted: Vec<_> = Group::ALL
         .iter()
         .filter(|group| !selection.groups.contains(group))

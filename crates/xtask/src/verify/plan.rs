@@ -95,7 +95,7 @@ pub(super) fn stages(
 }
 
 fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
-    let scripts = |names| Ok(script_jobs(root, build, names));
+    let scripts = |names| Ok(script_jobs(root, group, build, names));
     let (mut command, kind) = match group {
         // Already run before the build.
         Group::Format | Group::Tidy => return Ok(Vec::new()),
@@ -151,6 +151,7 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
     };
     Ok(vec![Job {
         name: group.name().to_owned(),
+        group,
         command,
         kind,
         load,
@@ -165,6 +166,7 @@ fn upgrade_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
         command.current_dir(root).env("FERMATA_BIN", binary);
         Job {
             name: name.to_owned(),
+            group: Group::Upgrade,
             command,
             kind: Kind::Streamed,
             load: Load::Exclusive,
@@ -197,7 +199,7 @@ fn test_jobs(root: &Path, selection: &Selection, build: &Build) -> io::Result<Ve
         if needs_optimized_pool && profile() == "dev" {
             slow_pool_tests.push(&test.name);
         } else {
-            jobs.push(test_job(test, build)?);
+            jobs.push(test_job(test, group, build)?);
         }
     }
     if !slow_pool_tests.is_empty() {
@@ -205,6 +207,7 @@ fn test_jobs(root: &Path, selection: &Selection, build: &Build) -> io::Result<Ve
         command.args(slow_pool_tests);
         jobs.push(Job {
             name: "crates/pool/integration: slow tests, optimized".to_owned(),
+            group: Group::SlowTests,
             command,
             kind: Kind::Suite,
             load: Load::Cargo,
@@ -214,7 +217,7 @@ fn test_jobs(root: &Path, selection: &Selection, build: &Build) -> io::Result<Ve
     Ok(jobs)
 }
 
-fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
+fn test_job(test: &Test, group: Group, build: &Build) -> io::Result<Job> {
     let mut command = environment::for_test(&test.executable);
     command
         .args(["--exact", &test.name, "--include-ignored", "--nocapture"])
@@ -228,6 +231,7 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
     };
     Ok(Job {
         name: test.id.clone(),
+        group,
         command,
         kind: Kind::Test,
         load,
@@ -236,7 +240,7 @@ fn test_job(test: &Test, build: &Build) -> io::Result<Job> {
 }
 
 /// Runs `scripts/check-NAME` on the built binaries, for each name. Arguments may follow a name.
-fn script_jobs(root: &Path, build: &Build, names: &[&str]) -> Vec<Job> {
+fn script_jobs(root: &Path, group: Group, build: &Build, names: &[&str]) -> Vec<Job> {
     let binaries = [
         ("FERMATA_BIN", "fermata"),
         ("FERMATA_CHAOS_BIN", "chaos"),
@@ -251,6 +255,7 @@ fn script_jobs(root: &Path, build: &Build, names: &[&str]) -> Vec<Job> {
         command.envs(binaries.into_iter().flatten());
         Job {
             name,
+            group,
             command,
             kind: Kind::Check,
             load: Load::Busy,
@@ -266,6 +271,7 @@ fn seed_jobs(root: &Path) -> Vec<Job> {
         command.args(["--scenario", scenario, "--seeds", seeds]);
         Job {
             name: format!("seeds {scenario}"),
+            group: Group::Seeds,
             command,
             kind: Kind::Check,
             load: Load::Background,
@@ -293,6 +299,7 @@ fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
             .env("FERMATA_CHAOS_BIN", driver);
         Job {
             name,
+            group: Group::Chaos,
             command,
             kind: Kind::Check,
             load,
@@ -303,6 +310,7 @@ fn chaos_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
     command.env("FERMATA_BIN", fermata);
     let vendor = Job {
         name: "scripts/vendor-example".to_owned(),
+        group: Group::Chaos,
         command,
         kind: Kind::Check,
         load: Load::Exclusive,

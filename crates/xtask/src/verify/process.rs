@@ -1,14 +1,15 @@
-//! Process state that the standard library cannot set: signals, limits, terminal and priority.
+//! What the standard library cannot do with processes: signals, limits, terminal, priority and CPU time.
 
 #![expect(
     unsafe_code,
     reason = "these system calls have no safe wrappers in std"
 )]
 
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{mem, ptr};
+use std::time::Duration;
+use std::{io, mem, ptr};
 
 use libc::c_int;
 
@@ -50,6 +51,30 @@ pub(super) fn set_idle_priority(command: &mut Command) {
             libc::sched_setscheduler(0, libc::SCHED_IDLE, &mem::zeroed());
             Ok(())
         });
+    }
+}
+
+/// Reaps a child that has ended. Returns its status, and the CPU time that it and the descendants
+/// that it has reaped have used.
+pub(super) fn reap(child: &Child) -> io::Result<Option<(ExitStatus, Duration)>> {
+    let mut status = 0;
+    // SAFETY: `rusage` has only integers, and the call writes only to the two locals.
+    let (pid, usage) = unsafe {
+        let mut usage: libc::rusage = mem::zeroed();
+        let pid = libc::wait4(
+            child.id().cast_signed(),
+            &mut status,
+            libc::WNOHANG,
+            &mut usage,
+        );
+        (pid, usage)
+    };
+    let seconds = |it: libc::timeval| it.tv_sec as f64 + it.tv_usec as f64 / 1e6;
+    let cpu = Duration::from_secs_f64(seconds(usage.ru_utime) + seconds(usage.ru_stime));
+    match pid {
+        -1 => Err(io::Error::last_os_error()),
+        0 => Ok(None),
+        _ => Ok(Some((ExitStatus::from_raw(status), cpu))),
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use super::job::{Job, Kind, Load};
+use super::job::{Job, Kind, Load, Outcome};
 use super::{Report, process};
 
 const SLOTS_PER_CORE: usize = 2;
@@ -39,10 +39,16 @@ pub(super) fn run(mut pending: Vec<Job>, report: &mut Report) -> io::Result<()> 
         if running.is_empty() {
             break;
         }
-        let (job, started, (counts, output)) = results.recv().map_err(io::Error::other)?;
+        let (job, started, outcome) = results.recv().map_err(io::Error::other)?;
         if let Some(index) = running.iter().position(|load| *load == job.load) {
             running.swap_remove(index);
         }
+        let Outcome {
+            counts,
+            output,
+            cpu,
+        } = outcome;
+        report.times.add(job.group, started.elapsed(), cpu);
         if job.kind == Kind::Test {
             report.record_test(&job.name, started, counts);
         } else {
