@@ -7,7 +7,7 @@
 //! | `triggers` | The jobs that the cluster submits by itself |
 //! | `admin`, `controls`, `pauses` | An admin's edits, resets, overrides and pauses |
 //! | `snapshot`, `restore` | The state as rows |
-//! | `borrows` | Lends the parts to the types of the modules below, which do not know `ClusterState` |
+//! | `views` | Lends the parts to the types of the modules below, which do not know `ClusterState` |
 //! | `resolver`, `access`, `audit` | What a submission means, what a key may do, and what an admin changed |
 //! | `scopes`, `usage` | Changes windows and queues, and records that |
 //! | `quotas`, `ledger` | Named quotas and their spending. Inline limits need neither |
@@ -17,7 +17,6 @@ mod access;
 mod admin;
 mod apply;
 mod audit;
-mod borrows;
 pub(super) mod context;
 mod controls;
 mod fleet;
@@ -38,6 +37,7 @@ mod time_change;
 mod timers;
 mod triggers;
 mod usage;
+mod views;
 
 use crate::collections::digest::hash_of;
 use crate::collections::violations::Required;

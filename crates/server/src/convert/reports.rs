@@ -1,11 +1,12 @@
-//! Converts what an executor reports when a job ends: its value, its costs, a throttle, and a vendor's
-//! readings.
+//! Converts what an executor reports when a job ends: its description, its value, its costs, a throttle,
+//! and a vendor's readings.
 
 use std::collections::BTreeMap;
 
+use fermata_api::bounds::{DESCRIPTION_BYTES_MAX, FAILED_DESCRIPTION_BYTES_MAX};
 use fermata_api::excerpt::sanitize;
 use fermata_api::params::ReportedValue;
-use fermata_api::problem::ProblemDetails;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::quotas::Throttled;
 use fermata_api::vendor;
 use fermata_pool::attribute::Attribute;
@@ -17,6 +18,7 @@ use fermata_pool::value::JobValue;
 
 use super::costs::costs;
 use super::from_api::invalid;
+use super::normalize::without_escapes;
 
 /// Builds a report without validating its window ids. A vendor can ask for any backoff, so a long
 /// one is shortened to the maximum.
@@ -80,4 +82,26 @@ pub(crate) fn usage_id(given: Option<String>) -> Result<Option<Attribute>, Probl
         .try_for_each(|id| check_key("usage_id", id))
         .map_err(invalid)?;
     Ok(given.map(|id| Attribute::UsageId(id.into())))
+}
+
+/// Checks the length of a description (S11), and removes its colour codes, which no reader renders.
+pub(crate) fn description(
+    field: &str,
+    given: Option<String>,
+    code: i32,
+) -> Result<Box<str>, ProblemDetails> {
+    let text = given.unwrap_or_default();
+    let bytes_max = if code != 0 {
+        FAILED_DESCRIPTION_BYTES_MAX
+    } else {
+        DESCRIPTION_BYTES_MAX
+    };
+    if text.len() > bytes_max {
+        let detail = format!(
+            "invalid {field}: got {} bytes, expected at most {bytes_max}",
+            text.len()
+        );
+        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
+    }
+    Ok(without_escapes(&text).into())
 }

@@ -144,6 +144,10 @@ impl NewJob {
         (&mut self.request, &mut self.attributes)
     }
 
+    pub(crate) fn attributes_mut(&mut self) -> &mut Vec<Attribute> {
+        &mut self.attributes
+    }
+
     /// The command, with the attributes that describe the sender.
     pub(crate) fn into_command(mut self, sender: &[Attribute]) -> Command {
         self.attributes.extend_from_slice(sender);

@@ -50,7 +50,7 @@ pub(super) enum Operation {
 }
 
 /// What an operation needs next.
-pub(super) enum Step {
+pub(super) enum NextAction {
     Propose(Command, Pending),
     Renew(Heartbeat),
     Verify(Unverified),
@@ -136,7 +136,7 @@ pub(super) struct Runner<'a> {
     missing_formats: Vec<(u32, ApiError)>,
 }
 
-/// The operations by their next step, each with its position.
+/// The operations by their next action, each with its position.
 #[derive(Default)]
 struct Progress {
     commands: Vec<Command>,
@@ -153,15 +153,15 @@ impl Progress {
         progress
     }
 
-    fn record(&mut self, position: usize, step: Result<Step, ApiError>) {
-        match step {
-            Ok(Step::Propose(command, pending)) => {
+    fn record(&mut self, position: usize, action: Result<NextAction, ApiError>) {
+        match action {
+            Ok(NextAction::Propose(command, pending)) => {
                 self.commands.push(command);
                 self.pending.push((position, pending));
             }
-            Ok(Step::Renew(heartbeat)) => self.heartbeats.push((position, heartbeat)),
-            Ok(Step::Verify(request)) => self.unverified.push((position, request)),
-            Ok(Step::Done(reply)) => self.replies[position] = Some(Ok(reply)),
+            Ok(NextAction::Renew(heartbeat)) => self.heartbeats.push((position, heartbeat)),
+            Ok(NextAction::Verify(request)) => self.unverified.push((position, request)),
+            Ok(NextAction::Done(reply)) => self.replies[position] = Some(Ok(reply)),
             Err(error) => self.replies[position] = Some(Err(error)),
         }
     }
@@ -205,19 +205,19 @@ impl<'a> Runner<'a> {
         operation: Operation,
         form: Form,
     ) -> Result<Response, ApiError> {
-        let mut step = self.prepare(operation).await?;
+        let mut action = self.prepare(operation).await?;
         // Most requests need one command and nothing else, and so skip the bookkeeping of a list.
-        if let Step::Propose(command, pending) = step {
+        if let NextAction::Propose(command, pending) = action {
             let outcomes = self.propose(vec![command]).await?;
-            step = self.finish(pending, &mut outcomes.into_iter())?;
+            action = self.finish(pending, &mut outcomes.into_iter())?;
         }
-        let reply = match step {
-            Step::Done(reply) if !matches!(&reply, Reply::Submitted(it) if it.outcome.repeated) => {
+        let reply = match action {
+            NextAction::Done(reply) if !matches!(&reply, Reply::Submitted(it) if it.outcome.repeated) => {
                 reply
             }
-            step => {
+            action => {
                 let mut progress = Progress::new(1);
-                progress.record(0, Ok(step));
+                progress.record(0, Ok(action));
                 let reply = Box::pin(self.complete(progress)).await.pop();
                 reply.ok_or_else(ApiError::unknown)??
             }
@@ -252,25 +252,25 @@ impl<'a> Runner<'a> {
     ) -> Vec<Result<Reply, ApiError>> {
         let mut progress = Progress::new(operations.len());
         for (position, operation) in operations.into_iter().enumerate() {
-            let step = match operation {
+            let action = match operation {
                 Ok(operation) => self.prepare(operation).await,
                 Err(error) => Err(error),
             };
-            progress.record(position, step);
+            progress.record(position, action);
         }
         self.complete(progress).await
     }
 
-    /// Like [`Self::run`] for prepared steps that form one request, so a failed proposal fails them
+    /// Like [`Self::run`] for prepared actions that form one request, so a failed proposal fails them
     /// all. The commands are proposed as they are, under a `share` that the caller has reserved.
     pub(super) async fn run_as_one(
         &mut self,
-        steps: Vec<Result<Step, ApiError>>,
+        actions: Vec<Result<NextAction, ApiError>>,
         share: Option<Share>,
     ) -> Result<Vec<Result<Reply, ApiError>>, ApiError> {
-        let mut progress = Progress::new(steps.len());
-        for (position, step) in steps.into_iter().enumerate() {
-            progress.record(position, step);
+        let mut progress = Progress::new(actions.len());
+        for (position, action) in actions.into_iter().enumerate() {
+            progress.record(position, action);
         }
         let commands = mem::take(&mut progress.commands);
         let outcomes = self
@@ -281,7 +281,7 @@ impl<'a> Runner<'a> {
         Ok(self.complete(progress).await)
     }
 
-    /// Runs the remaining steps, and returns a result for each operation.
+    /// Runs the remaining actions, and returns a result for each operation.
     async fn complete(&mut self, mut progress: Progress) -> Vec<Result<Reply, ApiError>> {
         if progress.heartbeats.is_empty() {
             self.commit_all(&mut progress).await;
@@ -296,8 +296,8 @@ impl<'a> Runner<'a> {
         replies
     }
 
-    async fn prepare(&mut self, operation: Operation) -> Result<Step, ApiError> {
-        let step = match operation {
+    async fn prepare(&mut self, operation: Operation) -> Result<NextAction, ApiError> {
+        let action = match operation {
             Operation::Submit(job_request) => self.prepare_submission(job_request).await?,
             Operation::UseQuota(request) => self.prepare_use(request).await?,
             Operation::TakeRate(take) => self.prepare_rate_take(take).await?,
@@ -307,11 +307,11 @@ impl<'a> Runner<'a> {
             Operation::Cancel(job, options) => self.prepare_cancel(job, options).await?,
             Operation::Rerun(job) => self.prepare_rerun(job).await?,
         };
-        if let Step::Propose(command, pending) = &step {
+        if let NextAction::Propose(command, pending) = &action {
             self.require_format(command.format()).await?;
             self.may_free_quota |= matches!(pending, Pending::End(..));
         }
-        Ok(step)
+        Ok(action)
     }
 
     /// Consumes the outcomes of the operation's command.
@@ -319,7 +319,7 @@ impl<'a> Runner<'a> {
         &mut self,
         pending: Pending,
         outcomes: &mut impl Iterator<Item = Outcome>,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let mut outcome = || outcomes.next().ok_or_else(ApiError::unknown);
         match pending {
             Pending::Submit {
@@ -419,11 +419,11 @@ impl<'a> Runner<'a> {
             self.confirm_proposals().await
         };
         for (position, request) in mem::take(&mut progress.unverified) {
-            let step = confirmed.clone().and_then(|()| match request {
+            let action = confirmed.clone().and_then(|()| match request {
                 Unverified::Take(take, shared) => Ok(self.finish_denial(take, shared)),
                 Unverified::TakeList(takes) => self.finish_denied_take_list(takes),
             });
-            progress.record(position, step);
+            progress.record(position, action);
         }
     }
 

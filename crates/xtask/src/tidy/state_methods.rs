@@ -1,7 +1,7 @@
 //! Checks that only the listed files add methods to `ClusterState`.
 //!
 //! A method of `ClusterState` can reach the whole state, so all other work belongs to a type that borrows only
-//! the parts it needs. `engine/borrows.rs` lists those types.
+//! the parts it needs. `engine/views.rs` lists those types.
 
 use super::source::tokenize;
 use super::{Findings, Tree};

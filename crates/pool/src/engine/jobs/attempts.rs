@@ -1,31 +1,17 @@
-//! Commands that confirm, complete or cancel an attempt, or renew or end a lease (S14, S48).
+//! Commands that confirm or cancel an attempt, or renew or end a lease (S14, S48).
 //!
 //! A confirmation names its attempt. If a takeover has requeued the job first, it gets `StaleAttempt`, and the
 //! executor must not run the job. A refunded start therefore never runs.
 
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
-use crate::model::attribute::{Attribute, find_attribute};
-use crate::model::command::{
-    CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, FAILED_DESCRIPTION_BYTES_MAX, Holder,
-};
-use crate::model::job::{CODE_INTERRUPTED, JobNumber, Note, RequeueCause, State};
+use crate::model::command::{CODE_NOT_BEGUN, DESCRIPTION_BYTES_MAX, Holder};
+use crate::model::job::{JobNumber, Note, State};
 use crate::model::outcome::{Reason, Refusal};
-use crate::model::quota::Report;
 use crate::model::validation::truncate;
 
 /// The description of a job that a forced cancellation ended (S117).
 const FORCED: &str = "cancelled by force; the work may still be running";
-
-/// What an executor says about the end of an attempt.
-#[derive(Clone, Copy)]
-pub(in crate::engine) struct Completion<'a> {
-    pub(in crate::engine) job: &'a str,
-    pub(in crate::engine) attempt: u32,
-    pub(in crate::engine) from: Option<&'a Holder>,
-    pub(in crate::engine) code: i32,
-    pub(in crate::engine) description: &'a str,
-}
 
 impl ClusterState {
     /// Asks the executor to stop an active job, and clears its deadline. A cancellation replaces a
@@ -97,53 +83,6 @@ impl ClusterState {
         self.jobs.confirm(number, note, self.now());
         self.header.stats.confirmed += 1;
         self.notify(number, context);
-    }
-
-    fn completed(
-        &mut self,
-        completion: Completion<'_>,
-        attributes: &[Attribute],
-        context: &mut ApplyContext,
-    ) -> Result<PendingOutcome, Refusal> {
-        let number = self.attempt_of(completion.job, completion.attempt, completion.from)?;
-        match &self.jobs.get(number).ok_or(Refusal::UnknownJob)?.state {
-            State::Ended(_) | State::AwaitsChildren(_) => Ok(PendingOutcome::repeated(number)),
-            State::Active(attempt) => {
-                let has_failed = completion.code != 0;
-                let bytes_max = if has_failed && self.features().keeps_more_of_failures() {
-                    FAILED_DESCRIPTION_BYTES_MAX
-                } else {
-                    DESCRIPTION_BYTES_MAX
-                };
-                let description = truncate(completion.description, bytes_max).into();
-                let stop = attempt.stop;
-                let has_finished = |stop| self.has_finished_despite(stop, number, attributes);
-                if !has_failed && stop.is_none_or(has_finished) {
-                    if stop.is_some() {
-                        self.jobs.finish_despite_stop(number, self.now());
-                    }
-                    self.end_successful_attempt(number, description, attributes, context);
-                } else {
-                    self.end(number, Ok(completion.code), description, context);
-                }
-                Ok(PendingOutcome::first(number))
-            }
-            State::Starting(_) => Err(Refusal::NotActive),
-            State::Queued | State::Delayed { .. } => Err(Refusal::StaleAttempt),
-        }
-    }
-
-    /// Whether an attempt that was told to stop, and reports code 0, has succeeded (S249).
-    fn has_finished_despite(
-        &self,
-        stop: Reason,
-        number: JobNumber,
-        attributes: &[Attribute],
-    ) -> bool {
-        let has_children = self.jobs.own_fan_out(number).is_some()
-            || find_attribute!(attributes, Children).is_some_and(|count| *count > 0);
-        // The children are a part of the work, and a cancellation keeps them from starting.
-        attributes.contains(&Attribute::Finished) && !(stop == Reason::Cancelled && has_children)
     }
 
     pub(crate) fn cancel(
@@ -234,61 +173,6 @@ impl ClusterState {
             Some(State::Ended(_) | State::AwaitsChildren(_)) => Err(Refusal::Final),
             _ => Err(Refusal::StaleAttempt),
         }
-    }
-
-    /// Applies a completion with all its attributes.
-    pub(in crate::engine) fn complete_attempt(
-        &mut self,
-        completion: Completion<'_>,
-        attributes: &[Attribute],
-        context: &mut ApplyContext,
-    ) -> Result<PendingOutcome, Refusal> {
-        let Completion {
-            job,
-            attempt,
-            from,
-            mut code,
-            ..
-        } = completion;
-        if attributes.contains(&Attribute::Unsupported) {
-            let number = self.attempt_of(job, attempt, from)?;
-            if self.requeue_unsupported(number, completion.description, context) {
-                return Ok(PendingOutcome::first(number));
-            }
-        }
-        let report = Report::from_attributes(attributes);
-        let is_interrupted = attributes.contains(&Attribute::Interrupted);
-        let is_about_vendor = |it: &Attribute| {
-            matches!(
-                it,
-                Attribute::Vendor(_) | Attribute::Refused(_) | Attribute::UsageId(_)
-            )
-        };
-        let declines_retry = attributes.contains(&Attribute::NoRetry);
-        if !report.is_empty()
-            || is_interrupted
-            || declines_retry
-            || attributes.iter().any(is_about_vendor)
-        {
-            report.check().map_err(Refusal::Invalid)?;
-            let number = self.attempt_of(job, attempt, from)?;
-            if declines_retry {
-                self.jobs
-                    .forbid_retry(number, Note::RetryDeclined, self.now());
-            }
-            if self.apply_report(number, &report, attributes, &mut code, context) {
-                return Ok(PendingOutcome::first(number));
-            }
-            if is_interrupted && self.may_run_again(number) && self.jobs.count_interruption(number)
-            {
-                self.requeue(number, RequeueCause::Interrupted, context);
-                return Ok(PendingOutcome::first(number));
-            }
-        }
-        if is_interrupted && code == 0 {
-            code = CODE_INTERRUPTED;
-        }
-        self.completed(Completion { code, ..completion }, attributes, context)
     }
 
     pub(crate) fn caller_seen(&mut self, job: &str) -> Result<PendingOutcome, Refusal> {

@@ -1,17 +1,159 @@
-//! Completes, aborts and retries jobs (S46–S49).
+//! From an executor's completion, or an abort, to the job's retry or end (S46–S49).
 
 use crate::collections::violations::{self, Required};
 use crate::engine::ClusterState;
-use crate::engine::context::ApplyContext;
+use crate::engine::context::{ApplyContext, PendingOutcome};
+use crate::model::attribute::{Attribute, find_attribute};
+use crate::model::command::{DESCRIPTION_BYTES_MAX, FAILED_DESCRIPTION_BYTES_MAX, Holder};
 use crate::model::interned_spec::InternedSpec;
-use crate::model::job::{Attempt, End, Failure, JobNumber, LastAttempt, Note, State, WorkerNumber};
+use crate::model::job::{
+    Attempt, CODE_INTERRUPTED, End, Failure, JobNumber, LastAttempt, Note, RequeueCause, State,
+    WorkerNumber,
+};
 use crate::model::job_spec::next_retry;
-use crate::model::outcome::Reason;
+use crate::model::outcome::{Reason, Refusal};
+use crate::model::quota::Report;
 use crate::model::refund::RefundCause;
+use crate::model::validation::truncate;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
+/// What an executor says about the end of an attempt.
+#[derive(Clone, Copy)]
+pub(in crate::engine) struct Completion<'a> {
+    pub(in crate::engine) job: &'a str,
+    pub(in crate::engine) attempt: u32,
+    pub(in crate::engine) from: Option<&'a Holder>,
+    pub(in crate::engine) code: i32,
+    pub(in crate::engine) description: &'a str,
+}
+
 impl ClusterState {
+    /// Applies a completion with all its attributes.
+    pub(in crate::engine) fn complete_attempt(
+        &mut self,
+        completion: Completion<'_>,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let Completion {
+            job,
+            attempt,
+            from,
+            mut code,
+            ..
+        } = completion;
+        if attributes.contains(&Attribute::Unsupported) {
+            let number = self.attempt_of(job, attempt, from)?;
+            if self.requeue_unsupported(number, completion.description, context) {
+                return Ok(PendingOutcome::first(number));
+            }
+        }
+        let report = Report::from_attributes(attributes);
+        let is_interrupted = attributes.contains(&Attribute::Interrupted);
+        let is_about_vendor = |it: &Attribute| {
+            matches!(
+                it,
+                Attribute::Vendor(_) | Attribute::Refused(_) | Attribute::UsageId(_)
+            )
+        };
+        let declines_retry = attributes.contains(&Attribute::NoRetry);
+        if !report.is_empty()
+            || is_interrupted
+            || declines_retry
+            || attributes.iter().any(is_about_vendor)
+        {
+            report.check().map_err(Refusal::Invalid)?;
+            let number = self.attempt_of(job, attempt, from)?;
+            if declines_retry {
+                self.jobs
+                    .forbid_retry(number, Note::RetryDeclined, self.now());
+            }
+            if self.apply_report(number, &report, attributes, &mut code, context) {
+                return Ok(PendingOutcome::first(number));
+            }
+            if is_interrupted && self.may_run_again(number) && self.jobs.count_interruption(number)
+            {
+                self.requeue(number, RequeueCause::Interrupted, context);
+                return Ok(PendingOutcome::first(number));
+            }
+        }
+        if is_interrupted && code == 0 {
+            code = CODE_INTERRUPTED;
+        }
+        self.completed(Completion { code, ..completion }, attributes, context)
+    }
+
+    fn completed(
+        &mut self,
+        completion: Completion<'_>,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.attempt_of(completion.job, completion.attempt, completion.from)?;
+        match &self.jobs.get(number).ok_or(Refusal::UnknownJob)?.state {
+            State::Ended(_) | State::AwaitsChildren(_) => Ok(PendingOutcome::repeated(number)),
+            State::Active(attempt) => {
+                let has_failed = completion.code != 0;
+                let bytes_max = if has_failed && self.features().keeps_more_of_failures() {
+                    FAILED_DESCRIPTION_BYTES_MAX
+                } else {
+                    DESCRIPTION_BYTES_MAX
+                };
+                let description = truncate(completion.description, bytes_max).into();
+                let stop = attempt.stop;
+                let has_finished = |stop| self.has_finished_despite(stop, number, attributes);
+                if !has_failed && stop.is_none_or(has_finished) {
+                    if stop.is_some() {
+                        self.jobs.finish_despite_stop(number, self.now());
+                    }
+                    self.end_successful_attempt(number, description, attributes, context);
+                } else {
+                    self.end(number, Ok(completion.code), description, context);
+                }
+                Ok(PendingOutcome::first(number))
+            }
+            State::Starting(_) => Err(Refusal::NotActive),
+            State::Queued | State::Delayed { .. } => Err(Refusal::StaleAttempt),
+        }
+    }
+
+    /// Whether an attempt that was told to stop, and reports code 0, has succeeded (S249).
+    fn has_finished_despite(
+        &self,
+        stop: Reason,
+        number: JobNumber,
+        attributes: &[Attribute],
+    ) -> bool {
+        let has_children = self.jobs.own_fan_out(number).is_some()
+            || find_attribute!(attributes, Children).is_some_and(|count| *count > 0);
+        // The children are a part of the work, and a cancellation keeps them from starting.
+        attributes.contains(&Attribute::Finished) && !(stop == Reason::Cancelled && has_children)
+    }
+
+    /// Ends an active attempt that has succeeded.
+    fn end_successful_attempt(
+        &mut self,
+        number: JobNumber,
+        description: Box<str>,
+        attributes: &[Attribute],
+        context: &mut ApplyContext,
+    ) {
+        let fan_out = (self.jobs.own_fan_out(number)).map(|(id, it)| (id, it.counts.total));
+        let received = fan_out.map_or(0, |(_, total)| total);
+        let spawned = find_attribute!(attributes, Children).copied().unwrap_or(0);
+        if received != spawned {
+            return self.fail_for_children(number, spawned, received, &description, context);
+        }
+        if let Some(value) = find_attribute!(attributes, Value) {
+            self.jobs.set_value(number, value.clone());
+        }
+        match fan_out {
+            Some((id, _)) => self.await_children(number, id, description, context),
+            None => self.end(number, Ok(0), description, context),
+        }
+    }
+
     /// Finishes a job in any state, or schedules its retry (S49).
     pub(crate) fn end(
         &mut self,

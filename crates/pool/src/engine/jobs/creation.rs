@@ -4,6 +4,7 @@ use crate::collections::violations::Required;
 use crate::engine::ClusterState;
 use crate::engine::access::Sender;
 use crate::engine::context::ApplyContext;
+use crate::engine::resolver::Definition;
 use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::command::{Executor, JobRequest};
 use crate::model::definitions::{Event, ResolveLimits};
@@ -23,6 +24,15 @@ use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+enum SpecOfJob<'a> {
+    Stored(SpecNumber),
+    New {
+        spec: Cow<'a, JobSpec>,
+        /// The event, if the job has its whole spec.
+        inherited_from: Option<Box<str>>,
+    },
+}
 
 impl ClusterState {
     /// Creates and admits the job of an authorized submission whose id is free.
@@ -56,43 +66,17 @@ impl ClusterState {
         let priority = definition.priority(request);
         let timeout_s = resolver.queue_timeout_of(submission, definition.event);
         let unresolved = definition.unresolved(request);
-        let mut added = definition.attributes_of_run();
-        if self.features().has_fan_outs() && !definition.is_callers(request) {
-            added.extend(
-                definition
-                    .graph
-                    .map(|_| Attribute::FirstRun(Arc::from(&*request.id))),
-            );
-            added.extend(sender.limited_key.map(Attribute::SubmittedBy));
-        }
-        let isolated_owner = sender.owner.as_ref().filter(|owner| {
-            self.features().isolates_workers()
-                && self.access.has_isolated_worker(owner)
-                && definition.executor(request) == Executor::Worker
-                && definition.targets(request).is_empty()
-        });
-        let inherits_all = definition
-            .event
-            .filter(|event| inherits_everything(submission, event) && isolated_owner.is_none());
-        // Most submissions of an event have the same spec, which is then resolved only once.
-        let cached = inherits_all.and_then(|event| self.definitions.inherited_spec(&event.id));
-        let spec = match cached.filter(|spec| self.jobs.interner().get(*spec).is_some()) {
-            Some(cached) => cached,
-            None => {
-                let known = resolved.as_ref().map(|resolved| &resolved.interned);
-                let mut spec = match known.or(context.spec.as_ref()) {
-                    Some(known) => Cow::Borrowed(&*known.spec),
-                    None => Cow::Owned(resolver.resolve_spec(submission, &definition)?),
-                };
-                if unresolved.is_some() {
-                    spec.to_mut().limits.clear();
-                }
-                if let Some(owner) = isolated_owner {
-                    spec.to_mut().targets = wildcards_of(owner);
-                }
-                let event = inherits_all.map(|event| event.id.clone());
+        let added = self.run_attributes(request, &definition, sender.limited_key);
+        let known = resolved.as_ref().map(|resolved| &resolved.interned);
+        let known = known.or(context.spec.as_ref());
+        let spec = match self.spec_for(submission, &definition, known, sender.owner.as_ref())? {
+            SpecOfJob::Stored(spec) => spec,
+            SpecOfJob::New {
+                spec,
+                inherited_from,
+            } => {
                 let spec = self.jobs.intern(spec, &mut self.header);
-                if let Some(event) = event {
+                if let Some(event) = inherited_from {
                     self.definitions.cache_inherited_spec(event, spec);
                 }
                 spec
@@ -110,6 +94,62 @@ impl ClusterState {
         let number = self.insert_and_admit(&submission, job, owner, options, timeout_s, context);
         self.jobs.set_step_targets(number, sender.step_targets);
         Ok(number)
+    }
+
+    /// What a workflow's run stores of its event, and a possible parent of its sender's key (S246).
+    fn run_attributes(
+        &self,
+        request: &JobRequest,
+        definition: &Definition<'_>,
+        limited_key: Option<Arc<str>>,
+    ) -> Vec<Attribute> {
+        let mut attributes = definition.attributes_of_run();
+        if self.features().has_fan_outs() && !definition.is_callers(request) {
+            let first_run = |_| Attribute::FirstRun(Arc::from(&*request.id));
+            attributes.extend(definition.graph.map(first_run));
+            attributes.extend(limited_key.map(Attribute::SubmittedBy));
+        }
+        attributes
+    }
+
+    /// `known` is a spec that was already resolved for this submission.
+    fn spec_for<'a>(
+        &self,
+        submission: &Submission<'_>,
+        definition: &Definition<'_>,
+        known: Option<&'a Arc<InternedSpec>>,
+        owner: Option<&Arc<str>>,
+    ) -> Result<SpecOfJob<'a>, Refusal> {
+        let request = submission.request;
+        let isolated_owner = owner.filter(|owner| {
+            self.features().isolates_workers()
+                && self.access.has_isolated_worker(owner)
+                && definition.executor(request) == Executor::Worker
+                && definition.targets(request).is_empty()
+        });
+        let inherits_all = definition
+            .event
+            .filter(|event| inherits_everything(submission, event) && isolated_owner.is_none());
+        // Most submissions of an event have the same spec, which is then resolved only once.
+        let cached = inherits_all.and_then(|event| self.definitions.inherited_spec(&event.id));
+        if let Some(cached) = cached.filter(|spec| self.jobs.interner().get(*spec).is_some()) {
+            return Ok(SpecOfJob::Stored(cached));
+        }
+        let mut spec = match known {
+            Some(known) => Cow::Borrowed(&*known.spec),
+            None => Cow::Owned(self.resolver().resolve_spec(submission, definition)?),
+        };
+        if definition.is_late(request) {
+            spec.to_mut().limits.clear();
+        }
+        if let Some(owner) = isolated_owner {
+            spec.to_mut().targets = wildcards_of(owner);
+        }
+        let inherited_from = inherits_all.map(|event| event.id.clone());
+        Ok(SpecOfJob::New {
+            spec,
+            inherited_from,
+        })
     }
 
     /// Whether a submission has a lender, costs or a tenant that its limits may reject.

@@ -22,4 +22,4 @@ mod submit;
 mod task_limits;
 mod unsupported;
 
-pub(super) use attempts::Completion;
+pub(super) use completion::Completion;

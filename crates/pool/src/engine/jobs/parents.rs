@@ -6,7 +6,6 @@ use alloc::format;
 use crate::collections::violations::Required;
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
-use crate::model::attribute::{Attribute, find_attribute};
 use crate::model::children::{
     CHILD_DEPTH_MAX, CHILDREN_MAX, CHILDREN_PER_COMMAND_MAX, ChildId, ChildState, FanOutId, Spawn,
 };
@@ -59,29 +58,29 @@ impl ClusterState {
         Ok(Outcome::Done)
     }
 
-    /// Ends an active attempt that has succeeded.
-    pub(super) fn end_successful_attempt(
+    /// Fails an attempt whose children did not all arrive.
+    pub(super) fn fail_for_children(
         &mut self,
         number: JobNumber,
-        description: Box<str>,
-        attributes: &[Attribute],
+        spawned: u32,
+        received: u32,
+        description: &str,
         context: &mut ApplyContext,
     ) {
-        let fan_out = (self.jobs.own_fan_out(number)).map(|(id, it)| (id, it.counts.total));
-        let received = fan_out.map_or(0, |(_, total)| total);
-        let spawned = find_attribute!(attributes, Children).copied().unwrap_or(0);
-        if received != spawned {
-            let error =
-                format!("the attempt spawned {spawned} children, but the cluster has {received}");
-            let description = with_last_line(&description, &error);
-            return self.end(number, Ok(CODE_CHILD_FAILED), description, context);
-        }
-        if let Some(value) = find_attribute!(attributes, Value) {
-            self.jobs.set_value(number, value.clone());
-        }
-        let Some((id, _)) = fan_out else {
-            return self.end(number, Ok(0), description, context);
-        };
+        let error =
+            format!("the attempt spawned {spawned} children, but the cluster has {received}");
+        let description = with_last_line(description, &error);
+        self.end(number, Ok(CODE_CHILD_FAILED), description, context);
+    }
+
+    /// Releases a parent's successful attempt, and lets its children start.
+    pub(super) fn await_children(
+        &mut self,
+        number: JobNumber,
+        id: FanOutId,
+        description: Box<str>,
+        context: &mut ApplyContext,
+    ) {
         self.forbid_retries_above(number, true);
         self.jobs.open_fan_out(id, self.now());
         let attempt = self

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::bounds::{DESCRIPTION_BYTES_MAX, FAILED_DESCRIPTION_BYTES_MAX};
 use fermata_api::jobs::{
     AttemptAnswer, CancelOptions, CompletionReport, HeartbeatRequest, JobState, StartedRequest,
 };
@@ -22,12 +21,11 @@ use fermata_replica::Leadership;
 use tokio::time::timeout_at;
 
 use crate::convert::from_api::invalid;
-use crate::convert::normalize::without_escapes;
 use crate::convert::rejections::{self, unknown_job};
 use crate::convert::reports;
 use crate::convert::to_api::{self, Detail};
 use crate::handlers::access::ownership::Confirmation;
-use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step};
+use crate::handlers::operation::{NextAction, Operation, Pending, Reply, Runner};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Id, Json, OptionalJson, Query};
 use crate::protocol::principal::Principal;
@@ -104,7 +102,7 @@ impl Runner<'_> {
         &mut self,
         job: Box<str>,
         attempt: u32,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let app = self.app;
         app.authorize_attempt(self.principal, &mut self.confirmation, &job, Some(attempt))
             .await?;
@@ -124,7 +122,7 @@ impl Runner<'_> {
                     attempt,
                     from: None,
                 };
-                Ok(Step::Propose(command, Pending::Confirm(job, attempt)))
+                Ok(NextAction::Propose(command, Pending::Confirm(job, attempt)))
             }
         }
     }
@@ -134,7 +132,7 @@ impl Runner<'_> {
         job: Box<str>,
         attempt: u32,
         outcome: Outcome,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         if matches!(outcome, Outcome::Refused(_)) {
             return self.finish_end(job, Some(attempt), outcome);
         }
@@ -142,7 +140,7 @@ impl Runner<'_> {
             .app
             .replica
             .read(|state| state.job(&job).as_ref().map(attempt_status));
-        Ok(Step::Done(Reply::Attempt(
+        Ok(NextAction::Done(Reply::Attempt(
             answer.ok_or_else(|| unknown_job(&job))?,
         )))
     }
@@ -151,7 +149,7 @@ impl Runner<'_> {
         &mut self,
         job: Box<str>,
         options: CancelOptions,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         if let Some(key) = self.principal.restricted_key().filter(|_| options.force) {
             // An owner could otherwise exceed `max` on the workers.
             let fault = InvalidField::new("force", "`force`", "no `force` without the admin role");
@@ -162,18 +160,18 @@ impl Runner<'_> {
             .await?;
         let force = options.force.then_some(Attribute::Force);
         let command = Command::Cancel { job: job.clone() }.with(Vec::from_iter(force));
-        Ok(Step::Propose(command, Pending::End(job, None)))
+        Ok(NextAction::Propose(command, Pending::End(job, None)))
     }
 
     pub(in crate::handlers) async fn prepare_completion(
         &mut self,
         job: Box<str>,
         body: CompletionReport,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let (app, principal, attempt) = (self.app, self.principal, body.attempt);
         app.authorize_attempt(principal, &mut self.confirmation, &job, Some(attempt))
             .await?;
-        let description = description("description", body.description, body.code)?;
+        let description = reports::description("description", body.description, body.code)?;
         let (tenant_only, vendor) = (
             reports::tenant_only(body.throttled.as_ref()),
             reports::vendor(body.vendor),
@@ -203,7 +201,10 @@ impl Runner<'_> {
         attributes.extend(app.reporter_attribute(principal, &attributes));
         attributes.extend(reports::output(body.value, body.value_error, body.children));
         let command = command.with(attributes);
-        Ok(Step::Propose(command, Pending::End(job, Some(attempt))))
+        Ok(NextAction::Propose(
+            command,
+            Pending::End(job, Some(attempt)),
+        ))
     }
 
     /// A rejection includes the job, which saves the executor a request.
@@ -212,9 +213,9 @@ impl Runner<'_> {
         job: Box<str>,
         attempt: Option<u32>,
         outcome: Outcome,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let Outcome::Refused(refusal) = outcome else {
-            return Ok(Step::Done(Reply::Job(job)));
+            return Ok(NextAction::Done(Reply::Job(job)));
         };
         let error = rejections::refusal(refusal).into();
         let error = self.app.with_job(&job, &self.visibility, error);
@@ -228,7 +229,7 @@ impl Runner<'_> {
         &mut self,
         job: Box<str>,
         attempt: Option<u32>,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         self.app
             .authorize_attempt(self.principal, &mut self.confirmation, &job, attempt)
             .await?;
@@ -239,7 +240,7 @@ impl Runner<'_> {
             return Err(self.rejection(Refusal::run_has_no_executor()).into());
         }
         let runs_on_worker = executor == Some(Executor::Worker);
-        Ok(Step::Renew(Heartbeat {
+        Ok(NextAction::Renew(Heartbeat {
             job,
             attempt,
             runs_on_worker,
@@ -249,13 +250,13 @@ impl Runner<'_> {
     pub(in crate::handlers) fn finish_heartbeat(
         &self,
         heartbeat: &Heartbeat,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         self.app.replica.read(|state| {
             let view = state.job(&heartbeat.job);
             let view = view.ok_or_else(|| unknown_job(&heartbeat.job))?;
             let answer = attempt_status(&view);
             match heartbeat_rejection(&view.job.id, answer, heartbeat.attempt) {
-                None => Ok(Step::Done(Reply::Attempt(answer))),
+                None => Ok(NextAction::Done(Reply::Attempt(answer))),
                 Some(mut problem) => {
                     let job = to_api::job(state, &view, Detail::Full(&self.visibility));
                     problem.job = Some(Box::new(job));
@@ -383,28 +384,6 @@ impl AppState {
 fn start_action_pending() -> ApiError {
     let detail = "the start action has not finished; retry the confirmation";
     ProblemDetails::new(ErrorCode::StartActionPending, detail).into()
-}
-
-/// Checks the length of a description (S11), and removes its colour codes, which no reader renders.
-pub(crate) fn description(
-    field: &str,
-    given: Option<String>,
-    code: i32,
-) -> Result<Box<str>, ProblemDetails> {
-    let text = given.unwrap_or_default();
-    let bytes_max = if code != 0 {
-        FAILED_DESCRIPTION_BYTES_MAX
-    } else {
-        DESCRIPTION_BYTES_MAX
-    };
-    if text.len() > bytes_max {
-        let detail = format!(
-            "invalid {field}: got {} bytes, expected at most {bytes_max}",
-            text.len()
-        );
-        return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
-    }
-    Ok(without_escapes(&text).into())
 }
 
 fn attempt_status(view: &JobView<'_>) -> AttemptAnswer {

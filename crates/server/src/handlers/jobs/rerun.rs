@@ -27,7 +27,7 @@ use crate::convert::rejections::{self, unknown_job};
 use crate::convert::steps;
 use crate::convert::submission::NewJob;
 use crate::convert::visibility::Visibility;
-use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step};
+use crate::handlers::operation::{NextAction, Operation, Pending, Reply, Runner};
 use crate::idempotency::job_id;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
@@ -86,7 +86,7 @@ impl Runner<'_> {
     pub(in crate::handlers) async fn prepare_rerun(
         &mut self,
         id: Box<str>,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let app = self.app;
         // A new leader may not have applied the job's end yet.
         self.confirmation.wait(app).await?;
@@ -109,12 +109,12 @@ impl Runner<'_> {
         // A repeat succeeds even if the event or the key's room has changed since.
         if let Some(earlier) = earlier {
             let earlier = earlier.ok_or_else(|| rerun_is_gone(&id))?;
-            return Ok(Step::Done(Reply::Job(earlier)));
+            return Ok(NextAction::Done(Reply::Job(earlier)));
         }
         let job = job.map_err(|refusal| self.rerun_rejection(&id, refusal))?;
         let job = self.authorize_request(job).await?;
         let command = job.into_command(self.owner.as_slice());
-        Ok(Step::Propose(command, Pending::Rerun(id, warning)))
+        Ok(NextAction::Propose(command, Pending::Rerun(id, warning)))
     }
 
     pub(in crate::handlers) fn finish_rerun(
@@ -122,10 +122,10 @@ impl Runner<'_> {
         id: &str,
         warning: Option<String>,
         outcome: Outcome,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         match outcome {
-            Outcome::Job(it) if it.repeated => Ok(Step::Done(Reply::Job((*it.job).into()))),
-            Outcome::Job(it) => Ok(Step::Done(Reply::Rerun(it.job, warning))),
+            Outcome::Job(it) if it.repeated => Ok(NextAction::Done(Reply::Job((*it.job).into()))),
+            Outcome::Job(it) => Ok(NextAction::Done(Reply::Rerun(it.job, warning))),
             Outcome::Refused(refusal) => Err(self.rerun_rejection(id, refusal).into()),
             outcome => Err(unexpected(&outcome)),
         }

@@ -24,7 +24,7 @@ use super::quota::QuotaRequest;
 use crate::convert::from_api::invalid;
 use crate::convert::to_api;
 use crate::handlers::jobs::submit::response::Form;
-use crate::handlers::operation::{Pending, Reply, Runner, Step, Unverified};
+use crate::handlers::operation::{NextAction, Pending, Reply, Runner, Unverified};
 use crate::protocol::response::{ApiError, extended_problem, json};
 use crate::state::AppState;
 
@@ -112,10 +112,10 @@ impl Runner<'_> {
         &mut self,
         request: QuotaRequest,
         lists: TakeColumns,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let mut takes = self.check_takes(request, lists).await?;
         if takes.positions.is_empty() {
-            return Ok(Step::Done(Reply::Takes(takes)));
+            return Ok(NextAction::Done(Reply::Takes(takes)));
         }
         takes.is_repeat = self.is_repeat(&takes.request.request);
         let may_pass = takes.is_repeat
@@ -126,7 +126,7 @@ impl Runner<'_> {
         Ok(if may_pass {
             self.propose_take_list(takes)
         } else if takes.request.is_derived {
-            Step::Verify(Unverified::TakeList(takes))
+            NextAction::Verify(Unverified::TakeList(takes))
         } else {
             self.finish_denied_take_list(takes)?
         })
@@ -175,9 +175,9 @@ impl Runner<'_> {
         Ok(takes)
     }
 
-    fn propose_take_list(&self, takes: Box<TakeList>) -> Step {
+    fn propose_take_list(&self, takes: Box<TakeList>) -> NextAction {
         let command = Command::TakeBatch(Box::new(takes.batch.clone()));
-        Step::Propose(
+        NextAction::Propose(
             command.with(self.id_attributes(&takes.request)),
             Pending::TakeList(takes),
         )
@@ -187,7 +187,7 @@ impl Runner<'_> {
     pub(in crate::handlers) fn finish_denied_take_list(
         &mut self,
         mut takes: Box<TakeList>,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         takes.is_repeat = self.is_repeat(&takes.request.request);
         if takes.is_repeat {
             return Ok(self.propose_take_list(takes));
@@ -200,7 +200,7 @@ impl Runner<'_> {
         &mut self,
         mut takes: Box<TakeList>,
         outcomes: &mut impl Iterator<Item = Outcome>,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let refusals =
             outcomes
                 .take(takes.positions.len())
@@ -229,7 +229,7 @@ impl Runner<'_> {
             takes.fail(takes.positions[item], &error);
         }
         takes.failures.sort_by_key(|failure| failure.index);
-        Ok(Step::Done(Reply::Takes(takes)))
+        Ok(NextAction::Done(Reply::Takes(takes)))
     }
 }
 

@@ -25,7 +25,7 @@ use super::list::TakeColumns;
 use crate::convert::from_api::invalid;
 use crate::convert::{takes, to_api};
 use crate::handlers::jobs::submit::response::Form;
-use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step, Unverified};
+use crate::handlers::operation::{NextAction, Operation, Pending, Reply, Runner, Unverified};
 use crate::idempotency::job_id::{self, IdSeed};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{self, Key, OptionalJson, Query};
@@ -208,7 +208,7 @@ impl Runner<'_> {
     pub(in crate::handlers) async fn prepare_use(
         &mut self,
         mut parsed: QuotaRequest,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let (app, principal, request) = (self.app, self.principal, &mut parsed.request);
         if request.tenant.is_none() {
             request.tenant = principal.restrictions().default_tenant();
@@ -246,10 +246,10 @@ impl Runner<'_> {
         // Built now, while the state still shows the cause.
         let denial = self.denial(&shared);
         if parsed.is_derived {
-            return Ok(Step::Verify(Unverified::Take(parsed, shared)));
+            return Ok(NextAction::Verify(Unverified::Take(parsed, shared)));
         }
         app.denials.add(&shared.request, parsed.count.unwrap_or(1));
-        Ok(Step::Done(Reply::Denied(shared, denial)))
+        Ok(NextAction::Done(Reply::Denied(shared, denial)))
     }
 
     pub(super) fn is_repeat(&self, request: &QuotaUse) -> bool {
@@ -301,7 +301,7 @@ impl Runner<'_> {
         problem.into()
     }
 
-    fn propose_use(&self, parsed: QuotaRequest, shared: Arc<SharedUse>) -> Step {
+    fn propose_use(&self, parsed: QuotaRequest, shared: Arc<SharedUse>) -> NextAction {
         let mut attributes = self.id_attributes(&parsed);
         if parsed.request.is_charge && parsed.is_derived {
             attributes.extend(self.chosen_id());
@@ -313,7 +313,7 @@ impl Runner<'_> {
             attributes.push(Attribute::Lease(take_leases::LEASE_S));
         }
         let command = Command::UseQuota(Box::new(parsed.request)).with(attributes);
-        Step::Propose(command, Pending::UseQuota(shared, parsed.count))
+        NextAction::Propose(command, Pending::UseQuota(shared, parsed.count))
     }
 
     /// Denies the take unless it is a repeat. Earlier proposals must have been applied. The limits
@@ -323,7 +323,7 @@ impl Runner<'_> {
         &self,
         take: QuotaRequest,
         shared: Arc<SharedUse>,
-    ) -> Step {
+    ) -> NextAction {
         if self.is_repeat(&take.request) {
             self.propose_use(take, shared)
         } else {
@@ -336,21 +336,21 @@ impl Runner<'_> {
         shared: Arc<SharedUse>,
         count: Option<u32>,
         outcome: Outcome,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         Ok(match outcome {
             Outcome::Job(it) if !it.status.is_final() && shared.request.timeout_s == 0 => {
                 // A repeat without a timeout withdraws a waiting take.
                 let job = Box::from(&*it.job);
-                Step::Propose(Command::Cancel { job }, Pending::Withdrawal(shared, it.job))
+                NextAction::Propose(Command::Cancel { job }, Pending::Withdrawal(shared, it.job))
             }
             Outcome::Job(it) if !it.status.is_final() => {
                 // A repeat may come just before the lease ends.
                 self.app.replica.caller_came(&it.job);
-                Step::Done(Reply::Waiting(it.job))
+                NextAction::Done(Reply::Waiting(it.job))
             }
             Outcome::Job(it) if matches!(it.status, JobStatus::Aborted { .. }) => {
                 let problem = self.app.deny_use(&shared.request, &self.visibility);
-                Step::Done(Reply::Denied(shared, Arc::new(problem)))
+                NextAction::Done(Reply::Denied(shared, Arc::new(problem)))
             }
             Outcome::Refused(Refusal::RateLimited) => self.deny_unstored(shared, count),
             Outcome::Refused(refusal) => return Err(self.rejection_of_use(refusal)),
@@ -361,9 +361,9 @@ impl Runner<'_> {
                     .app
                     .replica
                     .read(|state| state.takes_granted(&it.job, self.owner.as_slice()));
-                Step::Done(Reply::Charged(shared, granted.or(Some(1))))
+                NextAction::Done(Reply::Charged(shared, granted.or(Some(1))))
             }
-            _ => Step::Done(Reply::Charged(shared, count)),
+            _ => NextAction::Done(Reply::Charged(shared, count)),
         })
     }
 
@@ -372,23 +372,23 @@ impl Runner<'_> {
         &self,
         shared: Arc<SharedUse>,
         id: &str,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         match self.app.replica.read(|state| state.job_status(id)) {
-            Some(JobStatus::Complete { .. }) => Ok(Step::Done(Reply::Charged(shared, None))),
+            Some(JobStatus::Complete { .. }) => Ok(NextAction::Done(Reply::Charged(shared, None))),
             Some(JobStatus::Aborted { .. }) => Ok(self.deny(shared)),
             _ => Err(ApiError::unknown()),
         }
     }
 
     /// A take that was stored as a job is counted when it ends, and any other here.
-    fn deny_unstored(&self, shared: Arc<SharedUse>, count: Option<u32>) -> Step {
+    fn deny_unstored(&self, shared: Arc<SharedUse>, count: Option<u32>) -> NextAction {
         self.app.denials.add(&shared.request, count.unwrap_or(1));
         self.deny(shared)
     }
 
-    fn deny(&self, shared: Arc<SharedUse>) -> Step {
+    fn deny(&self, shared: Arc<SharedUse>) -> NextAction {
         let denial = self.denial(&shared);
-        Step::Done(Reply::Denied(shared, denial))
+        NextAction::Done(Reply::Denied(shared, denial))
     }
 
     pub(super) fn denial(&self, shared: &SharedUse) -> Arc<ProblemDetails> {

@@ -14,7 +14,7 @@ use http::StatusCode;
 
 use crate::convert::visibility::Visibility;
 use crate::convert::{reasons, takes, to_api};
-use crate::handlers::operation::{Operation, Pending, Reply, Runner, Step};
+use crate::handlers::operation::{NextAction, Operation, Pending, Reply, Runner};
 use crate::handlers::rate_headers::{Rate, tightest_of};
 use crate::protocol::deadline::Deadline;
 use crate::protocol::extract::{Json, Key, Query};
@@ -44,21 +44,21 @@ impl Runner<'_> {
     pub(in crate::handlers) async fn prepare_rate_take(
         &mut self,
         take: Take,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         self.principal.authorize_scope(&bucket_id(&take))?;
         let wait_ms = self.app.wait_ms(&take);
         if wait_ms != Some(0) && !self.may_free_quota {
-            return Ok(Step::Done(Reply::Rate(take, Err(wait_ms))));
+            return Ok(NextAction::Done(Reply::Rate(take, Err(wait_ms))));
         }
         let command = Command::Take(Box::new(take.clone()));
-        Ok(Step::Propose(command, Pending::TakeRate(take)))
+        Ok(NextAction::Propose(command, Pending::TakeRate(take)))
     }
 
     pub(in crate::handlers) fn finish_rate_take(
         &self,
         take: Take,
         outcome: Outcome,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let result = match outcome {
             Outcome::Refused(Refusal::RateLimited) => {
                 Err(self.app.wait_ms(&take).map(retry_delay_ms))
@@ -66,7 +66,7 @@ impl Runner<'_> {
             Outcome::Refused(refusal) => return Err(self.app.refusal(refusal).into()),
             _ => Ok(()),
         };
-        Ok(Step::Done(Reply::Rate(take, result)))
+        Ok(NextAction::Done(Reply::Rate(take, result)))
     }
 }
 

@@ -114,7 +114,7 @@ impl AppState {
         if jobs.iter().any(|job| job.has_dedup_key()) {
             let key = principal.key_attribute();
             for job in jobs {
-                job.parts_mut().1.extend(key.clone());
+                job.attributes_mut().extend(key.clone());
             }
         }
     }

@@ -98,7 +98,7 @@ impl Runner<'_> {
         let is_proposed = Vec::from_iter(submissions.iter().map(Result::is_ok));
         let steps = submissions
             .into_iter()
-            .map(|request| Ok(self.submit_step(request?, &sender)))
+            .map(|request| Ok(self.build_submission(request?, &sender)))
             .collect();
         self.suggestions = Suggestions::ForFirst;
         let replies = self.run_as_one(steps, share).await?;

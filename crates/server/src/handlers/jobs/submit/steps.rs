@@ -7,7 +7,7 @@ use fermata_pool::trace::TraceContext;
 
 use super::single::SingleSubmission;
 use crate::convert::submission::NewJob;
-use crate::handlers::operation::{Pending, Reply, Runner, Step, Submitted};
+use crate::handlers::operation::{NextAction, Pending, Reply, Runner, Submitted};
 use crate::idempotency::joins::Joiner;
 use crate::protocol::actor::Actor;
 use crate::protocol::response::ApiError;
@@ -17,9 +17,9 @@ use crate::warnings::superseded::of_overlap;
 
 impl Runner<'_> {
     /// Proposes an authorized submission, with the attributes of its sender.
-    pub(super) fn submit_step(&mut self, mut job: NewJob, sender: &[Attribute]) -> Step {
+    pub(super) fn build_submission(&mut self, mut job: NewJob, sender: &[Attribute]) -> NextAction {
         if job.may_hold_id() {
-            job.parts_mut().1.extend(self.chosen_id());
+            job.attributes_mut().extend(self.chosen_id());
         }
         let replaces = job.has(&Attribute::Replace);
         let joiner = || Box::new(Joiner::new(&job.submission()));
@@ -37,7 +37,7 @@ impl Runner<'_> {
                 command: Box::new(command),
             };
         }
-        Step::Propose(command, pending)
+        NextAction::Propose(command, pending)
     }
 
     /// The submission's job, with the id that it has for the sender's owner (S111).
@@ -57,10 +57,10 @@ impl Runner<'_> {
     pub(in crate::handlers) async fn prepare_submission(
         &mut self,
         mut request: SingleSubmission,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         let sender = self.sender(request.trace.take());
         let job = self.authorize_request(self.scoped_job(request)).await?;
-        Ok(self.submit_step(job, &sender))
+        Ok(self.build_submission(job, &sender))
     }
 
     pub(in crate::handlers) fn finish_submission(
@@ -69,7 +69,7 @@ impl Runner<'_> {
         has_cost_max: bool,
         replaces: bool,
         outcome: Outcome,
-    ) -> Result<Step, ApiError> {
+    ) -> Result<NextAction, ApiError> {
         match outcome {
             Outcome::Job(outcome) => {
                 let joined = joiner.and_then(|it| self.app.replica.read(|state| it.joined(state)));
@@ -88,7 +88,7 @@ impl Runner<'_> {
                             .read(|state| of_overlap(state, &outcome.job)),
                     );
                 }
-                Ok(Step::Done(Reply::Submitted(Submitted {
+                Ok(NextAction::Done(Reply::Submitted(Submitted {
                     outcome,
                     has_joined,
                     warnings,

@@ -82,7 +82,7 @@ impl Tenants {
 
     pub(super) fn assign<'a>(self, jobs: impl Iterator<Item = &'a mut NewJob>) {
         for (job, tenant) in jobs.zip(self.chosen) {
-            let (_, attributes) = job.parts_mut();
+            let attributes = job.attributes_mut();
             if find_attribute!(attributes, Tenant) != tenant.as_ref() {
                 attributes.retain(|it| !matches!(it, Attribute::Tenant(_)));
                 attributes.extend(tenant.map(Attribute::Tenant));

@@ -19,7 +19,7 @@ use tokio::time::timeout_at;
 
 use super::attempt_of;
 use crate::convert::{from_api, rejections, reports, to_api};
-use crate::handlers::jobs::attempts::{NotReady, description};
+use crate::handlers::jobs::attempts::NotReady;
 use crate::protocol::principal::Principal;
 use crate::protocol::response::ApiError;
 use crate::state::polls::Poll;
@@ -113,7 +113,7 @@ impl Reports {
                 job: from_api::id(&format!("{field}.job"), &ended.job)?,
                 attempt: attempt.attempt,
                 code: ended.code,
-                description: description(
+                description: reports::description(
                     &format!("{field}.description"),
                     ended.description,
                     ended.code,
