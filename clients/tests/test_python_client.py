@@ -151,7 +151,7 @@ def test_declared_quota_is_created_and_used_by_other_processes(cluster, installe
 def test_long_waits_log_the_clusters_explanation(run):
     program = """
 import logging, queue
-from fermata_client import _long_waits
+from fermata_client._cluster import long_waits as _long_waits
 _long_waits.WARN_AFTER_S = 0
 _long_waits.WARN_INTERVAL_S = 0
 messages, handler = queue.Queue(), logging.Handler()

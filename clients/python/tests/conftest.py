@@ -11,11 +11,12 @@ import time
 import httpx2
 import pytest
 
-from fermata_client import AsyncFermata, Fermata, _aliases
-from fermata_client._connections import Connections
-from fermata_client._direct import Direct
-from fermata_client._runtime import loop
-from fermata_client._wire import RawResponse
+from fermata_client import AsyncFermata, Fermata
+from fermata_client._base.runtime import loop
+from fermata_client._http.connections import Connections
+from fermata_client._http.direct import Direct
+from fermata_client._http.wire import RawResponse
+from fermata_client._vendors import aliases
 
 SOCKET_EXCHANGE = Connections.exchange
 SOCKET_CONNECT = Direct._connect
@@ -137,7 +138,7 @@ async def result(value):
 def node(monkeypatch):
     for name in [name for name in os.environ if name.startswith("FERMATA_")]:
         monkeypatch.delenv(name)
-    _aliases._aliases.clear()
+    aliases._aliases.clear()
     node = Node()
     # Not undone, or a release that outlives its test would reach a real node on the default port.
     Connections.exchange = node.exchange

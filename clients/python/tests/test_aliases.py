@@ -7,7 +7,8 @@ import httpx2
 import pytest
 from conftest import metered
 
-from fermata_client import Fermata, _aliases
+from fermata_client import Fermata
+from fermata_client._vendors import aliases
 
 URL = "http://vendor.invalid/v1/responses"
 REQUEST = {"model": "deployment", "max_tokens": 100}
@@ -63,8 +64,8 @@ def test_trial_is_repeated_at_once_only_if_it_cannot_have_been_billed(error, sta
 @pytest.fixture
 def advance(monkeypatch):
     # Ahead of the real clock, which sets the deadlines of calls that wait for a trial.
-    times = [int(_aliases.now()) + 3600]
-    monkeypatch.setattr(_aliases, "now", lambda: sum(times))
+    times = [int(aliases.now()) + 3600]
+    monkeypatch.setattr(aliases, "now", lambda: sum(times))
     return times.append
 
 

@@ -18,8 +18,9 @@ from test_children import serve_parent, spawn_one
 from test_next_jobs import completes, offer, reported, serve
 from test_values import IN_PROCESS, KINDS, completion_of, work
 
-from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob, _sender
-from fermata_client._worker import shutdown
+from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
+from fermata_client._http import sender
+from fermata_client._worker.protocol import shutdown
 
 ATTEMPT = {"job": "1", "attempt": 1}
 PROXY_RESPONSES = [
@@ -234,7 +235,7 @@ def test_overrun_is_reported_before_an_exit_that_no_interpreter_can_follow(node,
 
 @pytest.mark.parametrize("kind", IN_PROCESS)
 def test_calls_of_an_attempt_outlast_a_proxys_errors(node, kind, monkeypatch):
-    monkeypatch.setattr(_sender, "REPEAT_PAUSE_MIN_S", 0.001)
+    monkeypatch.setattr(sender, "REPEAT_PAUSE_MIN_S", 0.001)
     failures = {}
 
     def through_proxy(request, body):

@@ -9,7 +9,8 @@ import httpx2
 import pytest
 from conftest import together, until, wait_for
 
-from fermata_client import ApiError, AsyncFermata, Unavailable, _batch
+from fermata_client import ApiError, AsyncFermata, Unavailable
+from fermata_client._http import batch
 
 
 def gather(calls):
@@ -54,7 +55,7 @@ def test_threads_collect_behind_the_requests_in_flight(node, quota):
         wait_for(lambda: len(quota._cluster._operations) == 20)
         gate.set()
     assert all(future.result() for future in futures)
-    assert len(node.batches) <= _batch.IN_FLIGHT_MAX + 2
+    assert len(node.batches) <= batch.IN_FLIGHT_MAX + 2
 
 
 def test_call_that_is_cancelled_before_it_is_sent_is_never_sent(node, async_quota, monkeypatch):
@@ -70,7 +71,7 @@ def test_call_that_is_cancelled_before_it_is_sent_is_never_sent(node, async_quot
         await first
         await async_quota.charge(tenant="last")
 
-    monkeypatch.setattr(_batch, "IN_FLIGHT_MAX", 1)
+    monkeypatch.setattr(batch, "IN_FLIGHT_MAX", 1)
     gate = hold_batches(node)
     asyncio.run(main())
     assert [body for _, body in node.requests] == [{"tenant": "first"}, {"tenant": "last"}]
@@ -124,7 +125,7 @@ def test_failed_batch_gives_each_call_its_own_error(node, status, kind):
 
 
 def test_backlog_behind_a_silent_node_fails_with_its_requests(node, monkeypatch):
-    monkeypatch.setattr(_batch, "ITEMS_MAX", 1)
+    monkeypatch.setattr(batch, "ITEMS_MAX", 1)
     node.intercept_batch = lambda *_: asyncio.sleep(60)
     quota = AsyncFermata(unavailable_timeout=0.05).quota("q")
     assert {type(error) for error in gather(quota.try_take() for _ in range(50))} == {Unavailable}
@@ -140,7 +141,7 @@ def test_renewals_go_together_and_pass_a_backlog(node, async_quota, monkeypatch)
         await charge
         return permits
 
-    monkeypatch.setattr(_batch, "IN_FLIGHT_MAX", 1)
+    monkeypatch.setattr(batch, "IN_FLIGHT_MAX", 1)
     gate = hold_batches(node, lambda items: items[0]["path"].endswith("charge"))
     assert len(asyncio.run(main())) == 20
     assert [len(items) for items in node.batches if items[0]["path"].endswith("heartbeat")][:2] == [20, 20]

@@ -18,7 +18,8 @@ import urllib3
 from conftest import metered
 from test_presets import CASES, cases
 
-from fermata_client import Fermata, _exchange, _skimmer, _usage
+from fermata_client import Fermata
+from fermata_client._vendors import exchange, skimmer, usage_reader
 
 URL = "http://vendor.invalid"
 CHAT = f"{URL}/v1/chat/completions"
@@ -140,11 +141,11 @@ def test_price_function_gets_the_usage_and_its_error_fails_no_read(node, quota, 
 @pytest.mark.parametrize(("waited", "output"), [(1, 1000), (20, 2000), (600, 3000)])
 def test_unreserved_call_without_a_response_is_charged_by_its_time(waited, output, node, quota, monkeypatch):
     def vendor(_):
-        monkeypatch.setattr(_exchange, "now", lambda: waited)
+        monkeypatch.setattr(exchange, "now", lambda: waited)
         raise httpx2.ReadTimeout("")
 
     metered(node)
-    monkeypatch.setattr(_exchange, "now", lambda: 0)
+    monkeypatch.setattr(exchange, "now", lambda: 0)
     client = quota.http_client("openai", inner=httpx2.MockTransport(vendor), reserve_max=False)
     with pytest.raises(httpx2.ReadTimeout):
         client.post(CHAT, json={"max_tokens": 3000})
@@ -262,10 +263,10 @@ def test_old_price_package_names_the_minimum_of_the_extra(quota, monkeypatch):
 
 
 def test_usage_after_a_long_list_needs_little_memory(monkeypatch):
-    monkeypatch.setattr(_usage, "DOCUMENT_BYTES_MAX", 1000)
-    monkeypatch.setattr(_skimmer, "LIST_BYTES_MAX", 1000)
+    monkeypatch.setattr(usage_reader, "DOCUMENT_BYTES_MAX", 1000)
+    monkeypatch.setattr(skimmer, "LIST_BYTES_MAX", 1000)
     documents = []
-    reader = _usage.UsageReader(documents.append, "document", skims=True)
+    reader = usage_reader.UsageReader(documents.append, "document", skims=True)
     tracemalloc.start()
     for chunk in [b'{"data": [', *[b'{"text": "%s"},' % (b"x" * 500)] * 2000, b'1], "usage": 7}']:
         reader.feed(chunk)

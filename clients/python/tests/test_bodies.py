@@ -12,7 +12,7 @@ import requests
 import urllib3
 from conftest import metered, until, wait_for
 
-from fermata_client import _bodies
+from fermata_client._vendors import bodies
 
 URL = "http://vendor.invalid/v1/chat/completions"
 REQUEST = {"model": "m", "max_tokens": 5000}
@@ -25,7 +25,7 @@ EVENT = b'data: {"choices": [{"delta": {"content": "a"}}]}\n\n'
 @pytest.fixture(autouse=True)
 def quick(node, monkeypatch):
     metered(node)
-    monkeypatch.setattr(_bodies, "IDLE_S", 0.01)
+    monkeypatch.setattr(bodies, "IDLE_S", 0.01)
 
 
 def client_of(quota, chunks, kind=httpx2.Client):
@@ -48,7 +48,7 @@ def test_unread_response_is_released_and_stays_readable(node, quota):
 
 
 def test_stopped_stream_costs_what_was_streamed(node, quota, monkeypatch):
-    monkeypatch.setattr(_bodies, "READ_AHEAD_BYTES", 0)
+    monkeypatch.setattr(bodies, "READ_AHEAD_BYTES", 0)
     response = stream(client_of(quota, iter([EVENT] * 3000)))
     chunks = response.iter_bytes()
     assert [next(chunks), next(chunks)] == [EVENT] * 2
@@ -57,7 +57,7 @@ def test_stopped_stream_costs_what_was_streamed(node, quota, monkeypatch):
 
 
 def test_dropped_response_is_released_beyond_the_read_ahead(node, quota, monkeypatch):
-    monkeypatch.setattr(_bodies, "READ_AHEAD_BYTES", 0)
+    monkeypatch.setattr(bodies, "READ_AHEAD_BYTES", 0)
     stream(client_of(quota, iter([EVENT] * 9)))
     gc.collect()
     wait_for(lambda: tokens(node))

@@ -3,7 +3,8 @@
 import httpx2
 import pytest
 
-from fermata_client import Fermata, _costs
+from fermata_client import Fermata
+from fermata_client._base import costs
 
 PRICES = {"*": {"input": 2}}
 
@@ -64,8 +65,8 @@ def test_money_without_a_limit_needs_no_price(node, quota, caplog, declared):
 
 def test_refund_fits_one_cost():
     definition = {"rates": [{"unit": "z"}], "usage": {"units": [f"u{n}" for n in range(20)]}}
-    cost = _costs.refunded(_costs.PresetCost({"requests": 1}), definition)
-    assert len(cost) == _costs.COST_NAMES_MAX
+    cost = costs.refunded(costs.PresetCost({"requests": 1}), definition)
+    assert len(cost) == costs.COST_NAMES_MAX
     assert cost.keys() >= {"requests", "z", "u0"}
 
 

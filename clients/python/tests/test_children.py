@@ -10,8 +10,9 @@ from conftest import wait_for
 from test_next_jobs import completes, offer, reported, serve
 from test_values import IN_PROCESS, KINDS, completion_of, work
 
-from fermata_client import NO_TENANT, AsyncFermata, AsyncJob, Fermata, FermataError, Job, RunningJob, _spawned
-from fermata_client._worker import stall
+from fermata_client import NO_TENANT, AsyncFermata, AsyncJob, Fermata, FermataError, Job, RunningJob
+from fermata_client._jobs import spawned
+from fermata_client._worker.handlers import stall
 
 STEPS = {
     "sync": {"result": "failed", "error": "1 of 3 children failed"},
@@ -106,7 +107,7 @@ def test_swallowed_spawn_error_fails_the_attempt(node, args, options, cause):
 
 
 def test_number_of_children_is_limited(monkeypatch):
-    monkeypatch.setattr(_spawned, "CHILDREN_MAX", 1)
+    monkeypatch.setattr(spawned, "CHILDREN_MAX", 1)
     job = RunningJob()
     job.spawn("b")
     with pytest.raises(ValueError, match="at most 1 children"):

@@ -8,10 +8,11 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import ApiError, Fermata, QueueFull, QuotaTimeout, Unavailable, _sender
+from fermata_client import ApiError, Fermata, QueueFull, QuotaTimeout, Unavailable
+from fermata_client._base.rates import parse_rates
 from fermata_client._config import complete_url
-from fermata_client._connections import ConnectError
-from fermata_client._rates import parse_rates
+from fermata_client._http import sender
+from fermata_client._http.connections import ConnectError
 
 
 @pytest.mark.parametrize(
@@ -125,7 +126,7 @@ def test_take_reports_the_problem_of_the_server(node, quota, status, problem, ki
 
 
 def test_known_outage_fails_open_at_once_until_a_probe_succeeds(node, monkeypatch):
-    monkeypatch.setattr(_sender, "PROBE_S", 0.01)
+    monkeypatch.setattr(sender, "PROBE_S", 0.01)
     node.intercept = lambda *_: httpx2.Response(503, json={"code": "no_leader"})
     with Fermata(fail_open=True, unavailable_timeout=0.05) as fermata:
         quota = fermata.quota("q")
@@ -136,7 +137,7 @@ def test_known_outage_fails_open_at_once_until_a_probe_succeeds(node, monkeypatc
         quota.charge()
         with quota.permit() as permit:
             assert quota.try_take() and permit.fencing_token is None
-        assert all(request.content == _sender.PROBE_BODY for request, _ in node.requests)
+        assert all(request.content == sender.PROBE_BODY for request, _ in node.requests)
         node.intercept = lambda *_: None
         wait_for(lambda: quota.try_take() and node.bodies("take"))
 

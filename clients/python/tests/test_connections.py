@@ -11,10 +11,10 @@ import pytest
 from conftest import SOCKET_EXCHANGE
 
 from fermata_client import Fermata, Unavailable
-from fermata_client._connections import Connections
-from fermata_client._runtime import loop
-from fermata_client._trust import Trust
-from fermata_client._wire import Request
+from fermata_client._base.runtime import loop
+from fermata_client._base.trust import Trust
+from fermata_client._http.connections import Connections
+from fermata_client._http.wire import Request
 
 OK = b'HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n{"a":1}'
 CLOSE = b""

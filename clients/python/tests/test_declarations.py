@@ -6,7 +6,8 @@ import httpx2
 import pytest
 from conftest import together
 
-from fermata_client import ApiError, AsyncFermata, Fermata, Unavailable, _declared
+from fermata_client import ApiError, AsyncFermata, Fermata, Unavailable
+from fermata_client._cluster import declared
 
 USES = ["take", "try_take", "charge", "acquire"]
 FORBIDDEN = httpx2.Response(403, json={"code": "invalid_request", "detail": "max must be lowered"})
@@ -68,7 +69,7 @@ def test_deleted_quota_and_replaced_cluster_get_the_declaration_again(node, ferm
 
 
 def test_rejection_fails_every_use_but_a_charge_until_a_declaration_succeeds(node, fermata, monkeypatch):
-    monkeypatch.setattr(_declared, "now", lambda: 0)
+    monkeypatch.setattr(declared, "now", lambda: 0)
     respond_to_declare(node, FORBIDDEN)
     quota = fermata.quota("q", max=5)
     for use in set(USES) - {"charge"}:
@@ -79,7 +80,7 @@ def test_rejection_fails_every_use_but_a_charge_until_a_declaration_succeeds(nod
     quota.assign_plan("acme", "gold")
 
     respond_to_declare(node, None)
-    monkeypatch.setattr(_declared, "now", lambda: _declared.REJECTION_S)
+    monkeypatch.setattr(declared, "now", lambda: declared.REJECTION_S)
     quota.take()
     assert len(node.bodies("declare")) == 2
 

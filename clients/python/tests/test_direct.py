@@ -12,10 +12,13 @@ import httpx2
 import pytest
 from conftest import SOCKET_CONNECT, SOCKET_EXCHANGE, wait_for
 
-from fermata_client import ApiError, AsyncFermata, Fermata, Unavailable, _direct, _direct_lease, _renewals
-from fermata_client._connections import Connections
-from fermata_client._direct import Direct, Exchange
-from fermata_client._runtime import loop
+from fermata_client import ApiError, AsyncFermata, Fermata, Unavailable
+from fermata_client._base.runtime import loop
+from fermata_client._cluster import renewals
+from fermata_client._http import direct as _direct
+from fermata_client._http.connections import Connections
+from fermata_client._http.direct import Direct, Exchange
+from fermata_client._quotas import direct_lease
 
 
 @pytest.fixture
@@ -52,7 +55,7 @@ def server(node, monkeypatch):
     monkeypatch.setattr(Exchange, "send", send)
     # No test depends on the machine's speed.
     monkeypatch.setattr(_direct, "HANDOVER_S", 20)
-    monkeypatch.setattr(_direct_lease, "FRESH_S", 20)
+    monkeypatch.setattr(direct_lease, "FRESH_S", 20)
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.url, server.direct = f"http://127.0.0.1:{server.server_port}", []
         server.headers = {"fermata-members": ""}
@@ -86,7 +89,7 @@ def keys(node):
 
 
 def test_lone_calls_need_no_other_thread(quota, server, node, monkeypatch):
-    monkeypatch.setattr(_renewals, "ADOPT_AFTER_S", 20)
+    monkeypatch.setattr(renewals, "ADOPT_AFTER_S", 20)
     monkeypatch.setattr(quota._cluster, "run", None)
     quota.take()
     quota.charge({"tokens": 2})

@@ -28,7 +28,7 @@ import sentry_sdk
 from opentelemetry import trace
 from opentelemetry.instrumentation.threading import ThreadingInstrumentor
 from opentelemetry.sdk.trace import TracerProvider
-from fermata_client._propagation import install
+from fermata_client._context.propagation import install
 from test_values import completion_of
 
 events, seen = [], []
@@ -98,7 +98,7 @@ def test_jobs_do_not_share_the_session_of_flasks_context(node):
 
 ASYNC_TASKS = """
 import asyncio
-from fermata_client._worker import worker_loop
+from fermata_client._worker.protocol import worker_loop
 from test_task_runs import run
 
 worker_loop.declare_tasks = lambda *_: asyncio.sleep(0)

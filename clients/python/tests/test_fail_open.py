@@ -7,7 +7,10 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import ApiError, AsyncFermata, Fermata, LeaseLost, _cluster, _lease, _outage, _sender
+from fermata_client import ApiError, AsyncFermata, Fermata, LeaseLost, _cluster
+from fermata_client._http import outage as _outage
+from fermata_client._http import sender
+from fermata_client._quotas import lease as _lease
 
 EXPIRED = {"code": "final", "job": {"state": "aborted", "reason": "lease_expired", "cancel": False}}
 
@@ -145,5 +148,5 @@ def test_old_failure_does_not_count_after_a_recovery_without_calls(node, monkeyp
             with pytest.raises(ApiError):
                 await quota.try_take()
 
-    monkeypatch.setattr(_sender, "PROBE_S", 0.01)
+    monkeypatch.setattr(sender, "PROBE_S", 0.01)
     asyncio.run(main())

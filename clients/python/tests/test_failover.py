@@ -5,8 +5,9 @@ import asyncio
 import httpx2
 import pytest
 
-from fermata_client import Fermata, _http
-from fermata_client._nodes import Nodes
+from fermata_client import Fermata
+from fermata_client._http import request as _http
+from fermata_client._http.nodes import Nodes
 
 A, B, C = URLS = [f"http://127.0.0.1:{port}" for port in (1, 2, 3)]
 MEMBERS = ",".join(URLS)

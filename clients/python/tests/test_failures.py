@@ -12,7 +12,7 @@ import urllib3
 from conftest import wait_for
 
 from fermata_client import Fermata, LeaseLost
-from fermata_client._vendors import RULES
+from fermata_client._quotas.vendor_rules import RULES
 
 
 def outcomes(node):

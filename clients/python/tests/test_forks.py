@@ -8,7 +8,7 @@ import pytest
 PROGRAM = """
 import asyncio, ctypes, os, signal, threading
 import conftest
-from fermata_client._runtime import loop
+from fermata_client._base.runtime import loop
 
 node = conftest.Node()
 conftest.Connections.exchange, conftest.Direct._connect = node.exchange, lambda *_: None

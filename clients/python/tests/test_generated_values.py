@@ -18,7 +18,7 @@ from pydantic import BaseModel
 from typing_extensions import NotRequired, TypedDict
 
 from fermata_client import Fermata, RunningJob
-from fermata_client._worker.values import value_fields
+from fermata_client._worker.handlers.values import value_fields
 
 CASES = 150
 

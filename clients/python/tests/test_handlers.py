@@ -11,11 +11,11 @@ import pytest
 from conftest import wait_for
 
 from fermata_client import AsyncFermata, Fermata, JobStopped, RunningJob
-from fermata_client._attempt import SHUTDOWN, TIME_LIMIT
+from fermata_client._context.attempt import SHUTDOWN, TIME_LIMIT
 from fermata_client._worker import options
-from fermata_client._worker.asyncio_tasks import AsyncioTasks
-from fermata_client._worker.errors import TRACEBACK_BYTES_MAX, describe
-from fermata_client._worker.handlers import Execution, Threads
+from fermata_client._worker.handlers.asyncio_tasks import AsyncioTasks
+from fermata_client._worker.handlers.errors import TRACEBACK_BYTES_MAX, describe
+from fermata_client._worker.handlers.execution import Execution, Threads
 
 
 def handle(job): ...

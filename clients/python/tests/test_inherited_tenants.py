@@ -15,11 +15,11 @@ import pytest
 from conftest import together
 
 from fermata_client import NO_TENANT, AsyncFermata, Fermata, FermataError, RunningJob
-from fermata_client._inherited_tenant import resolved
-from fermata_client._lending import JobLender
-from fermata_client._options import Options
-from fermata_client._propagation import install
-from fermata_client._worker.handlers import Execution
+from fermata_client._base.options import Options
+from fermata_client._context.lending import JobLender
+from fermata_client._context.propagation import install
+from fermata_client._quotas.inherited_tenant import resolved
+from fermata_client._worker.handlers.execution import Execution
 
 FIELDS = ("tenant", "tenant_inherited", "no_tenant")
 ACME = {"tenant": "acme", "tenant_inherited": True}

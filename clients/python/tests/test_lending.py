@@ -9,7 +9,8 @@ import httpx2
 import pytest
 from conftest import until, wait_for
 
-from fermata_client import ApiError, Fermata, QuotaTimeout, _line
+from fermata_client import ApiError, Fermata, QuotaTimeout
+from fermata_client._cluster import line
 
 REJECTION = httpx2.Response(400, json={"code": "invalid_request", "field": "borrows"})
 
@@ -103,7 +104,7 @@ def test_concurrent_borrowers_name_the_same_lender(node, quota):
 
 
 def test_borrower_passes_the_waiters_in_this_process(node, async_quota, monkeypatch):
-    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 0)
+    monkeypatch.setattr(line, "FURTHER_WAITERS_MAX", 0)
 
     async def main():
         async with async_quota.permit():
@@ -117,7 +118,7 @@ def test_borrower_passes_the_waiters_in_this_process(node, async_quota, monkeypa
 
 
 def test_borrower_passes_those_that_wait_for_its_lender(node, async_quota, monkeypatch):
-    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 0)
+    monkeypatch.setattr(line, "FURTHER_WAITERS_MAX", 0)
 
     async def main():
         async with async_quota.permit() as outer:

@@ -6,7 +6,8 @@ import httpx2
 import pytest
 from conftest import paused_client, together, until
 
-from fermata_client import QueueFull, QuotaTimeout, _line
+from fermata_client import QueueFull, QuotaTimeout
+from fermata_client._cluster import line as _line
 
 FULL = httpx2.Response(429, json={"code": "queue_full", "detail": "the queue of quota:q is full"})
 TENANT_FULL = httpx2.Response(429, json={"code": "queue_full", "field": "tenant"})

@@ -10,11 +10,11 @@ from test_next_jobs import completes, offer, reported, serve
 from test_values import KINDS, completion_of, work
 
 from fermata_client import RunningJob
-from fermata_client._output import Budget, OutputBuffer
-from fermata_client._worker import live as live_module
-from fermata_client._worker.handlers import Execution
-from fermata_client._worker.ledger import Ledger
-from fermata_client._worker.live import Live, share
+from fermata_client._context.output import Budget, OutputBuffer
+from fermata_client._worker.handlers.execution import Execution
+from fermata_client._worker.protocol import live as live_module
+from fermata_client._worker.protocol.ledger import Ledger
+from fermata_client._worker.protocol.live import Live, share
 
 
 def follow(job, offset=0):

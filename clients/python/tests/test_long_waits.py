@@ -6,7 +6,8 @@ import httpx2
 import pytest
 from conftest import until
 
-from fermata_client import AsyncFermata, _line, _long_waits
+from fermata_client import AsyncFermata
+from fermata_client._cluster import line, long_waits
 
 SLOT = {"gate": "slot", "open": False, "running": 3, "amount": 3, "holders": ["a", "b"]}
 
@@ -28,8 +29,8 @@ class Clock:
 @pytest.fixture
 def clock(node, monkeypatch):
     node.is_full, clock = True, Clock()
-    monkeypatch.setattr(_long_waits, "now", clock)
-    monkeypatch.setattr(_long_waits, "CHECK_INTERVAL_S", 0.005)
+    monkeypatch.setattr(long_waits, "now", clock)
+    monkeypatch.setattr(long_waits, "CHECK_INTERVAL_S", 0.005)
     return clock
 
 
@@ -51,7 +52,7 @@ def test_many_waits_log_after_30_s_and_then_once_a_minute(node, clock, caplog, m
                 assert len(caplog.messages) == len(node.bodies("why")) == count
         await asyncio.gather(*calls, return_exceptions=True)
 
-    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 1)
+    monkeypatch.setattr(line, "FURTHER_WAITERS_MAX", 1)
     explain(node, 200, {"state": "queued", "gates": [SLOT, {"gate": "rate", "open": True}]})
     asyncio.run(main())
     assert caplog.messages[0] == (
@@ -73,7 +74,7 @@ def test_time_in_the_line_counts_and_a_failed_explanation_ends_no_wait(node, clo
             node.start(list(node.jobs.values())[1])
             await second
 
-    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 0)
+    monkeypatch.setattr(line, "FURTHER_WAITERS_MAX", 0)
     explain(node, 403, {"code": "forbidden"})
     asyncio.run(main())
 
@@ -105,4 +106,4 @@ def test_wait_for_a_slot_counts_the_permits_of_this_process(node, clock, caplog,
 
 
 def test_job_that_no_longer_waits_is_not_behind_others():
-    assert _long_waits._explain({"state": "aborted"}) == "it is now aborted"
+    assert long_waits._explain({"state": "aborted"}) == "it is now aborted"

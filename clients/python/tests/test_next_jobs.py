@@ -10,8 +10,8 @@ import pytest
 from conftest import Node, wait_for
 
 from fermata_client import AsyncFermata, Fermata, RunningJob
-from fermata_client._worker import polls
-from fermata_client._worker.ledger import Ledger
+from fermata_client._worker.protocol import polls
+from fermata_client._worker.protocol.ledger import Ledger
 
 Json = dict[str, Any]
 

@@ -12,20 +12,21 @@ from unittest.mock import Mock
 import httpx2
 import pytest
 
-from fermata_client import Fermata, JobLogHandler, JobProgress, RunningJob, _output
-from fermata_client._output import KEPT_BYTES_MAX, KEPT_OVER_BUDGET_BYTES_MAX, Budget, OutputBuffer
-from fermata_client._propagation import install
-from fermata_client._runtime import loop
-from fermata_client._worker import shared_output
-from fermata_client._worker.descriptions import finish_output
-from fermata_client._worker.handlers import Execution
-from fermata_client._worker.shared_output import SharedOutput
+from fermata_client import Fermata, JobLogHandler, JobProgress, RunningJob
+from fermata_client._base.runtime import loop
+from fermata_client._context import output as _output
+from fermata_client._context.output import KEPT_BYTES_MAX, KEPT_OVER_BUDGET_BYTES_MAX, Budget, OutputBuffer
+from fermata_client._context.propagation import install
+from fermata_client._worker.handlers.descriptions import finish_output
+from fermata_client._worker.handlers.execution import Execution
+from fermata_client._worker.processes import shared_output
+from fermata_client._worker.processes.shared_output import SharedOutput
 
 CUT = "[earlier output was cut]\n"
 
 
 def new_shared_output(kind=SharedOutput):
-    output = kind(shared_output.map_file(shared_output.create_file()))
+    output = kind(shared_output.map_file(shared_output.create_file(shared_output.OUTPUT_BYTES)))
     output.reset()
     return output
 

@@ -4,7 +4,8 @@ import httpx2
 import pytest
 from conftest import metered
 
-from fermata_client import Fermata, _client, _definitions
+from fermata_client import Fermata, _client
+from fermata_client._cluster import definitions
 
 URL = "http://vendor.invalid/v1/responses"
 HEADERS = {"X-RateLimit-Limit-Minute": "60", "Retry-After": "0"}
@@ -17,7 +18,7 @@ def send(quota, statuses, **options):
 
 
 def test_new_parent_is_charged_and_followed_within_a_minute(node, quota, monkeypatch):
-    monkeypatch.setattr(_definitions, "now", lambda: 0)
+    monkeypatch.setattr(definitions, "now", lambda: 0)
     send(quota, [200])
     metered(node)
     responses = {
@@ -26,7 +27,7 @@ def test_new_parent_is_charged_and_followed_within_a_minute(node, quota, monkeyp
     }
     node.intercept = lambda request, _: responses.get(request.url.path)
     node.definition = {"usage": {"ancestors": ["deleted", "org"]}}
-    monkeypatch.setattr(_definitions, "now", lambda: 60)
+    monkeypatch.setattr(definitions, "now", lambda: 60)
     send(quota, [200], prices={"*": {"input": 2}})
     assert node.bodies("jobs")[1]["cost"] == {"tokens": 1000, "microusd": 2000, "cap:q": 5000}
     assert [body.get("vendor") for body in node.bodies("completed")] == [None, READINGS]

@@ -9,17 +9,9 @@ import httpx2
 import pytest
 from conftest import metered, until, wait_for
 
-from fermata_client import (
-    ApiError,
-    AsyncFermata,
-    Fermata,
-    FermataError,
-    LeaseLost,
-    QuotaTimeout,
-    Unavailable,
-    _lease,
-    _line,
-)
+from fermata_client import ApiError, AsyncFermata, Fermata, FermataError, LeaseLost, QuotaTimeout, Unavailable
+from fermata_client._cluster import line
+from fermata_client._quotas import lease as _lease
 
 
 def test_decorated_function_and_generator_hold_a_permit(node, quota):
@@ -204,7 +196,7 @@ def test_unavailable_is_raised_before_the_withdrawal_ends(node, caplog, monkeypa
 
 
 def test_excess_waiters_wait_in_order_and_end_with_the_client(node, monkeypatch):
-    monkeypatch.setattr(_line, "FURTHER_WAITERS_MAX", 1)
+    monkeypatch.setattr(line, "FURTHER_WAITERS_MAX", 1)
     node.is_full = True
 
     async def main():

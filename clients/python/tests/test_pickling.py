@@ -2,10 +2,23 @@
 
 import copy
 import pickle
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
-from fermata_client import AsyncFermata, Fermata
+from fermata_client import AsyncFermata, AsyncQuota, Fermata, Quota, QuotaTimeout
+
+RELEASED = Path(__file__).parents[2] / "tests/released"
+PICKLER = """
+import pickle, sys
+sys.path.insert(0, sys.argv[1])
+import fermata_client as it
+assert it.__file__.startswith(sys.argv[1])
+clients = [it.Fermata("n1.invalid"), it.AsyncFermata("n1.invalid")]
+pickle.dump([*clients, *(each.quota("q", max=2) for each in clients), it.QuotaTimeout("")], sys.stdout.buffer)
+"""
 
 
 def received(client, value):
@@ -62,3 +75,11 @@ def test_key_is_pickled_only_if_it_was_an_argument(monkeypatch, tmp_path):
 def test_permit_refuses(quota, duplicate):
     with quota.permit() as permit, pytest.raises(TypeError, match="pass the quota instead"):
         duplicate(permit)
+
+
+def test_pickles_of_the_released_package_load():
+    """They name their modules, which therefore cannot move."""
+    wheel = max(RELEASED.glob("*/fermata_client-*.whl"))
+    values = pickle.loads(subprocess.check_output([sys.executable, "-c", PICKLER, wheel], timeout=60))
+    assert list(map(type, values)) == [Fermata, AsyncFermata, Quota, AsyncQuota, QuotaTimeout]
+    assert values[2]._cluster.declared.latest() == {"q": {"max": 2}}

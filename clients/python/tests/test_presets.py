@@ -8,8 +8,9 @@ import httpx2
 import pytest
 from conftest import metered
 
-from fermata_client import _usage, presets
-from fermata_client._meters import Meter
+from fermata_client import presets
+from fermata_client._vendors import usage_reader
+from fermata_client._vendors.meters import Meter
 
 CASES = json.loads(
     (Path(__file__).parents[2] / "tests/presets.json").read_text(encoding="utf-8"),
@@ -72,7 +73,7 @@ def test_readings(case, node, quota, monkeypatch):
 def test_usage(case, chunk_size):
     data = case["sse"].encode() if "sse" in case else body(case)
     meter = Meter(case["estimate"], getattr(presets, case["preset"]).usage)
-    reader = _usage.UsageReader(meter.read, "events" if "sse" in case else "document")
+    reader = usage_reader.UsageReader(meter.read, "events" if "sse" in case else "document")
     for start in range(0, len(data), chunk_size):
         reader.feed(data[start : start + chunk_size])
     reader.end()
@@ -100,9 +101,9 @@ def test_call(case, node, quota):
 
 
 def test_oversized_event_is_skipped(monkeypatch):
-    monkeypatch.setattr(_usage, "DOCUMENT_BYTES_MAX", 20)
+    monkeypatch.setattr(usage_reader, "DOCUMENT_BYTES_MAX", 20)
     events = []
-    reader = _usage.UsageReader(events.append, "events")
+    reader = usage_reader.UsageReader(events.append, "events")
     reader.feed(b'data: "' + b"x" * 100 + b'"\n\ndata: [1,\ndata: 2]\n\n')
     assert events == [[1, 2]]
 

@@ -4,14 +4,15 @@ import asyncio
 
 import pytest
 
-from fermata_client import Unavailable, _sender
-from fermata_client._call import RESPONSE_TIMEOUT_S
-from fermata_client._runtime import loop
+from fermata_client import Unavailable
+from fermata_client._base.runtime import loop
+from fermata_client._http import sender
+from fermata_client._http.call import RESPONSE_TIMEOUT_S
 
 
 def test_short_timeout_is_named_as_the_cause(node, quota, monkeypatch):
     # Removes the extra time that a short timeout gets for a failover.
-    monkeypatch.setattr(_sender, "FAILOVER_S", -RESPONSE_TIMEOUT_S)
+    monkeypatch.setattr(sender, "FAILOVER_S", -RESPONSE_TIMEOUT_S)
     committed = asyncio.Event()
 
     async def commit(*_):

@@ -70,7 +70,7 @@ def test_second_function_of_a_name_is_refused(make):
     task = client.task(first, name="sync")
     with pytest.raises(ValueError, match="'sync' is already declared"):
         client.task(make(2), name="sync")
-    assert client._cluster.tasks["sync"] is task._declaration
+    assert client._cluster.tasks.by_name["sync"] is task._declaration
     client.task(first, name="sync")
     # As an application factory does for each test.
     Fermata().task(make(2), name="sync")
@@ -105,7 +105,7 @@ def test_notebook_cell_may_run_again():
     notebook = {"__name__": "__main__", "client": Fermata()}
     for file, result in [("<cell-1>", 1), ("<cell-1>", 1), ("/tmp/ipykernel_1/2.py", 2)]:
         exec(compile(f"@client.task\ndef sync(): return {result}", file, "exec"), notebook)
-    assert notebook["client"]._cluster.tasks["sync"].function() == 2
+    assert notebook["client"]._cluster.tasks.by_name["sync"].function() == 2
     assert notebook["sync"]._declaration.module is None
 
 

@@ -14,9 +14,10 @@ import uvloop
 from conftest import until, wait_for
 from test_next_jobs import offer, reported, serve
 
-from fermata_client import AsyncFermata, Fermata, _shared_loop
-from fermata_client._options import defaults
-from fermata_client._runtime import Blocked, log
+from fermata_client import AsyncFermata, Fermata
+from fermata_client._base import shared_loop
+from fermata_client._base.runtime import Blocked, log
+from fermata_client._context.defaults import defaults
 
 variable = contextvars.ContextVar("variable", default="unset")
 
@@ -49,7 +50,7 @@ def no_declarations(monkeypatch):
     async def declare(*_):
         pass
 
-    monkeypatch.setattr("fermata_client._worker.worker_loop.declare_tasks", declare)
+    monkeypatch.setattr("fermata_client._worker.protocol.worker_loop.declare_tasks", declare)
 
 
 @pytest.mark.parametrize("client", [Fermata, AsyncFermata])
@@ -135,8 +136,8 @@ def test_exit_in_one_job_leaves_the_loop_to_the_next(node):
 
 
 def test_one_thread_at_a_time_runs_the_shared_loop(monkeypatch):
-    monkeypatch.setattr(_shared_loop, "STEP_ASIDE_AFTER_S", 0)
-    loop, rng, running = _shared_loop.shared_loop(), random.Random(1), []
+    monkeypatch.setattr(shared_loop, "STEP_ASIDE_AFTER_S", 0)
+    loop, rng, running = shared_loop.shared_loop(), random.Random(1), []
 
     async def work():
         task = asyncio.current_task()
@@ -148,7 +149,7 @@ def test_one_thread_at_a_time_runs_the_shared_loop(monkeypatch):
             if rng.random() < 0.5:
                 caller = Blocked()
                 loop.call_later(rng.random() / 200, caller.complete, task, None)
-                assert _shared_loop.result_of(caller) is task
+                assert shared_loop.result_of(caller) is task
             else:
                 await asyncio.sleep(rng.choice([0, 0.001]))
 

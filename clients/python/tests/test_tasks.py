@@ -16,7 +16,7 @@ import httpx2
 import pytest
 
 from fermata_client import ApiError, AsyncFermata, Fermata, FermataError, RunningJob
-from fermata_client._propagation import install
+from fermata_client._context.propagation import install
 
 SOURCE = str(Path(__file__).parent.parent / "src")
 shared = Fermata()

@@ -10,7 +10,8 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import LeaseLost, Preset, _definitions
+from fermata_client import LeaseLost, Preset
+from fermata_client._cluster import definitions
 
 URL = "http://vendor.invalid/secret"
 SSE = {"content-type": "text/event-stream"}
@@ -180,7 +181,7 @@ def count_only(node, units):
 
 def test_added_rate_is_noticed_while_a_unit_is_dropped(node, call, monkeypatch, caplog):
     def send(at):
-        monkeypatch.setattr(_definitions, "now", lambda: at)
+        monkeypatch.setattr(definitions, "now", lambda: at)
         call([(200, {})], "openai", content=b'{"model": "m", "max_tokens": 80}')
         return node.bodies("jobs")[-1].get("cost"), len(node.bodies("quotas/q"))
 
@@ -193,7 +194,7 @@ def test_added_rate_is_noticed_while_a_unit_is_dropped(node, call, monkeypatch, 
 
 def test_cost_that_fits_rereads_the_quota_only_after_a_minute(node, call, monkeypatch):
     def reads_after_sending(at):
-        monkeypatch.setattr(_definitions, "now", lambda: at)
+        monkeypatch.setattr(definitions, "now", lambda: at)
         call([(200, {})], Preset(estimate=lambda _: {"tokens": 80}))
         return len(node.bodies("quotas/q"))
 

@@ -10,8 +10,8 @@ from by_value import by_value
 from test_next_jobs import completes, offer, reported, serve
 
 from fermata_client import AsyncFermata, ChildCounts, Fermata, FermataError
-from fermata_client._worker import values
-from fermata_client._worker.ledger import Ledger
+from fermata_client._worker.handlers import values
+from fermata_client._worker.protocol.ledger import Ledger
 
 # A child process cannot reach the stand-in node.
 IN_PROCESS = ["threads", "asyncio"]

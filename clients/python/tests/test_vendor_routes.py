@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fermata_client._vendors import RULES, route_kind
+from fermata_client._quotas.vendor_rules import RULES, route_kind
 
 # Other methods never run a model.
 POST = re.compile(r'self\._post\(\s*(?:path_template\(\s*)?f?"([^"?]+)')

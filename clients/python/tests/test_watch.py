@@ -6,7 +6,9 @@ import httpx2
 import pytest
 from conftest import paused_client, until
 
-from fermata_client import ApiError, AsyncFermata, Fermata, QuotaTimeout, Unavailable, _lease, _watch
+from fermata_client import ApiError, AsyncFermata, Fermata, QuotaTimeout, Unavailable
+from fermata_client._http import watch as _watch
+from fermata_client._quotas import lease as _lease
 
 
 @pytest.fixture(autouse=True)

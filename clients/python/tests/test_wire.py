@@ -2,8 +2,8 @@
 
 import pytest
 
-from fermata_client import _wire
-from fermata_client._wire import RawResponse, Request, ResponseParser
+from fermata_client._http import wire
+from fermata_client._http.wire import RawResponse, Request, ResponseParser
 
 OK = b"HTTP/1.1 200 OK\r\n"
 SIZED = b"Content-Length: 5\r\n\r\nhello"
@@ -93,8 +93,8 @@ def test_extra_bytes_end_the_connection() -> None:
 def test_broken_or_oversized_response_fails(
     data: bytes, message: str, step: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_wire, "HEAD_BYTES_MAX", 200)
-    monkeypatch.setattr(_wire, "BODY_BYTES_MAX", 100)
+    monkeypatch.setattr(wire, "HEAD_BYTES_MAX", 200)
+    monkeypatch.setattr(wire, "BODY_BYTES_MAX", 100)
     with pytest.raises(ConnectionError, match=message):
         parse(data, step)
 

@@ -1,4 +1,7 @@
-"""The synchronous and asyncio clients."""
+"""The synchronous and asyncio clients.
+
+Methods import the meters and the worker when they need them, so that other programs start sooner.
+"""
 
 from __future__ import annotations
 
@@ -9,33 +12,37 @@ from typing import TYPE_CHECKING, Any, TypedDict, overload
 
 import httpx2
 
-from . import _declared, _job, _propagation, _sdk_clients, _testing
-from ._bulk import BulkSubmission, JobRequest, bodies_of
-from ._call import Call, Json, path, present
-from ._cluster import Cluster
+from ._base import routing
+from ._base.json import Json, present
+from ._base.options import Tenant, boolean, integer
+from ._base.rates import Rates, lifted_rate, listed, parse_rates
+from ._base.strict import check_names, strict
+from ._cluster import Cluster, declared
 from ._config import Config, FilePath
-from ._job import AsyncJob, Job
-from ._limiter import Limiter, QuotaChoice
-from ._options import HttpOptions, Tenant, boolean, integer
+from ._context import propagation
+from ._http.call import Call, path
+from ._jobs import job as _job
+from ._jobs.bulk import BulkSubmission, JobRequest, bodies_of
+from ._jobs.job import AsyncJob, Job
+from ._jobs.running_job import RunningJob, current_job
+from ._jobs.submission import Submission, SubmitOptions
 from ._quota import AsyncQuota, Quota
-from ._rates import Rates, lifted_rate, listed, parse_rates
-from ._running_job import RunningJob, current_job
-from ._strict import check_names, strict
-from ._submission import Submission, SubmitOptions
-from ._tasks import events, main_module
+from ._tasks import main_module, registry
 from ._tasks.declaration import Declaration
-from ._tasks.events import DefinedTasks
 from ._tasks.options import TaskOptions
+from ._tasks.registry import DefinedTasks
 from ._tasks.task import AnyTask, AsyncTask, AsyncTaskDecorator, P, Task, TaskDecorator, V
-from ._transport import AsyncTransport, Transport
-from ._worker import AsyncHandler, AsyncWorker, Handler, Worker
+from ._vendors.options import HttpOptions
 from ._worker.options import WorkerOptions, checked
-from .presets import Preset
 
 if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from typing_extensions import Self, Unpack
+
+    from ._vendors.limiter import QuotaChoice
+    from ._vendors.presets import Preset
+    from ._worker.worker import AsyncHandler, AsyncWorker, Handler, Worker
 
 
 class Definition(TypedDict, total=False):
@@ -143,20 +150,21 @@ class _Client:
         takes and charges raise `Unavailable`, or with `fail_open` log a warning and go on unlimited.
         """
         environment: Mapping[str, str] = os.environ
-        if router := _testing.router():
+        if router := routing.router():
             if url is not None:
                 environment = router.variables(url)
             elif router.is_routing():
                 # The test node needs no credentials, so their files need not exist.
                 api_key = api_key_file = ca_cert = None
-                environment = {"FERMATA_URL": _testing.NO_NODE_URL}
+                environment = {"FERMATA_URL": routing.NO_NODE_URL}
         config = Config(url, api_key, api_key_file, ca_cert, fail_open, unavailable_timeout, environment)
         self._cluster = Cluster(config, is_routable=url is None)
+        self._cluster.tasks = registry.Registry()
         main_module.join_twin(self._cluster)
 
     def context(self, *, tenant: Tenant = None, priority: int | None = None) -> AbstractContextManager[None]:
         """Sets the defaults of every call in a `with` block, including those of wrapped HTTP clients."""
-        return _propagation.context(tenant, priority)
+        return propagation.context(tenant, priority)
 
     def current_job(self) -> RunningJob:
         """The job that this code runs in. Outside of one, it raises `RuntimeError`."""
@@ -168,7 +176,7 @@ class _Client:
         if function is None:
             return functools.partial(self._task, kind, options=options)
         declaration = Declaration(self._cluster, function, dict(options))
-        declaration.add_to(self._cluster.tasks)
+        declaration.add_to(registry.registry_of(self._cluster).by_name)
         return kind(self._cluster, declaration)
 
     def _declare(self, name: str, definition: Definition) -> None:
@@ -179,8 +187,8 @@ class _Client:
         body = _limits(definition)
         stored = await self._cluster.send(_definition_call(name, body))
         self._cluster.declared.supersede(name, self._cluster.sender.epoch)
-        _declared.log_warnings(self._cluster, name, stored)
-        if self._cluster.test_node and (router := _testing.router()):
+        declared.log_warnings(self._cluster, name, stored)
+        if self._cluster.test_node and (router := routing.router()):
             router.remember(name, present(**body | {"revision": None}))
 
 
@@ -202,13 +210,18 @@ class Fermata(_Client):
         **options: Unpack[HttpOptions],
     ) -> Any:
         """Like `Quota.transport`, with a quota that may differ by model or by request."""
+        from ._vendors.limiter import Limiter
+        from ._vendors.transport import Transport
+
         return Transport(Limiter(self._cluster, quota, preset, options), inner)
 
     def http_client(
         self, preset: str | Preset = "default", *, quota: QuotaChoice, **options: Unpack[HttpOptions]
     ) -> httpx2.Client:
         """Like `Quota.http_client`, with a quota that may differ by model or by request."""
-        return _sdk_clients.Client(self.transport(preset, quota=quota, **options))
+        from ._vendors.sdk_clients import Client
+
+        return Client(self.transport(preset, quota=quota, **options))
 
     def define_quota(self, name: str, **definition: Unpack[StoredDefinition]) -> Quota:
         """Sets these limits, and removes those that code has set and now omits. This needs an admin key."""
@@ -244,7 +257,7 @@ class Fermata(_Client):
 
     def define_tasks(self, *, dry_run: bool = False) -> DefinedTasks:
         """Makes the events what this client's tasks declare. This needs an admin key."""
-        return self._cluster.run(events.define(self._cluster, boolean("dry_run", dry_run)))
+        return self._cluster.run(registry.define(self._cluster, boolean("dry_run", dry_run)))
 
     def worker(
         self,
@@ -255,8 +268,10 @@ class Fermata(_Client):
 
         It sends no request until it is run.
         """
+        from ._worker.worker import Worker
+
         return Worker(
-            self._cluster, checked(handlers, events.tasks_of(self._cluster), options, is_async=False)
+            self._cluster, checked(handlers, registry.tasks_of(self._cluster), options, is_async=False)
         )
 
     def close(self) -> None:
@@ -289,13 +304,18 @@ class AsyncFermata(_Client):
         **options: Unpack[HttpOptions],
     ) -> Any:
         """Like `AsyncQuota.transport`, with a quota that may differ by model or by request."""
+        from ._vendors.limiter import Limiter
+        from ._vendors.transport import AsyncTransport
+
         return AsyncTransport(Limiter(self._cluster, quota, preset, options), inner)
 
     def http_client(
         self, preset: str | Preset = "default", *, quota: QuotaChoice, **options: Unpack[HttpOptions]
     ) -> httpx2.AsyncClient:
         """Like `AsyncQuota.http_client`, with a quota that may differ by model or by request."""
-        return _sdk_clients.AsyncClient(self.transport(preset, quota=quota, **options))
+        from ._vendors.sdk_clients import AsyncClient
+
+        return AsyncClient(self.transport(preset, quota=quota, **options))
 
     async def define_quota(self, name: str, **definition: Unpack[StoredDefinition]) -> AsyncQuota:
         """Sets these limits, and removes those that code has set and now omits. This needs an admin key."""
@@ -329,7 +349,7 @@ class AsyncFermata(_Client):
 
     async def define_tasks(self, *, dry_run: bool = False) -> DefinedTasks:
         """Makes the events what this client's tasks declare. This needs an admin key."""
-        return await self._cluster.arun(events.define(self._cluster, boolean("dry_run", dry_run)))
+        return await self._cluster.arun(registry.define(self._cluster, boolean("dry_run", dry_run)))
 
     def worker(
         self,
@@ -337,7 +357,9 @@ class AsyncFermata(_Client):
         **options: Unpack[WorkerOptions],
     ) -> AsyncWorker:
         """Like `Fermata.worker`, but a mapping has a coroutine function for each event."""
-        settings = checked(handlers, events.tasks_of(self._cluster), options, is_async=True)
+        from ._worker.worker import AsyncWorker
+
+        settings = checked(handlers, registry.tasks_of(self._cluster), options, is_async=True)
         return AsyncWorker(self._cluster, settings)
 
     async def close(self) -> None:
@@ -356,14 +378,15 @@ def node_client(url: str) -> Fermata:
     """A client of a test node, which ignores the environment."""
     client = Fermata.__new__(Fermata)
     client._cluster = Cluster(Config(url, None, None, None, False, None, {}), is_routable=False)
+    client._cluster.tasks = registry.Registry()
     client._cluster.is_fixture_client = True
     return client
 
 
 def declare_test_tasks(client: Fermata) -> None:
     """Creates the events of the application's tasks on a test node."""
-    if events.tasks_of(client._cluster):
-        client._cluster.run(events.prepare_test_node(client._cluster))
+    if registry.tasks_of(client._cluster):
+        client._cluster.run(registry.registry_of(client._cluster).prepare_test_node(client._cluster))
 
 
 def define_quotas(url: str, bodies: Mapping[str, Json]) -> None:

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from ._enclosing import parse_levels
-from ._rates import parse_duration
-from ._trust import Trust
+from ._base.enclosing import parse_levels
+from ._base.rates import parse_duration
+from ._base.trust import Trust
 
 FilePath = str | os.PathLike[str]
 

@@ -1,10 +1,6 @@
 """The package's exceptions. They can be pickled, which Celery and multiprocessing need."""
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from ._job import AsyncJob, Job
+from typing import Any
 
 # A node does not know a field, a path or a method of the request.
 _UNKNOWN_TO_NODE = ("unknown_field", "not_found", "method_not_allowed")
@@ -53,15 +49,6 @@ class ApiError(FermataError):
     def __str__(self) -> str:
         hint = _UPGRADE_HINT if self.code in _UNKNOWN_TO_NODE else ""
         return f"{self.detail} ({self.status} {self.code}){hint}"
-
-
-class SubmitManyError(FermataError):
-    """Some items of `submit_many` failed. The others are jobs, so do not submit those again."""
-
-    def __init__(self, message: str, outcomes: "Sequence[Job | AsyncJob | FermataError]" = ()) -> None:
-        super().__init__(message)
-        self.outcomes = list(outcomes)
-        """The job or the error of each item, in order."""
 
 
 class LeaseLost(FermataError):

@@ -1,4 +1,7 @@
-"""Handles of named quotas."""
+"""Handles of named quotas.
+
+Methods import the meters when they need them, so that other programs start sooner and need no `requests`.
+"""
 
 from __future__ import annotations
 
@@ -8,24 +11,26 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 import httpx2
 
-from . import _budgets, _declared, _options, _sdk_clients, _takes, _tenants
-from ._call import Call, Json, path, present
-from ._cluster import Cluster
-from ._limiter import Limiter
-from ._options import HttpOptions, Options, PermitOptions, TakeOptions, Tenant, TryTakeOptions
-from ._permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
-from ._rates import Rates
-from ._runtime import log
-from ._strict import strict
-from ._takes import TakeResult
-from ._tenants import TenantStatus
-from ._transport import AsyncTransport, Transport
-from .presets import Preset
+from ._base import options as _options
+from ._base.json import Json, present
+from ._base.options import Options, PermitOptions, TakeOptions, Tenant, TryTakeOptions
+from ._base.rates import Rates
+from ._base.runtime import log
+from ._base.strict import strict
+from ._cluster import Cluster, declared
+from ._http.call import Call, path
+from ._quotas import budgets, takes, tenants
+from ._quotas.permit import AsyncPermit, AsyncPermitRequest, F, Permit, PermitRequest
+from ._quotas.takes import TakeResult
+from ._quotas.tenants import TenantStatus
+from ._vendors.options import HttpOptions
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Mapping, Sequence
 
     from typing_extensions import Unpack
+
+    from ._vendors.presets import Preset
 
 T = TypeVar("T")
 
@@ -49,12 +54,12 @@ class _Quota:
 
     def _request(self, call: Call) -> Coroutine[Any, Any, Json]:
         # A call records its attempts, so the repeat after creating the quota gets a fresh copy.
-        return _declared.with_quota(
+        return declared.with_quota(
             self._cluster, self.name, lambda: self._cluster.send(copy.copy(call)), limited=False
         )
 
     async def _tenant(self, tenant: str) -> TenantStatus:
-        return _tenants.parse(await self._request(Call("GET", _budgets.tenant_path(self.name, tenant))))
+        return tenants.parse(await self._request(Call("GET", budgets.tenant_path(self.name, tenant))))
 
     async def _edit(self, call: Call) -> Json:
         result: Json = {"warnings": []} | await self._request(call)
@@ -68,7 +73,7 @@ class _Quota:
         return {"overrides": []} | await self._edit(call)
 
     async def _unassign(self, tenant: str) -> None:
-        url = _budgets.tenant_path(self.name, tenant)
+        url = budgets.tenant_path(self.name, tenant)
         await self._edit(Call("DELETE", url, prefer="return=representation"))
 
     def _backoff(self, seconds: float, tenant: str | None) -> Coroutine[Any, Any, Json]:
@@ -91,15 +96,15 @@ class Quota(_Quota):
 
     def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
-        _takes.Take(self._cluster, Options(self.name, **options)).run()
+        takes.Take(self._cluster, Options(self.name, **options)).run()
 
     def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
-        return _takes.TryTake(self._cluster, Options(self.name, **options)).run()
+        return takes.TryTake(self._cluster, Options(self.name, **options)).run()
 
     def charge(self, cost: Mapping[str, float] | None = None, *, tenant: Tenant = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
-        _takes.Charge(self._cluster, Options(self.name, cost, tenant)).run()
+        takes.Charge(self._cluster, Options(self.name, cost, tenant)).run()
 
     def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
@@ -125,18 +130,18 @@ class Quota(_Quota):
 
         A repeat with the same `idempotency_key` adds nothing. The result has the budgets in `rates`.
         """
-        return self._cluster.run(self._edit(_budgets.credit(self.name, rate, tenant, note, idempotency_key)))
+        return self._cluster.run(self._edit(budgets.credit(self.name, rate, tenant, note, idempotency_key)))
 
     def clear_credits(self, rate: str | Sequence[str], *, tenant: str | None = None) -> dict[str, Any]:
         """Withdraws this period's credits of a budget, such as `"microusd/month"`."""
-        return self._cluster.run(self._edit(_budgets.clear_credits(self.name, rate, tenant)))
+        return self._cluster.run(self._edit(budgets.clear_credits(self.name, rate, tenant)))
 
     def usage(self, *, month: str, by: Literal["tenant"] | None = None) -> dict[str, Any]:
         """Reads the billing month that begins in `month`, such as `"2026-11"`.
 
         The report has `incomplete`, a list of reasons, unless it is exact.
         """
-        return self._cluster.run(self._request(_budgets.usage(self.name, month, by)))
+        return self._cluster.run(self._request(budgets.usage(self.name, month, by)))
 
     def assign(
         self, tenant: str, plan: str | None = None, *, starts_on: int | None = None, replace: bool = False
@@ -147,7 +152,7 @@ class Quota(_Quota):
         The result's `overrides` are those that apply instead of the plan's counts.
         Its `warnings` are also logged.
         """
-        call = _budgets.assign(self.name, tenant, plan, starts_on, replace)
+        call = budgets.assign(self.name, tenant, plan, starts_on, replace)
         return self._cluster.run(self._assign(call))
 
     def unassign(self, tenant: str) -> None:
@@ -156,11 +161,11 @@ class Quota(_Quota):
 
     def assign_plan(self, tenant: str, plan: str) -> None:
         """Gives a tenant one of the quota's plans. Needs a billing or admin key."""
-        self._cluster.run(self._assign(Call("PUT", _budgets.tenant_path(self.name, tenant), {"plan": plan})))
+        self._cluster.run(self._assign(Call("PUT", budgets.tenant_path(self.name, tenant), {"plan": plan})))
 
     def unassign_plan(self, tenant: str) -> None:
         """Ends a tenant's plan, and keeps its billing day. Needs a billing or admin key."""
-        self._cluster.run(self._edit(_budgets.unassign_plan(self.name, tenant)))
+        self._cluster.run(self._edit(budgets.unassign_plan(self.name, tenant)))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -169,17 +174,23 @@ class Quota(_Quota):
 
         `inner` is the transport that sends them, from the same library as the client.
         """
+        from ._vendors.limiter import Limiter
+        from ._vendors.transport import Transport
+
         return Transport(Limiter(self._cluster, self.name, preset, options), inner)
 
     def http_client(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
     ) -> httpx2.Client:
         """An `httpx2.Client` that takes a permit for each request."""
-        return _sdk_clients.Client(self.transport(preset, inner=inner, **options))
+        from ._vendors.sdk_clients import Client
+
+        return Client(self.transport(preset, inner=inner, **options))
 
     def requests_adapter(self, preset: str | Preset = "default", **options: Unpack[HttpOptions]) -> Any:
         """An adapter for a `requests.Session` that takes a permit for each request."""
-        from ._adapter import Adapter  # `requests` is optional
+        from ._vendors.adapter import Adapter
+        from ._vendors.limiter import Limiter
 
         return Adapter(Limiter(self._cluster, self.name, preset, options))
 
@@ -198,15 +209,15 @@ class AsyncQuota(_Quota):
 
     async def take(self, **options: Unpack[TakeOptions]) -> None:
         """Waits for the quota's rates and charges them, without a slot."""
-        await _takes.Take(self._cluster, Options(self.name, **options)).arun()
+        await takes.Take(self._cluster, Options(self.name, **options)).arun()
 
     async def try_take(self, **options: Unpack[TryTakeOptions]) -> TakeResult:
         """Charges the quota's rates if they all have room now."""
-        return await _takes.TryTake(self._cluster, Options(self.name, **options)).arun()
+        return await takes.TryTake(self._cluster, Options(self.name, **options)).arun()
 
     async def charge(self, cost: Mapping[str, float] | None = None, *, tenant: Tenant = None) -> None:
         """Records usage that has already happened, even beyond the limit."""
-        await _takes.Charge(self._cluster, Options(self.name, cost, tenant)).arun()
+        await takes.Charge(self._cluster, Options(self.name, cost, tenant)).arun()
 
     async def get(self) -> dict[str, Any]:
         """Reads the definition and its `usage`."""
@@ -233,19 +244,19 @@ class AsyncQuota(_Quota):
         A repeat with the same `idempotency_key` adds nothing. The result has the budgets in `rates`.
         """
         return await self._cluster.arun(
-            self._edit(_budgets.credit(self.name, rate, tenant, note, idempotency_key))
+            self._edit(budgets.credit(self.name, rate, tenant, note, idempotency_key))
         )
 
     async def clear_credits(self, rate: str | Sequence[str], *, tenant: str | None = None) -> dict[str, Any]:
         """Withdraws this period's credits of a budget, such as `"microusd/month"`."""
-        return await self._cluster.arun(self._edit(_budgets.clear_credits(self.name, rate, tenant)))
+        return await self._cluster.arun(self._edit(budgets.clear_credits(self.name, rate, tenant)))
 
     async def usage(self, *, month: str, by: Literal["tenant"] | None = None) -> dict[str, Any]:
         """Reads the billing month that begins in `month`, such as `"2026-11"`.
 
         The report has `incomplete`, a list of reasons, unless it is exact.
         """
-        return await self._cluster.arun(self._request(_budgets.usage(self.name, month, by)))
+        return await self._cluster.arun(self._request(budgets.usage(self.name, month, by)))
 
     async def assign(
         self, tenant: str, plan: str | None = None, *, starts_on: int | None = None, replace: bool = False
@@ -256,7 +267,7 @@ class AsyncQuota(_Quota):
         The result's `overrides` are those that apply instead of the plan's counts.
         Its `warnings` are also logged.
         """
-        call = _budgets.assign(self.name, tenant, plan, starts_on, replace)
+        call = budgets.assign(self.name, tenant, plan, starts_on, replace)
         return await self._cluster.arun(self._assign(call))
 
     async def unassign(self, tenant: str) -> None:
@@ -266,12 +277,12 @@ class AsyncQuota(_Quota):
     async def assign_plan(self, tenant: str, plan: str) -> None:
         """Gives a tenant one of the quota's plans. Needs a billing or admin key."""
         await self._cluster.arun(
-            self._assign(Call("PUT", _budgets.tenant_path(self.name, tenant), {"plan": plan}))
+            self._assign(Call("PUT", budgets.tenant_path(self.name, tenant), {"plan": plan}))
         )
 
     async def unassign_plan(self, tenant: str) -> None:
         """Ends a tenant's plan, and keeps its billing day. Needs a billing or admin key."""
-        await self._cluster.arun(self._edit(_budgets.unassign_plan(self.name, tenant)))
+        await self._cluster.arun(self._edit(budgets.unassign_plan(self.name, tenant)))
 
     def transport(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
@@ -280,10 +291,15 @@ class AsyncQuota(_Quota):
 
         `inner` is the transport that sends them, from the same library as the client.
         """
+        from ._vendors.limiter import Limiter
+        from ._vendors.transport import AsyncTransport
+
         return AsyncTransport(Limiter(self._cluster, self.name, preset, options), inner)
 
     def http_client(
         self, preset: str | Preset = "default", *, inner: Any = None, **options: Unpack[HttpOptions]
     ) -> httpx2.AsyncClient:
         """An `httpx2.AsyncClient` that takes a permit for each request."""
-        return _sdk_clients.AsyncClient(self.transport(preset, inner=inner, **options))
+        from ._vendors.sdk_clients import AsyncClient
+
+        return AsyncClient(self.transport(preset, inner=inner, **options))

@@ -26,7 +26,7 @@ NO_NODE_URL = "http://127.0.0.1:0"
 
 
 class Router:
-    """One for each pytest process. It implements `fermata_client._testing.Router`."""
+    """One for each pytest process. It implements `fermata_client._base.routing.Router`."""
 
     def __init__(self, config: pytest.Config) -> None:
         self.mode = str(config.getini("fermata_node"))

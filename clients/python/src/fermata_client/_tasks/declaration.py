@@ -7,7 +7,7 @@ import weakref
 from collections.abc import Callable, MutableMapping
 from typing import Any, NamedTuple
 
-from .._call import Json, present
+from .._base.json import Json, present
 from .._cluster import Cluster
 from .._quota import AsyncQuota, Quota
 from .options import event_fields, queue_name, retry_classes

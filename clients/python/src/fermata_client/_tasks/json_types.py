@@ -7,7 +7,7 @@ from collections import abc
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from .._params import Mismatch, quoted
+from .._base.params import Mismatch, quoted
 from . import typed_dicts
 
 EXTRA = "fermata-client[pydantic]"

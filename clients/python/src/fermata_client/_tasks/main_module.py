@@ -14,6 +14,7 @@ from collections.abc import Hashable, Iterator
 from types import FrameType
 
 from .._cluster import Cluster
+from .registry import registry_of
 from .sources import MAIN_NAMES
 
 _real_path = functools.cache(os.path.realpath)
@@ -39,6 +40,6 @@ def join_twin(cluster: Cluster) -> None:
     ordinal = next(_ordinals[site, is_main])
     _clients[site, ordinal, is_main] = cluster
     if twin := _clients.get((site, ordinal, not is_main)):
-        main, imported = (cluster, twin) if is_main else (twin, cluster)
+        main, imported = map(registry_of, (cluster, twin) if is_main else (twin, cluster))
         # The script's own functions come first, because only they see what its main block has set up.
-        main.tasks = ChainMap(main.tasks, imported.tasks)
+        main.by_name = ChainMap(main.by_name, imported.by_name)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from .._call import Json, present
-from .._inline_limits import InlineLimit, encode_limits
-from .._options import Duration, integer, whole_seconds
+from .._base.json import Json, present
+from .._base.options import Duration, integer, whole_seconds
+from .._base.rates import parse_rates
+from .._jobs.inline_limits import InlineLimit, encode_limits
+from .._jobs.submission import JobOptions
 from .._quota import AsyncQuota, Quota
-from .._rates import parse_rates
-from .._submission import JobOptions
 
 if TYPE_CHECKING:
     from .task import AsyncTask, Task

@@ -13,8 +13,8 @@ from uuid import UUID
 from pydantic import BaseModel, TypeAdapter, ValidationError
 from pydantic_core import PydanticSerializationError
 
-from .._call import encode
-from .._params import Mismatch
+from .._base.params import Mismatch
+from .._http.call import encode
 from . import unset_fields
 from .unset_fields import Omit
 

@@ -16,9 +16,9 @@ from inspect import Parameter
 from types import FrameType, SimpleNamespace
 from typing import Any, NamedTuple, NoReturn
 
-from .._call import Json
+from .._base.json import Json
+from .._base.params import Mismatch, check_json
 from .._errors import FermataError
-from .._params import Mismatch, check_json
 from . import typed_dicts
 from .codecs import Codec, Unusable, codec_of
 from .field_names import field_names

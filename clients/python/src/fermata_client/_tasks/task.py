@@ -6,13 +6,14 @@ import functools
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
-from .._bulk import BulkSubmission, numbered
-from .._call import Json
+from .._base.json import Json
+from .._base.strict import strict
 from .._cluster import Cluster
-from .._job import AsyncJob, Job
-from .._running_job import current_job
-from .._strict import strict
-from .._submission import Submission, SubmitOptions, submission_body
+from .._jobs.bulk import BulkSubmission, numbered
+from .._jobs.job import AsyncJob, Job
+from .._jobs.running_job import current_job
+from .._jobs.submission import Submission, SubmitOptions, submission_body
+from . import registry
 from .declaration import Declaration
 from .options import TaskSubmitOptions, submit_options
 
@@ -79,7 +80,7 @@ class _Task(Generic[P, R]):
 
     def _submission(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Submission:
         options = self._options | {"params": self._declaration.signature.params_of(args, kwargs)}
-        return Submission(self._cluster, self.name, cast(SubmitOptions, options), self._declaration)
+        return Submission(self._cluster, self.name, cast(SubmitOptions, options), self._create_event)
 
     def _bulk(self, arguments: Iterable[Mapping[str, Any]]) -> BulkSubmission:
         for name in self._options.keys() & {"id", "dedup_key"}:
@@ -87,7 +88,10 @@ class _Task(Generic[P, R]):
         shared = submission_body(self._cluster, self.name, cast(SubmitOptions, self._options))
         params_of = self._declaration.signature.params_by_name
         bodies = numbered("arguments", arguments, lambda item: shared | {"params": params_of(item)})
-        return BulkSubmission(self._cluster, bodies, self._declaration)
+        return BulkSubmission(self._cluster, bodies, self._declaration, self._create_event)
+
+    async def _create_event(self) -> None:
+        await registry.create(self._cluster, self._declaration)
 
 
 def _with_options(task: _Task[..., Any], options: Json) -> object:

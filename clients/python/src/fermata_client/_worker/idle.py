@@ -5,10 +5,11 @@ from collections import Counter
 from collections.abc import Callable
 from urllib.parse import urlencode
 
-from .._call import Call, Json, parse_time, path, present, segment
+from .._base.json import Json, present
 from .._cluster import Cluster
 from .._errors import FermataError
-from .._job import PAGE_ITEMS_MAX, read_job
+from .._http.call import Call, parse_time, path, segment
+from .._jobs.job import PAGE_ITEMS_MAX, read_job
 
 POLL_S = 0.005
 # Polls without a change, after which jobs cannot start. Unlike a time, this stretches on a busy machine.

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypedDict
 
-from .. import _green
-from .._options import boolean, integer, seconds
+from .._base import green
+from .._base.options import boolean, integer, seconds
 from .._tasks.declaration import Declaration
 from .._tasks.task import AsyncTask, Task
 
@@ -105,7 +105,7 @@ def _uses_processes(options: WorkerOptions, is_async: bool) -> bool:
         return False
     if is_async:
         raise TypeError("processes: expected Fermata and plain functions, which can call asyncio.run")
-    if os.name != "posix" or _green.is_patched() or getattr(sys, "frozen", False):
+    if os.name != "posix" or green.is_patched() or getattr(sys, "frozen", False):
         raise ValueError(
             "processes: not available on Windows, in a frozen executable, or with gevent or eventlet"
         )

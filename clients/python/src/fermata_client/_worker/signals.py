@@ -8,7 +8,7 @@ import stat
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from .. import _forks
+from .._base import forks
 
 # Windows has none.
 _HANGUP = getattr(signal, "SIGHUP", None)
@@ -84,4 +84,4 @@ def _after_fork() -> None:
     _pid, _main_thread_workers = os.getpid(), 0
 
 
-_forks.in_child(_after_fork)
+forks.in_child(_after_fork)

@@ -4,7 +4,7 @@ import threading
 from collections.abc import Callable
 from typing import NoReturn
 
-from .. import _importing
+from .._base import importing
 from .options import Settings
 
 serve: Callable[[], NoReturn] | None = None
@@ -14,17 +14,12 @@ built: list[Settings] = []
 
 
 def note_worker(settings: Settings) -> None:
-    if _importing.in_child():
+    if importing.in_child():
         built.append(settings)
 
 
 def skips_worker(may_serve: bool) -> bool:
     """Whether a worker that is asked to run must not. In a child, that request may end the import."""
-    if (
-        serve
-        and may_serve
-        and _importing.in_child()
-        and threading.current_thread() is threading.main_thread()
-    ):
+    if serve and may_serve and importing.in_child() and threading.current_thread() is threading.main_thread():
         serve()
-    return _importing.in_child() or _importing.in_spawned_process()
+    return importing.in_child() or importing.in_spawned_process()

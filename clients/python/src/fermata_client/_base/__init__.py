@@ -1,0 +1,1 @@
+"""Options, costs and the background loop. Nothing here knows a node."""

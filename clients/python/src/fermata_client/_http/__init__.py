@@ -1,0 +1,1 @@
+"""Gets a request to the leader: connections, retries, hedging, batches and watches."""

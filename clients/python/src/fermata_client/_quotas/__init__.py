@@ -1,0 +1,1 @@
+"""Permits, takes and budgets."""

@@ -1,0 +1,1 @@
+"""Calls handlers, and turns what they do into results. The supervisor loads this file too."""

@@ -1,0 +1,1 @@
+"""Runs each job in a child process. The supervisor loads this file too, so it imports nothing."""

@@ -1,0 +1,1 @@
+"""The worker's side of the protocol: registration, polls, confirmations and completions."""
