@@ -6,7 +6,7 @@ import { copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { buildSync } from "esbuild";
 
 const common = { bundle: true, platform: "node", target: "node26" };
-const worker = buildSync({ ...common, entryPoints: ["src/worker/main.ts"], write: false });
+const worker = buildSync({ ...common, entryPoints: ["src/background/main.ts"], write: false });
 const define = {
   WORKER_SOURCE: JSON.stringify(worker.outputFiles[0].text),
   VENDOR_RULES: readFileSync("../python/src/fermata_client/vendors.json", "utf8"),

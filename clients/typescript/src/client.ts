@@ -1,26 +1,31 @@
+import { checkBoolean, checkNames, checkNoOptions, isLiteral } from "./base/options";
+import type { QuotaDefinition } from "./base/quota-definition";
+import { jobPath, type JobView } from "./base/thread-messages";
+import { Session } from "./cluster/session";
 import { CLIENT_OPTIONS, type FermataOptions } from "./config";
-import { checkWorkOptions, type Context, runInContext } from "./context";
-import type { QuotaDefinition } from "./definition";
+import { checkWorkOptions, type Context, runInContext } from "./context/defaults";
 import { shown } from "./errors";
-import type { FetchOptions } from "./fetch";
-import { requireJob } from "./handlers/current-job";
-import type { Handler, WorkerOptions } from "./handlers/options";
-import type { RunningJob } from "./handlers/running-job";
-import { Worker } from "./handlers/worker";
-import { isWorkerOptions, readWorkload } from "./handlers/workload";
-import { Job, type JobSubmission, type SubmitOptions } from "./job";
-import type { QuotaChoice } from "./limiter";
-import { checkBoolean, checkNames, checkNoOptions, isLiteral } from "./options";
-import type { PresetChoice } from "./presets";
-import { jobPath, type JobView } from "./protocol";
+import { requireJob } from "./jobs/current-job";
+import { Job, type JobSubmission, type SubmitOptions } from "./jobs/job";
+import type { RunningJob } from "./jobs/running-job";
+import { Submitter } from "./jobs/submission";
 import { FETCH_OPTIONS, Quota } from "./quota";
-import { Session } from "./session";
-import { Submitter } from "./submitter";
 import type { TaskChanges } from "./tasks/changes";
-import type { AnyTask } from "./tasks/definition";
+import type { AnyTask } from "./tasks/declaration";
 import type { TaskOptions } from "./tasks/options";
 import { TaskRegistry } from "./tasks/registry";
 import { createTask, defineTask, type Task, type TaskHandler } from "./tasks/task";
+import type { FetchOptions } from "./vendors/fetch";
+import type { QuotaChoice } from "./vendors/limiter";
+import type { PresetChoice } from "./vendors/presets";
+import type { Handler, WorkerOptions } from "./worker/options";
+import type { Worker } from "./worker/worker";
+
+// The bundle evaluates the worker at first use. `import()` would make that use asynchronous.
+/* eslint-disable @typescript-eslint/no-require-imports */
+const loadWorker = () => require("./worker/worker") as typeof import("./worker/worker");
+const loadWorkload = () => require("./worker/workload") as typeof import("./worker/workload");
+/* eslint-enable @typescript-eslint/no-require-imports */
 
 /** A client for one cluster. It connects on first use and does not need to be closed. */
 export class Fermata {
@@ -122,6 +127,7 @@ export class Fermata {
   /** Creates a worker for these tasks, or with a function for each event. */
   worker(work: readonly AnyTask[] | Record<string, Handler>, options?: WorkerOptions): Worker;
   worker(first?: unknown, second?: WorkerOptions): Worker {
+    const [{ Worker }, { isWorkerOptions, readWorkload }] = [loadWorker(), loadWorkload()];
     const hasOnlyOptions = second === undefined && isWorkerOptions(first);
     const [work, options = {}] = hasOnlyOptions ? [undefined, first] : [first, second];
     const workload = readWorkload(work, this.#tasks.all);

@@ -1,9 +1,9 @@
 // Reads the options, and the same environment variables as the CLI.
 import { readFileSync, statSync } from "node:fs";
 import { resolve } from "node:path";
+import type { Connection } from "./base/thread-messages";
+import { checkMs, parseSeconds } from "./base/time";
 import { FermataError } from "./errors";
-import type { Connection } from "./protocol";
-import { checkMs, parseSeconds } from "./time";
 
 export interface FermataOptions {
   /** Node URLs, as a list or separated by commas. Default: `FERMATA_URL`, or the local node. */

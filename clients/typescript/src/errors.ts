@@ -78,3 +78,15 @@ export function messageOf(error: unknown): string {
   if (error instanceof AggregateError) return error.errors.map(messageOf).join(", ");
   return error instanceof Error ? error.message : String(error);
 }
+
+/**
+ * Any use of a thrown value can run the application's code, which can throw another.
+ * @internal
+ */
+export function guarded<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}

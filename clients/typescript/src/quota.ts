@@ -1,21 +1,5 @@
-import {
-  assignBody,
-  type AssignOptions,
-  clearCreditsBody,
-  type CreditOptions,
-  creditRequest,
-  type UsageOptions,
-  usagePath,
-} from "./budgets";
-import { checkWorkOptions, inContext, type Tenant } from "./context";
-import { checkCost } from "./cost";
-import { Unavailable } from "./errors";
-import { type FetchOptions, limitedFetch } from "./fetch";
-import { chooseTenant } from "./inherited-tenant";
-import { Limiter, type QuotaChoice } from "./limiter";
-import { checkNoOptions, checkOptions } from "./options";
-import { Permit } from "./permit";
-import { findPreset, type PresetChoice } from "./presets";
+import { checkCost } from "./base/costs";
+import { checkNoOptions, checkOptions } from "./base/options";
 import {
   type ApiRequest,
   type PresetCost,
@@ -27,11 +11,33 @@ import {
   type Outcomes,
   quotaPath,
   tenantFields,
-} from "./protocol";
-import type { Session } from "./session";
-import { parseTenant, type TenantStatus } from "./tenants";
-import { checkMs, now, toSeconds } from "./time";
-import { type Assignment, type Credits, toView, type UsageReport } from "./views";
+} from "./base/thread-messages";
+import { checkMs, now, toSeconds } from "./base/time";
+import type { Session } from "./cluster/session";
+import { checkWorkOptions, inContext, type Tenant } from "./context/defaults";
+import { Unavailable } from "./errors";
+import {
+  assignBody,
+  type AssignOptions,
+  clearCreditsBody,
+  type CreditOptions,
+  creditRequest,
+  type UsageOptions,
+  usagePath,
+} from "./quotas/budgets";
+import { chooseTenant } from "./quotas/inherited-tenant";
+import { Permit } from "./quotas/permit";
+import { parseTenant, type TenantStatus } from "./quotas/tenants";
+import { type Assignment, type Credits, toView, type UsageReport } from "./quotas/views";
+import type { FetchOptions } from "./vendors/fetch";
+import type { QuotaChoice } from "./vendors/limiter";
+import { findPreset, type PresetChoice } from "./vendors/presets";
+
+// The bundle evaluates the meters at first use. `import()` would make that use asynchronous.
+/* eslint-disable @typescript-eslint/no-require-imports */
+const loadFetch = () => require("./vendors/fetch") as typeof import("./vendors/fetch");
+const loadLimiter = () => require("./vendors/limiter") as typeof import("./vendors/limiter");
+/* eslint-enable @typescript-eslint/no-require-imports */
 
 const LEASE_MS_DEFAULT = 30_000;
 const SHARED_OPTIONS = ["tenant", "priority", "timeoutMs", "cost"];
@@ -256,6 +262,7 @@ export class Quota {
     options: FetchOptions,
   ) {
     const { tenant, priority, leaseMs, borrow } = options;
+    const [{ Limiter }, { limitedFetch }] = [loadLimiter(), loadFetch()];
     const limiter = new Limiter(findPreset(preset), quota, options, (it) => session.warnRarely(it));
     return limitedFetch(limiter, options, (name, estimate, timeoutMs, signal) =>
       new Quota(session, name).#acquire(

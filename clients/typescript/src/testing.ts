@@ -8,9 +8,9 @@ import type { Socket } from "node:net";
 import { delimiter, resolve } from "node:path";
 import { runInThisContext } from "node:vm";
 // The build leaves this import as it is, so that each class exists once.
+import { checkNoOptions } from "./base/options";
+import { enableRouting, type Route, routedTasks, type Routing } from "./base/routing";
 import { ApiError, Fermata, FermataError } from "./index.js";
-import { checkNoOptions } from "./options";
-import { enableRouting, type Route, routedTasks, type Routing } from "./routing";
 
 /** The shell script that runs and removes a node, which the build inserts. */
 declare const NODE_SCRIPT: string;

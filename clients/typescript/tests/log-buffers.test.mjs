@@ -6,8 +6,8 @@ import { buildSync } from "esbuild";
 
 const KIB = 1024;
 // The package does not export these classes.
-const contents = ["logs", "shared-log", "shared-progress", "../worker/handlers/output"]
-  .map((name) => `export * from "../src/handlers/${name}";`)
+const contents = ["logs", "shared-log", "shared-progress", "../protocol/output"]
+  .map((name) => `export * from "../src/worker/handlers/${name}";`)
   .join("\n");
 const stdin = { contents, resolveDir: import.meta.dirname };
 const [bundle] = buildSync({ stdin, bundle: true, format: "esm", write: false }).outputFiles;

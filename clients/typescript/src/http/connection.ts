@@ -5,8 +5,9 @@
 import net from "node:net";
 import tls from "node:tls";
 import { urlToHttpOptions } from "node:url";
-import { now } from "../time";
-import { type RawResponse, ResponseParser } from "./response";
+import { type RawResponse } from "../base/thread-messages";
+import { now } from "../base/time";
+import { ResponseParser } from "./wire";
 
 /** Nodes close a connection after 30 s without a request. */
 export const IDLE_MS = 15_000;

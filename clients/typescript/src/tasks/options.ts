@@ -1,11 +1,11 @@
 // Checks a task's options, and converts them to the HTTP API's form.
-import { parseRate } from "../definition";
+import { checkNames } from "../base/options";
+import { parseRate } from "../base/quota-definition";
+import { delaySeconds, toSeconds } from "../base/time";
 import { shown } from "../errors";
-import { encodeLimits, type InlineLimit, type RateLimit } from "../inline-limits";
-import { checkNames } from "../options";
+import { encodeLimits, type InlineLimit, type RateLimit } from "../jobs/inline-limits";
 import { Quota } from "../quota";
-import { delaySeconds, toSeconds } from "../time";
-import { type AnyTask, type Declaration, definitionOf, type ErrorClass } from "./definition";
+import { type AnyTask, type Declaration, definitionOf, type ErrorClass } from "./declaration";
 
 export interface TaskOptions {
   /** Its jobs that may run at once. */

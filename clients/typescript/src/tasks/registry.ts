@@ -1,10 +1,10 @@
 // A client's tasks, and the requests that store their events.
+import { disableSampleWorker, routedTasks, routing } from "../base/routing";
+import type { Session } from "../cluster/session";
 import { ApiError, FermataError } from "../errors";
-import { disableSampleWorker, routedTasks, routing } from "../routing";
-import type { Session } from "../session";
 import { TaskChanges, type TasksResponse } from "./changes";
-import type { TaskDefinition } from "./definition";
-import { isReload } from "./origin";
+import type { TaskDefinition } from "./declaration";
+import { isReload } from "./sources";
 
 /** @internal */
 export class TaskRegistry {

@@ -1,17 +1,16 @@
 // The function that `Fermata.task` returns, and its methods.
+import { checkNames, isHandler } from "../base/options";
+import type { Session } from "../cluster/session";
 import { FermataError, shown } from "../errors";
-import { currentJob, jobStorage, requireJob } from "../handlers/current-job";
-import { isHandler } from "../handlers/options";
-import { RunningJob } from "../handlers/running-job";
-import { SPAWN_OPTIONS, type SpawnOptions } from "../handlers/spawn";
-import { type Job, SUBMIT_OPTIONS, type SubmitOptions } from "../job";
-import { checkNames } from "../options";
-import type { Session } from "../session";
-import type { Submitter } from "../submitter";
-import { type Declaration, definitions, type TaskDefinition } from "./definition";
-import type { RequireJson, RequireRecord, StoredValue } from "./json";
+import { currentJob, jobStorage, requireJob } from "../jobs/current-job";
+import { type Job, SUBMIT_OPTIONS, type SubmitOptions } from "../jobs/job";
+import { RunningJob } from "../jobs/running-job";
+import { SPAWN_OPTIONS, type SpawnOptions } from "../jobs/spawned";
+import type { Submitter } from "../jobs/submission";
+import { type Declaration, definitions, type TaskDefinition } from "./declaration";
+import type { RequireJson, RequireRecord, StoredValue } from "./json-types";
 import { encodeTask, ownRate, type TaskOptions } from "./options";
-import { currentOrigin } from "./origin";
+import { currentOrigin } from "./sources";
 
 /** Params and values travel as JSON, so a type with a `Date`, for example, does not compile. */
 export type TaskHandler<Params, Result> = ((params: Params, job: RunningJob<Params>) => Result) &

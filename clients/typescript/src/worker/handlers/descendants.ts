@@ -1,7 +1,7 @@
 // Ends the processes that handlers have started, so that no command runs on beside its job's retry.
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
-import { now } from "../../time";
+import { now } from "../../base/time";
 
 /** A handler may go on starting processes. */
 const SEARCHES_MAX = 10;
