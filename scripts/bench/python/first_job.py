@@ -2,18 +2,18 @@
 
 import os
 import socket
-import subprocess
 import sys
 import time
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
+from subprocess import DEVNULL, Popen, run
 
 HERE = Path(__file__).resolve().parent
 PROCESSES, ROUNDS, TIMEOUT_S = 8, 5, 120
 COMMANDS = {
     "fermata": [
-        *("-c", "from fermata_client._worker.command import main; main()"),
+        *("-c", "from fermata_client._command import main; main()"),
         *f"django_workers:fermata --max-jobs {PROCESSES}".split(),
     ],
     "celery": f"-m celery --app django_workers --quiet worker --concurrency {PROCESSES}"
@@ -37,10 +37,10 @@ def measure(system: str) -> tuple[float, float]:
         server = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         server.settimeout(TIMEOUT_S)
         program = f"from django_workers import *\nfor _ in range({PROCESSES}): submit({server.getsockname()[1]})"
-        subprocess.run([sys.executable, "-c", program], cwd=HERE, env=environment, check=True)
+        run([sys.executable, "-c", program], cwd=HERE, env=environment, check=True)
         started = time.monotonic()
         command = [sys.executable, *COMMANDS[system]]
-        worker = stack.enter_context(subprocess.Popen(command, cwd=HERE, env=environment, stderr=subprocess.DEVNULL))
+        worker = stack.enter_context(Popen(command, cwd=HERE, env=environment, stdout=DEVNULL, stderr=DEVNULL))
         stack.callback(worker.terminate)
         stack.enter_context(server.accept()[0])
         first_job_s = time.monotonic() - started
