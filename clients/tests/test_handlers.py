@@ -123,7 +123,8 @@ def test_stopped_job_keeps_its_slot_until_the_handler_returns(each: Each, cluste
         slow = event.submit({"until": "/never"}, limits=limits)
         assert "time limit" in worker.wait_for("told", slow)["why"]
         assert event.wait_for(slow)["reason"] == "time_limit"
-        assert worker.process.poll() is None and "failed" not in worker.log()
+        wait_for(lambda: "exceeded its time limit" in worker.log(), "the failure in the log")
+        assert worker.process.poll() is None and f"{job} of event" not in worker.log()
 
 
 def test_cancellation_ends_a_handlers_wait_for_a_permit(each: Each, cluster):

@@ -13,11 +13,13 @@ POLL_S = 0.05
 
 def wait_for(condition: Callable[[], T | None], what: str, timeout_s: float = TIMEOUT_S) -> T:
     """Returns the first true value of `condition`."""
-    deadline = time.monotonic() + timeout_s
+    started = time.monotonic()
     while not (value := condition()):
-        if time.monotonic() > deadline:
+        waited_s = time.monotonic() - started
+        if waited_s > timeout_s:
             raise TimeoutError(f"timed out waiting for {what}")
-        time.sleep(POLL_S)
+        # A poll is a quorum read on unoptimized nodes, so a long wait polls less often.
+        time.sleep(min(max(POLL_S, waited_s / 20), 3 * POLL_S))
     return value
 
 

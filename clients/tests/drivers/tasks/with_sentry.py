@@ -16,7 +16,10 @@ EVENT = f"{os.environ['PREFIX']}.query"
 users = []
 # Returning None drops the event, so nothing is sent.
 sentry_sdk.init(
-    "http://key@127.0.0.1:1/1", before_send=lambda event, _: users.append(event.get("user"))
+    "http://key@127.0.0.1:1/1",
+    before_send=lambda event, _: users.append(event.get("user")),
+    # These would import every vendor's SDK, which takes seconds.
+    auto_enabling_integrations=False,
 )
 
 
