@@ -109,7 +109,7 @@ class Supervisor:
 class _Server:
     def __init__(self, control: socket.socket, command: list[str]) -> None:
         self._control, self._command = control, command
-        self._pids: dict[int, int] = {}
+        self._children: dict[int, subprocess.Popen[bytes]] = {}
         self._spared: set[int] = set()
 
     def serve(self, worker: int) -> None:
@@ -130,10 +130,10 @@ class _Server:
             self._reap()
 
     def end_children(self) -> None:
-        for pid in self._pids.values():
-            _kill(pid)
-        for pid in self._pids.values():
-            os.waitpid(pid, 0)
+        for child in self._children.values():
+            _kill(child.pid)
+        for child in self._children.values():
+            child.wait()
 
     def _handle_request(self) -> bool:
         record, fds, _, _ = socket.recv_fds(self._control, _RECORD.size, CHILD_FDS)
@@ -142,16 +142,17 @@ class _Server:
         request, number = _RECORD.unpack(record)
         if request == _Request.START:
             self._start(number, fds)
-        elif request == _Request.KILL and number in self._pids:
-            _kill(self._pids[number])
-        elif number in self._pids:
+        elif request == _Request.KILL and number in self._children:
+            _kill(self._children[number].pid)
+        elif number in self._children:
             self._spared.add(number)
         return True
 
     def _start(self, number: int, fds: list[int]) -> None:
         try:
             command = [*self._command, *map(str, fds)]
-            self._pids[number] = os.posix_spawn(command[0], command, os.environ, setsid=True)
+            # Not `posix_spawn`, which lacks `setsid` in portable builds of Python, such as conda's.
+            self._children[number] = subprocess.Popen(command, close_fds=False, start_new_session=True)
         except OSError:
             traceback.print_exc()
             self._control.sendall(_RECORD.pack(number, NOT_STARTED))
@@ -163,14 +164,16 @@ class _Server:
         """Also takes the orphans among the children's descendants."""
         with contextlib.suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                for number in [it for it, pid in self._pids.items() if pid == ended[0]]:
+                for number in [it for it, child in self._children.items() if child.pid == ended[0]]:
                     self._report(number, os.waitstatus_to_exitcode(ended[1]))
 
     def _report(self, number: int, code: int) -> None:
-        pid = self._pids.pop(number)
+        child = self._children.pop(number)
+        # Otherwise `subprocess` would wait for its PID again, which may by then be another child's.
+        child.returncode = code
         if number not in self._spared:
-            descendants.end(pid)
-            descendants.send(signal.SIGKILL, -pid)
+            descendants.end(child.pid)
+            descendants.send(signal.SIGKILL, -child.pid)
         self._spared.discard(number)
         self._control.sendall(_RECORD.pack(number, code))
 
