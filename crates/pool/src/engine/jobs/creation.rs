@@ -29,7 +29,7 @@ enum SpecOfJob<'a> {
     Stored(SpecNumber),
     New {
         spec: Cow<'a, JobSpec>,
-        /// The event, if the job has its whole spec.
+        /// The event, if the job inherits the whole spec from it.
         inherited_from: Option<Box<str>>,
     },
 }
@@ -96,7 +96,8 @@ impl ClusterState {
         Ok(number)
     }
 
-    /// What a workflow's run stores of its event, and a possible parent of its sender's key (S246).
+    /// A workflow's run gets a copy of its event's graph. A job that may have children also records
+    /// the limited key that submitted it, because that key limits them too (S246).
     fn run_attributes(
         &self,
         request: &JobRequest,

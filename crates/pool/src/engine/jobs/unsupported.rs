@@ -21,7 +21,7 @@ impl ClusterState {
             return false;
         };
         let program = tasks.program();
-        // It gets to the same program again only after its wait.
+        // The job returns to a program that has rejected it only once its wait is over.
         let has_waited_in_vain = self.jobs.unsupported_by(number).contains(&program)
             && !self.gates().has_worker_of_other_program(number);
         if attempt.stop == Some(Reason::Cancelled)
