@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use crate::bounds;
 use crate::children::ChildCounts;
+use crate::estimates::Fitted;
 use crate::jobs::{AbortReason, Job, JobResult, JobState, LogPlace};
 use crate::params::Params;
 use crate::time::Timestamp;
@@ -191,9 +192,12 @@ pub struct JobSummary {
     /// The job that replaced it (S186).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
-    /// In the response to a submission: what had no effect, such as the params of one that joined this job.
+    /// In the response to a submission or a lenient completion: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// In the response to a submission with `fit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fitted: Option<Box<Fitted>>,
 }
 
 impl From<Job> for JobSummary {
@@ -222,6 +226,7 @@ impl From<Job> for JobSummary {
             retried_as: job.retried_as,
             replaced_by: job.replaced_by,
             warnings: job.warnings,
+            fitted: job.fitted,
         }
     }
 }

@@ -11,6 +11,8 @@ use crate::bounds::{COSTS_MAX, COUNT_MAX};
 use crate::excerpt::excerpt;
 use crate::integer;
 
+const EXPECTED: &str = "an object with a cost for each unit or window id";
+
 /// Deserializes at most [`COSTS_MAX`] costs of up to [`COUNT_MAX`]. The cost of a window id is at
 /// least `MIN`, and that of a unit may be 0 (S81).
 pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
@@ -39,6 +41,48 @@ pub(crate) fn costs<'de, D: Deserializer<'de>, const MIN: u64>(
     by_window::<_, Amount<MIN>>(deserializer)
 }
 
+/// Deserializes a completion's costs, but leaves their bounds to the leader, which may drop the invalid ones.
+pub(crate) fn reported_costs<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, u64>, D::Error> {
+    /// Further costs are skipped. This many are enough to be rejected, or to have a warning.
+    const READ_MAX: usize = 4 * COSTS_MAX;
+
+    #[derive(Deserialize)]
+    struct Amount(#[serde(deserialize_with = "integer::number::<_, _, 0, { u64::MAX }>")] u64);
+
+    struct Costs;
+
+    impl<'de> Visitor<'de> for Costs {
+        type Value = BTreeMap<String, u64>;
+
+        fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+            formatter.write_str(EXPECTED)
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+            let mut costs = BTreeMap::new();
+            while let Some((window, Amount(amount))) = map.next_entry::<String, _>()? {
+                reject_duplicate(&costs, &window)?;
+                if costs.len() < READ_MAX {
+                    costs.insert(window, amount);
+                }
+            }
+            Ok(costs)
+        }
+    }
+
+    deserializer.deserialize_map(Costs)
+}
+
+fn reject_duplicate<V, E: Error>(costs: &BTreeMap<String, V>, window: &str) -> Result<(), E> {
+    if costs.contains_key(window) {
+        let window = excerpt(window);
+        return Err(E::custom(format_args!("duplicate window \"{window}\"")));
+    }
+    Ok(())
+}
+
 /// Reads the value of a unit or window id.
 pub(crate) trait CostValue {
     type Output;
@@ -56,17 +100,14 @@ pub(crate) fn by_window<'de, D: Deserializer<'de>, V: CostValue>(
         type Value = BTreeMap<String, V::Output>;
 
         fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-            formatter.write_str("an object with a cost for each unit or window id")
+            formatter.write_str(EXPECTED)
         }
 
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
             let mut costs = BTreeMap::new();
             while let Some(window) = map.next_key::<String>()? {
                 let amount = V::read(&mut map, &window)?;
-                if costs.contains_key(&window) {
-                    let window = excerpt(&window);
-                    return Err(Error::custom(format_args!("duplicate window \"{window}\"")));
-                }
+                reject_duplicate(&costs, &window)?;
                 if costs.len() == COSTS_MAX {
                     return Err(Error::custom(format_args!(
                         "too many windows, expected at most {COSTS_MAX}"

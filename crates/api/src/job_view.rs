@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::children::{ChildCounts, ChildFailures};
+use crate::estimates::Fitted;
 use crate::integer;
 use crate::limits::SourcedLimit;
 use crate::live::Progress;
@@ -339,9 +340,12 @@ pub struct Job {
     /// The job whose submission replaced it (S186).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
-    /// In the response to a submission: what had no effect, such as the params of one that joined this job.
+    /// In the response to a submission or a lenient completion: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// In the response to a submission with `fit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fitted: Option<Box<Fitted>>,
 }
 
 impl Job {

@@ -38,6 +38,8 @@ pub const JOB_CHILDREN: &str = "/v1/jobs/{id}/children";
 pub const JOB_STEPS: &str = "/v1/jobs/{id}/steps";
 /// `POST`: cancels an unfinished job.
 pub const JOB_CANCEL: &str = "/v1/jobs/{id}/cancel";
+/// `POST`: ends a permit that its caller does not use, and returns its cost.
+pub const JOB_WITHDRAW: &str = "/v1/jobs/{id}/withdraw";
 /// `POST`: moves a waiting job to the front of its queue.
 pub const JOB_PROMOTE: &str = "/v1/jobs/{id}/promote";
 /// `POST`: reruns a job that failed or was aborted.
@@ -62,6 +64,8 @@ pub const SERVER: &str = "/v1/servers/{id}";
 pub const SERVERS: &str = "/v1/servers";
 /// `POST`: a worker's heartbeat and long poll.
 pub const SERVER_POLL: &str = "/v1/servers/{id}/poll";
+/// `POST`: a worker announces itself.
+pub const SERVER_REGISTER: &str = "/v1/servers/{id}/register";
 /// `POST`: drains a worker, which finishes its running jobs and leaves.
 pub const SERVER_DRAIN: &str = "/v1/servers/{id}/drain";
 /// `POST`: its worker leaves.

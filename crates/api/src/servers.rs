@@ -3,8 +3,7 @@
 //! A poll is a heartbeat, a report and a request for work. Workers poll continuously. The node
 //! responds when it has an update, or after at most a third of `server_timeout` (S42).
 //!
-//! - A worker that registers itself sends `Prefer: ephemeral` with the `PUT`, so that it
-//!   expires once it is gone (S77).
+//! - A worker first sends `POST /v1/servers/{id}/register`. It then expires once it is gone (S77).
 //! - Each worker process picks a new `incarnation`, such as its start time in Unix microseconds.
 //!   The previous incarnation then gets `superseded`. While that one drains, the new one gets `standby`
 //!   instead, and keeps polling.
@@ -15,7 +14,8 @@
 //!   unacknowledged. An `active` attempt that is missing from two consecutive polls ends as
 //!   `server_lost`. A worker with concurrent polls sets `number`, so that a delayed poll ends
 //!   nothing.
-//! - The worker repeats `started` and `completed` reports until they have a result.
+//! - The worker repeats `started` and `completed` reports until they have a result. The leader drops or
+//!   shortens a completion's invalid details, and warns in its result.
 //! - A worker that is shutting down sets `draining` in every poll and gets no more offers. `drain`
 //!   in a response asks it to do so. Once it holds nothing, it sends `POST /v1/servers/{id}/leave`,
 //!   so that the cluster need not wait for its lease to expire.
@@ -26,7 +26,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::bounds::{self, GROUPS_MAX, POLL_ENTRIES_MAX, SERVER_EVENTS_MAX};
-use crate::costs::costs;
+use crate::costs::reported_costs;
 use crate::jobs::{JobState, LogPlace, Priority};
 use crate::live::{OutputChunk, OutputRequest, ProgressReport};
 use crate::params::{Params, ReportedValue};
@@ -286,7 +286,7 @@ pub struct CompletedAttempt {
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "costs::<_, 0>"
+        deserialize_with = "reported_costs"
     )]
     pub cost: BTreeMap<String, u64>,
     /// Reports that the attempt was throttled, which requeues the job (S67).
@@ -494,6 +494,9 @@ pub struct AttemptResult {
     /// attempt must not run. After any other error, repeat the report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<ErrorCode>,
+    /// The details of a completion that were invalid, and so were dropped or shortened.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 fn enabled() -> bool {

@@ -49,6 +49,13 @@ pub struct WatchRequest {
         deserialize_with = "bounds::list::<_, _, REQUEST_IDS_MAX>"
     )]
     pub start: Vec<String>,
+    /// Like `start`. While these jobs wait, `waits` also says what their queue timeouts will come to.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, REQUEST_IDS_MAX>"
+    )]
+    pub explain: Vec<String>,
     /// Jobs to report once they have ended. One that is also watched for its start is reported then.
     #[serde(
         default,
@@ -86,7 +93,30 @@ pub struct WatchResponse {
     /// id would not be. Absent where a submission's error would have no `retry_after_ms`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retry_after_ms: BTreeMap<String, u64>,
+    /// News about the jobs under `explain`, which stay in the watch. Each entry replaces the job's last one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waits: Vec<WaitCause>,
     /// Whether the leader does not know the watch, and so changed nothing; absent if it does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub expired: bool,
+}
+
+/// Why a waiting job may not start before its queue timeout.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct WaitCause {
+    /// The job.
+    pub id: String,
+    /// The text of a timeout error. Absent if the last one no longer applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// When to try again after that error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_after_ms: Option<u64>,
+    /// Whether a rate or a backoff outlasts the timeout, so that the caller need not wait for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub times_out: bool,
+    /// Whether the budget has units left, but fewer than the job's `cost_max`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cost_max_too_high: bool,
 }

@@ -104,6 +104,10 @@ pub struct Explanation {
     /// The pause, event's `max`, rate, backoff, slowdown, lack of a worker or earlier job that holds a queued job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Reason>,
+    /// What a queued job waits for, as one line for a log: the `cause`, or else its closed gates and its position.
+    /// Absent in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
     /// Set if it is a workflow's job: who submits its steps (S206).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<Runner>,

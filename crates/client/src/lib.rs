@@ -89,7 +89,6 @@
 // The layers, from the top: `permit` and `worker`, `endpoints` (one file per resource),
 // `transport` (node selection, retries, batches and the watch), and `response` (decoding).
 mod batches;
-mod description;
 mod endpoints;
 mod error;
 mod ids;

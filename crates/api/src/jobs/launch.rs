@@ -12,6 +12,7 @@ use super::{Executor, Job, JobState, Priority, Wait, WorkflowNode};
 use crate::bounds::{self, BATCH_JOBS_MAX, LIMITS_MAX, TARGETS_MAX};
 use crate::costs::costs;
 use crate::decode::{parse, parse_item};
+use crate::estimates::{Fitted, SubmissionFit};
 use crate::limits::Limit;
 use crate::params::Params;
 use crate::problem::{ProblemDetails, split_result};
@@ -157,6 +158,13 @@ pub struct Launch {
         deserialize_with = "integer::optional::<_, _, 0, { bounds::DURATION_S_MAX }>"
     )]
     pub delay_max_s: Option<u64>,
+    /// Has the leader fit `cost` and `cost_max` to the job's quota. Needs `quota`.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "object::optional_by_name"
+    )]
+    pub fit: Option<Box<SubmissionFit>>,
 }
 
 /// The body of `POST /v1/jobs`: one job, or a batch.
@@ -354,6 +362,9 @@ pub struct MinimalJob {
     /// In the response to a submission: what had no effect, such as the params of one that joined this job.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// In the response to a submission with `fit`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fitted: Option<Box<Fitted>>,
 }
 
 impl MinimalJob {
@@ -366,6 +377,7 @@ impl MinimalJob {
             deduplicated: false,
             repeated: false,
             warnings: Vec::new(),
+            fitted: None,
         }
     }
 }

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::costs::costs;
+use crate::costs::reported_costs;
+use crate::estimates::CompletionFit;
 use crate::params::{Params, ReportedValue};
 use crate::problem::{ErrorCode, ProblemDetails, RetryWith};
 use crate::query::Consistency;
@@ -193,7 +194,7 @@ pub struct CompletionReport {
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "costs::<_, 0>"
+        deserialize_with = "reported_costs"
     )]
     pub cost: BTreeMap<String, u64>,
     /// Reports that the attempt was throttled, which requeues the job (S67).
@@ -230,6 +231,17 @@ pub struct CompletionReport {
     /// How many children the attempt has spawned. It fails if the cluster has another number (S240).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub children: Option<u32>,
+    /// Drops or shortens an invalid cost, throttle, reading, usage ID or description instead of rejecting the
+    /// completion. The response has a warning for each.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lenient: bool,
+    /// Has the leader fit `cost` to the job's quota.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "object::optional_by_name"
+    )]
+    pub fit: Option<Box<CompletionFit>>,
 }
 
 impl CompletionReport {
@@ -242,6 +254,20 @@ impl CompletionReport {
             ..Self::default()
         }
     }
+}
+
+/// The description of an attempt that never ran. It does not count as a failure.
+pub const WITHDRAWN: &str = "withdrawn";
+
+/// The optional body of `POST /v1/jobs/{id}/withdraw`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+#[non_exhaustive]
+pub struct WithdrawRequest {
+    /// The submission's quota. If the job is unknown, a cancelled job of this quota then takes its ID, so that a
+    /// submission that is still on its way never starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<String>,
 }
 
 /// The response to `started` and `heartbeat`.

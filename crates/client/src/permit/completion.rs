@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
+use fermata_api::description::tail;
 use fermata_api::jobs::{CompletionReport, Job, JobState};
 use fermata_api::limits::Limit;
 use fermata_api::problem::ErrorCode;
@@ -11,7 +12,6 @@ use fermata_ids::{QUOTA_RATE, RATE, is_unit};
 use tracing::warn;
 
 use super::CODE_WITHDRAWN;
-use crate::description::tail;
 use crate::endpoints::report::{Report, drop_value, may_reject_report, reduce};
 use crate::error::ClientError;
 use crate::transport::Client;

@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fermata_api::bounds::{FAILED_DESCRIPTION_BYTES_MAX, LIVE_OUTPUT_BYTES_MAX};
-
-use crate::description::CUT_MARK;
+use fermata_api::description::CUT_MARK;
 
 /// While a worker's logs together exceed this, each keeps only what its completion needs.
 const WORKER_BYTES_MAX: usize = 256 * 1024 * 1024;

@@ -54,7 +54,11 @@ pub(super) fn scale(units: u64, to_us: i64, from_us: i64) -> u64 {
 }
 
 impl VendorReading {
-    pub(crate) fn check_all(readings: &[Self]) -> Result<(), InvalidField> {
+    /// Validates the readings of one completion.
+    ///
+    /// # Errors
+    /// Returns the first invalid field.
+    pub fn check_all(readings: &[Self]) -> Result<(), InvalidField> {
         within("vendor", readings.len() as u64, 0, RATES_MAX as u64)?;
         readings
             .iter()

@@ -11,13 +11,13 @@ use fermata_api::quotas::Throttled;
 use fermata_api::vendor;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::id::check_key;
+use fermata_pool::limits::InvalidField;
 use fermata_pool::named_quota::{VendorReading, VendorRefusal};
 use fermata_pool::quota::LONG_BACKOFF_S_MAX;
 use fermata_pool::quota::{Report, Throttle};
 use fermata_pool::value::JobValue;
 
 use super::costs::costs;
-use super::from_api::invalid;
 use super::normalize::without_escapes;
 
 /// Builds a report without validating its window ids. A vendor can ask for any backoff, so a long
@@ -59,7 +59,7 @@ pub(crate) fn output(
     value.into_iter().chain(children.map(Attribute::Children))
 }
 
-pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Option<Attribute> {
+pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Result<Option<Attribute>, InvalidField> {
     let readings = Vec::from_iter(given.into_iter().map(|given| {
         let mut reading = VendorReading::default();
         (reading.unit, reading.limit, reading.remaining) =
@@ -67,7 +67,8 @@ pub(crate) fn vendor(given: Vec<vendor::VendorReading>) -> Option<Attribute> {
         (reading.reset_ms, reading.per_seconds) = (given.reset_ms, given.per_seconds);
         reading
     }));
-    (!readings.is_empty()).then_some(Attribute::Vendor(readings))
+    VendorReading::check_all(&readings)?;
+    Ok((!readings.is_empty()).then_some(Attribute::Vendor(readings)))
 }
 
 pub(crate) fn refused(given: &vendor::VendorRefusal) -> Attribute {
@@ -76,12 +77,17 @@ pub(crate) fn refused(given: &vendor::VendorRefusal) -> Attribute {
     Attribute::Refused(refusal)
 }
 
-pub(crate) fn usage_id(given: Option<String>) -> Result<Option<Attribute>, ProblemDetails> {
-    given
-        .iter()
-        .try_for_each(|id| check_key("usage_id", id))
-        .map_err(invalid)?;
+pub(crate) fn usage_id(given: Option<String>) -> Result<Option<Attribute>, InvalidField> {
+    given.iter().try_for_each(|id| check_key("usage_id", id))?;
     Ok(given.map(|id| Attribute::UsageId(id.into())))
+}
+
+pub(super) fn description_bytes_max(code: i32) -> usize {
+    if code != 0 {
+        FAILED_DESCRIPTION_BYTES_MAX
+    } else {
+        DESCRIPTION_BYTES_MAX
+    }
 }
 
 /// Checks the length of a description (S11), and removes its colour codes, which no reader renders.
@@ -91,11 +97,7 @@ pub(crate) fn description(
     code: i32,
 ) -> Result<Box<str>, ProblemDetails> {
     let text = given.unwrap_or_default();
-    let bytes_max = if code != 0 {
-        FAILED_DESCRIPTION_BYTES_MAX
-    } else {
-        DESCRIPTION_BYTES_MAX
-    };
+    let bytes_max = description_bytes_max(code);
     if text.len() > bytes_max {
         let detail = format!(
             "invalid {field}: got {} bytes, expected at most {bytes_max}",

@@ -3,6 +3,7 @@
 use std::mem;
 use std::sync::Arc;
 
+use fermata_api::estimates::Fitted;
 use fermata_api::jobs;
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::ClusterState;
@@ -13,6 +14,7 @@ use fermata_pool::limits::InvalidField;
 use fermata_pool::outcome::Refusal;
 
 use super::costs::costs;
+use super::estimates::{self, Amounts, Estimate};
 use super::from_api::{self, invalid};
 
 /// A validated submission.
@@ -23,6 +25,9 @@ pub(crate) struct NewJob {
     /// Whether a node generated the id, so that no other submission has it.
     pub(crate) has_new_id: bool,
     pub(crate) fallback: TenantFallback,
+    /// The costs of a submission with `fit`, until they are fitted.
+    estimate: Option<Box<Estimate>>,
+    pub(crate) fitted: Option<Box<Fitted>>,
 }
 
 /// What a submission that names no tenant gets (S224).
@@ -56,7 +61,19 @@ impl NewJob {
                 "false with `confirm`",
             )));
         }
+        if request.fit.is_some() && request.quota.is_none() {
+            let allowed = "no value unless the submission names a `quota`";
+            return Err(invalid(InvalidField::new("fit", "an object", allowed)));
+        }
         let job = Self {
+            estimate: request.fit.take().map(|fit| {
+                Box::new(Estimate {
+                    cost: mem::take(&mut request.cost),
+                    cost_max: mem::take(&mut request.cost_max),
+                    fit: *fit,
+                })
+            }),
+            fitted: None,
             fallback: match (request.no_tenant, request.tenant_inherited) {
                 (true, _) => TenantFallback::None,
                 (false, true) => TenantFallback::Enclosing,
@@ -83,7 +100,35 @@ impl NewJob {
             attributes,
             has_new_id: false,
             fallback: TenantFallback::None,
+            estimate: None,
+            fitted: None,
         })
+    }
+
+    pub(crate) fn has_estimate(&self) -> bool {
+        self.estimate.is_some()
+    }
+
+    /// Replaces an estimate with the costs that the job's quota accepts. The job must have its tenant and priority.
+    pub(crate) fn fit(&mut self, state: &ClusterState) -> Result<(), Refusal> {
+        let Some(estimate) = &self.estimate else {
+            return Ok(());
+        };
+        let limits = state.cost_limits_of_submission(&self.submission())?;
+        let findings = match estimate.fit_to(&limits) {
+            Ok(fitted) => {
+                let costs = cost_attributes(fitted.cost, fitted.cost_max);
+                self.attributes.extend(costs);
+                fitted.findings
+            }
+            // The pool knows a repeat by the request as it was sent, and an edit since must not reject it.
+            Err(_) if state.holder_of_id(&self.request.id).is_some() => {
+                estimates::findings(limits.quotas.into_iter())
+            }
+            Err(fault) => return Err(Refusal::Invalid(fault)),
+        };
+        (self.estimate, self.fitted) = (None, Some(Box::new(findings)));
+        Ok(())
     }
 
     /// Whether the submission or its event has a queue timeout (S88).
@@ -155,16 +200,18 @@ impl NewJob {
     }
 }
 
+fn cost_attributes(cost: Amounts, cost_max: Amounts) -> impl Iterator<Item = Attribute> {
+    let cost = (!cost.is_empty()).then(|| Attribute::Costs(costs(cost)));
+    let cost_max = (!cost_max.is_empty()).then(|| Attribute::CostsMax(costs(cost_max).into()));
+    cost.into_iter().chain(cost_max)
+}
+
 fn take_attributes(request: &mut jobs::Launch) -> Vec<Attribute> {
-    let mut attributes = Vec::new();
-    if !request.cost.is_empty() {
-        attributes.push(Attribute::Costs(costs(mem::take(&mut request.cost))));
-    }
-    if !request.cost_max.is_empty() {
-        attributes.push(Attribute::CostsMax(
-            costs(mem::take(&mut request.cost_max)).into(),
-        ));
-    }
+    let (cost, cost_max) = (
+        mem::take(&mut request.cost),
+        mem::take(&mut request.cost_max),
+    );
+    let mut attributes = Vec::from_iter(cost_attributes(cost, cost_max));
     if let Some(tenant) = request.tenant.take() {
         attributes.push(Attribute::Tenant(tenant.into()));
     }

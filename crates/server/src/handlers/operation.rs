@@ -9,6 +9,7 @@ use std::mem;
 use std::sync::Arc;
 
 use axum::response::Response;
+use fermata_api::estimates::Fitted;
 use fermata_api::jobs::{AttemptAnswer, CancelOptions, CompletionReport};
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::attribute::Attribute;
@@ -24,11 +25,12 @@ use super::access::ownership::Confirmation;
 use super::jobs::attempts::Heartbeat;
 use super::jobs::submit::response::Form;
 use super::jobs::submit::single::SingleSubmission;
+use super::jobs::submit::steps::ProposedSubmission;
+use super::jobs::withdraw::Withdrawal;
 use super::takes::list::TakeList;
 use super::takes::quota::{QuotaRequest, SharedUse};
 use super::takes::rate::RateResult;
 use crate::convert::visibility::Visibility;
-use crate::idempotency::joins::Joiner;
 use crate::protocol::actor::Actor;
 use crate::protocol::deadline::Deadline;
 use crate::protocol::principal::Principal;
@@ -46,12 +48,15 @@ pub(super) enum Operation {
     Heartbeat(Box<str>, Option<u32>),
     Complete(Box<str>, CompletionReport),
     Cancel(Box<str>, CancelOptions),
+    Withdraw(Withdrawal),
     Rerun(Box<str>),
 }
 
 /// What an operation needs next.
 pub(super) enum NextAction {
     Propose(Command, Pending),
+    /// Begins again from the state that its last command has left.
+    Prepare(Box<Operation>),
     Renew(Heartbeat),
     Verify(Unverified),
     Done(Reply),
@@ -66,12 +71,7 @@ pub(super) enum Unverified {
 
 /// What is needed to finish an operation whose command was proposed.
 pub(super) enum Pending {
-    Submit {
-        /// Describes a submission that may join another job.
-        joiner: Option<Box<Joiner>>,
-        has_cost_max: bool,
-        replaces: bool,
-    },
+    Submit(ProposedSubmission),
     /// Has the count of a counted take.
     UseQuota(Arc<SharedUse>, Option<u32>),
     Withdrawal(Arc<SharedUse>, Arc<str>),
@@ -79,8 +79,10 @@ pub(super) enum Pending {
     TakeRate(Take),
     /// The confirmation of this attempt.
     Confirm(Box<str>, u32),
-    /// A cancellation of this job, or the completion of this attempt.
-    End(Box<str>, Option<u32>),
+    /// A cancellation of this job, or the completion of this attempt with its warnings.
+    End(Box<str>, Option<u32>, Vec<String>),
+    /// One step of a permit's withdrawal.
+    WithdrawPermit(Withdrawal),
     /// The rerun of this job, with its warning.
     Rerun(Box<str>, Option<String>),
 }
@@ -88,7 +90,8 @@ pub(super) enum Pending {
 /// The result of an operation, from which its response is built.
 pub(super) enum Reply {
     Submitted(Submitted),
-    Job(Box<str>),
+    /// Has the warnings of a completion.
+    Job(Box<str>, Vec<String>),
     /// A new rerun, with its warning.
     Rerun(Arc<str>, Option<String>),
     Attempt(AttemptAnswer),
@@ -108,6 +111,7 @@ pub(super) struct Submitted {
     pub(super) has_joined: bool,
     /// What had no effect, such as the params of a submission that joined a job.
     pub(super) warnings: Vec<String>,
+    pub(super) fitted: Option<Box<Fitted>>,
 }
 
 /// Runs operations of one sender, which share their quorum confirmations and their proposal.
@@ -141,6 +145,7 @@ pub(super) struct Runner<'a> {
 struct Progress {
     commands: Vec<Command>,
     pending: Vec<(usize, Pending)>,
+    unprepared: Vec<(usize, Operation)>,
     heartbeats: Vec<(usize, Heartbeat)>,
     unverified: Vec<(usize, Unverified)>,
     replies: Vec<Option<Result<Reply, ApiError>>>,
@@ -159,6 +164,7 @@ impl Progress {
                 self.commands.push(command);
                 self.pending.push((position, pending));
             }
+            Ok(NextAction::Prepare(operation)) => self.unprepared.push((position, *operation)),
             Ok(NextAction::Renew(heartbeat)) => self.heartbeats.push((position, heartbeat)),
             Ok(NextAction::Verify(request)) => self.unverified.push((position, request)),
             Ok(NextAction::Done(reply)) => self.replies[position] = Some(Ok(reply)),
@@ -225,7 +231,11 @@ impl<'a> Runner<'a> {
         let (app, visibility) = (self.app, &self.visibility);
         Ok(match reply {
             Reply::Submitted(submitted) => app.respond_to_submission(&submitted, form, visibility),
-            Reply::Job(id) => json(StatusCode::OK, &app.job(&id, visibility)?),
+            Reply::Job(id, warnings) => {
+                let mut job = app.job(&id, visibility)?;
+                job.warnings = warnings;
+                json(StatusCode::OK, &job)
+            }
             Reply::Rerun(id, warning) => json(
                 StatusCode::CREATED,
                 &app.new_rerun(&id, warning, visibility)?,
@@ -305,11 +315,12 @@ impl<'a> Runner<'a> {
             Operation::Heartbeat(job, attempt) => self.prepare_heartbeat(job, attempt).await?,
             Operation::Complete(job, report) => self.prepare_completion(job, report).await?,
             Operation::Cancel(job, options) => self.prepare_cancel(job, options).await?,
+            Operation::Withdraw(withdrawal) => self.prepare_withdrawal(withdrawal).await?,
             Operation::Rerun(job) => self.prepare_rerun(job).await?,
         };
         if let NextAction::Propose(command, pending) = &action {
             self.require_format(command.format()).await?;
-            self.may_free_quota |= matches!(pending, Pending::End(..));
+            self.may_free_quota |= matches!(pending, Pending::End(..) | Pending::WithdrawPermit(_));
         }
         Ok(action)
     }
@@ -322,11 +333,7 @@ impl<'a> Runner<'a> {
     ) -> Result<NextAction, ApiError> {
         let mut outcome = || outcomes.next().ok_or_else(ApiError::unknown);
         match pending {
-            Pending::Submit {
-                joiner,
-                has_cost_max,
-                replaces,
-            } => self.finish_submission(joiner.as_deref(), has_cost_max, replaces, outcome()?),
+            Pending::Submit(proposed) => self.finish_submission(proposed, outcome()?),
             Pending::Confirm(job, attempt) => self.finish_confirmation(job, attempt, outcome()?),
             Pending::UseQuota(shared, count) => self.finish_use(shared, count, outcome()?),
             Pending::Withdrawal(shared, id) => {
@@ -334,7 +341,12 @@ impl<'a> Runner<'a> {
             }
             Pending::TakeList(takes) => self.finish_take_list(takes, outcomes),
             Pending::TakeRate(take) => self.finish_rate_take(take, outcome()?),
-            Pending::End(job, attempt) => self.finish_end(job, attempt, outcome()?),
+            Pending::End(job, attempt, warnings) => {
+                self.finish_end(job, attempt, warnings, outcome()?)
+            }
+            Pending::WithdrawPermit(withdrawal) => {
+                outcome().map(|_| NextAction::Prepare(Box::new(Operation::Withdraw(withdrawal))))
+            }
             Pending::Rerun(job, warning) => self.finish_rerun(&job, warning, outcome()?),
         }
     }
@@ -362,12 +374,16 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Takes at most three rounds: a verified take may be a repeat, which may need a withdrawal.
+    /// Takes few rounds: a verified take may be a repeat, which may need a withdrawal, and each operation
+    /// bounds how often it is prepared again.
     async fn commit_all(&mut self, progress: &mut Progress) {
         loop {
             let has_committed = !progress.commands.is_empty() && self.commit(progress).await;
             if !progress.unverified.is_empty() {
                 self.verify(progress, has_committed).await;
+            }
+            for (position, operation) in mem::take(&mut progress.unprepared) {
+                progress.record(position, Box::pin(self.prepare(operation)).await);
             }
             if progress.commands.is_empty() {
                 return;
@@ -427,7 +443,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    async fn confirm_proposals(&self) -> Result<(), ApiError> {
+    pub(super) async fn confirm_proposals(&self) -> Result<(), ApiError> {
         match timeout_at(self.deadline.at, self.app.replica.confirm_proposals()).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(self.app.no_leader()),

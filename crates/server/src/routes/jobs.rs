@@ -8,7 +8,7 @@ use fermata_api::incidents::{CancelProgress, CancelRequest, RetryProgress, Retry
 use fermata_api::jobs::{
     AttemptAnswer, Batch, BatchResponse, CancelOptions, CompletionReport, HeartbeatRequest, Job,
     JobQuery, JobSearch, Launch, LaunchQuery, MinimalBatchResponse, MinimalJob, PromoteOptions,
-    StartedRequest,
+    StartedRequest, WithdrawRequest,
 };
 use fermata_api::live::{JobOutput, OutputQuery};
 use fermata_api::routes;
@@ -16,7 +16,8 @@ use fermata_api::why::{DryRunResponse, Explanation};
 
 use super::route::{Route, get, post};
 use crate::handlers::jobs::{
-    attempts, bulk_cancel, children, failures, output, promote, read, rerun, spawn, submit, why,
+    attempts, bulk_cancel, children, completion, failures, output, promote, read, rerun, spawn,
+    submit, why, withdraw,
 };
 use crate::middleware::auth::policy::Access::{Admin, Executor, Submitter, Viewer, Worker};
 use crate::middleware::generated_ids;
@@ -92,10 +93,16 @@ pub(super) fn routes() -> Vec<Route> {
                 it.optional_body(&[of::<HeartbeatRequest>], r#"{"attempt": 1}"#)
                     .ok(&[of::<AttemptAnswer>])
             }),
-        post(routes::JOB_COMPLETED, Executor, attempts::completed)
+        post(routes::JOB_COMPLETED, Executor, completion::completed)
             .filtered()
             .describe("complete_job", "Report the result of an attempt", |it| {
                 it.body(&[of::<CompletionReport>], r#"{"attempt": 1, "code": 0}"#)
+                    .ok(&[of::<Job>])
+            }),
+        post(routes::JOB_WITHDRAW, Submitter, withdraw::withdraw)
+            .filtered()
+            .describe("withdraw_job", "Give up an unused permit", |it| {
+                it.optional_body(&[of::<WithdrawRequest>], r#"{"quota": "openai"}"#)
                     .ok(&[of::<Job>])
             }),
         post(routes::JOB_CANCEL, Submitter, attempts::cancel)

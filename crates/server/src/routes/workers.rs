@@ -1,12 +1,13 @@
 //! Routes of workers, which the API calls servers.
 
 use fermata_api::query::PageQuery;
+use fermata_api::registration::{Registered, Registration};
 use fermata_api::routes;
 use fermata_api::servers::{LeaveRequest, PollResponse, Server, ServerDefinition, WorkerPoll};
 use fermata_api::trace::PollTraces;
 
 use super::route::{Route, delete, get, post, put};
-use crate::handlers::workers::{definitions, poll};
+use crate::handlers::workers::{definitions, poll, registration};
 use crate::middleware::auth::policy::Access::{Admin, Viewer, Worker};
 use crate::openapi::schemas::{inline, merged, of, page};
 
@@ -55,6 +56,15 @@ pub(super) fn routes() -> Vec<Route> {
             .preconditions()
             .describe("delete_server", "Delete a server", |it| {
                 it.no_content().with_revision()
+            }),
+        post(routes::SERVER_REGISTER, Worker, registration::register)
+            .filtered()
+            .describe("register_server", "Announce a worker", |it| {
+                it.optional_body(
+                    &[of::<Registration>],
+                    r#"{"groups": ["main"], "max_jobs": 8}"#,
+                )
+                .ok(&[of::<Registered>])
             }),
         post(routes::SERVER_DRAIN, Admin, definitions::drain).describe(
             "drain_server",

@@ -177,13 +177,7 @@ async fn malformed_polls_are_rejected() {
     let too_many: Vec<Value> = (0..100_001)
         .map(|n| json!({"job": format!("j{n}"), "attempt": 1}))
         .collect();
-    let end = |description: String| json!([{"job": "active", "attempt": 1, "code": 0, "description": description}]);
     for (body, code, field) in [
-        (
-            json!({"completed": end("x".repeat(4_097))}),
-            "invalid_request",
-            "completed[0].description",
-        ),
         (json!({"holds": too_many}), "invalid_request", "holds"),
         (
             json!({"started": [{"job": "../s2", "attempt": 1}]}),

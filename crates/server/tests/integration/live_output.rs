@@ -188,8 +188,8 @@ async fn only_a_jobs_own_worker_supplies_its_output_and_progress() {
 async fn failed_job_keeps_16_kib_of_which_lists_show_the_last_4() {
     let node = running(harness::single_node().await).await;
     let description = format!("{}the end", "x".repeat(16_384 - 7));
-    let success = json!({"incarnation": 1, "completed": [{"job": "j", "attempt": 1, "code": 0, "description": description}]});
-    node.call(400, "POST /v1/servers/s1/poll", success).await;
+    let success = json!({"attempt": 1, "code": 0, "description": description});
+    node.call(400, "POST /v1/jobs/j/completed", success).await;
     complete(&node, 1, 1, "", json!([])).await;
     confirm(&node, 2).await;
     complete(&node, 2, 1, &description, json!([])).await;

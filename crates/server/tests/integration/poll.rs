@@ -401,13 +401,13 @@ async fn seen_at_follows_the_latest_poll() {
     poll(&node, json!({"wait_ms": 0})).await;
     let first = seen_at().await;
     assert!(first.is_string(), "{first}");
-    let later = harness::until("a later `seen_at`", || async {
+    // Each read derives it from two clocks, so two reads of the same poll can differ slightly.
+    harness::until("a later `seen_at` in the list", || async {
         poll(&node, json!({"wait_ms": 0})).await;
-        Some(seen_at().await).filter(|later| later.as_str() > first.as_str())
-    });
-    let later = later.await;
-    let listed = node.get("/v1/servers").await.json()["items"][0]["seen_at"].clone();
-    assert!(listed.as_str() >= later.as_str(), "{listed} and {later}");
+        let listed = node.get("/v1/servers").await.json();
+        (listed["items"][0]["seen_at"].as_str() > first.as_str()).then_some(())
+    })
+    .await;
     node.put("/v1/servers/never", json!({})).await;
     assert!(node.get("/v1/servers/never").await.json()["seen_at"].is_null());
 }

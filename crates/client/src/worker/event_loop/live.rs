@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use fermata_api::bounds::{DESCRIPTION_BYTES_MAX, FAILED_DESCRIPTION_BYTES_MAX};
+use fermata_api::description::tail;
 use fermata_api::live::{OutputRequest, ProgressReport};
 use fermata_api::servers::{AttemptRef, WorkerPoll};
 use tokio::time::Instant;
 
 use super::EventLoop;
-use crate::description::tail;
 use crate::size::take_batch;
 use crate::worker::log::JobLog;
 use crate::worker::run::Ending;

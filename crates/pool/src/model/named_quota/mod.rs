@@ -186,13 +186,14 @@ impl Quota {
     }
 
     /// The units of its rates, and those that it declares.
-    pub(crate) fn defined_units(&self) -> impl Iterator<Item = &str> {
+    pub fn defined_units(&self) -> impl Iterator<Item = &str> {
         let limited = self.all_rates().map(|rate| &*rate.unit);
         limited.chain(self.units.iter().map(|unit| &**unit))
     }
 
     /// Whether a cost may name this unit.
-    pub(crate) fn has_unit(&self, unit: &str) -> bool {
+    #[must_use]
+    pub fn has_unit(&self, unit: &str) -> bool {
         self.defined_units().any(|known| known == unit)
             || self.former_units.iter().any(|known| **known == *unit)
     }

@@ -49,7 +49,7 @@ impl Gates<'_> {
     }
 
     /// The rate's override if it raises the capacity. Work that exceeds a lowered one waits for its end.
-    fn raising_override(self, need: &Need<'_>) -> RateOverride {
+    pub(crate) fn raising_override(self, need: &Need<'_>) -> RateOverride {
         let (r#override, rate) = (self.override_of(need), need.rate.settings());
         let raises = rate.under(r#override).capacity() > rate.capacity();
         if raises && (r#override.belongs_to_quota || r#override.credit > 0) {
@@ -147,7 +147,8 @@ pub(crate) fn check_names<'a>(
 
 impl Quota {
     /// The units that a cost may name.
-    pub(crate) fn units(&self) -> BTreeSet<&str> {
+    #[must_use]
+    pub fn units(&self) -> BTreeSet<&str> {
         let former = self.former_units.iter().map(|unit| &**unit);
         self.defined_units()
             .chain(former)

@@ -808,6 +808,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/jobs/{id}/withdraw": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Give up an unused permit
+         * @description Role: submitter.
+         */
+        post: operations["withdraw_job"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/keys": {
         parameters: {
             query?: never;
@@ -1520,6 +1540,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/servers/{id}/register": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Announce a worker
+         * @description Role: worker.
+         */
+        post: operations["register_server"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/session": {
         parameters: {
             query?: never;
@@ -1901,6 +1941,8 @@ export interface components {
             /** @description The job. */
             job: string;
             state?: components["schemas"]["JobState"] | null;
+            /** @description The details of a completion that were invalid, and so were dropped or shortened. */
+            warnings?: string[];
         };
         /**
          * @description The kind of change.
@@ -2275,6 +2317,12 @@ export interface components {
             };
             /** @description A description of the result, at most 4096 bytes, or 16 KiB if `code` is not 0. */
             description?: string | null;
+            fit?: components["schemas"]["CompletionFit"] | null;
+            /**
+             * @description Drops or shortens an invalid cost, throttle, reading, usage ID or description instead of rejecting the
+             *     completion. The response has a warning for each.
+             */
+            lenient?: boolean;
             refused?: components["schemas"]["VendorRefusal"] | null;
             /** @description False ends the job with this attempt: it is neither retried nor requeued (S188). */
             retry?: boolean | null;
@@ -2343,6 +2391,15 @@ export interface components {
             value?: components["schemas"]["Params"] | null;
             /** @description Why the executor cannot send the value. */
             value_error?: string | null;
+        };
+        /** @description Has the leader drop the units of a completion's `cost` that the quota does not count. */
+        CompletionFit: {
+            /** @description The vendor may have done more than `cost` says, so the job pays at least its `cost_max` and its estimate in `microusd`. */
+            incomplete?: boolean;
+            /** @description The cost in shared rates of less than a day, by unit. */
+            short_term?: {
+                [key: string]: number;
+            };
         };
         /** @description The status of a pool, bucket, quota, tenant or event, as the CLI and the dashboard show it. */
         Condition: {
@@ -2672,6 +2729,15 @@ export interface components {
              * @description The failures in further groups.
              */
             other: number;
+        };
+        /** @description What the leader has found when it fitted a submission's cost. */
+        Fitted: {
+            /** @description Each unit that the quota or an ancestor defines. */
+            units: {
+                [key: string]: components["schemas"]["UnitLimit"];
+            };
+            /** @description The units whose `stated_max` exceeds a whole budget, so that only their cost is held. */
+            unreserved?: string[];
         };
         /** @description The jobs that enter and leave a pool, as estimated by the responding node. */
         Flow: {
@@ -3118,6 +3184,7 @@ export interface components {
             ended_at?: components["schemas"]["Timestamp"] | null;
             /** @description The `error` of the whole job (S127). */
             error_line?: string | null;
+            fitted?: components["schemas"]["Fitted"] | null;
             /** @description The id. */
             id: string;
             /** @description The job that spawned it (S240). */
@@ -3140,7 +3207,7 @@ export interface components {
             value?: components["schemas"]["Params"] | null;
             /** @description Why its value was not stored. */
             value_error?: string | null;
-            /** @description In the response to a submission: what had no effect, such as the params of one that joined this job. */
+            /** @description In the response to a submission or a lenient completion: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
         };
         /** @description A job in a response. */
@@ -3198,6 +3265,7 @@ export interface components {
             /** @description Who executes it. It is `server` for a workflow with `run: cluster`, because no caller holds that. */
             executor: components["schemas"]["Executor"];
             expected_end_at?: components["schemas"]["Timestamp"] | null;
+            fitted?: components["schemas"]["Fitted"] | null;
             /** @description The id. */
             id: string;
             /** @description False if the submission dropped inherited `rate` limits; otherwise absent (S73). */
@@ -3277,7 +3345,7 @@ export interface components {
             value?: components["schemas"]["Params"] | null;
             /** @description Why its value was not stored. */
             value_error?: string | null;
-            /** @description In the response to a submission: what had no effect, such as the params of one that joined this job. */
+            /** @description In the response to a submission or a lenient completion: what had no effect, such as the params of one that joined this job. */
             warnings?: string[];
             workflow?: components["schemas"]["WorkflowNode"] | null;
         };
@@ -3444,6 +3512,7 @@ export interface components {
              */
             event?: string | null;
             executor?: components["schemas"]["Executor"] | null;
+            fit?: components["schemas"]["SubmissionFit"] | null;
             /** @description The job's id, which makes retries safe (S40). Generated if absent. */
             id?: string | null;
             /** @description False drops the `rate` limits of the event and all later sources (S73). */
@@ -3717,6 +3786,7 @@ export interface components {
         MinimalJob: {
             /** @description Whether the request's submission joined this job instead of creating one; absent if not (S101). */
             deduplicated?: boolean;
+            fitted?: components["schemas"]["Fitted"] | null;
             /** @description The id. */
             id: string;
             /** @description Whether the submission's id or idempotency key was already known, so that it created nothing; absent if not (S40). */
@@ -4807,6 +4877,31 @@ export interface components {
             /** @description The tenant, if it concerns only one. */
             tenant?: string | null;
         };
+        /** @description The response to a registration. */
+        Registered: {
+            /** @description The worker as it is stored. Its polls use this ID. */
+            server: components["schemas"]["ServerView"];
+            /** @description Why the worker may get other jobs than it expects, for its log. */
+            warnings: string[];
+        };
+        /** @description What a worker says about itself. */
+        Registration: {
+            /** @description Whether a new worker takes jobs; true by default. A known worker keeps its setting. */
+            enabled?: boolean | null;
+            /** @description It gets only the jobs of these events, at most 1,024, or all jobs if there are none (S184). */
+            events?: string[];
+            /** @description Whether the client made up the ID in the path. A key that is bound to a server then registers that one. */
+            generated_id?: boolean;
+            /** @description The groups that targets can refer to, at most 16. */
+            groups?: string[];
+            /**
+             * Format: int64
+             * @description The capacity in weight units, 1 to 100,000; absent if unlimited.
+             */
+            max_jobs?: number | null;
+            /** @description The field of this name from the worker's declaration of its tasks (S251). */
+            task_versions?: string[];
+        };
         /** @description The body of `POST /v1/batch`. */
         Requests: {
             /** @description 1 to 1,000 requests. */
@@ -5461,6 +5556,25 @@ export interface components {
          * @enum {string}
          */
         Style: "fixed" | "sliding" | "token_bucket";
+        /**
+         * @description Marks a submission's `cost` and `cost_max` as estimates. The leader drops the units that the quota does not
+         *     count, and lowers each cost to the most that one start may take. It keeps `cost_max` for budgets that can hold it.
+         */
+        SubmissionFit: {
+            /** @description The cost in shared rates of less than a day, by unit, where the vendor's limiter counts other amounts than its bill. */
+            short_term?: {
+                [key: string]: number;
+            };
+            /**
+             * @description The part of `cost_max` that is no guess, by unit. It is held instead if a budget is too small for `cost_max`.
+             *     If a budget of `microusd` is too small for this too, the submission is rejected.
+             */
+            stated_max?: {
+                [key: string]: number;
+            };
+            /** @description The units that the caller cannot count. The submission is rejected if the quota has a rate of one. */
+            unknown?: string[];
+        };
         /** @description The body of `POST /v1/rates/{key}/take`: a bucket's settings, as in a `rate` limit (S72). */
         TakeRequest: {
             /**
@@ -5795,6 +5909,11 @@ export interface components {
             /** @description Its tenant; absent for the jobs without one. */
             tenant?: string | null;
         };
+        /**
+         * @description The strongest kind of limit on a unit, in any plan.
+         * @enum {string}
+         */
+        UnitLimit: "unlimited" | "rate" | "budget";
         /** @description Fallback limits for the types that no other source sets (S7). */
         UniversalLimits: {
             /** @description For jobs of events, at most 16. */
@@ -5981,6 +6100,22 @@ export interface components {
          * @enum {string}
          */
         Wait: "start" | "end";
+        /** @description Why a waiting job may not start before its queue timeout. */
+        WaitCause: {
+            /** @description Whether the budget has units left, but fewer than the job's `cost_max`. */
+            cost_max_too_high?: boolean;
+            /** @description The job. */
+            id: string;
+            /** @description The text of a timeout error. Absent if the last one no longer applies. */
+            message?: string | null;
+            /**
+             * Format: int64
+             * @description When to try again after that error.
+             */
+            retry_after_ms?: number | null;
+            /** @description Whether a rate or a backoff outlasts the timeout, so that the caller need not wait for it. */
+            times_out?: boolean;
+        };
         /** @description A warning about a node. */
         Warning: {
             /** @description The kind of warning. */
@@ -6002,6 +6137,8 @@ export interface components {
         WatchRequest: {
             /** @description Jobs to report once they have ended. One that is also watched for its start is reported then. */
             end?: string[];
+            /** @description Like `start`. While these jobs wait, `waits` also says what their queue timeouts will come to. */
+            explain?: string[];
             /** @description Asks for whole jobs in `full_jobs` instead of summaries. */
             full?: boolean;
             /** @description Creates the watch if the leader does not know it. */
@@ -6039,6 +6176,8 @@ export interface components {
             };
             /** @description The ids of jobs that do not exist, or that the sender may not see. */
             unknown: string[];
+            /** @description News about the jobs under `explain`, which stay in the watch. Each entry replaces the job's last one. */
+            waits?: components["schemas"]["WaitCause"][];
         };
         /** @description Explains a job's state, or predicts it in a dry run. */
         WhyView: {
@@ -6096,6 +6235,11 @@ export interface components {
             /** @description The current state, or the state right after the submission. */
             state: components["schemas"]["JobState"];
             step?: components["schemas"]["Step"] | null;
+            /**
+             * @description What a queued job waits for, as one line for a log: the `cause`, or else its closed gates and its position.
+             *     Absent in a dry run.
+             */
+            summary?: string | null;
             /** @description The tenant. `position` and `behind` then refer to the tenant's own queue (S69). */
             tenant?: string | null;
             times_out_at?: components["schemas"]["Timestamp"] | null;
@@ -6149,6 +6293,14 @@ export interface components {
             /** @description The next page's cursor, if there is one. */
             after?: string;
             items: components["schemas"]["WindowView"][];
+        };
+        /** @description The optional body of `POST /v1/jobs/{id}/withdraw`. */
+        WithdrawRequest: {
+            /**
+             * @description The submission's quota. If the job is unknown, a cancelled job of this quota then takes its ID, so that a
+             *     submission that is still on its way never starts.
+             */
+            quota?: string | null;
         };
         /** @description A node of a running workflow. */
         WorkflowNode: {
@@ -8334,6 +8486,52 @@ export interface operations {
             503: components["responses"]["Status503"];
         };
     };
+    withdraw_job: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                /**
+                 * @example {
+                 *       "quota": "openai"
+                 *     }
+                 */
+                "application/json": components["schemas"]["WithdrawRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["JobView"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
     list_keys: {
         parameters: {
             query?: {
@@ -10404,6 +10602,55 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["PollAnswer"] & components["schemas"]["PollTraces"];
+                };
+            };
+            307: components["responses"]["Status307"];
+            400: components["responses"]["Status400"];
+            401: components["responses"]["Status401"];
+            403: components["responses"]["Status403"];
+            404: components["responses"]["Status404"];
+            409: components["responses"]["Status409"];
+            413: components["responses"]["Status413"];
+            415: components["responses"]["Status415"];
+            421: components["responses"]["Status421"];
+            500: components["responses"]["Status500"];
+            503: components["responses"]["Status503"];
+        };
+    };
+    register_server: {
+        parameters: {
+            query?: {
+                /** @description Makes a follower redirect to the leader with 307 instead of forwarding. */
+                redirect?: boolean;
+            };
+            header?: never;
+            path: {
+                /** @example sync */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                /**
+                 * @example {
+                 *       "groups": [
+                 *         "main"
+                 *       ],
+                 *       "max_jobs": 8
+                 *     }
+                 */
+                "application/json": components["schemas"]["Registration"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Registered"];
                 };
             };
             307: components["responses"]["Status307"];

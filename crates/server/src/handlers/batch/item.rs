@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 
 use crate::convert::{from_api, takes};
 use crate::handlers::jobs::submit::single::{IdSource, SingleSubmission};
+use crate::handlers::jobs::withdraw::Withdrawal;
 use crate::handlers::operation::Operation;
 use crate::handlers::takes::quota::QuotaRequest;
 use crate::idempotency::job_id::IdSeed;
@@ -42,6 +43,7 @@ enum Kind {
     Heartbeat,
     Complete,
     Cancel,
+    Withdraw,
     Rerun,
 }
 
@@ -60,6 +62,7 @@ fn route(path: &str) -> Option<(Kind, &'static str, &str)> {
         ("jobs", "heartbeat") => (Kind::Heartbeat, routes::JOB_HEARTBEAT),
         ("jobs", "completed") => (Kind::Complete, routes::JOB_COMPLETED),
         ("jobs", "cancel") => (Kind::Cancel, routes::JOB_CANCEL),
+        ("jobs", "withdraw") => (Kind::Withdraw, routes::JOB_WITHDRAW),
         ("jobs", "retry") => (Kind::Rerun, routes::JOB_RETRY),
         _ => return None,
     };
@@ -150,6 +153,7 @@ impl Parser<'_> {
                 let job = job()?;
                 Operation::Cancel(job, optional(body)?)
             }
+            Kind::Withdraw => Operation::Withdraw(Withdrawal::new(job()?, optional(body)?)),
             Kind::Rerun => {
                 let (job, EmptyBody {}) = (job()?, optional(body)?);
                 Operation::Rerun(job)
@@ -161,7 +165,7 @@ impl Parser<'_> {
 fn not_allowed(path: &str) -> ProblemDetails {
     let detail = format!(
         "path \"{}\" not found in a batch, which takes launches, takes, charges, confirmations, \
-         heartbeats, completions, cancellations and reruns",
+         heartbeats, completions, cancellations, withdrawals and reruns",
         excerpt(path)
     );
     ProblemDetails::new(ErrorCode::NotFound, detail).with_field("path")

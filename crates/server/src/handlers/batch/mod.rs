@@ -30,6 +30,7 @@ pub(crate) use self::item::Authorize;
 use self::item::{Item, Parser};
 use self::output::Output;
 use crate::handlers::jobs::submit::response::Form;
+use crate::handlers::jobs::withdraw::Withdrawal;
 use crate::handlers::operation::{Operation, Runner};
 use crate::idempotency::job_id::IdSeed;
 use crate::protocol::actor::Actor;
@@ -195,6 +196,7 @@ fn named_jobs(operation: &Operation) -> (Option<&str>, Option<&str>) {
         | Operation::Heartbeat(job, _)
         | Operation::Complete(job, _)
         | Operation::Cancel(job, _)
+        | Operation::Withdraw(Withdrawal { job, .. })
         | Operation::Rerun(job) => (Some(job), None),
     }
 }
@@ -214,6 +216,7 @@ fn params_bytes(state: &ClusterState, items: &[Item]) -> usize {
             | Operation::Heartbeat(job, _)
             | Operation::Complete(job, _)
             | Operation::Cancel(job, _)
+            | Operation::Withdraw(Withdrawal { job, .. })
             | Operation::Rerun(job) => {
                 // An unknown job may be one that an earlier item submits.
                 let view = state.job(job);

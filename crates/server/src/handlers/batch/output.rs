@@ -131,15 +131,17 @@ impl<'a> Output<'a> {
                 let job = app.submitted_job(&submitted, &self.visibility)?;
                 self.write(StatusCode::CREATED, &job)
             }
-            Reply::Job(id) => self.write_job(ok, &id)?,
-            Reply::Rerun(id, _) if is_minimal => self.write_job(StatusCode::CREATED, &id)?,
+            Reply::Job(id, warnings) => self.write_job(ok, &id, warnings)?,
+            Reply::Rerun(id, _) if is_minimal => {
+                self.write_job(StatusCode::CREATED, &id, Vec::new())?
+            }
             Reply::Rerun(id, warning) => {
                 let job = app.new_rerun(&id, warning, &self.visibility)?;
                 self.write(StatusCode::CREATED, &job)
             }
             // It was queued, so it is missing only if its retention is over already.
             Reply::Waiting(id) => self
-                .write_job(StatusCode::ACCEPTED, &id)
+                .write_job(StatusCode::ACCEPTED, &id, Vec::new())
                 .map_err(|_| ApiError::unknown())?,
             Reply::Takes(takes) => {
                 let (status, body) = takes.into_body(app, self.form);
@@ -164,14 +166,22 @@ impl<'a> Output<'a> {
         })
     }
 
-    fn write_job(&mut self, status: StatusCode, id: &str) -> Result<u16, ProblemDetails> {
+    fn write_job(
+        &mut self,
+        status: StatusCode,
+        id: &str,
+        warnings: Vec<String>,
+    ) -> Result<u16, ProblemDetails> {
         if self.form == Form::Full {
-            let job = self.app.job(id, &self.visibility)?;
+            let mut job = self.app.job(id, &self.visibility)?;
+            job.warnings = warnings;
             return Ok(self.write(status, &job));
         }
         let replica = &self.app.replica;
         let job = replica.read(|state| Some(summary::job(state, &state.job(id)?)));
-        Ok(self.write(status, &job.ok_or_else(|| unknown_job(id))?))
+        let mut job = job.ok_or_else(|| unknown_job(id))?;
+        job.warnings = warnings;
+        Ok(self.write(status, &job))
     }
 
     fn write_error(&mut self, error: &ApiError) -> u16 {

@@ -1,4 +1,4 @@
-//! Confirmation, heartbeat, completion and cancellation of a job.
+//! Confirmation, heartbeat and cancellation of a job.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -6,9 +6,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use fermata_api::jobs::{
-    AttemptAnswer, CancelOptions, CompletionReport, HeartbeatRequest, JobState, StartedRequest,
-};
+use fermata_api::jobs::{AttemptAnswer, CancelOptions, HeartbeatRequest, JobState, StartedRequest};
 use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::query::CallQuery;
 use fermata_pool::attribute::Attribute;
@@ -20,9 +18,7 @@ use fermata_pool::{ClusterState, job};
 use fermata_replica::Leadership;
 use tokio::time::timeout_at;
 
-use crate::convert::from_api::invalid;
 use crate::convert::rejections::{self, unknown_job};
-use crate::convert::reports;
 use crate::convert::to_api::{self, Detail};
 use crate::handlers::access::ownership::Confirmation;
 use crate::handlers::operation::{NextAction, Operation, Pending, Reply, Runner};
@@ -62,18 +58,6 @@ pub(crate) async fn started(
             .await?;
     }
     app.run_alone(&principal, deadline, Operation::Confirm(job, attempt))
-        .await
-}
-
-pub(crate) async fn completed(
-    State(app): State<AppState>,
-    principal: Principal,
-    Extension(deadline): Extension<Deadline>,
-    Id(job): Id,
-    Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<CompletionReport>,
-) -> Result<Response, ApiError> {
-    app.run_alone(&principal, deadline, Operation::Complete(job, body))
         .await
 }
 
@@ -134,7 +118,7 @@ impl Runner<'_> {
         outcome: Outcome,
     ) -> Result<NextAction, ApiError> {
         if matches!(outcome, Outcome::Refused(_)) {
-            return self.finish_end(job, Some(attempt), outcome);
+            return self.finish_end(job, Some(attempt), Vec::new(), outcome);
         }
         let answer = self
             .app
@@ -160,50 +144,9 @@ impl Runner<'_> {
             .await?;
         let force = options.force.then_some(Attribute::Force);
         let command = Command::Cancel { job: job.clone() }.with(Vec::from_iter(force));
-        Ok(NextAction::Propose(command, Pending::End(job, None)))
-    }
-
-    pub(in crate::handlers) async fn prepare_completion(
-        &mut self,
-        job: Box<str>,
-        body: CompletionReport,
-    ) -> Result<NextAction, ApiError> {
-        let (app, principal, attempt) = (self.app, self.principal, body.attempt);
-        app.authorize_attempt(principal, &mut self.confirmation, &job, Some(attempt))
-            .await?;
-        let description = reports::description("description", body.description, body.code)?;
-        let (tenant_only, vendor) = (
-            reports::tenant_only(body.throttled.as_ref()),
-            reports::vendor(body.vendor),
-        );
-        let report = reports::report(body.cost, body.throttled);
-        if !report.is_empty() {
-            report.check().map_err(invalid)?;
-            let checked = app.replica.read(|state| state.check_report(&job, &report));
-            checked.map_err(invalid)?;
-        }
-        let command = Command::Completed {
-            job: job.clone(),
-            attempt,
-            code: body.code,
-            description,
-            from: None,
-        };
-        let refused = body.refused.as_ref().map(reports::refused);
-        let mut attributes = report.into_attributes();
-        let usage_id = reports::usage_id(body.usage_id)?;
-        let no_retry = reports::no_retry(body.retry);
-        attributes.extend(
-            [tenant_only, vendor, refused, usage_id, no_retry]
-                .into_iter()
-                .flatten(),
-        );
-        attributes.extend(app.reporter_attribute(principal, &attributes));
-        attributes.extend(reports::output(body.value, body.value_error, body.children));
-        let command = command.with(attributes);
         Ok(NextAction::Propose(
             command,
-            Pending::End(job, Some(attempt)),
+            Pending::End(job, None, Vec::new()),
         ))
     }
 
@@ -212,10 +155,11 @@ impl Runner<'_> {
         &self,
         job: Box<str>,
         attempt: Option<u32>,
+        warnings: Vec<String>,
         outcome: Outcome,
     ) -> Result<NextAction, ApiError> {
         let Outcome::Refused(refusal) = outcome else {
-            return Ok(NextAction::Done(Reply::Job(job)));
+            return Ok(NextAction::Done(Reply::Job(job, warnings)));
         };
         let error = rejections::refusal(refusal).into();
         let error = self.app.with_job(&job, &self.visibility, error);

@@ -109,7 +109,7 @@ impl Runner<'_> {
         // A repeat succeeds even if the event or the key's room has changed since.
         if let Some(earlier) = earlier {
             let earlier = earlier.ok_or_else(|| rerun_is_gone(&id))?;
-            return Ok(NextAction::Done(Reply::Job(earlier)));
+            return Ok(NextAction::Done(Reply::Job(earlier, Vec::new())));
         }
         let job = job.map_err(|refusal| self.rerun_rejection(&id, refusal))?;
         let job = self.authorize_request(job).await?;
@@ -124,7 +124,9 @@ impl Runner<'_> {
         outcome: Outcome,
     ) -> Result<NextAction, ApiError> {
         match outcome {
-            Outcome::Job(it) if it.repeated => Ok(NextAction::Done(Reply::Job((*it.job).into()))),
+            Outcome::Job(it) if it.repeated => {
+                Ok(NextAction::Done(Reply::Job((*it.job).into(), Vec::new())))
+            }
             Outcome::Job(it) => Ok(NextAction::Done(Reply::Rerun(it.job, warning))),
             Outcome::Refused(refusal) => Err(self.rerun_rejection(id, refusal).into()),
             outcome => Err(unexpected(&outcome)),

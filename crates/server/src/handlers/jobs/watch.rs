@@ -52,7 +52,7 @@ pub(crate) async fn watch(
         return Err(ApiError::no_leader("this node is not the leader"));
     };
     // A deposed leader would not know a new job, or would report an attempt that is over.
-    if !request.start.is_empty() || !request.end.is_empty() {
+    if !(request.start.is_empty() && request.explain.is_empty() && request.end.is_empty()) {
         Box::pin(app.confirm(deadline)).await?;
     }
     let watches = &app.notifications.watches;
@@ -83,6 +83,7 @@ fn check_size(request: &WatchRequest) -> Result<(), ProblemDetails> {
     for (field, ids) in [
         ("remove", &request.remove),
         ("start", &request.start),
+        ("explain", &request.explain),
         ("end", &request.end),
     ] {
         // An unknown id is reported back, so its size must be bounded.
@@ -99,7 +100,7 @@ fn check_size(request: &WatchRequest) -> Result<(), ProblemDetails> {
         if count > REQUEST_IDS_MAX {
             let detail = format!(
                 "invalid {field}: too many items, expected at most {REQUEST_IDS_MAX} in remove, \
-                 start and end together"
+                 start, explain and end together"
             );
             return Err(ProblemDetails::new(ErrorCode::InvalidRequest, detail).with_field(field));
         }
@@ -129,6 +130,25 @@ fn add_retry_delays(app: &AppState, visibility: &Visibility, body: &mut WatchRes
     }
 }
 
+/// Checks the waits that are due, a few at a time so that they delay no report. Returns when the next is due.
+async fn explain_due(
+    app: &AppState,
+    turn: &Turn,
+    visibility: &Visibility,
+    reports: &mut Reports,
+) -> Option<Instant> {
+    const CHECKS_MAX: usize = 64;
+    for _ in 0..CHECKS_MAX {
+        let (due, id) = turn.next_explanation()?;
+        if due > Instant::now() || reports.is_full() {
+            return Some(due);
+        }
+        turn.explained(&id, app.wait_cause(&id, visibility), reports);
+        tokio::task::yield_now().await;
+    }
+    Some(Instant::now())
+}
+
 /// Waits for reports or for the watch's next request, at most until `until`.
 ///
 /// Only a new request shows that the client is alive. A request therefore renews the watch's takes
@@ -155,6 +175,7 @@ async fn wait(
                 "leadership was lost during the long poll",
             ));
         }
+        let explains_at = explain_due(app, turn, visibility, &mut reports).await;
         let next = turn.collect(&app.replica, visibility, &mut reports);
         if next != Next::Collect
             && std::mem::take(&mut may_renew)
@@ -171,7 +192,7 @@ async fn wait(
                 slot.hold_with_body()?;
                 tokio::select! {
                     () = notified => {}
-                    () = sleep_until(until) => {}
+                    () = sleep_until(explains_at.map_or(until, |at| at.min(until))) => {}
                     () = app.detached() => {}
                     _ = leadership.changed() => {}
                 }

@@ -40,29 +40,52 @@ pub(crate) async fn put(
     Id(id): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
     headers: HeaderMap,
-    PutBody(mut body): PutBody<ServerDefinition>,
+    PutBody(body): PutBody<ServerDefinition>,
 ) -> Result<Response, ApiError> {
     let expected = app.expected(Resource::Worker(&id), &headers, body.revision)?;
-    let if_revision = expected.revision;
     let is_registration = prefers_ephemeral(&headers);
+    let command = build_put(
+        &app,
+        &principal,
+        deadline,
+        &id,
+        body,
+        expected.revision,
+        is_registration,
+    )
+    .await?;
+    app.edit(actor, deadline, expected, command).await?;
+    respond(&app, &id)
+}
+
+/// Authorizes a definition, and keeps what the sender may not change.
+pub(super) async fn build_put(
+    app: &AppState,
+    principal: &Principal,
+    deadline: Deadline,
+    id: &str,
+    mut body: ServerDefinition,
+    if_revision: Option<u64>,
+    is_registration: bool,
+) -> Result<Command, ApiError> {
     let edit = FilterEdit {
         given: body.events.take(),
         is_admin: principal.is_admin(),
         is_registration,
         is_conditional: if_revision.is_some(),
     };
-    let filter = app.replica.read(|state| edit.into_attribute(state, &id))?;
+    let filter = app.replica.read(|state| edit.into_attribute(state, id))?;
     let tasks = task_versions::of_worker(&body.task_versions, principal.may_edit())?;
-    let mut worker = from_api::worker(body, &id)?;
+    let mut worker = from_api::worker(body, id)?;
     // Workers send their groups at every start, and would exit after a rejection (S108).
     if !principal.is_admin()
         && let Some(kept) = app
             .replica
-            .read(|state| state.admin_groups(&id).map(<[_]>::to_vec))
+            .read(|state| state.admin_groups(id).map(<[_]>::to_vec))
     {
         worker.groups = kept;
     }
-    app.authorize_worker(&principal, deadline, &id, WorkerAction::Define(&worker))
+    app.authorize_worker(principal, deadline, id, WorkerAction::Define(&worker))
         .await?;
     let command = Command::PutWorker {
         worker,
@@ -75,9 +98,7 @@ pub(crate) async fn put(
         is_worker.then_some(Attribute::SelfRegistered),
         principal.key_attribute(),
     ];
-    let command = command.with(attributes.into_iter().flatten().collect());
-    app.edit(actor, deadline, expected, command).await?;
-    respond(&app, &id)
+    Ok(command.with(attributes.into_iter().flatten().collect()))
 }
 
 pub(crate) async fn get(
@@ -189,6 +210,11 @@ fn add_poll_history(app: &AppState, worker: &mut Server) {
 }
 
 fn respond(app: &AppState, id: &str) -> Result<Response, ApiError> {
+    let view = view(app, id)?;
+    Ok(with_etag(&view, Some(view.revision)))
+}
+
+pub(super) fn view(app: &AppState, id: &str) -> Result<Server, ApiError> {
     let view = app
         .replica
         .read(|state| state.worker(id).map(|worker| to_api::worker(state, worker)));
@@ -196,7 +222,7 @@ fn respond(app: &AppState, id: &str) -> Result<Response, ApiError> {
         return Err(unknown(id).into());
     };
     add_poll_history(app, &mut view);
-    Ok(with_etag(&view, Some(view.revision)))
+    Ok(view)
 }
 
 pub(crate) fn unknown(id: &str) -> ProblemDetails {

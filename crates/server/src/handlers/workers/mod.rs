@@ -4,3 +4,4 @@
 pub(crate) mod definitions;
 mod event_filters;
 pub(crate) mod poll;
+pub(crate) mod registration;

@@ -6,6 +6,7 @@
 //! The table is locked before the replica, so that applying entries never waits for the table.
 
 mod entry;
+mod explanations;
 mod watch;
 
 use std::collections::HashMap;
@@ -13,7 +14,7 @@ use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use fermata_api::watches::{IDLE_MS_MAX, WatchRequest};
+use fermata_api::watches::{IDLE_MS_MAX, WaitCause, WatchRequest};
 use fermata_pool::access::ApiKey;
 use fermata_pool::command::Term;
 use fermata_pool::outcome::Applied;
@@ -212,6 +213,24 @@ impl Turn {
             true if !reports.is_full() => Next::Collect,
             false if reports.is_empty() => Next::Wait,
             _ => Next::Respond,
+        }
+    }
+
+    /// The job whose wait to check next, and when.
+    pub(crate) fn next_explanation(&self) -> Option<(Instant, Arc<str>)> {
+        let table = self.watches.lock();
+        let watch = table.watches.get(&self.name)?;
+        watch
+            .explanations
+            .next()
+            .filter(|_| watch.turn == self.number)
+    }
+
+    /// Adds the result of that check to `reports`, if it is news.
+    pub(crate) fn explained(&self, id: &str, cause: Option<WaitCause>, reports: &mut Reports) {
+        if let Some(watch) = self.watches.lock().watches.get_mut(&self.name) {
+            let news = watch.explanations.record(id, cause, Instant::now());
+            reports.body.waits.extend(news);
         }
     }
 

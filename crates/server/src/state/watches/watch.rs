@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::entry::{Entry, Reader, Report};
+use super::explanations::Explanations;
 use crate::protocol::response::ApiError;
 use crate::state::budget::Share;
 
@@ -45,6 +46,7 @@ pub(super) struct Watch {
     /// The entries that are takes with a lease (S116).
     takes: HashSet<Arc<str>>,
     renewed_at: Option<Instant>,
+    pub(super) explanations: Explanations,
     _share: Share,
 }
 
@@ -68,6 +70,7 @@ impl Watch {
             pending: VecDeque::new(),
             takes: HashSet::new(),
             renewed_at: None,
+            explanations: Explanations::default(),
             _share: share,
         }
     }
@@ -91,7 +94,12 @@ impl Watch {
                 self.pending.retain(|id| self.entries.contains_key(id));
             }
         }
-        for (ids, wanted) in [(request.start, Wait::Start), (request.end, Wait::End)] {
+        // Adding a job again ends its explanations, so those come last.
+        for (ids, wanted, is_explained) in [
+            (request.start, Wait::Start, false),
+            (request.end, Wait::End, false),
+            (request.explain, Wait::Start, true),
+        ] {
             for id in ids {
                 // The id may stand for another job by now, so it is looked up again.
                 let known = self.remove(&id, watchers);
@@ -107,6 +115,9 @@ impl Watch {
                 let id = Arc::from(id);
                 if !was_pending {
                     self.pending.push_back(Arc::clone(&id));
+                }
+                if is_explained {
+                    self.explanations.add(Arc::clone(&id), self.used_at);
                 }
                 self.entries.insert(id, entry);
             }
@@ -198,6 +209,7 @@ impl Watch {
     fn remove(&mut self, id: &str, watchers: &mut Watchers) -> Option<Entry> {
         let (id, entry) = self.entries.remove_entry(id)?;
         self.takes.remove(&id);
+        self.explanations.remove(&id);
         untrack(watchers, &self.name, id, &entry);
         // The capacity that was reserved for the entries must bound the tables too.
         let kept = self.entries.len().max(4);
@@ -228,12 +240,13 @@ impl Reports {
         self.count() == 0
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.count() >= REPORTS_MAX || self.text_bytes >= TEXT_BYTES_MAX
     }
 
     fn count(&self) -> usize {
-        self.body.jobs.len() + self.body.full_jobs.len() + self.body.unknown.len()
+        let body = &self.body;
+        body.jobs.len() + body.full_jobs.len() + body.unknown.len() + body.waits.len()
     }
 
     fn push(&mut self, id: &str, report: Report) {

@@ -16,6 +16,7 @@ mod isolation;
 mod keys;
 mod ownership;
 mod quotas;
+mod registration;
 mod reruns;
 mod restrictions;
 mod roles;
@@ -24,6 +25,7 @@ mod schedules;
 mod sessions;
 mod task_versions;
 mod tasks;
+mod withdrawals;
 mod workflows;
 
 use fermata_server::member::Start;

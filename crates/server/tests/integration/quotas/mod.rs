@@ -2,14 +2,18 @@
 
 mod backoff;
 mod costs;
+mod estimates;
+mod explained_waits;
 mod inheritance;
 mod job_fields;
 mod large_counts;
 mod named;
 mod nested_permits;
+mod repairs;
 mod reports;
 mod takes;
 mod tenants;
+mod withdrawals;
 
 use fermata_server::Options;
 use fermata_server::member::Start;
@@ -61,6 +65,32 @@ fn assert_says(value: &Value, text: &str) {
 async fn submit(node: &Node, id: &str, mut body: Value) -> Response {
     (body["id"], body["executor"]) = (json!(id), json!("caller"));
     node.post("/v1/jobs", body).await
+}
+
+async fn define(node: &Node, quota: &str, definition: Value) {
+    ok(node.put(&format!("/v1/quotas/{quota}"), definition).await);
+}
+
+/// Submits a permit of the quota `q`, which is active unless it has to wait.
+async fn permit(node: &Node, id: &str, mut body: Value) -> Response {
+    (body["quota"], body["confirm_immediate"]) = (json!("q"), json!(true));
+    body["lease_s"] = json!(3600);
+    submit(node, id, body).await
+}
+
+/// What each rate of a quota has counted.
+async fn used(node: &Node, quota: &str) -> Vec<u64> {
+    let quota = ok(node.get(&format!("/v1/quotas/{quota}")).await);
+    let rates = quota["usage"]["rates"].as_array().expect("rates");
+    Vec::from_iter(rates.iter().filter_map(|rate| rate["used"].as_u64()))
+}
+
+fn hourly(unit: &str, count: u64) -> Value {
+    json!({"unit": unit, "count": count, "per_seconds": 3600, "style": "sliding"})
+}
+
+fn monthly(unit: &str, count: u64) -> Value {
+    json!({"unit": unit, "count": count, "period": "month"})
 }
 
 async fn activate(node: &Node, id: &str, attempt: u32) {

@@ -129,9 +129,13 @@ async fn a_worker_reports_through_its_poll() {
     let response = node
         .poll(json!({"holds": held, "completed": [ended]}))
         .await;
+    let warnings = [
+        "ignored the cost of \"K\", which is neither a unit nor a window ID",
+        "backed off all of the job's windows, because \"k\" is no window ID",
+    ];
     assert_eq!(
         response["completed"],
-        json!([{"job": "j", "attempt": 1, "state": "queued"}])
+        json!([{"job": "j", "attempt": 1, "state": "queued", "warnings": warnings}])
     );
     assert_says(
         &get(&node, "jobs/j").await["meta"],

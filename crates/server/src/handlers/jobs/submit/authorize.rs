@@ -1,7 +1,7 @@
 //! Authorizes every submission (S58, S106, S113).
 //!
-//! A restricted key's tenant, priority and targets are filled in here, before the proposal, so that
-//! a dry run sees the same submission. The state machine checks them again when it applies the submission.
+//! A restricted key's tenant, priority and targets are filled in here, and an estimated cost is fitted to
+//! them, so that a dry run sees the same submission. The state machine checks them again when it applies the submission.
 
 use fermata_api::problem::ProblemDetails;
 use fermata_pool::ClusterState;
@@ -54,6 +54,19 @@ impl Runner<'_> {
                 let mut problem = rejections::refusal(refusal);
                 problem.detail.push_str(", or this key may not see it");
                 submissions[position] = Err(locate(problem, position));
+            }
+        }
+
+        for (position, submission) in submissions.iter_mut().enumerate() {
+            if let Ok(job) = submission
+                && job.has_estimate()
+                && app.replica.read(|state| job.fit(state)).is_err()
+            {
+                // A new leader may not have applied the quota, or its last edit, yet.
+                self.confirmation.wait(app).await?;
+                if let Err(refusal) = app.replica.read(|state| job.fit(state)) {
+                    *submission = Err(locate(self.rejection(refusal), position));
+                }
             }
         }
 

@@ -11,7 +11,7 @@ mod lease;
 mod list;
 pub(crate) mod response;
 pub(in crate::handlers) mod single;
-mod steps;
+pub(in crate::handlers) mod steps;
 mod tenants;
 
 use axum::response::Response;

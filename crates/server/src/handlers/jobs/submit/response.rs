@@ -106,6 +106,7 @@ impl AppState {
         let mut job = self.job(&outcome.job, visibility)?;
         (job.deduplicated, job.repeated) = (submitted.has_joined, outcome.repeated);
         job.warnings.clone_from(&submitted.warnings);
+        job.fitted.clone_from(&submitted.fitted);
         self.submitted(job, visibility)
     }
 
@@ -120,6 +121,7 @@ impl AppState {
             Some(mut job) => {
                 (job.deduplicated, job.repeated) = (submitted.has_joined, outcome.repeated);
                 job.warnings.clone_from(&submitted.warnings);
+                job.fitted.clone_from(&submitted.fitted);
                 Ok(job)
             }
             // The error for an aborted job includes the full job, even in a minimal response.
@@ -166,6 +168,7 @@ impl AppState {
         let mut job = MinimalJob::new(String::from(&*outcome.job), state);
         (job.deduplicated, job.repeated) = (submitted.has_joined, outcome.repeated);
         job.warnings.clone_from(&submitted.warnings);
+        job.fitted.clone_from(&submitted.fitted);
         Ok(job)
     }
 

@@ -10,11 +10,14 @@ use crate::idempotency::job_id::{self, IdSeed};
 use crate::state::AppState;
 
 /// A validated submission that is not authorized yet.
+#[derive(Clone)]
 pub(in crate::handlers) struct SingleSubmission {
     pub(in crate::handlers) job: NewJob,
     /// Whether the id comes from an idempotency key.
     pub(in crate::handlers) is_derived: bool,
     pub(in crate::handlers) trace: Option<TraceContext>,
+    /// Whether the pool has rejected the cost that was fitted for it.
+    pub(super) was_fitted: bool,
 }
 
 /// Where the id of a submission comes from, unless it has its own.
@@ -49,6 +52,7 @@ impl SingleSubmission {
             job,
             is_derived,
             trace,
+            was_fitted: false,
         })
     }
 }

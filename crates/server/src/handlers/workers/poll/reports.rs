@@ -11,13 +11,12 @@ use fermata_api::servers::{AttemptRef, AttemptResult, CompletedAttempt};
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
 use fermata_pool::format::{FINISHED_WORK, TASK_VERSIONS};
-use fermata_pool::id::{check_scope_name, is_unit};
 use fermata_pool::outcome::{JobStatus, Outcome, Refusal};
-use fermata_pool::quota::Report;
 use fermata_replica::WorkerLease;
 use tokio::time::timeout_at;
 
 use super::attempt_of;
+use crate::convert::repairs::Repairs;
 use crate::convert::{from_api, rejections, reports, to_api};
 use crate::handlers::jobs::attempts::NotReady;
 use crate::protocol::principal::Principal;
@@ -33,6 +32,8 @@ pub(super) struct Reports {
     completed: Vec<(AttemptRef, Command)>,
     /// Whether each completion is a success, or `None` if it says nothing about the worker's health.
     successes: Vec<Option<bool>>,
+    /// The warnings about each completion.
+    warnings: Vec<Vec<String>>,
     /// The size of the descriptions and values.
     bytes: usize,
 }
@@ -75,6 +76,7 @@ impl Reports {
             started: Vec::with_capacity(started.len()),
             completed: Vec::with_capacity(completed.len()),
             successes: Vec::with_capacity(completed.len()),
+            warnings: Vec::with_capacity(completed.len()),
             bytes: 0,
         };
         for (position, confirmed) in started.into_iter().enumerate() {
@@ -85,16 +87,19 @@ impl Reports {
             };
             reports.started.push((confirmed, command));
         }
-        for (position, ended) in completed.into_iter().enumerate() {
+        for (position, mut ended) in completed.into_iter().enumerate() {
             let field = format!("completed[{position}]");
             let attempt = attempt_of(&ended);
+            let (description, cost) = (&mut ended.description, &mut ended.cost);
+            let repairs = Repairs::of(ended.code, description, cost, &mut ended.throttled);
+            reports.warnings.push(repairs.0);
             reports.bytes += ended.description.as_ref().map_or(0, String::len);
             reports.bytes += ended.value.as_ref().map_or(0, |it| it.as_json().len());
             let is_result = ended.throttled.is_none() && !ended.requeue && !ended.unsupported;
             reports.successes.push(is_result.then_some(ended.code == 0));
             let tenant_only = reports::tenant_only(ended.throttled.as_ref());
             let report = reports::report(ended.cost, ended.throttled);
-            let mut attributes = storable(report).into_attributes();
+            let mut attributes = report.into_attributes();
             attributes.extend(tenant_only);
             attributes.extend(reports::no_retry(ended.retry));
             attributes.extend(ended.requeue.then_some(Attribute::Interrupted));
@@ -219,13 +224,14 @@ impl AppState {
             Some(NotReady::Pending) => Ok(pending(attempt)),
             Some(NotReady::NotStarted(refusal)) => self.result(attempt, Outcome::Refused(refusal)),
         });
+        let started = confirmed.collect::<Result<_, _>>()?;
+        let completed = completed.into_iter().zip(reports.warnings);
+        let completed = completed
+            .map(|(attempt, warnings)| result(attempt).map(|it| AttemptResult { warnings, ..it }));
         Ok(Renewal {
             lease,
-            started: confirmed.collect::<Result<_, _>>()?,
-            completed: completed
-                .into_iter()
-                .map(result)
-                .collect::<Result<_, _>>()?,
+            started,
+            completed: completed.collect::<Result<_, _>>()?,
             no_retry: Vec::new(),
         })
     }
@@ -247,6 +253,7 @@ impl AppState {
             attempt: attempt.attempt,
             state,
             error,
+            warnings: Vec::new(),
         })
     }
 }
@@ -256,20 +263,6 @@ fn is_own_result(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Job(it) if !it.repeated && !matches!(it.status, JobStatus::Aborted { .. }))
 }
 
-/// Reduces a report to what the cluster can store. Rejecting it would make the worker repeat the poll
-/// until its lease expires.
-fn storable(mut report: Report) -> Report {
-    // No job uses a malformed window id, so dropping it has the same effect (S65, S67).
-    let is_valid = |window: &str| check_scope_name("window", window).is_ok();
-    report
-        .costs
-        .retain(|cost| is_valid(&cost.window) || is_unit(&cost.window));
-    if let Some(throttle) = &mut report.throttle {
-        throttle.window.take_if(|window| !is_valid(window));
-    }
-    report
-}
-
 /// The result of a confirmation that arrived before the start action finished.
 fn pending(attempt: AttemptRef) -> AttemptResult {
     AttemptResult {
@@ -277,5 +270,6 @@ fn pending(attempt: AttemptRef) -> AttemptResult {
         attempt: attempt.attempt,
         state: Some(JobState::Starting),
         error: Some(ErrorCode::StartActionPending),
+        warnings: Vec::new(),
     }
 }

@@ -53,6 +53,7 @@ pub(super) fn results_of_declines(
             attempt,
             state: is_stored.then_some(JobState::Active),
             error: (!is_stored).then_some(ErrorCode::StaleAttempt),
+            warnings: Vec::new(),
         }
     };
     no_retry.into_iter().map(result).collect()

@@ -83,7 +83,7 @@ fn names_for(field: &str) -> Vec<String> {
         "event" | "quota" | "tenant" | "server" | "category" => vec![format!("{B}-{field}")],
         "targets" | "groups" => vec![format!("{B}-group"), format!("{B}-server")],
         "job" => vec![format!("{B}-running")],
-        "start" | "end" => vec![format!("{B}-running"), format!("{B}-failed")],
+        "start" | "explain" | "end" => vec![format!("{B}-running"), format!("{B}-failed")],
         "owner" => vec![B.to_owned()],
         "pool" | "window" => scopes(B),
         _ => Vec::new(),
@@ -224,7 +224,7 @@ impl<'a> Operation<'a> {
 
     /// Such a request for a name that does not exist succeeds. `views.rs` sends it with B's.
     fn creates_worker(&self) -> bool {
-        (self.method, self.path) == ("PUT", "/v1/servers/{id}")
+        (self.method, self.path) == ("PUT", "/v1/servers/{id}") || self.path.ends_with("/register")
     }
 
     /// Sends B's counterpart of each of `ids`. The first and the shared ones get every query and body.
@@ -329,6 +329,7 @@ async fn check_nested_fields(submitter: &Sender, worker: &Sender) {
             json!({"attempt": 1, "code": 0}),
         ),
         (format!("jobs/{job}/cancel"), json!({})),
+        (format!("jobs/{job}/withdraw"), json!({})),
         (format!("quotas/{quota}/take"), json!({})),
         (format!("quotas/{quota}/charge"), json!({})),
         (format!("rates/{B}-rate/take"), rate),
