@@ -55,13 +55,6 @@ def outlast_stop(told):
     wait_for(told.exists)
 
 
-@pytest.mark.parametrize("requeue", [True, False])
-def test_every_poll_says_whether_lost_jobs_are_requeued(node, requeue):
-    serve_one(node, lambda poll: None)
-    work("threads", lambda job: None, requeue_interrupted=requeue)
-    assert {poll.get("requeue") for poll in node.bodies("/poll")} == {requeue or None}
-
-
 @pytest.mark.parametrize("kind", KINDS)
 def test_declining_a_retry_returns_once_it_is_stored(node, kind, tmp_path):
     stored, declines = tmp_path / "stored", []

@@ -178,13 +178,6 @@ def test_stop_order_ends_the_upload(node, reason, codes):
     assert [it["code"] for it in reported(node, "completed")] == codes
 
 
-def test_drain_timeout_requeues_an_unfinished_upload(node):
-    serve_parent(node, never, lambda poll: {"drain": True} if node.bodies("/children") else None)
-    work("threads", spawn_one, drain_timeout=0.01, grace=0)
-    (completion,) = reported(node, "completed")
-    assert (completion["code"], completion["requeue"]) == (75, True) and "children" not in completion
-
-
 def test_children_are_read_a_page_at_a_time(node):
     job, async_job = Fermata().submit("a"), asyncio.run(AsyncFermata().submit("a"))
     serve_parent(node)

@@ -13,8 +13,9 @@ from fermata_client import RunningJob
 from fermata_client._context.output import Budget, OutputBuffer
 from fermata_client._worker.handlers.execution import Execution
 from fermata_client._worker.protocol import live as live_module
-from fermata_client._worker.protocol.ledger import Ledger
 from fermata_client._worker.protocol.live import Live, share
+from fermata_client._worker.protocol.orders import Poll
+from fermata_client._worker.protocol.results import fit_last_poll
 
 
 def follow(job, offset=0):
@@ -27,20 +28,56 @@ def buffer_of(text):
     return buffer
 
 
-@pytest.fixture
-def ledger():
-    return Ledger()
+def execution_of(job):
+    return Execution(job, None, None)
 
 
-@pytest.fixture
-def live(ledger):
-    return Live(ledger)
+def body_of(live, time, must_list_progress=False, **body):
+    return live.complete(time, Poll("report", body, 1, 0, must_list_progress))
 
 
-def begin(ledger, id):
-    job = RunningJob(id=id)
-    ledger.running[id] = Execution(job, None, None)
-    return job
+def test_output_is_read_from_its_offset_until_it_is_forgotten():
+    running, ended, budget = RunningJob(), RunningJob(), Budget()
+    live = Live({("running", 1): execution_of(running)})
+    live.ended["ended", 1], ended._attempt.buffer.budget = execution_of(ended), budget
+    running.log("abc")
+    ended.log("last")
+    output = body_of(live, 0, output=[follow("running", 1), follow("offered"), follow("ended")])["output"]
+    assert {it["job"]: it["text"] for it in output} == {"offered": "", "running": "bc\n", "ended": "last\n"}
+    live.forget(("ended", 1))
+    assert budget.used_bytes == 0
+
+
+def test_progress_is_listed_once_a_second_and_for_a_reader():
+    job = RunningJob()
+    live = Live({("silent", 1): execution_of(RunningJob()), ("a", 1): execution_of(job)})
+    job.progress(1, 2)
+    progress = [{"job": "a", "attempt": 1, "done": 1, "total": 2}]
+    assert (body_of(live, 0), body_of(live, 0.9)) == ({"progress": progress}, {})
+    assert body_of(live, 0.9, output=[follow("silent")])["progress"] == progress
+    assert body_of(live, 2) == {"progress": progress}
+
+
+def test_only_progress_that_the_leader_lacks_causes_a_poll():
+    job = RunningJob()
+    live = Live({("a", 1): execution_of(job)})
+    assert not live.has_new_progress(1)
+    job.progress(1, 3)
+    assert not live.has_new_progress(1.5) and live.has_new_progress(2)
+    older = body_of(live, 2, True, number=1)
+    job.progress(2, 3)
+    assert live.has_new_progress(3)
+    live.note_success(body_of(live, 2.5, True, number=2))
+    live.note_success(older)
+    assert not live.has_new_progress(4)
+    live.note_failure()
+    assert live.has_new_progress(5)
+
+
+def test_last_poll_shortens_descriptions_before_it_drops_a_value():
+    failed, succeeded = [{"description": "a" * 16_000 + "why"} for _ in range(40)], {"value": b"1" * 60_000}
+    fit_last_poll([*failed, succeeded])
+    assert "value" in succeeded and all(it["description"].endswith("awhy") for it in failed)
 
 
 def test_share_gives_what_small_outputs_leave_to_the_large():
@@ -51,43 +88,6 @@ def test_share_gives_what_small_outputs_leave_to_the_large():
         ("medium", 42, "€" * 6),
         ("large", 78, "a" * 21 + "b"),
     ]
-
-
-def test_each_follow_is_answered_once(ledger, live):
-    begin(ledger, "running").log("abc")
-    begin(ledger, "unread").log("private")
-    ledger.offers["offered", 1] = {}
-    live.follow([follow("running", 1), follow("offered"), follow("unknown")])
-    output = [follow("offered") | {"text": ""}, follow("running", 1) | {"text": "bc\n"}]
-    assert live.fields([]) == {"output": output}
-    assert live.fields([]) == {}
-
-
-def test_every_completion_of_a_followed_attempt_has_its_last_lines(ledger, live):
-    completion, buffer = {"job": "a", "attempt": 1, "code": 1, "description": "why"}, OutputBuffer()
-    buffer.budget = Budget()
-    buffer.write(b"seen\nnew\n")
-    ledger.end(("a", 1), completion, buffer)
-    live.follow([follow("a", 5)])
-    for _ in range(2):
-        assert live.fields([completion]) == {"output": [follow("a", 5) | {"text": "new\nwhy\n"}]}
-    ledger.forget(("a", 1))
-    assert live.fields([]) == {} and buffer.budget.used_bytes == 0
-
-
-def test_progress_is_listed_once_a_second_and_for_a_reader(ledger, live, monkeypatch):
-    time = 0
-    monkeypatch.setattr(live_module, "now", lambda: time)
-    begin(ledger, "silent")
-    begin(ledger, "a").progress(1, 2)
-    progress = [{"job": "a", "attempt": 1, "done": 1, "total": 2}]
-    assert live.fields([]) == {"progress": progress}
-    time = 0.9
-    assert live.fields([]) == {}
-    live.follow([follow("silent")])
-    assert live.fields([])["progress"] == progress
-    time = 2
-    assert live.fields([]) == {"progress": progress}
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -127,11 +127,10 @@ def follow_first_poll(poll):
     return {"drain": True} if completes(poll, "1") else None
 
 
-@pytest.mark.parametrize("status", [400, 413])
-def test_rejected_output_leaves_the_completion_whole(node, status):
+def test_rejected_output_leaves_the_completion_whole(node):
     def reject(request, body):
         if body.get("output") and body.get("completed"):
-            return httpx2.Response(status, json={"code": "invalid_request"})
+            return httpx2.Response(413)
         return accept(request, body)
 
     def handler(job):
@@ -145,18 +144,6 @@ def test_rejected_output_leaves_the_completion_whole(node, status):
     rejected, accepted = (poll for poll in node.bodies("/poll") if poll.get("completed"))
     assert rejected["output"] == [follow("1") | {"text": "line\n"}] and "output" not in accepted
     assert accepted["completed"] == rejected["completed"]
-
-
-def test_follow_is_answered_without_a_backoff(node):
-    def on_poll(poll):
-        if completes(poll, "1"):
-            return {"drain": True}
-        return {"follow": [follow("1")]} if len(reported(node, "output")) < 50 else None
-
-    serve(node, [offer("1")], on_poll)
-    # With a backoff, this would outlast the wait.
-    work("threads", lambda job: wait_for(lambda: len(reported(node, "output")) >= 50))
-    assert reported(node, "completed")[0]["code"] == 0
 
 
 def test_long_descriptions_and_output_keep_polls_small(node):
@@ -177,37 +164,6 @@ def test_long_descriptions_and_output_keep_polls_small(node):
     work("threads", handler, max_jobs=len(jobs))
     assert {len(it["description"]) for it in reported(node, "completed")} == {16384}
     assert max(len(json.dumps(poll)) for poll in node.bodies("/poll")) < 2**20
-
-
-def test_last_poll_shortens_descriptions_before_it_drops_a_value(ledger):
-    for job in range(40):
-        ledger.end((str(job), 1), {"code": 1, "description": "why"}, buffer_of("a" * 20_000))
-    ledger.end(("last", 1), {"code": 0, "value": b"1" * 60_000}, OutputBuffer())
-    *failed, succeeded = ledger.last_completions()
-    assert "value" in succeeded and all(it["description"].endswith("a\nwhy") for it in failed)
-
-
-def test_only_progress_that_the_leader_lacks_causes_a_poll(ledger, live, monkeypatch):
-    time = 0
-    monkeypatch.setattr(live_module, "now", lambda: time)
-
-    def is_due_after(seconds):
-        nonlocal time
-        time += seconds
-        return live.check_progress()
-
-    job = begin(ledger, "a")
-    assert not is_due_after(1)
-    job.progress(1, 3)
-    assert not is_due_after(0.5) and is_due_after(0.5)
-    older = live.fields([]) | {"number": 1}
-    job.progress(2, 3)
-    assert is_due_after(1)
-    live.note_success(live.fields([]) | {"number": 2})
-    live.note_success(older)
-    assert not is_due_after(1)
-    live.note_failure()
-    assert is_due_after(1)
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -7,11 +7,9 @@ from typing import Any
 
 import httpx2
 import pytest
-from conftest import Node, wait_for
+from conftest import Node
 
 from fermata_client import AsyncFermata, Fermata, RunningJob
-from fermata_client._worker.protocol import polls
-from fermata_client._worker.protocol.ledger import Ledger
 
 Json = dict[str, Any]
 
@@ -25,7 +23,7 @@ def serve(node: Node, first: list[Json], on_poll: Callable[[Json], Json | None])
 
     async def respond(request: httpx2.Request, body: Json) -> httpx2.Response:
         if not request.url.path.endswith("/poll"):
-            return httpx2.Response(200, json={"enabled": True, **body})
+            return httpx2.Response(200, json={"server": {"id": "w"}, "warnings": []})
         while (changes := on_poll(body)) is None and body["wait_ms"]:  # noqa: ASYNC110
             await asyncio.sleep(0.002)
         response = {
@@ -81,68 +79,6 @@ def test_confirmed_offer_begins_once_without_a_confirmation(node: Node, kind: st
     assert node.bodies("/leave")[0]["holds"] == []
 
 
-def test_older_poll_cannot_repeat_a_finished_job(node: Node) -> None:
-    numbers: list[int] = []
-
-    def on_poll(poll: Json) -> Json | None:
-        if completes(poll, "1"):
-            return {"launches": [offer("2", confirmed=True)]}
-        if not poll["wait_ms"]:
-            return None
-        if poll["number"] not in numbers:
-            numbers.append(poll["number"])
-        if len(numbers) > 1:
-            return {"drain": True}
-        # The report of job 3 follows the response that acknowledges job 2.
-        is_forgotten = any(completes(it, "3") for it in node.bodies("/poll"))
-        return {"launches": [offer("2", confirmed=True)]} if is_forgotten else None
-
-    def with_third(poll: Json) -> Json | None:
-        return {"launches": [offer("3", confirmed=True)]} if completes(poll, "2") else on_poll(poll)
-
-    serve(node, [offer("1")], with_third)
-    assert [job.id for job in work("threads", lambda _: wait_for(lambda: numbers))] == ["1", "2", "3"]
-
-
-def test_confirmed_offer_replaces_an_ordinary_one(node: Node) -> None:
-    serve(
-        node,
-        [offer("1"), offer("1", confirmed=True), offer("1")],
-        lambda poll: {"drain": True} if completes(poll, "1") else None,
-    )
-    assert len(work("threads")) == 1 and not reported(node, "started")
-
-
-def test_draining_worker_neither_asks_for_a_job_nor_lists_one(node: Node) -> None:
-    def on_poll(poll: Json) -> Json | None:
-        if poll["draining"]:
-            return None
-        return {"drain": True, "launches": [offer("2", confirmed=True)]} if poll["holds"] else None
-
-    def wait_for_drain(_: RunningJob) -> None:
-        wait_for(lambda: any(poll["draining"] for poll in node.bodies("/poll")))
-
-    serve(node, [offer("1")], on_poll)
-    assert [job.id for job in work("threads", wait_for_drain)] == ["1"]
-    assert {it["job"] for it in reported(node, "holds")} == {"1"}
-    assert "take_next" not in reported(node, "completed")[0]
-
-
-def test_rejected_completion_stays_listed_and_is_repeated_with_less(node: Node) -> None:
-    def on_poll(poll: Json) -> Json | None:
-        if not completes(poll, "1"):
-            return None
-        assert poll["holds"] == [{"job": "1", "attempt": 1}]
-        if len(reported(node, "completed")) > 3:
-            return {"drain": True}
-        return {"completed": [{"job": "1", "attempt": 1, "error": "invalid_request"}]}
-
-    serve(node, [offer("1", confirmed=True)], on_poll)
-    work("threads", lambda job: job.report(cost={"tokens": 1}, throttled=1))
-    results = [(it["code"], "cost" in it, "throttled" in it) for it in reported(node, "completed")]
-    assert results == [(0, True, True), (0, False, True), (1, False, False), (1, False, False)]
-
-
 def test_blocked_event_loop_asks_for_no_job(node: Node) -> None:
     is_reported = threading.Event()
 
@@ -156,24 +92,19 @@ def test_blocked_event_loop_asks_for_no_job(node: Node) -> None:
     assert reported(node, "completed")[0] == {"job": "1", "attempt": 1, "code": 0, "finished": True}
 
 
-def test_next_jobs_and_confirmations_share_the_width() -> None:
-    ledger = Ledger()
-    ledger.ended = {(job, 1): {"job": job, "attempt": 1} for job in "abcd"}
-    ledger.offers["e", 1] = offer("e")
-    ledger.admit(3)
+@pytest.mark.parametrize("server", ["chosen", None])
+def test_worker_registers_in_one_request_and_logs_the_warnings(
+    node: Node, server: str | None, caplog: Any
+) -> None:
+    def respond(request: httpx2.Request, body: Json) -> object:
+        if request.url.path.endswith("/register"):
+            return httpx2.Response(200, json={"server": {"id": "bound"}, "warnings": ["it is disabled"]})
+        return polls(request, body)
 
-    def asking() -> list[str]:
-        return [it["job"] for it in ledger.reports(3)["completed"] if it.get("take_next")]
-
-    # The first report may have been applied, so its repeat must not ask for more.
-    assert asking() == asking() == ["a", "b"]
-    ledger.forget(("a", 1))
-    assert asking() == ["b", "c"]
-
-
-def test_long_poll_follows_a_report_that_brought_nothing(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(polls, "QUIET_S", 3600)
-    monkeypatch.setattr(polls, "SLOW_REPORT_S", 3600)
-    serve(node, [offer("1")], lambda poll: {"drain": True} if poll["wait_ms"] else None)
-    work("threads")
-    assert [bool(poll["wait_ms"]) for poll in node.bodies("/poll")][:4] == [False, False, False, True]
+    serve(node, [], lambda poll: {"drain": True})
+    polls, node.intercept = node.intercept, respond
+    Fermata().worker({"a": print}, server=server, max_jobs=2).run()
+    (first, body), *others = node.requests
+    assert (first.url.path == "/v1/servers/chosen/register") == bool(server) != body["generated_id"]
+    assert (body["events"], body["max_jobs"], caplog.messages) == (["a"], 2, ["it is disabled"])
+    assert [it.url.path for it, _ in others] == ["/v1/servers/bound/poll", "/v1/servers/bound/leave"]

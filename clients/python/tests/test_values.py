@@ -11,7 +11,7 @@ from test_next_jobs import completes, offer, reported, serve
 
 from fermata_client import AsyncFermata, ChildCounts, Fermata, FermataError
 from fermata_client._worker.handlers import values
-from fermata_client._worker.protocol.ledger import Ledger
+from fermata_client._worker.protocol.results import fit_last_poll
 
 # A child process cannot reach the stand-in node.
 IN_PROCESS = ["threads", "asyncio"]
@@ -95,16 +95,13 @@ def test_unusable_value_does_not_fail_the_job(node, kind, make, cause):
     assert cause in result.pop("value_error") and result == {"code": 0}
 
 
-@pytest.mark.parametrize("status", [200, 400, 413])
-def test_rejected_value_becomes_an_error(node, status):
+def test_rejected_value_becomes_an_error(node):
     def on_poll(poll):
-        if any("value" in it for it in poll.get("completed", [])):
-            return {"completed": [{"job": "1", "attempt": 1, "error": "invalid_request"}]}
         return {"drain": True} if completes(poll, "1") else None
 
     def reject(request, body):
-        if status != 200 and b'"value"' in request.content:
-            return httpx2.Response(status, json={"code": "invalid_request"})
+        if b'"value"' in request.content:
+            return httpx2.Response(413)
         return accept(request, body)
 
     serve(node, [offer("1")], on_poll)
@@ -132,9 +129,9 @@ def test_large_values_are_spread_over_polls(node):
 
 
 def test_last_poll_of_an_exiting_worker_has_every_result():
-    ledger = Ledger()
-    ledger.ended = {(job, 1): {"job": job, "attempt": 1, "value": b"1" * 65_536} for job in "abcdefghij"}
-    assert ["value_error" in it for it in ledger.last_completions()] == [False] * 8 + [True] * 2
+    completions = [{"value": b"1" * 65_536} for _ in range(10)]
+    fit_last_poll(completions)
+    assert ["value_error" in it for it in completions] == [False] * 8 + [True] * 2
 
 
 def read(node, **fields):

@@ -198,8 +198,6 @@ class Executor:
 
     event_loop: asyncio.AbstractEventLoop | None = None
     """The loop that all handlers share, if there is one."""
-    linger_s = 0.001
-    """For how long after their start the results of jobs that began together wait to share a commit."""
 
     failure: str | None = None
     """Why it can run no further jobs."""
@@ -218,9 +216,9 @@ class Executor:
     def start(self, executions: list[Execution]) -> None:
         raise NotImplementedError
 
-    def kill(self, execution: Execution) -> bool:
-        """Ends a handler by force. Returns false if only the end of this process can do that."""
-        return False
+    def kill(self, execution: Execution) -> None:
+        """Ends a handler by force, which is possible only in a child process."""
+        raise NotImplementedError
 
     def renew(self, usable_until: float, exit_at: float) -> None:
         """Passes on the times of the worker's lease."""

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from ..._base.json import Json
 from ..._base.options import Options
-from ..protocol.ledger import Key
+from ..protocol.orders import Key
 from .application import Application
 
 

@@ -72,9 +72,6 @@ class _Child:
 
 
 class Processes(Executor):
-    # Waking a process takes longer than waking a thread.
-    linger_s = 0.005
-
     def __init__(self, cluster: Cluster, settings: Settings) -> None:
         self._settings = settings
         self._setup = Setup(
@@ -131,12 +128,11 @@ class Processes(Executor):
         self._waiting += executions
         self._dispatch()
 
-    def kill(self, execution: Execution) -> bool:
+    def kill(self, execution: Execution) -> None:
         if child := self._busy.get(execution):
             self._kill(child)
         elif execution in self._waiting:
             self._give_up(execution)
-        return True
 
     def renew(self, usable_until: float, exit_at: float) -> None:
         self._lease.renew(usable_until, exit_at)

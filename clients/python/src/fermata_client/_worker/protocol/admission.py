@@ -1,4 +1,4 @@
-"""Asks only for the jobs that a worker can begin. One handler can block the event loop that all need."""
+"""Tells the state machine how many jobs can begin. One handler can block the event loop that all need."""
 
 import asyncio
 import contextlib
@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from ..._base.runtime import loop, now
 from ..handlers.execution import Executor
-from .ledger import Ledger
+from .machine import Machine, Room
 
 # After this long without a response from its event loop, a worker returns its offers.
 BLOCKED_S = 0.5
@@ -16,55 +16,51 @@ JOBS_PER_WIDENING = 8
 
 
 class Admission:
-    """Without an event loop, it admits every offer."""
+    """Threads have room for every job."""
+
+    def note_start(self, unadmitted: int) -> None:
+        """Follows the start of handlers, of which `unadmitted` came confirmed."""
+
+    def update(self) -> float:
+        """Precedes each tick. Returns when to call it again."""
+        return math.inf
+
+
+class EventLoopAdmission(Admission):
+    """Admits offers only when the event loop has just responded to a probe."""
 
     def __init__(
-        self, ledger: Ledger, event_loop: asyncio.AbstractEventLoop | None, wake: Callable[[], None]
+        self, machine: Machine, event_loop: asyncio.AbstractEventLoop, wake: Callable[[], None]
     ) -> None:
-        self._ledger, self._event_loop, self._wake = ledger, event_loop, wake
+        self._machine, self._event_loop, self._wake = machine, event_loop, wake
         self._probed_at: float | None = None
         self._probes = 0
         self._responded_at = -math.inf
         self._admitted = 0
         """Since the event loop was last blocked."""
 
-    def blocked_s(self) -> float:
-        return 0 if self._probed_at is None else now() - self._probed_at
-
-    def is_busy(self) -> bool:
-        return self.blocked_s() >= BLOCKED_S
-
-    def is_probing(self) -> bool:
-        return self._probed_at is not None
-
-    def next_jobs_width(self) -> float:
-        """How many jobs may be on their way to a handler if completions ask for the next ones."""
-        if self._event_loop is None:
-            return math.inf
-        return 0 if self.is_probing() else self._width()
-
     def note_start(self, unadmitted: int) -> None:
-        """Follows the start of handlers, of which `unadmitted` came confirmed. Any of them may block."""
         self._admitted += unadmitted
         self._probe()
 
-    def update(self, is_watching: bool) -> float:
-        """Returns when to call it again. With `is_watching`, `blocked_s` stays current without offers."""
-        if self._event_loop is None:
-            self._ledger.admit(math.inf)
-            return math.inf
-        if self.is_busy():
+    def update(self) -> float:
+        machine, time = self._machine, now()
+        if self._probed_at is None:
+            # An overdue handler ends the process sooner if it blocks the others.
+            must_refresh = machine.grace_ends and time > self._responded_at + BLOCKED_S
+            if must_refresh or machine.ledger.admissible(self._width()):
+                self._probe()
+        if self._probed_at is None:
+            machine.on_room(Room(offers=0, next_jobs=self._width()))
+        elif time < self._probed_at + BLOCKED_S:
+            machine.on_room(Room(offers=0, next_jobs=0, is_probing=True))
+            return self._probed_at + BLOCKED_S
+        else:
             self._admitted = 0
-            self._ledger.drop_offers()
-            return math.inf
-        must_refresh = is_watching and now() > self._responded_at + BLOCKED_S
-        if not self.is_probing() and (must_refresh or self._ledger.admissible(self._width())):
-            self._probe()
-        return math.inf if self._probed_at is None else self._probed_at + BLOCKED_S
+            machine.on_room(Room(offers=0, next_jobs=0, is_busy=True, blocked=time - self._probed_at))
+        return math.inf
 
     def _probe(self) -> None:
-        if self._event_loop is None:
-            return
         self._probed_at = self._probed_at or now()
         self._probes += 1
         # The second step lets the handlers that were started before it begin first.
@@ -83,40 +79,32 @@ class Admission:
             self._probed_at = now()
         else:
             self._probed_at = None
-            self._admitted += self._ledger.admit(self._width())
+            self._admitted += self._machine.on_admit(self._width())
         self._wake()
 
 
 class ChildAdmission(Admission):
     """Admits no job for a child process that is still importing the application."""
 
-    def __init__(self, ledger: Ledger, vacancies: Callable[[], float], wake: Callable[[], None]) -> None:
-        super().__init__(ledger, None, wake)
-        self._vacancies = vacancies
+    def __init__(self, machine: Machine, vacancies: Callable[[], float]) -> None:
+        self._machine, self._vacancies = machine, vacancies
         self._busy_at = math.inf
 
-    def is_busy(self) -> bool:
-        return now() >= self._busy_at
-
-    def next_jobs_width(self) -> float:
-        return self._vacancies()
-
-    def update(self, is_watching: bool) -> float:
+    def update(self) -> float:
+        ledger = self._machine.ledger
         if vacancies := self._vacancies():
-            self._ledger.admit(vacancies)
             self._busy_at = math.inf
-        elif not self._ledger.running:
+        elif not ledger.running:
             self._busy_at = -math.inf
-        elif self._ledger.admissible(math.inf):
+        elif ledger.admissible(math.inf):
             # Another child may finish its job soon, which saves the offer a return to its queue.
             self._busy_at = min(self._busy_at, now() + BLOCKED_S)
-        if self.is_busy():
-            self._ledger.drop_offers()
-            return math.inf
-        return self._busy_at
+        is_busy = now() >= self._busy_at
+        self._machine.on_room(Room(offers=vacancies, next_jobs=vacancies, is_busy=is_busy))
+        return math.inf if is_busy else self._busy_at
 
 
-def admission_for(executor: Executor, ledger: Ledger, wake: Callable[[], None]) -> Admission:
+def admission_for(executor: Executor, machine: Machine, wake: Callable[[], None]) -> Admission:
     if executor.vacancies:
-        return ChildAdmission(ledger, executor.vacancies, wake)
-    return Admission(ledger, executor.event_loop, wake)
+        return ChildAdmission(machine, executor.vacancies)
+    return EventLoopAdmission(machine, executor.event_loop, wake) if executor.event_loop else Admission()

@@ -1,14 +1,14 @@
-"""Adds to a worker's polls the output that someone reads, and the progress of its running jobs.
-
-The leader times the output: it asks with `follow`, and the next poll has it. New progress causes a poll.
-"""
+"""Adds to a worker's polls the text of the output that someone reads, and the progress of its jobs."""
 
 import math
+from collections.abc import Mapping
 
 from ..._base.json import Json
-from ..._base.runtime import now
 from ..._context.output import KEPT_BYTES_MAX, Output
-from .ledger import Key, Ledger, key_of, size_of
+from ..handlers import descriptions
+from ..handlers.execution import Execution
+from .ledger import key_of
+from .orders import FailUpload, Key, Poll
 
 TEXT_BYTES_MAX = 512 * 1024
 # Of the text and the results together. Proxies commonly limit a body to 1 MiB.
@@ -17,74 +17,69 @@ PROGRESS_INTERVAL_S = 1
 
 
 class Live:
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
-        self._offsets: dict[Key, int] = {}
-        """From where the leader has last asked for the output of each followed attempt."""
-        self._due: set[Key] = set()
+    def __init__(self, running: Mapping[Key, Execution]) -> None:
+        self.ended: dict[Key, Execution] = {}
+        """Their output is kept until they are forgotten."""
+        self.next_progress_check = -math.inf
+        self._running = running
+        self._descriptions: dict[Key, str] = {}
+        """Of the attempts whose upload has failed."""
         self._progress_listed_at = -math.inf
-        self._progress_checked_at = -math.inf
         self._delivered: tuple[int, list[Json]] = 0, []
         """The newest successful poll that had progress, by its number."""
 
-    def next_progress_check(self) -> float:
-        return self._progress_checked_at + PROGRESS_INTERVAL_S
-
-    def check_progress(self) -> bool:
-        """Returns whether a poll is due because the leader lacks some progress. The next poll lists it."""
-        if now() < self.next_progress_check():
+    def has_new_progress(self, time: float) -> bool:
+        """Whether the leader lacks some progress. It looks only once in each interval."""
+        if time < self.next_progress_check:
             return False
-        self._progress_checked_at = now()
-        if not (progress := self._progress()):
-            return False
+        self.next_progress_check = time + PROGRESS_INTERVAL_S
         delivered = {entry["job"]: entry for entry in self._delivered[1]}
-        if all(entry == delivered.get(entry["job"]) for entry in progress):
-            return False
-        self._progress_listed_at = -math.inf
-        return True
+        return any(entry != delivered.get(entry["job"]) for entry in self._progress())
 
-    def note_success(self, poll: Json) -> None:
+    def note_success(self, body: Json) -> None:
         # A long poll ends after the later ones.
-        if "progress" in poll and poll["number"] > self._delivered[0]:
-            self._delivered = poll["number"], poll["progress"]
+        if "progress" in body and body["number"] > self._delivered[0]:
+            self._delivered = body["number"], body["progress"]
 
     def note_failure(self) -> None:
         """Progress is only in the leader's memory, so a new one lacks it."""
         self._delivered = self._delivered[0], []
 
-    def follow(self, entries: list[Json]) -> None:
-        """Must come after the offers of the same response."""
-        for entry in entries:
-            if self._ledger.is_held(key := key_of(entry)):
-                self._offsets[key] = entry["offset"]
-                self._due.add(key)
+    def describe(self, failure: FailUpload) -> None:
+        result: Json = {"code": failure.code, "description": failure.cause}
+        descriptions.finish_output(result, self.ended[failure.key].attempt.buffer)
+        self._descriptions[failure.key] = result["description"]
 
-    def forget_follows(self) -> None:
-        self._offsets.clear()
-        self._due.clear()
+    def forget(self, key: Key) -> None:
+        self._descriptions.pop(key, None)
+        if (buffer := self.ended.pop(key).attempt.buffer).end():
+            buffer.release()
 
-    def fields(self, completed: list[Json]) -> Json:
-        """For a poll with these completions. If that poll fails, the leader asks again."""
-        fields: Json = {}
-        due, self._due = self._due, set()
-        if self._offsets and (output := self._output(due, completed)):
-            fields["output"] = output
-        lists_progress = due or now() >= self._progress_listed_at + PROGRESS_INTERVAL_S
-        if lists_progress and (progress := self._progress()):
-            fields["progress"], self._progress_listed_at = progress, now()
-        return fields
+    def complete(self, time: float, poll: Poll) -> Json:
+        """Returns its body, with what only the handlers know."""
+        body = poll.body
+        for completion in body.get("completed", ()) if self._descriptions else ():
+            if description := self._descriptions.get(key_of(completion)):
+                completion["description"] = description
+        if "output" in body:
+            room = min(TEXT_BYTES_MAX, max(0, PAYLOAD_BYTES_MAX - poll.result_bytes))
+            asked = {key_of(it): (self._output(key_of(it)), it["offset"]) for it in body["output"]}
+            body["output"] = share(asked, room)
+        is_due = poll.must_list_progress or time >= self._progress_listed_at + PROGRESS_INTERVAL_S
+        if (is_due or "output" in body) and (progress := self._progress()):
+            body["progress"], self._progress_listed_at = progress, time
+        return body
 
-    def _output(self, due: set[Key], completed: list[Json]) -> list[Json]:
-        self._offsets = {key: offset for key, offset in self._offsets.items() if self._ledger.is_held(key)}
-        # A completion brings the last lines, because the leader cannot ask for them afterwards.
-        keys = (due | set(map(key_of, completed))) & self._offsets.keys()
-        room = min(TEXT_BYTES_MAX, max(0, PAYLOAD_BYTES_MAX - sum(map(size_of, completed))))
-        return share({key: (self._ledger.output(key), self._offsets[key]) for key in keys}, room)
+    def _output(self, key: Key) -> Output | None:
+        """None until the attempt has begun."""
+        if execution := self._running.get(key):
+            return execution.attempt.output
+        return self.ended[key].attempt.buffer if key in self.ended else None
 
     def _progress(self) -> list[Json]:
         return [
-            {"job": job, "attempt": execution.job.attempt, "done": progress[0], "total": progress[1]}
-            for job, execution in self._ledger.running.items()
+            {"job": job, "attempt": attempt, "done": progress[0], "total": progress[1]}
+            for (job, attempt), execution in self._running.items()
             if (progress := execution.attempt.output.progress())
         ]
 

@@ -28,53 +28,31 @@ async def declare_tasks(cluster: Cluster, settings: Settings) -> list[str]:
 
 async def register(sender: Sender, settings: Settings, worker_id: str | None) -> str:
     """Returns the worker's ID. It keeps trying while the cluster is unreachable."""
-    while True:
-        try:
-            worker_id = worker_id or await _default_id(sender)
-            if await _define(sender, settings, worker_id):
-                return worker_id
-        except Unavailable as error:
-            log.warning("the worker is not registered yet: %s", error)
-
-
-async def _default_id(sender: Sender) -> str:
-    _, session = await sender.insist(Call("GET", "/v1/session"))
-    host = re.split(r"[^\w-]", socket.gethostname(), flags=re.ASCII)[0][:HOST_LENGTH_MAX]
-    # Containers can share both a host name and a process ID.
-    return session.get("server") or f"{host or 'worker'}-{os.urandom(4).hex()}"
-
-
-async def _define(sender: Sender, settings: Settings, worker_id: str) -> bool:
-    """Returns false after a concurrent edit, which may have disabled the worker."""
-    status, known = await sender.insist(Call("GET", path("servers", worker_id)))
-    if status >= 300 and known.get("code") != "unknown_server":
-        raise error_of(status, known)
     body = {
         "events": settings.events,
         "groups": settings.groups,
         "max_jobs": settings.max_jobs,
-        "enabled": known.get("enabled", True),
-        "revision": known.get("revision", 0),
+        "task_versions": settings.task_versions,
+        "generated_id": worker_id is None,
     }
-    if settings.task_versions:
-        body["task_versions"] = settings.task_versions
-    status, stored = await sender.insist(Call("PUT", path("servers", worker_id), body, prefer="ephemeral"))
-    if stored.get("code") == "revision_conflict":
-        return False
+    url = path("servers", worker_id or _generated_id(), "register")
+    while True:
+        try:
+            status, response = await sender.insist(Call("POST", url, body))
+            break
+        except Unavailable as error:
+            log.warning("the worker is not registered yet: %s", error)
     if status >= 300:
-        raise error_of(status, stored)
-    if not stored["enabled"]:
-        log.warning("worker %s is disabled and gets no jobs until `fermata workers enable`", worker_id)
-    for field in ("events", "groups"):
-        if set(stored.get(field, ())) != set(body[field]):
-            log.warning(
-                "an admin has set the %s of worker %s; it has %s", field, worker_id, stored.get(field)
-            )
-    for event in settings.handlers:
-        status, _ = await sender.insist(Call("GET", path("events", event)))
-        if status == 404:
-            log.warning("event %r does not exist yet; check its spelling", event)
-    return True
+        raise error_of(status, response)
+    for warning in response.get("warnings", ()):
+        log.warning("%s", warning)
+    return str(response["server"]["id"])
+
+
+def _generated_id() -> str:
+    host = re.split(r"[^\w-]", socket.gethostname(), flags=re.ASCII)[0][:HOST_LENGTH_MAX]
+    # Containers can share both a host name and a process ID.
+    return f"{host or 'worker'}-{os.urandom(4).hex()}"
 
 
 async def prepare_test_node(cluster: Cluster, settings: Settings) -> None:

@@ -28,7 +28,7 @@ LEAVE_TIME_S = 3
 REPORT_TIME_S = 10
 
 
-async def leave(sender: Sender, worker_id: str, incarnation: int, holds: list[Json]) -> None:
+async def leave(sender: Sender, worker_id: str, incarnation: int, holds: list[Json] | None) -> None:
     """Tells the cluster that it need not wait for the lease to end.
 
     The cluster refunds the attempts that came confirmed and that `holds` omits.
@@ -106,13 +106,13 @@ def exit_and_report(why: str, config: Config, worker_id: str, poll: Json) -> NoR
 
 async def _send_last_poll(sender: Sender, worker_id: str, poll: Json) -> None:
     def call() -> Call:
-        return Call("POST", path("servers", worker_id, "poll"), encode_poll(poll | {"wait_ms": 0}))
+        return Call("POST", path("servers", worker_id, "poll"), encode_poll(poll))
 
     try:
         await sender.persist(call())
     except ApiError as error:
         # Rejected output must not take the results with it.
-        if error.status not in (400, 413) or not poll.pop("output", None):
+        if error.status != 413 or not poll.pop("output", None):
             raise
         await sender.persist(call())
 

@@ -2,7 +2,7 @@
 
 from ..._http.call import Call, encode_with, parts, path
 from ..._http.sender import Sender
-from .ledger import Key
+from .orders import Key
 
 
 async def upload(sender: Sender, epoch: int, key: Key, children: list[bytes]) -> None:
