@@ -226,7 +226,7 @@ def drained(node, handler):
 
     async def respond(request, body):
         if not request.url.path.endswith("/poll"):
-            return httpx2.Response(200, json={"enabled": True, **body})
+            return httpx2.Response(200, json={"server": {"id": "w"}})
         await asyncio.sleep(3600 if body["wait_ms"] else 0)
         started = [it | {"state": "active"} for it in body.get("started", [])]
         completed = [it | {"state": "queued"} for it in body.get("completed", [])]
