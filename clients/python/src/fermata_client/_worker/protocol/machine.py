@@ -131,6 +131,8 @@ class Machine:
             if not ledger.entries or (gives_up and not ledger.running):
                 return self._finish()
         if not self._is_rejected:
+            # It counts from the tick after a start, because starting handlers takes much of that time.
+            self._linger_ends = min(self._linger_ends, time + self._settings.linger)
             is_awaited = self._last_started or room.is_probing
             lingers = bool(ledger.ended and is_awaited and not ledger.declining) and time < self._linger_ends
             can_begin = polls.status == "open" and time < self.lease.usable_until
@@ -285,7 +287,7 @@ class Machine:
             if self.phase == "working" and (key := key_of(offer)) not in forgotten:
                 self._apply_offer(time, key, offer, traces, started)
         if started:
-            self._last_started, self._linger_ends = started, time + self._settings.linger
+            self._last_started, self._linger_ends = started, math.inf
         # The cluster holds a long poll back while it has only the same offers.
         return any(changes) or bool(response["launches"])
 
