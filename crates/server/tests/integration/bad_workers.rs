@@ -227,7 +227,8 @@ async fn malformed_polls_are_rejected() {
         assert_eq!(response.outcome(), (400, code.to_owned()), "{body:?}");
     }
     // A description of 9 MiB exceeds the body limit.
-    let huge = poll(&node, "s1", json!({"completed": end("x".repeat(9 << 20))})).await;
+    let end = json!({"job": "active", "attempt": 1, "code": 0, "description": "x".repeat(9 << 20)});
+    let huge = poll(&node, "s1", json!({"completed": [end]})).await;
     assert_eq!(huge.outcome(), (413, "body_too_large".to_owned()));
     assert_eq!(job_states(&node).await, before);
 }
