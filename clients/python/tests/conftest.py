@@ -35,6 +35,8 @@ class Node:
         self.jobs = {}
         self.is_full = False
         self.definition = {}
+        self.units = {}
+        """What limits each unit, as a submission with `fit` is told."""
         self.intercept = lambda request, body: None
         self.intercept_batch = lambda request, items: None
 
@@ -89,7 +91,7 @@ class Node:
         for id in body.get("remove", []):
             ids.pop(id, None)
         ids.update(dict.fromkeys(body.get("end", []), ("queued", "active")))
-        ids.update(dict.fromkeys(body.get("start", []), ("queued",)))
+        ids.update(dict.fromkeys(body.get("start", []) + body.get("explain", []), ("queued",)))
         while True:
             due = [id for id in ids if self.jobs.get(id, {}).get("state") not in ids[id]]
             if due or not body["wait_ms"] or watch["newest"] is not body or path not in self.watches:
@@ -101,11 +103,18 @@ class Node:
 
     def respond(self, request, body):
         match request.url.path.split("/")[2:]:
+            case ["jobs"] if self.units.keys() & body.get("fit", {}).get("unknown", []):
+                return httpx2.Response(400, json={"code": "invalid_request", "field": "fit.unknown"})
             case ["jobs"]:
                 job = self.jobs.setdefault(body["id"], {"id": body["id"], "state": "queued", "attempt": 0})
                 has_slot = "borrows" in body or not self.is_full
                 if job["state"] == "queued" and has_slot and "delay_s" not in body:
                     self.start(job)
+                if "fit" in body:
+                    job["fitted"] = {"units": self.units}
+            case ["jobs", id, "withdraw"]:
+                job = self.jobs.setdefault(id, {"id": id, "attempt": 0})
+                job.update(state="aborted", reason="cancelled")
             case ["jobs", id, *_] if id not in self.jobs:
                 return httpx2.Response(404, json={"code": "unknown_job"})
             case ["jobs", id, action]:
@@ -191,11 +200,12 @@ async def together(calls):
 
 
 def metered(node):
-    """Gives the node's quotas a short rate and a month of tokens, and a month of money."""
-    rates = [
-        {"unit": "tokens", "count": 10**6, "per_seconds": 60},
-        {"unit": "tokens", "count": 10**9, "period": "month"},
-        {"unit": "microusd", "count": 10**9, "period": "month"},
-    ]
-    windows = [{"window": id} for id in ("cap:q", "quota:q/tokens/month", "quota:q/microusd/month")]
-    node.definition = {"rates": rates, "usage": {"rates": windows}}
+    """Gives the node's quotas budgets of tokens and money."""
+    node.units = {"tokens": "budget", "microusd": "budget"}
+
+
+def brief(fields):
+    """Leaves out the parts of `tokens` at any depth."""
+    if not isinstance(fields, dict):
+        return fields
+    return {name: brief(it) for name, it in fields.items() if name not in ("input_tokens", "output_tokens")}

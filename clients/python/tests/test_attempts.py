@@ -196,7 +196,7 @@ def test_return_after_the_kill_of_its_command_is_not_finished(node, tmp_path):
 def test_return_after_a_lost_permit_or_a_refusal_is_not_finished(node):
     def loses_permit(job):
         with Fermata().quota("q").permit() as permit:
-            permit._lease._usable_until = 0
+            permit._lease.driver.usable_until = 0
             assert permit.lost
 
     for handler in (loses_permit, lambda job: job.report(throttled=1)):

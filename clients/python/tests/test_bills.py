@@ -15,7 +15,7 @@ import httpx2
 import pytest
 import requests
 import urllib3
-from conftest import metered
+from conftest import brief, metered
 from test_presets import CASES, cases
 
 from fermata_client import Fermata
@@ -113,17 +113,18 @@ def test_bill(case, node, wrap, monkeypatch, caplog):
             continue
         assert response.content.decode() == step.get("received", vendor.text)
         (submission,), (report,), charges = map(node.bodies, ("jobs", "completed", "charge"))
-        for charge in charges:
-            del charge["cost"]["input_tokens"], charge["cost"]["output_tokens"]
+        charges = list(map(brief, charges))
         assert (report.get("usage_id"), charges) == (step.get("usage_id"), step.get("charges", []))
         seen = {
             "estimate": submission["cost"],
             "cost_max": submission.get("cost_max"),
+            "estimate_fit": submission["fit"],
             "cost": report["cost"],
+            "fit": report["fit"],
             "stream_options": vendor.stream_options,
         }
         for key in seen.keys() & step.keys():
-            assert seen[key] == step[key]
+            assert brief(seen[key]) == step[key]
     for part, message in zip(case.get("warnings", []), caplog.messages, strict=True):
         assert part in message
 
@@ -163,8 +164,6 @@ def test_interrupted_call(case, node, quota):
             raise (httpx2.ConnectError if case["end"] == "unsent" else httpx2.ReadTimeout)("")
         return httpx2.Response(200, headers={"content-type": case["type"]}, content=body())
 
-    metered(node)
-    node.definition = case.get("definition", node.definition)
     client = quota.http_client(case["preset"], inner=httpx2.MockTransport(vendor), prices=CASES["prices"])
     request = {"model": "big", "max_tokens": 5000, **case.get("request", {})}
     with (
@@ -174,7 +173,8 @@ def test_interrupted_call(case, node, quota):
         for _ in response.iter_bytes():
             if case["end"] == "stop":
                 break
-    assert [report["cost"] for report in node.bodies("completed")] == [case["cost"]]
+    (report,) = node.bodies("completed")
+    assert (brief(report["cost"]), brief(report["fit"])) == (case["cost"], case["fit"])
 
 
 def test_caller_that_stops_at_the_finish_reason_is_charged_in_full(node, quota):
@@ -186,18 +186,32 @@ def test_caller_that_stops_at_the_finish_reason_is_charged_in_full(node, quota):
     assert node.bodies("completed")[0]["cost"]["tokens"] == 2200
 
 
-@pytest.mark.parametrize(("count", "held"), [(3000, 3000), (2999, 1000)])
-def test_rate_of_money_holds_a_worst_case_that_fits(count, held, node, quota):
-    node.definition = {"rates": [{"unit": "microusd", "count": count, "per_seconds": 3600}]}
-    client = quota.http_client("openai", inner=responding(), prices={"*": {"input": 0, "output": 1}})
-    client.post(CHAT, json={"max_tokens": 3000})
-    assert [node.bodies(it)[0]["cost"]["microusd"] for it in ("jobs", "completed")] == [held, 1000]
+def test_worst_case_beyond_a_whole_budget_of_money_is_refused(node, quota):
+    problem = {"code": "invalid_request", "field": "cost_max.microusd", "detail": "$1 a day"}
+    node.intercept = lambda *_: httpx2.Response(400, json=problem)
+    client = quota.http_client("openai", inner=responding(), prices={"*": {"input": 0, "output": 1000}})
+    response = client.post(CHAT, json={"max_tokens": 1500})
+    assert (response.status_code, response.json()["error"]["code"]) == (429, "fermata_over_budget")
+    assert "worst case of $1.50 exceeds a whole budget ($1 a day); lower" in response.text
+
+
+def test_worst_case_that_is_not_reserved_is_logged_once(node, quota, caplog):
+    def intercept(request, body):
+        if "id" in body:
+            job = node.respond(request, body).json()
+            return httpx2.Response(200, json=job | {"fitted": {"units": {}, "unreserved": ["tokens"]}})
+
+    node.intercept = intercept
+    for _ in range(2):
+        quota.http_client("openai", inner=responding()).post(CHAT, json={"max_tokens": 1500})
+    (message,) = caplog.messages
+    assert "a whole budget of tokens, so only its estimate is reserved" in message
 
 
 def test_deletion_is_free_without_prices_and_ends_the_reservation(node, quota):
     metered(node)
     quota.http_client("openai", inner=responding(json={})).delete(f"{URL}/v1/responses/r")
-    assert node.bodies("jobs")[0]["cost_max"] == {"tokens": 0, "microusd": 0}
+    assert brief(node.bodies("jobs")[0]["cost_max"]) == {"tokens": 0, "microusd": 0}
     assert [(it["cost"], it["if_known"]) for it in node.bodies("charge")] == [({}, True)]
 
 
@@ -228,7 +242,7 @@ def test_redirected_call_pays_once(status, node, quota):
 
     metered(node)
     quota.http_client("openai", inner=httpx2.MockTransport(vendor)).post(f"{URL}/v1/responses", json={})
-    assert [report["cost"] for report in node.bodies("completed")] == [{"tokens": 0}, {"tokens": 15}]
+    assert [report["cost"]["tokens"] for report in node.bodies("completed")] == [0, 15]
 
 
 def test_closing_the_client_charges_a_partial_read(node):
@@ -238,12 +252,6 @@ def test_closing_the_client_charges_a_partial_read(node):
         lines = client.send(client.build_request("GET", RESULTS), stream=True).iter_lines()
         next(lines)
     assert node.bodies("charge")[0]["cost"]["tokens"] == 15
-
-
-def test_quota_without_a_budget_gets_no_worst_case(node, quota):
-    node.definition = {"rates": [{"unit": "tokens", "count": 10**6, "per_seconds": 60}]}
-    quota.http_client("anthropic", inner=responding()).post(f"{URL}/v1/messages", json={"max_tokens": 5000})
-    assert "cost_max" not in node.bodies("jobs")[0]
 
 
 def test_missing_price_package_says_how_to_install_it(quota, monkeypatch):

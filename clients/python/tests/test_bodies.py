@@ -16,8 +16,8 @@ from fermata_client._vendors import bodies
 
 URL = "http://vendor.invalid/v1/chat/completions"
 REQUEST = {"model": "m", "max_tokens": 5000}
-# What the request reserves, and costs if it ends before any output.
-WORST_TOKENS = 5022
+# The leader raises an incomplete cost to what the request has reserved.
+INCOMPLETE = "incomplete"
 SSE = {"content-type": "text/event-stream"}
 EVENT = b'data: {"choices": [{"delta": {"content": "a"}}]}\n\n'
 
@@ -38,7 +38,8 @@ def stream(client):
 
 
 def tokens(node):
-    return [body["cost"]["tokens"] for body in node.bodies("completed")]
+    reports = node.bodies("completed")
+    return [INCOMPLETE if it["fit"].get("incomplete") else it["cost"]["tokens"] for it in reports]
 
 
 def test_unread_response_is_released_and_stays_readable(node, quota):
@@ -61,7 +62,7 @@ def test_dropped_response_is_released_beyond_the_read_ahead(node, quota, monkeyp
     stream(client_of(quota, iter([EVENT] * 9)))
     gc.collect()
     wait_for(lambda: tokens(node))
-    assert tokens(node) == [WORST_TOKENS]
+    assert tokens(node) == [INCOMPLETE]
 
 
 def test_close_does_not_wait_for_a_stalled_read_ahead(node, quota):
@@ -76,7 +77,7 @@ def test_close_does_not_wait_for_a_stalled_read_ahead(node, quota):
     wait_for(is_reading.is_set)
     response.close()
     may_go_on.set()
-    assert tokens(node) == [WORST_TOKENS]
+    assert tokens(node) == [INCOMPLETE]
 
 
 @pytest.mark.parametrize("ending", ["vendor", "drop", "loop"])
@@ -102,7 +103,7 @@ def test_abandoned_async_stream_is_released(node, async_quota, ending):
     assert tokens(node) == [2]
 
 
-@pytest.mark.parametrize(("error", "cost"), [(httpx2.ConnectError, 0), (httpx2.ReadTimeout, WORST_TOKENS)])
+@pytest.mark.parametrize(("error", "cost"), [(httpx2.ConnectError, 0), (httpx2.ReadTimeout, INCOMPLETE)])
 def test_only_a_request_that_was_not_sent_is_refunded(node, quota, error, cost):
     def fail(_):
         raise error("no")

@@ -4,9 +4,6 @@ import httpx2
 import pytest
 
 from fermata_client import Fermata
-from fermata_client._base import costs
-
-PRICES = {"*": {"input": 2}}
 
 
 def send(quota, **options):
@@ -50,24 +47,11 @@ def test_credit_ignores_the_contexts_tenant(node):
     assert node.bodies("credits") == [{"rates": [{"unit": "requests", "count": 5, "period": "day"}]}]
 
 
-def test_units_without_a_rate_are_sent(node, quota):
-    node.definition = {"usage": {"units": ["microusd", "tokens"]}}
-    send(quota, prices=PRICES)
-    assert node.bodies("jobs")[0]["cost"] == {"tokens": 1001, "microusd": 2002}
-
-
 @pytest.mark.parametrize("declared", [[], ["microusd"]])
 def test_money_without_a_limit_needs_no_price(node, quota, caplog, declared):
-    node.definition = {"units": declared, "usage": {"units": ["microusd"]}}
+    node.units = dict.fromkeys(declared, "unlimited")
     send(quota)
     assert ("give prices" in caplog.text) == bool(declared)
-
-
-def test_refund_fits_one_cost():
-    definition = {"rates": [{"unit": "z"}], "usage": {"units": [f"u{n}" for n in range(20)]}}
-    cost = costs.refunded(costs.PresetCost({"requests": 1}), definition)
-    assert len(cost) == costs.COST_NAMES_MAX
-    assert cost.keys() >= {"requests", "z", "u0"}
 
 
 def test_tenant_without_limits_or_spending(node, quota):

@@ -1,13 +1,8 @@
 """A permit that has waited is used only after its confirmation."""
 
 import asyncio
-from concurrent.futures import ThreadPoolExecutor
 
-import httpx2
-import pytest
 from conftest import until, wait_for
-
-from fermata_client import ApiError
 
 
 def offer(node):
@@ -28,39 +23,6 @@ def test_immediate_grant_needs_no_confirmation(node, quota):
     assert submission["confirm_immediate"] and "confirm" not in submission and not node.bodies("started")
 
 
-def test_requeued_start_is_awaited_and_confirmed_again(node, quota):
-    def respond(body):
-        (job,) = node.jobs.values()
-        if body["attempt"] == 1:
-            job["state"] = "queued"
-            return httpx2.Response(409, json={"code": "stale_attempt"})
-        job["state"] = "active"
-
-    node.is_full = True
-    on_confirmation(node, respond)
-    with ThreadPoolExecutor() as pool:
-        waiting = pool.submit(quota.acquire)
-        offer(node)
-        offer(node)
-        waiting.result().release()
-    assert node.bodies("started") == [{"attempt": 1}, {"attempt": 2}]
-    assert node.bodies("completed")[0]["attempt"] == 2
-
-
-def test_job_that_ended_before_its_confirmation_is_no_permit(node, quota):
-    def respond(_):
-        next(iter(node.jobs.values())).update(state="aborted", reason="cancelled")
-        return httpx2.Response(409, json={"code": "final"})
-
-    node.is_full = True
-    on_confirmation(node, respond)
-    with ThreadPoolExecutor() as pool:
-        waiting = pool.submit(quota.acquire)
-        offer(node)
-        with pytest.raises(ApiError, match="cancelled"):
-            waiting.result()
-
-
 def test_caller_that_leaves_during_the_confirmation_returns_the_cost(node, async_quota):
     async def main():
         cancelled = []
@@ -76,7 +38,7 @@ def test_caller_that_leaves_during_the_confirmation_returns_the_cost(node, async
         await asyncio.to_thread(offer, node)
         await until(lambda: node.bodies("started"))
         cancelled.append(waiting.cancel())
-        await until(lambda: node.bodies("completed"))
+        await until(lambda: node.bodies("withdraw"))
 
     asyncio.run(main())
-    assert node.bodies("completed")[0]["cost"] == {"requests": 0}
+    assert (node.bodies("started"), node.bodies("completed"), node.running()) == ([{"attempt": 1}], [], 0)

@@ -99,7 +99,7 @@ def test_lone_calls_need_no_other_thread(quota, server, node, monkeypatch):
     node.is_full = True
     assert quota.try_take().retry_after == 1.5
     assert server.direct == ["take?timeout_s=3600", "charge", "jobs", "completed", "take"]
-    assert node.bodies("completed") == [{"attempt": 1, "code": 0, "cost": {"tokens": 3}}]
+    assert node.bodies("completed") == [{"attempt": 1, "code": 0, "cost": {"tokens": 3}, "lenient": True}]
     assert permit.lost and not quota._cluster.releases
     monkeypatch.undo()
 

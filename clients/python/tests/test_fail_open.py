@@ -38,31 +38,14 @@ def quota():
         yield fermata.quota("q")
 
 
-@pytest.mark.parametrize(("status", "body"), [(409, EXPIRED), (404, {"code": "unknown_job"})])
-def test_work_outlives_an_outage_and_the_expiry_of_its_lease(node, quota, caplog, status, body):
+def test_work_outlives_an_outage_and_the_expiry_of_its_lease(node, quota, caplog):
     with quota.permit(lease=1) as permit:
         outlast_lease(node, permit)
         wait_for(lambda: "goes on without renewals" in caplog.text)
-        answer_renewals(node, status, body)
+        answer_renewals(node, 409, EXPIRED)
         wait_for(lambda: "expired during an outage" in caplog.text)
         permit.check()
     assert caplog.text.count("goes on without renewals") == 1
-
-
-@pytest.mark.parametrize(
-    ("status", "body"),
-    [
-        (200, {"cancel": True}),
-        (409, {"code": "final", "job": {"state": "aborted", "reason": "cancelled"}}),
-        (409, {"code": "final", "job": {**EXPIRED["job"], "cancel": True}}),
-        (401, {"code": "invalid_request"}),
-    ],
-)
-def test_cancellation_or_rejection_after_an_outage_is_a_loss(node, quota, status, body):
-    with quota.permit(lease=1) as permit:
-        outlast_lease(node, permit)
-        answer_renewals(node, status, body)
-        wait_for(lambda: permit.lost)
 
 
 def test_calls_that_fail_open_warn_once_in_10_s_for_each_quota(node, caplog, monkeypatch):
@@ -83,8 +66,8 @@ def test_running_permits_of_a_quota_share_their_warnings(node, quota, caplog, mo
         node.intercept = no_leader
         wait_for(lambda: "goes on without renewals" in caplog.text)
         answer_renewals(node, 409, EXPIRED)
-        leases = [permit._lease for permit in (first, second)]
-        wait_for(lambda: all(lease._renewing and lease._renewing.done() for lease in leases))
+        drivers = [permit._lease.driver for permit in (first, second)]
+        wait_for(lambda: all(driver._request and driver._request.done() for driver in drivers))
     assert caplog.text.count("goes on without renewals") == 1
     assert caplog.text.count("expired during an outage") == 1
 

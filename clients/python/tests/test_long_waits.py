@@ -9,7 +9,7 @@ from conftest import until
 from fermata_client import AsyncFermata
 from fermata_client._cluster import line, long_waits
 
-SLOT = {"gate": "slot", "open": False, "running": 3, "amount": 3, "holders": ["a", "b"]}
+SLOT = {"gate": "slot", "open": False}
 
 
 class Clock:
@@ -53,11 +53,11 @@ def test_many_waits_log_after_30_s_and_then_once_a_minute(node, clock, caplog, m
         await asyncio.gather(*calls, return_exceptions=True)
 
     monkeypatch.setattr(line, "FURTHER_WAITERS_MAX", 1)
-    explain(node, 200, {"state": "queued", "gates": [SLOT, {"gate": "rate", "open": True}]})
+    explain(node, 200, {"state": "queued", "gates": [SLOT], "cause": {"message": "all 3 slots are in use"}})
     asyncio.run(main())
     assert caplog.messages[0] == (
         'still waiting for quota "q" after 30 s (waiting calls: 5, in the cluster\'s queue: 2); '
-        f"job {next(iter(node.jobs))}: no slot is free (3 of 3 in use, held by a, b)"
+        f"job {next(iter(node.jobs))}: all 3 slots are in use"
     )
 
 
@@ -94,15 +94,13 @@ def test_wait_for_a_slot_counts_the_permits_of_this_process(node, clock, caplog,
             await until(lambda: "still waiting" in caplog.text)
         await asyncio.gather(call, return_exceptions=True)
 
-    name = None if gate is SLOT else 'requests/1m for tenant "acme"'
-    explain(node, 200, {"state": "queued", "gates": [{**gate, "tenant": "acme", "name": name}]})
+    explain(node, 200, {"state": "queued", "gates": [gate]})
     asyncio.run(main())
     hint = (
         "; this process holds 2 of the quota's permits, so the call may be waiting for its own caller: "
         "finish the open stream or permit first, or raise `max`\n"
     )
     assert (hint in caplog.text) == (gate is SLOT)
-    assert ' for tenant "acme"' in caplog.text
 
 
 def test_job_that_no_longer_waits_is_not_behind_others():

@@ -2,10 +2,8 @@
 
 import httpx2
 import pytest
-from conftest import metered
 
 from fermata_client import Fermata, _client
-from fermata_client._cluster import definitions
 
 URL = "http://vendor.invalid/v1/responses"
 HEADERS = {"X-RateLimit-Limit-Minute": "60", "Retry-After": "0"}
@@ -17,25 +15,8 @@ def send(quota, statuses, **options):
     quota.http_client("openai", inner=vendor, **options).post(URL, json={"max_tokens": 5000})
 
 
-def test_new_parent_is_charged_and_followed_within_a_minute(node, quota, monkeypatch):
-    monkeypatch.setattr(definitions, "now", lambda: 0)
-    send(quota, [200])
-    metered(node)
-    responses = {
-        "/v1/quotas/org": httpx2.Response(200, json=node.definition | {"follow_vendor": True}),
-        "/v1/quotas/deleted": httpx2.Response(404, json={"code": "unknown_pool"}),
-    }
-    node.intercept = lambda request, _: responses.get(request.url.path)
-    node.definition = {"usage": {"ancestors": ["deleted", "org"]}}
-    monkeypatch.setattr(definitions, "now", lambda: 60)
-    send(quota, [200], prices={"*": {"input": 2}})
-    assert node.bodies("jobs")[1]["cost"] == {"tokens": 1000, "microusd": 2000, "cap:q": 5000}
-    assert [body.get("vendor") for body in node.bodies("completed")] == [None, READINGS]
-
-
 @pytest.mark.parametrize("tenant_accounts", [False, True])
 def test_limits_are_reported_only_for_a_shared_account(node, quota, tenant_accounts):
-    node.definition = {"follow_vendor": True}
     send(quota, [429, 200], tenant_accounts=tenant_accounts)
     with quota.permit() as permit:
         permit.report_limits(HEADERS)

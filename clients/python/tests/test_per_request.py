@@ -79,13 +79,22 @@ def test_invalid_price_names_its_model(fermata, price):
         fermata.http_client("openai", quota="q", prices={"big": price})
 
 
-def test_wait_that_outlasts_the_timeout_fails_early(node, fermata):
-    gate = {"gate": "rate", "name": "tokens/month", "open": False, "opens_at": "2027-01-01T00:00:00.000Z"}
-    sooner = gate | {"name": "tokens/1m", "opens_at": "2026-12-30T00:00:00.000Z"}
-    body = {"gates": [sooner, gate], "cause": {"message": "tokens/1m is used up"}}
-    why = httpx2.Response(200, json=body | {"times_out_at": "2026-12-31T00:00:00.000Z"})
-    node.is_full, node.intercept = True, lambda request, _: request.url.path.endswith("why") and why
+@pytest.mark.parametrize("is_too_high", [False, True])
+def test_wait_that_outlasts_the_timeout_fails_early(node, fermata, is_too_high):
+    def intercept(_, body):
+        for id in body.get("explain", []):
+            wait = {
+                "id": id,
+                "message": "tokens/month is spent",
+                "retry_after_ms": 86_400_000,
+                "times_out": True,
+            }
+            waits = [wait | {"cost_max_too_high": is_too_high}]
+            return httpx2.Response(200, json={"jobs": [], "unknown": [], "waits": waits})
+
+    node.is_full, node.intercept = True, intercept
     response = client_of(fermata, quota="q").post(URL, json={})
-    assert response.status_code == 429 and "tokens/month" in response.text
-    assert 86400 < int(response.headers["retry-after"]) <= 87000
+    assert (response.status_code, response.headers["retry-after"]) == (429, "86400")
+    assert "quota 'q': tokens/month is spent" in response.text
+    assert ("; lower the request's maximum" in response.text) == is_too_high
     wait_for(lambda: node.count("aborted") == 1)

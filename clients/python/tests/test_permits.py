@@ -7,7 +7,7 @@ import gc
 
 import httpx2
 import pytest
-from conftest import metered, until, wait_for
+from conftest import until, wait_for
 
 from fermata_client import ApiError, AsyncFermata, Fermata, FermataError, LeaseLost, QuotaTimeout, Unavailable
 from fermata_client._cluster import line
@@ -91,17 +91,13 @@ def test_throttled_permit_leaves_no_job(node, quota):
         permit.settle(tokens=1)
 
 
-def test_unknown_unit_does_not_prevent_the_release(node, quota, caplog):
-    def intercept(request, body):
-        if "typo" in body.get("cost", {}):
-            return httpx2.Response(400, json={"code": "invalid_request", "field": "cost"})
-        return request.method == "GET" and httpx2.Response(200, json={"rates": [{"unit": "tokens"}]})
-
-    node.intercept = intercept
+def test_completion_is_lenient_and_logs_its_warnings(node, quota, caplog):
+    completed = httpx2.Response(200, json={"state": "complete", "warnings": ["dropped the unit typo"]})
+    node.intercept = lambda _, body: body.get("lenient") and completed
     with quota.permit() as permit:
         permit.settle(tokens=5, typo=1)
-    assert (node.bodies("completed")[-1]["cost"], node.running()) == ({"tokens": 5}, 0)
-    assert "typo" in caplog.text
+    assert [body["cost"] for body in node.bodies("completed")] == [{"tokens": 5, "typo": 1}]
+    assert caplog.messages == [f"permit {permit.id}: dropped the unit typo"]
 
 
 def test_loss_is_seen_without_a_request_and_is_final(quota, monkeypatch):
@@ -113,13 +109,6 @@ def test_loss_is_seen_without_a_request_and_is_final(quota, monkeypatch):
             assert permit.lost
         with pytest.raises(LeaseLost, match="renewed"):
             permit.check()
-
-
-def test_waiter_queues_again_after_its_lease_expired(node, quota):
-    expired = httpx2.Response(201, json={"state": "aborted", "reason": "lease_expired"})
-    node.intercept = lambda *_: len(node.requests) == 1 and expired
-    with quota.permit() as permit:
-        assert permit.id != node.bodies("jobs")[0]["id"]
 
 
 def test_cancelled_waiter_is_no_timeout(node, quota):
@@ -144,13 +133,9 @@ def test_timeout_has_the_cause_and_delay_of_the_server(node, quota):
     assert (caught.value.retry_after, node.bodies("jobs")[0]["queue_timeout_s"]) == (1.5, 30)
 
 
-@pytest.mark.parametrize("is_applied", [False, True])
-def test_cancellation_during_a_submission_reserves_its_id_or_returns_its_cost(node, async_quota, is_applied):
-    def intercept(request, body):
-        if len(node.requests) == 1:
-            if is_applied:
-                node.respond(request, body)
-            return asyncio.sleep(60)
+def test_cancellation_during_a_submission_withdraws_its_id(node, async_quota):
+    def intercept(*_):
+        return len(node.requests) == 1 and asyncio.sleep(60)
 
     async def main():
         task = asyncio.create_task(async_quota.acquire(cost={"tokens": 9}))
@@ -161,27 +146,8 @@ def test_cancellation_during_a_submission_reserves_its_id_or_returns_its_cost(no
 
     node.intercept = intercept
     asyncio.run(main())
-    wait_for(lambda: node.count("complete" if is_applied else "aborted"))
-    assert list(node.jobs) == [node.bodies("jobs")[0]["id"]]
-    assert [body["cost"] for body in node.bodies("completed")] == [{"requests": 0, "tokens": 0}] * is_applied
-
-
-@pytest.mark.parametrize("is_unit_removed", [False, True])
-def test_withdrawal_refunds_every_unit_that_the_quota_has(node, quota, is_unit_removed):
-    def intercept(request, body):
-        if request.url.path.endswith("cancel"):
-            node.start(*node.jobs.values())
-        if is_unit_removed and "microusd" in body.get("cost", {}):
-            node.definition["rates"].pop()
-            return httpx2.Response(400, json={"code": "invalid_request", "field": "cost"})
-
-    metered(node)
-    node.is_full, node.intercept = True, intercept
-    with pytest.raises(QuotaTimeout):
-        quota.acquire(timeout=0.1)
-    wait_for(lambda: node.count("complete"))
-    units = ["requests", "tokens"] if is_unit_removed else ["requests", "tokens", "microusd"]
-    assert node.bodies("completed")[-1]["cost"] == dict.fromkeys(units, 0)
+    wait_for(lambda: node.count("aborted"))
+    assert (list(node.jobs), node.bodies("withdraw")) == ([node.bodies("jobs")[0]["id"]], [{"quota": "q"}])
 
 
 def test_unavailable_is_raised_before_the_withdrawal_ends(node, caplog, monkeypatch):

@@ -62,7 +62,6 @@ def test_reaction(case, node, quota):
 @cases("readings")
 def test_readings(case, node, quota, monkeypatch):
     monkeypatch.setattr(time, "time", lambda: CASES["now"])
-    node.definition = {"follow_vendor": True}
     vendor = httpx2.MockTransport(lambda _: httpx2.Response(200, headers=case["headers"]))
     quota.http_client(case["preset"], inner=vendor).get("http://vendor.invalid")
     assert node.bodies("completed")[0].get("vendor") == case["vendor"]
@@ -94,8 +93,8 @@ def test_call(case, node, quota):
             client.request(case["method"], case["path"], json=case["request"]).status_code == case["status"]
         )
     (report,) = node.bodies("completed")
-    cost = report["cost"]
-    charged = (cost.get("cap:q", cost["tokens"]), cost["tokens"], cost["microusd"])
+    cost, short_term = report["cost"], report["fit"].get("short_term", {})
+    charged = (short_term.get("tokens", cost["tokens"]), cost["tokens"], cost["microusd"])
     assert charged == (case["short"], case["month"], case["microusd"])
     assert report.get("throttled", {}).get("retry_after_s") == case.get("backoff")
 

@@ -4,9 +4,9 @@ import json
 from pathlib import Path
 
 import pytest
+from fermata_client._base.wording import format_amount
 
 from fermata_client._base.rates import parse_rates
-from fermata_client._base.wording import format_amount
 
 CASES = json.loads((Path(__file__).parents[2] / "tests/rates.json").read_text())
 

@@ -10,8 +10,7 @@ import httpx2
 import pytest
 from conftest import wait_for
 
-from fermata_client import LeaseLost, Preset
-from fermata_client._cluster import definitions
+from fermata_client import LeaseLost
 
 URL = "http://vendor.invalid/secret"
 SSE = {"content-type": "text/event-stream"}
@@ -96,17 +95,17 @@ def call(request, node):
 def test_permit_is_held_until_the_body_ends_and_settled_from_it(node, call):
     body = json.dumps({"usage": {"total_tokens": 70}}).encode()
     headers = {"content-type": "application/json", "content-encoding": "gzip"}
-    running, node.definition = [], {"rates": [{"unit": "tokens", "count": 1000}]}
+    running = []
     response = call([(200, headers, gzip.compress(body))], "openai", lambda: running.append(node.running()))
     assert (response.content, running, call.closed) == (body, [1], 1)
-    assert node.bodies("completed") == [{"attempt": 1, "code": 0, "cost": {"tokens": 70}}]
-    assert [request.method for request, _ in node.requests] == ["GET", "POST", "POST"]
+    assert [(body["code"], body["cost"]["tokens"]) for body in node.bodies("completed")] == [(0, 70)]
+    assert len(node.requests) == 2
 
 
 def test_refused_request_keeps_its_job(node, call):
     assert call([(429, {"retry-after": "7"}, b"wait"), (200, {}, b"o", b"k")]).text == "ok"
     first, second = node.bodies("completed")
-    assert (first["throttled"], second) == ({"retry_after_s": 7}, {"attempt": 2, "code": 0})
+    assert (first["throttled"], second["attempt"], "throttled" in second) == ({"retry_after_s": 7}, 2, False)
     assert (len(node.jobs), call.closed) == (1, 2)
 
 
@@ -168,61 +167,12 @@ def test_max_hold_does_not_count_the_wait_for_headers(node, quota):
         assert client.get(URL).json() == 1
 
 
-def count_only(node, units):
-    """Makes the node's quota count the listed units."""
-
-    def intercept(request, body):
-        if request.method == "GET":
-            return httpx2.Response(200, json={"rates": [{"unit": unit, "count": 1000} for unit in units]})
-        return body.get("cost", {}).keys() - set(units) and httpx2.Response(400, json={"field": "cost"})
-
-    node.intercept = intercept
-
-
-def test_added_rate_is_noticed_while_a_unit_is_dropped(node, call, monkeypatch, caplog):
-    def send(at):
-        monkeypatch.setattr(definitions, "now", lambda: at)
-        call([(200, {})], "openai", content=b'{"model": "m", "max_tokens": 80}')
-        return node.bodies("jobs")[-1].get("cost"), len(node.bodies("quotas/q"))
-
-    count_only(node, ["requests"])
-    assert [send(0), send(1), send(2)] == [(None, 1), (None, 1), (None, 2)]
-    count_only(node, ["tokens"])
-    assert [send(4), send(5)] == [({"tokens": 81}, 3)] * 2
-    assert not caplog.records
-
-
-def test_cost_that_fits_rereads_the_quota_only_after_a_minute(node, call, monkeypatch):
-    def reads_after_sending(at):
-        monkeypatch.setattr(definitions, "now", lambda: at)
-        call([(200, {})], Preset(estimate=lambda _: {"tokens": 80}))
-        return len(node.bodies("quotas/q"))
-
-    count_only(node, ["tokens"])
-    assert [reads_after_sending(at) for at in (0, 59, 60)] == [1, 1, 2]
-
-
 def test_estimate_that_matches_no_unit_is_logged_once(node, call, caplog):
-    count_only(node, ["token"])
+    node.units = {"token": "rate", "requests": "rate"}
     for _ in range(2):
         call([(200, {})], "openai")
     (message,) = caplog.messages
     assert "['token']" in message and "['input_tokens', 'output_tokens', 'tokens']" in message
-
-
-def test_estimate_is_fitted_to_the_quota_and_charged_in_full(node, call):
-    rate = {"unit": "output_tokens", "count": 1000, "burst": 50}
-
-    def intercept(request, body):
-        if request.method == "GET":
-            return httpx2.Response(200, json={"rates": [rate], "reserve_percent": 10})
-        return "tokens" in body.get("cost", {}) and httpx2.Response(400, json={"field": "cost"})
-
-    node.intercept = intercept
-    for _ in range(2):
-        call([(200, {})], "anthropic", content=b'{"model": "m", "max_tokens": 80}', priority=-1)
-    assert [body["cost"] for body in node.bodies("jobs")] == [{"output_tokens": 45}] * 2
-    assert [body["cost"] for body in node.bodies("completed")] == [{"output_tokens": 80}] * 2
 
 
 @pytest.mark.parametrize(

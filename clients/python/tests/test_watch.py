@@ -8,14 +8,14 @@ from conftest import paused_client, until
 
 from fermata_client import ApiError, AsyncFermata, Fermata, QuotaTimeout, Unavailable
 from fermata_client._http import watch as _watch
-from fermata_client._quotas import lease as _lease
+from fermata_client._quotas import permit_machine
 
 
 @pytest.fixture(autouse=True)
 def full(node, monkeypatch):
     node.is_full = True
     monkeypatch.setattr(_watch, "POLL_MIN_S", 0)
-    monkeypatch.setattr(_lease, "RESUBMIT_PAUSE_S", 0)
+    monkeypatch.setattr(permit_machine, "RESUBMIT_PAUSE_S", 0)
 
 
 def is_poll(request):
@@ -55,36 +55,6 @@ def test_waiter_renews_its_lease(node, async_quota):
         return await task
 
     assert asyncio.run(main()).fencing_token and node.bodies("heartbeat")[0] == {}
-
-
-def test_late_start_is_renewed_before_it_is_handed_over(node, quota, monkeypatch):
-    def intercept(request, body):
-        if is_poll(request) and body["new"]:
-            node.start(*node.jobs.values())
-            times = [_lease.now() + 400]
-            monkeypatch.setattr(_lease, "now", lambda now=_lease.now: times.pop() if times else now())
-
-    node.intercept = intercept
-    with quota.permit(lease=600):
-        assert node.bodies("heartbeat") == [{"attempt": 1}]
-
-
-def test_report_of_a_throttled_attempt_is_no_permit(node, quota):
-    def vendor(_):
-        node.is_full = True
-        attempts.append(next(iter(node.jobs.values()))["attempt"])
-        return httpx2.Response(429 if len(attempts) == 1 else 200, headers={"retry-after": "1"})
-
-    def intercept(request, body):
-        if is_poll(request) and node.is_full:
-            node.is_full = False
-            stale = {**next(iter(node.jobs.values())), "state": "active"}
-            return httpx2.Response(200, json={"jobs": [stale], "unknown": []})
-
-    attempts, node.is_full, node.intercept = [], False, intercept
-    with httpx2.Client(transport=quota.transport(inner=httpx2.MockTransport(vendor))) as client:
-        client.get("http://vendor.invalid")
-    assert attempts == [1, 2]
 
 
 def test_take_that_times_out_is_withdrawn(node, quota):

@@ -75,13 +75,13 @@ class Cluster:
         self.renewals = Renewals()
         self.new_leases = NewLeases()
         self.releases: set[Callable[[], object]] = set()
-        self.definitions: dict[str, tuple[float, Json]] = {}
-        self.refreshes: dict[str, asyncio.Task[None]] = {}
+        self.lineages: dict[str, tuple[float, set[str]]] = {}
+        """Each quota with its ancestors, and when they were read."""
         self.declared.reset()
         self._warnings: set[str] = set()
         self._muted_until: dict[tuple[str, str], float] = {}
         self._operations: dict[Caller, asyncio.Task[None]] = {}
-        self._cleanups: set[asyncio.Task[None]] = set()
+        self._cleanups: set[asyncio.Future[None]] = set()
         self._lines: dict[str, Line] = {}
         self._is_exiting = False
         self._finalizer: weakref.finalize[Any, Any] | None = None
@@ -164,7 +164,7 @@ class Cluster:
         self.long_waits = LongWaits(self.sender.send, self.config)
         self.take_lists = TakeLists(self.sender)
         self.process_lenders = process_lenders(self.config)
-        self.definitions.clear()
+        self.lineages.clear()
         self.declared.reset()
         if self.tasks:
             self.tasks.forget_test_node()
@@ -206,7 +206,7 @@ class Cluster:
             # A task that is cancelled before its first step would skip all of `_serve`.
             loop().call_soon(task.cancel)
 
-    def clean_up(self, what: str, cleanup: Coroutine[Any, Any, object]) -> asyncio.Task[None]:
+    def clean_up(self, what: str, cleanup: Coroutine[Any, Any, object]) -> None:
         """Runs a cleanup that outlives its caller, and that closing the client waits for."""
 
         async def logged() -> None:
@@ -215,10 +215,11 @@ class Cluster:
             except FermataError as error:
                 log.warning("cannot %s: %s", what, error)
 
-        task = spawn(logged())
-        self._cleanups.add(task)
-        task.add_done_callback(self._cleanups.discard)
-        return task
+        self.await_at_close(spawn(logged()))
+
+    def await_at_close(self, cleanup: asyncio.Future[None]) -> None:
+        self._cleanups.add(cleanup)
+        cleanup.add_done_callback(self._cleanups.discard)
 
     def warn_once(self, message: str) -> None:
         if message not in self._warnings and len(self._warnings) < WARNINGS_MAX:
@@ -278,7 +279,7 @@ class Cluster:
 
     async def close(self) -> None:
         """Ends all waits, releases all permits and closes the connections."""
-        operations = [*self._operations.values(), *self.refreshes.values(), *self.declared.tasks()]
+        operations = [*self._operations.values(), *self.declared.tasks()]
         for operation in operations:
             loop().call_soon(operation.cancel)
         self.long_waits.close()

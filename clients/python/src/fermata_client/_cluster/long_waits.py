@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from .._base import forks
 from .._base.json import Json
 from .._base.runtime import log, loop, now, spawn
-from .._base.wording import format_amount, rate_name
 from .._config import Config, QuotaKey
 from .._errors import FermataError
 from .._http.call import Call, path
@@ -18,7 +17,6 @@ WARN_AFTER_S = 30
 WARN_INTERVAL_S = 60
 # One timer checks all waits, so that a short one costs no timer of its own.
 CHECK_INTERVAL_S = 1
-HOLDERS_MAX = 3
 
 # The quota key of each permit that this process holds, through any client. Only the loop uses it.
 held: dict[object, QuotaKey] = {}
@@ -105,22 +103,4 @@ class LongWaits:
 def _explain(why: Json) -> str:
     if why.get("state") != "queued":
         return f"it is now {why.get('state')}"
-    reasons = [_closed_gate(gate) for gate in why.get("gates", []) if not gate.get("open")]
-    if why.get("position"):
-        reasons.append(f"jobs ahead of it: {why['position']}")
-    return "; ".join(reasons) or "other jobs go first"
-
-
-def _closed_gate(gate: Json) -> str:
-    tenant = f' for tenant "{gate["tenant"]}"' if gate.get("tenant") else ""
-    name = gate.get("name")
-    if gate.get("gate") == "slot":
-        holders = ", ".join(gate.get("holders", [])[:HOLDERS_MAX])
-        usage = f"{gate.get('running')} of {gate.get('amount')} in use"
-        cause = f"no {name} is free" if name else f"no slot is free{tenant}"
-        return f"{cause} ({usage}{holders and f', held by {holders}'})"
-    if gate.get("backoff_until"):
-        return f"the quota backs off{tenant} until {gate['backoff_until']}"
-    until = f" until {gate['opens_at']}" if gate.get("opens_at") else ""
-    limit = format_amount(gate.get("max", 0), gate.get("unit", "requests"))
-    return f"{rate_name(gate)} ({limit}) has no room{until}"
+    return str((why.get("cause") or {}).get("message", "other jobs go first"))

@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import itertools
+from collections.abc import Callable
 from typing import Literal
 
 from .._base.json import Json
@@ -29,6 +30,7 @@ class Watch:
         """Whether the last request failed, so that the lack of a report means nothing."""
         self._http = http
         self._waiters: dict[str, dict[Report, Until]] = {}
+        self._listeners: dict[str, Callable[[Json], None]] = {}
         self._additions: dict[str, None] = {}
         self._removals: dict[str, None] = {}
         self._path: str | None = None
@@ -41,14 +43,17 @@ class Watch:
         if self._task:
             self._task.cancel()
 
-    def add(self, id: str, until: Until) -> Report:
+    def add(self, id: str, until: Until, on_wait: Callable[[Json], None] | None = None) -> Report:
         """The job's summary once it has got there, or None if it is unknown. Complete it to stop waiting.
 
         If another waiter awaits the same job's start, that is reported to all.
+        With `on_wait`, the leader also explains why the job has not started.
         """
         report: Report = loop().create_future()
         report.add_done_callback(lambda _: self._remove(id, report))
         self._waiters.setdefault(id, {})[report] = until
+        if on_wait:
+            self._listeners[id] = on_wait
         self._additions[id] = None
         self._removals.pop(id, None)
         if self._task is None or self._task.done():
@@ -61,6 +66,7 @@ class Watch:
         waiters = self._waiters.get(id, {})
         if waiters.pop(report, None) and not waiters:
             del self._waiters[id]
+            self._listeners.pop(id, None)
             self._additions.pop(id, None)
             # It goes with the next request. An early report is just ignored.
             self._removals[id] = None
@@ -79,6 +85,7 @@ class Watch:
                     await self._retries.pause(lost.call, lost.failure)
         except Exception as error:
             waiters, self._waiters, self._path = self._waiters, {}, None
+            self._listeners.clear()
             for report in itertools.chain.from_iterable(waiters.values()):
                 if not report.done():
                     report.set_exception(copy.copy(error))
@@ -113,9 +120,10 @@ class Watch:
 
     def _changes(self) -> Json:
         room = min(CHANGES_MAX, self._room())
-        changes: Json = {"remove": _take(self._removals, CHANGES_MAX), "start": [], "end": []}
+        changes: Json = {"remove": _take(self._removals, CHANGES_MAX), "start": [], "end": [], "explain": []}
         for id in _take(self._additions, room):
-            changes["start" if "start" in self._waiters[id].values() else "end"].append(id)
+            until = "start" if "start" in self._waiters[id].values() else "end"
+            changes["explain" if id in self._listeners else until].append(id)
         return {name: ids for name, ids in changes.items() if ids}
 
     async def _poll(self, watch: str, is_new: bool) -> None:
@@ -142,11 +150,15 @@ class Watch:
             self._report(job["id"], job)
         for id in body["unknown"]:
             self._report(id, None)
-        if hold and number == self._number and not (body["jobs"] or body["unknown"]):
+        for wait in (waits := body.get("waits", ())):
+            if listener := self._listeners.get(wait["id"]):
+                listener(wait)
+        if hold and number == self._number and not (body["jobs"] or body["unknown"] or waits):
             await asyncio.sleep(call.sent_at + POLL_MIN_S - now())
 
     def _report(self, id: str, job: Json | None) -> None:
         self._additions.pop(id, None)
+        self._listeners.pop(id, None)
         for report in self._waiters.pop(id, ()):
             resolve(report, job)
 

@@ -1,42 +1,54 @@
-"""The permit of a synchronous caller, whose own thread submits and completes it if no other call is open."""
+"""The permit of a synchronous caller, whose own thread submits and completes it if no other call is open.
 
-from .._base import costs
-from .._base.json import present
+That thread handles only an immediate grant and a plain release, and never touches the state machine.
+For anything else, the loop first tells the machine what has happened so far.
+"""
+
+import asyncio
+import math
+
 from .._base.runtime import is_on_loop, now
 from .._context.lending import open_blocks
-from .._http.call import path
-from .completion import follow_up
-from .lease import RELEASE_WAIT_S, Lease
+from .lease import RELEASE_WAIT_S, USABLE_SHARE, Lease
+from .permit_machine import queue_timeout_s
 
 # After a later response, as in a process that was paused, the loop checks that enough of the lease is left.
 FRESH_S = 0.25
 
 
 class DirectLease(Lease):
+    _is_adopted = False
+
     def _acquire_directly(self) -> bool:
-        cluster = self.cluster
-        if not cluster.may_bypass_loop(self.options.quota) or open_blocks():
+        cluster, requests, driver = self.cluster, self.requests, self.driver
+        if not cluster.may_bypass_loop(requests.options.quota) or open_blocks():
             return False
-        self._as_borrower.borrow_from_process()
-        call = self._submission = self._submission_call(costs.checked(self.options.cost), may_queue=True)
+        requests.borrower.borrow_from_process()
+        call = requests.new_submission(queue_timeout_s(now(), self.deadline))
         cluster.releases.add(self._close)
         if not (exchange := cluster.sender.send_directly(call)):
-            # Whether it may queue depends on its turn.
-            self._submission = None
             return False
         job = (exchange.wait() or {}).get("body") or {}
         is_fresh = now() < call.sent_at + FRESH_S
-        if job.get("state") != "active" or job.get("cancel") or not is_fresh or self._closing:
+        if job.get("state") != "active" or job.get("cancel") or not is_fresh or driver.released:
             return False
-        call.exchange, self._is_accepted = None, True
-        self._note_start(job)
-        self._extend(call.sent_at)
+        usable = math.inf if cluster.config.fail_open else requests.options.lease * USABLE_SHARE
+        call.exchange, driver.usable_until, driver.job = None, call.sent_at + usable, job
         cluster.new_leases.add(self._adopt)
         return True
 
     def _adopt(self) -> None:
-        if self._attempt and not self._closing:
-            self._keep()
+        if not self._is_adopted:
+            self._is_adopted = True
+            self.driver.adopt(self.deadline)
+
+    async def _acquire(self) -> None:
+        self._adopt()
+        await super()._acquire()
+
+    def _close(self) -> asyncio.Future[None]:
+        self._adopt()
+        return super()._close()
 
     def release(self, failure: str | None = None, wait: float = RELEASE_WAIT_S) -> None:
         try:
@@ -48,22 +60,23 @@ class DirectLease(Lease):
             super().release(failure, wait)
 
     def _release_directly(self, failure: str | None) -> bool:
-        cluster, submission = self.cluster, self._submission
-        has_report = self.retry_after is not None or self.outcome.readings
-        if has_report or not submission or self.is_released or self.is_inherited() or is_on_loop():
+        cluster, requests = self.cluster, self.requests
+        is_throttled = requests.outcome.retry_after is not None
+        if is_throttled or self._is_adopted or self.is_released or self.is_inherited() or is_on_loop():
             return False
-        if not (cluster.may_bypass_loop(self.options.quota) and cluster.new_leases.withdraw(self._adopt)):
+        if not (cluster.may_bypass_loop(requests.options.quota) and cluster.new_leases.withdraw(self._adopt)):
             return False
-        self.outcome.fail(failure)
-        report = present(attempt=self._attempt, cost=self.settled or None) | self.outcome.report(None)
-        call = follow_up(submission, path("jobs", self.id, "completed"), report, self.options.lease)
+        requests.outcome.fail(failure)
+        call = requests.completion(self.driver.job["attempt"], requests.options.lease)
         if not (exchange := cluster.sender.send_directly(call)):
             return False
-        if (exchange.wait() or {}).get("status") != 200:
-            self._sent_completion = call
+        result = exchange.wait() or {}
+        if result.get("status") != 200:
+            requests.sent_completion = call
             return False
         self.is_released = True
         cluster.releases.discard(self._close)
         if self._as_lender:
             self._as_lender.end()
+        self.driver.log_warnings(result["body"])
         return True

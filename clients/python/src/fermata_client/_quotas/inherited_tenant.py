@@ -5,13 +5,18 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from .._base.options import NO_TENANT, Options
-from .._cluster import Cluster, definitions
+from .._base.runtime import now
+from .._cluster import Cluster
 from .._config import QuotaKey
 from .._context import origin
 from .._context.defaults import in_context
 from .._context.lender import Lender
 from .._context.lending import Inherited, open_blocks
-from .._errors import ApiError, FermataError
+from .._errors import ApiError, FermataError, Unavailable
+from .._http.call import Call, path
+
+# A quota's ancestors are read again after this long.
+LINEAGE_KEEP_S = 60
 
 
 def resolved(cluster: Cluster, options: Options) -> Options:
@@ -86,13 +91,23 @@ class Relatives:
         return self._options
 
     async def _lineage(self, quota: str) -> set[str]:
+        lineages = self._cluster.lineages
+        read_at, known = lineages.get(quota, (0, None))
+        if known and now() < read_at + LINEAGE_KEEP_S:
+            return known
         try:
-            # `current` hides a failure, after which nobody would be billed.
-            definition = await definitions.current(self._cluster, quota)
-            definition = definition or await definitions.load(self._cluster, quota)
+            body = await self._cluster.sender.send(Call("GET", path("quotas", quota), fail_open_quota=quota))
+        except Unavailable:
+            if known:
+                return known
+            raise
         except ApiError as error:
             is_gone = error.status == 404 and quota != self._options.quota
             if error.status != 403 and not is_gone:
                 raise
             return {quota}
-        return {quota, *(definition.get("usage") or {}).get("ancestors", [])}
+        for name in [name for name, (read_at, _) in lineages.items() if now() > read_at + LINEAGE_KEEP_S]:
+            del lineages[name]
+        lineage = {quota, *(body.get("usage") or {}).get("ancestors", [])}
+        lineages[quota] = (now(), lineage)
+        return lineage

@@ -30,6 +30,10 @@ class Outcome:
     """The limits that the vendor's headers state."""
     refused: Json | None = None
     """A refusal that counts toward slowing the quota."""
+    retry_after: float | None = None
+    """The delay after a refusal."""
+    shares_backoff: bool = True
+    """Whether that delay becomes a backoff in the cluster, or pauses only this caller."""
     is_tenant_account: bool = False
     """Whether the vendor's refusal and limits concern only the permit's tenant."""
 
@@ -37,9 +41,9 @@ class Outcome:
         """Keeps the first cause."""
         self.failure = self.failure or description
 
-    def report(self, backoff: float | None) -> Json:
+    def report(self) -> Json:
         """The fields of the completion."""
-        description = self.failure
+        description, backoff = self.failure, self.retry_after if self.shares_backoff else None
         if self.failed_status:
             description = f"HTTP {self.failed_status}"
         elif description and backoff is not None:
@@ -49,8 +53,8 @@ class Outcome:
         if throttled and self.is_tenant_account:
             throttled["tenant"] = True
         code = int(description is not None)
-        return present(code=code, description=description, throttled=throttled, refused=self.refused)
-
-    def limits(self) -> list[Json] | None:
-        """The readings that concern the whole quota."""
-        return None if self.is_tenant_account else self.readings
+        # The limits of a tenant's own account do not concern the whole quota.
+        vendor = None if self.is_tenant_account else self.readings or None
+        return present(
+            code=code, description=description, throttled=throttled, refused=self.refused, vendor=vendor
+        )

@@ -17,6 +17,7 @@ from .._cluster import Cluster
 from .._context import propagation
 from .._context.lending import GeneratorScope
 from .._errors import FermataError, LeaseLost
+from .cost_source import CostSource
 from .direct_lease import DirectLease
 from .fencing import FencingToken
 from .lease import Lease
@@ -47,7 +48,7 @@ class _Permit:
     @property
     def fencing_token(self) -> FencingToken | None:
         """None if the client failed open."""
-        return self._lease.fencing_token
+        return self._lease.driver.fencing_token()
 
     @property
     def lost(self) -> bool:
@@ -61,18 +62,18 @@ class _Permit:
 
     def settle(self, cost: Mapping[str, float] | None = None, /, **units: float) -> None:
         """Sets the actual cost, which is reported on release."""
-        self._unreleased().settled.update(costs.checked(cost) | costs.checked(units))
+        self._unreleased().requests.cost.settled.update(costs.checked(cost) | costs.checked(units))
 
     def throttled(self, retry_after: float, *, tenant_only: bool = False) -> None:
         """Records a vendor's refusal. On release, the quota or tenant backs off for this many seconds."""
         if math.isnan(seconds("throttled", retry_after)):
             raise ValueError("throttled: expected a number of seconds, got nan")
-        lease = self._unreleased()
-        lease.outcome.is_tenant_account = boolean("tenant_only", tenant_only)
-        lease.retry_after = float(min(max(retry_after, 0), DURATION_MAX_S))
+        outcome = self._unreleased().outcome
+        outcome.is_tenant_account = boolean("tenant_only", tenant_only)
+        outcome.retry_after = float(min(max(retry_after, 0), DURATION_MAX_S))
 
     def report_limits(self, headers: Mapping[str, str]) -> None:
-        """Records a response's rate limit headers. The release reports them if the quota follows them."""
+        """Records a response's rate limit headers. The release reports them, for `follow_vendor`."""
         if not hasattr(headers, "items"):
             raise TypeError(f"headers: expected a response's headers, got a {type(headers).__name__}")
         outcome = self._unreleased().outcome
@@ -122,7 +123,7 @@ class _Request:
         # An exit could not tell which of several permits to release.
         if not self._used.acquire(blocking=False):
             raise RuntimeError("call permit() again for each `with` statement")
-        self._lease = DirectLease(self._cluster, self._options)
+        self._lease = DirectLease(self._cluster, self._options, CostSource(self._options.cost))
         # Kept, because a `with` without `as` would drop and thus release it.
         permit = self._permit = kind(self._lease)
         return permit

@@ -11,9 +11,10 @@ from collections import Counter, OrderedDict
 from dataclasses import dataclass, replace
 from typing import Any
 
-from .._base.costs import MONEY, Charge, PresetCost, rounded
+from .._base.costs import MONEY, rounded
 from .._http.call import unix_time
 from .._quotas.vendor_rules import RULES, count, find, text
+from .metered_cost import Charge, PresetCost
 from .meters import Billing, Meter, TokenMeter
 from .options import ModelUsage
 from .tally import KINDS, Tally, units_of

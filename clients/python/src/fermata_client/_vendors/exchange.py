@@ -127,9 +127,9 @@ class Exchange:
     def note_no_response(self, was_sent: bool) -> None:
         self.lease.expect_sdk_retry()
         if not was_sent:
-            self.lease.actual_cost = self._meter.refund(was_sent=False)
+            self.lease.cost.actual = self._meter.refund(was_sent=False)
         elif self._sent_at is not None:
-            self.lease.actual_cost = replace(self._meter.unanswered(now() - self._sent_at), is_unknown=True)
+            self.lease.cost.actual = replace(self._meter.unanswered(now() - self._sent_at), is_unknown=True)
 
     def should_retry(self, response: Response) -> bool:
         """Records a refusal, and returns whether the request should wait for another turn."""
@@ -146,9 +146,9 @@ class Exchange:
         decision, is_lasting = self._decide(verdict), verdict.kind == "permanent" or verdict.is_long
         # A limiter may count a refused call, but its repeats must not use up the rate of others.
         if decision.is_about_account and not is_lasting:
-            self.lease.actual_cost = self._meter.result(429, is_stream=False, is_complete=True)
+            self.lease.cost.actual = self._meter.result(429, is_stream=False, is_complete=True)
         else:
-            self.lease.actual_cost = self._meter.refund(was_sent=True)
+            self.lease.cost.actual = self._meter.refund(was_sent=True)
         outcome.fail(None if decision.pauses else WITHDRAWN)
         if decision.resends and self._is_replayable:
             self._meter = self._new_meter()
@@ -173,11 +173,11 @@ class Exchange:
 
     def _decide(self, verdict: Verdict) -> RetryDecision:
         """Adds a refusal to the permit's report."""
-        lease, decision = self.lease, self._retry_state.decide(verdict)
-        lease.retry_after, lease.shares_backoff = decision.wait, decision.pauses
-        lease.outcome.refused = decision.report
+        outcome, decision = self.lease.outcome, self._retry_state.decide(verdict)
+        outcome.retry_after, outcome.shares_backoff = decision.wait, decision.pauses
+        outcome.refused = decision.report
         if not decision.is_about_account:
-            lease.outcome.readings = None
+            outcome.readings = None
         return decision
 
     def begin_body(self, status: int, headers: Headers) -> None:
@@ -191,7 +191,7 @@ class Exchange:
             meter = self._meter
             self._reader = UsageReader(meter.read, "lines" if meter.reads_lines else framing, meter.skims)
         if self._meter.is_deferred:
-            self.lease.cost_so_far = functools.partial(self._meter.result, status, self._is_sse, False)
+            self.lease.cost.so_far = functools.partial(self._meter.result, status, self._is_sse, False)
         if self._is_sse and self.changed_body():
             self._filter = UsageEventFilter()
 
@@ -222,7 +222,7 @@ class Exchange:
         if self._reader:
             self._reader.end()
         try:
-            self.lease.actual_cost = self._meter.result(self._status, self._is_sse, is_complete)
+            self.lease.cost.actual = self._meter.result(self._status, self._is_sse, is_complete)
         except (TypeError, ValueError) as error:
             log.warning("the preset returned an invalid usage: %s", error)
         if verdict := self._in_context(self._meter.refusal):

@@ -5,11 +5,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from .._base.costs import MONEY, Amounts, Charge, PresetCost, checked, rounded
+from .._base.costs import MONEY, Amounts, checked, rounded
 from .._quotas.vendor_rules import RULES, Vendor, find
 from . import aliases, refusals
 from .estimates import NO_PROMPT, History, Prompt
 from .messages import Cost
+from .metered_cost import Charge, PresetCost
 from .options import ModelUsage
 from .prices import Pricer
 from .tally import Tally, units_of
@@ -176,7 +177,7 @@ class TokenMeter(Meter):
             if (microusd := pricer.highest(cases)) is None:
                 self._charges.append(pricer.postpone(self._call, cases))
             else:
-                cost = cost.at_least({MONEY: microusd})
+                cost = replace(cost, units=cost.units | {MONEY: max(microusd, cost.units.get(MONEY, 0))})
         self._charges += pricer.charge_postponed(self._call)
         return replace(cost, charges=self._charges)
 

@@ -8,9 +8,10 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import TypeVar
 
-from .._base.costs import COST_MAX, MONEY, Charge, is_number, rounded
+from .._base.costs import COST_MAX, MONEY, is_number, rounded
 from .._quotas.vendor_rules import RULES
 from . import aliases, auto_prices
+from .metered_cost import Charge
 from .options import ModelUsage, Price, Prices
 from .tally import KINDS, UNMEASURED_IMAGES
 

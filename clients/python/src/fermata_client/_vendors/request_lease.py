@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable
 
-from .._base.costs import PresetCost
 from .._base.options import Options
 from .._base.runtime import log, loop
 from .._errors import ApiError
@@ -11,6 +10,7 @@ from .._quotas.lease import RELEASE_WAIT_S, Lease
 from .._quotas.outcome import WITHDRAWN
 from . import aliases
 from .limiter import Limiter
+from .metered_cost import MeteredCost, PresetCost
 from .sdk_retries import SdkAttempt
 
 
@@ -18,7 +18,8 @@ class RequestLease(Lease):
     def __init__(
         self, limiter: Limiter, options: Options, estimate: PresetCost, sdk_attempt: SdkAttempt | None
     ) -> None:
-        super().__init__(limiter.cluster, options, estimate)
+        self.cost = MeteredCost(options.quota, estimate, limiter.cluster.warn_once)
+        super().__init__(limiter.cluster, options, self.cost)
         self._sdk_retries = limiter.sdk_retries
         self._sdk_attempt = sdk_attempt
         self._retry_wait: float | None = None
@@ -29,7 +30,7 @@ class RequestLease(Lease):
     def expect_sdk_retry(self, retry_after: float = 0) -> None:
         """Delays the release of a failed attempt until it is known whether the SDK retries it."""
         # The cluster must learn of a backoff at once.
-        if not self._sdk_attempt or (self.retry_after is not None and self.shares_backoff):
+        if not self._sdk_attempt or (self.outcome.retry_after is not None and self.outcome.shares_backoff):
             return
         wait = self._sdk_retries.retry_wait(self._sdk_attempt, retry_after)
         # The wrapper's next call must not time out waiting for this slot.
@@ -44,7 +45,7 @@ class RequestLease(Lease):
         loop().post(self._sdk_retries.hold, self._sdk_attempt, self._retry_wait, self._close_failed)
         return False
 
-    def _close_failed(self, is_retried: bool) -> asyncio.Task[None]:
+    def _close_failed(self, is_retried: bool) -> asyncio.Future[None]:
         if is_retried:
             self.outcome.failed_status, self.outcome.failure = None, WITHDRAWN
         return self._close()
@@ -55,10 +56,9 @@ class RequestLease(Lease):
             release = self._sdk_retries.release_previous(self._sdk_attempt)
             if release and not self._is_failing_open():
                 await asyncio.wait([release], timeout=RELEASE_WAIT_S)
-        assert self._estimate
-        untried = self._estimate.untried
-        if untried and not self._closing and (end_trial := aliases.start_trial(untried)):
-            self._end_trial, self._estimate.unpriced = end_trial, None
+        untried = self.cost.estimate.untried
+        if untried and not self.driver.released and (end_trial := aliases.start_trial(untried)):
+            self._end_trial, self.cost.estimate.unpriced = end_trial, None
         try:
             await super()._acquire()
         except ApiError as error:
@@ -67,28 +67,25 @@ class RequestLease(Lease):
             await aliases.await_trial(untried, self.deadline)
             raise aliases.TrialEnded from None
 
-    def _close(self) -> asyncio.Task[None]:
+    def _close(self) -> asyncio.Future[None]:
         if self._end_trial:
             self._end_trial()
             self._end_trial = None
+        if self._hold_timer:
+            self._hold_timer.cancel()
         return super()._close()
 
     def limit_hold(self, seconds: float) -> None:
         """Releases the permit of a response that stays open."""
 
         def start() -> None:
-            if self._attempt and not self._closing:
+            if self.driver.job and not self.driver.released:
                 self._hold_timer = loop().call_later(seconds, self._end_hold, seconds)
 
         loop().post(start)
 
     def _end_hold(self, seconds: float) -> None:
         if not self.is_released:
-            self._loss = f"its response was left open for {seconds:g} s, which is max_hold"
-            log.warning("releasing permit %s: %s", self.id, self._loss)
+            self.driver.loss = f"its response was left open for {seconds:g} s, which is max_hold"
+            log.warning("releasing permit %s: %s", self.id, self.driver.loss)
         self._close()
-
-    def _stop(self) -> None:
-        super()._stop()
-        if self._hold_timer:
-            self._hold_timer.cancel()

@@ -15,7 +15,7 @@ from .messages import Request
 _RULES = RULES["sdk_retries"]
 
 # Releases a permit. The argument says whether its attempt was retried.
-Release = Callable[[bool], asyncio.Task[None]]
+Release = Callable[[bool], asyncio.Future[None]]
 
 
 class SdkAttempt(NamedTuple):
@@ -46,7 +46,7 @@ class SdkRetries:
         timer = loop().call_later(seconds, self._give_up, attempt, release)
         self._held.setdefault(attempt, {})[release] = timer
 
-    def release_previous(self, attempt: SdkAttempt) -> asyncio.Task[None] | None:
+    def release_previous(self, attempt: SdkAttempt) -> asyncio.Future[None] | None:
         """Releases the attempt that this one retries, or the oldest of several identical ones."""
         if attempt.retry_count == 0:
             return None
@@ -59,7 +59,7 @@ class SdkRetries:
         self._retries_max = attempt.retry_count
         self._release(attempt, release, False)
 
-    def _release(self, attempt: SdkAttempt, release: Release, is_retried: bool) -> asyncio.Task[None]:
+    def _release(self, attempt: SdkAttempt, release: Release, is_retried: bool) -> asyncio.Future[None]:
         self._held[attempt].pop(release).cancel()
         if not self._held[attempt]:
             del self._held[attempt]

@@ -14,7 +14,7 @@ from typing import Literal
 
 from ..._base.json import Json
 from ..._context.attempt import LEASE_ENDING, SHUTDOWN, STALE, TIME_LIMIT
-from ..._quotas.completion import ENDED_CODES
+from ..._quotas.permit_machine import ENDED_CODES
 from ..handlers.child_processes import WINDOW_S
 from ..handlers.descriptions import FAILURE_BYTES_MAX
 from ..handlers.execution import CODE_INTERRUPTED
