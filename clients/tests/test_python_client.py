@@ -166,8 +166,8 @@ def explain(operation, expected):
             assert "cannot explain" not in message, message
         assert name in message
 permit = Fermata().quota(name).acquire()
-explain("acquire", f"no slot is free (1 of 1 in use, held by {permit.id})")
-explain("take", "(1 requests) has no room until 20")
+explain("acquire", "this process holds 1 of the quota")
+explain("take", "has used its 1 request per 3600 s")
 """
     run(program, max=1, rates=[{"count": 1, "per_seconds": 3600}])
 
