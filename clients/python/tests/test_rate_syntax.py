@@ -4,9 +4,9 @@ import json
 from pathlib import Path
 
 import pytest
-from fermata_client._base.wording import format_amount
 
 from fermata_client._base.rates import parse_rates
+from fermata_client._vendors.metered_cost import format_dollars
 
 CASES = json.loads((Path(__file__).parents[2] / "tests/rates.json").read_text())
 
@@ -30,4 +30,4 @@ def test_invalid_money_says_what_to_write(text, advice):
 
 @pytest.mark.parametrize(("text", "count"), CASES["dollars"].items())
 def test_money_is_shown_as_dollars(text, count):
-    assert format_amount(count, "microusd") == text
+    assert format_dollars(count) == text

@@ -8,87 +8,91 @@ from .._base.json import Json
 Loss = Literal["unrenewed", "cancelled", "ended", "replaced"]
 
 
+class Order:
+    __slots__ = ()
+
+
 @dataclass(slots=True)
-class Submit:
+class Submit(Order):
     """Submits a job with a new ID."""
 
     queue_timeout_s: int | None
 
 
-class Resubmit:
+class Resubmit(Order):
     """Repeats the submission, which renews the lease and returns the job's state."""
 
 
 @dataclass(slots=True)
-class Confirm:
+class Confirm(Order):
     attempt: int
 
 
 @dataclass(slots=True)
-class Heartbeat:
+class Heartbeat(Order):
     attempt: int | None
     after: float = 0
     """The pause before it is sent."""
 
 
 @dataclass(slots=True)
-class Complete:
+class Complete(Order):
     attempt: int
 
 
-class Withdraw:
+class Withdraw(Order):
     """Ends a job whose current attempt no one executes, and returns its cost."""
 
 
-class Abandon:
+class Abandon(Order):
     """Withdraws the job in the background. No event follows."""
 
 
 @dataclass(slots=True)
-class Watch:
+class Watch(Order):
     """Watches the job's start, and wakes the machine if it has not been reported in time."""
 
     until: float
 
 
 @dataclass(slots=True)
-class Sleep:
+class Sleep(Order):
     until: float
 
 
 @dataclass(slots=True)
-class Renew:
+class Renew(Order):
     """Asks for `renewal_due` at most a third of the lease after the last renewal."""
 
     since: float
 
 
 @dataclass(slots=True)
-class Grant:
+class Grant(Order):
     job: Json
     usable_until: float
 
 
 @dataclass(slots=True)
-class Extend:
+class Extend(Order):
     """Changes the time at which the work must stop."""
 
     usable_until: float
 
 
 @dataclass(slots=True)
-class Lose:
+class Lose(Order):
     """Tells the work to stop."""
 
     reason: Loss
 
 
-class Ready:
+class Ready(Order):
     """Ends a requeue. The caller acquires the permit again when it is its turn."""
 
 
 @dataclass(slots=True)
-class Fail:
+class Fail(Order):
     """Ends the wait with the event's own error, because of the job's end, or with a timeout."""
 
     reason: Literal["error", "ended", "timeout"]
@@ -98,30 +102,9 @@ class Fail:
 
 
 @dataclass(slots=True)
-class Warn:
+class Warn(Order):
     reason: Literal["expired_waiting", "unrenewed", "failing_open", "expired_in_outage", "unreleased"]
 
 
-class End:
+class End(Order):
     """The release is over."""
-
-
-Order = (
-    Submit
-    | Resubmit
-    | Confirm
-    | Heartbeat
-    | Complete
-    | Withdraw
-    | Abandon
-    | Watch
-    | Sleep
-    | Renew
-    | Grant
-    | Extend
-    | Lose
-    | Ready
-    | Fail
-    | Warn
-    | End
-)

@@ -101,7 +101,9 @@ class MeteredCost(CostSource):
             detail = f"quota {self._quota!r} counts {MONEY}, but {self.estimate.unpriced}"
             return ApiError(400, {"code": "no_price", "detail": detail, "field": "prices"})
         if error.field == f"cost_max.{MONEY}" and (worst := self.estimate.stated_worst.get(MONEY)):
-            detail = f"the call's worst case of {_dollars(worst)} exceeds a whole budget ({error.detail})"
+            detail = (
+                f"the call's worst case of {format_dollars(worst)} exceeds a whole budget ({error.detail})"
+            )
             return ApiError(429, {"code": "over_budget", "detail": f"{detail}; {_ADVICE}"})
         return error
 
@@ -136,7 +138,7 @@ async def _charge(send: SendCharge, charge: Charge) -> None:
         log.warning("cannot charge a batch or background call until it is read again: %s", error)
 
 
-def _dollars(microusd: int) -> str:
+def format_dollars(microusd: int) -> str:
     """Truncated to cents from $1, as in the cluster's messages."""
     dollars, micros = divmod(microusd, 10**6)
     decimals = f"{micros:06}"[: 2 if dollars else 6].rstrip("0")
