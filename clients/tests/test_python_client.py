@@ -166,7 +166,7 @@ def explain(operation, expected):
             assert "cannot explain" not in message, message
         assert name in message
 permit = Fermata().quota(name).acquire()
-explain("acquire", "this process holds 1 of the quota")
+explain("acquire", f"no slot is free (1 of 1 in use, held by {permit.id})")
 explain("take", "has used its 1 request per 3600 s")
 """
     run(program, max=1, rates=[{"count": 1, "per_seconds": 3600}])

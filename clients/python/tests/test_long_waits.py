@@ -53,7 +53,7 @@ def test_many_waits_log_after_30_s_and_then_once_a_minute(node, clock, caplog, m
         await asyncio.gather(*calls, return_exceptions=True)
 
     monkeypatch.setattr(line, "FURTHER_WAITERS_MAX", 1)
-    explain(node, 200, {"state": "queued", "gates": [SLOT], "cause": {"message": "all 3 slots are in use"}})
+    explain(node, 200, {"state": "queued", "gates": [SLOT], "summary": "all 3 slots are in use"})
     asyncio.run(main())
     assert caplog.messages[0] == (
         'still waiting for quota "q" after 30 s (waiting calls: 5, in the cluster\'s queue: 2); '
@@ -101,7 +101,4 @@ def test_wait_for_a_slot_counts_the_permits_of_this_process(node, clock, caplog,
         "finish the open stream or permit first, or raise `max`\n"
     )
     assert (hint in caplog.text) == (gate is SLOT)
-
-
-def test_job_that_no_longer_waits_is_not_behind_others():
-    assert long_waits._explain({"state": "aborted"}) == "it is now aborted"
+    assert "it is now queued" in caplog.text

@@ -84,7 +84,8 @@ class LongWaits:
         if job := next(iter(waits.jobs), None):
             try:
                 why = await self._send(Call("GET", path("jobs", job, "why"), unavailable_timeout=FAILOVER_S))
-                reason = f"job {job}: {_explain(why)}{self._deadlock_hint(quota, why)}"
+                summary = why.get("summary") or f"it is now {why.get('state')}"
+                reason = f"job {job}: {summary}{self._deadlock_hint(quota, why)}"
             except FermataError as error:
                 reason = f"cannot explain job {job}: {error}"
         log.warning('still waiting for quota "%s" after %.0f s (%s); %s', quota, waited, counts, reason)
@@ -98,9 +99,3 @@ class LongWaits:
             f"; this process holds {count} of the quota's permits, so the call may be waiting for its own "
             "caller: finish the open stream or permit first, or raise `max`"
         )
-
-
-def _explain(why: Json) -> str:
-    if why.get("state") != "queued":
-        return f"it is now {why.get('state')}"
-    return str((why.get("cause") or {}).get("message", "other jobs go first"))
